@@ -5,8 +5,8 @@
 // debugger on a SIGUSR1 in that time. Through the debugger, any user of the host could read the keys in this process.
 
 import { allowRequestedDebugger, forbidDebugger } from '../daemon/debugger.ts';
-import { sizeHeap } from '../daemon/heap.ts';
-import { closeDebugger, takeSignals } from '../daemon/signals.ts';
+import { tuneHeapGrowth } from '../daemon/heap.ts';
+import { closeDebugger, installSignalHandlers } from '../daemon/signals.ts';
 import { beforeSecretAccess } from '../keys/secret-access.ts';
 
 const args = process.argv.slice(2);
@@ -21,10 +21,10 @@ if (!isDevReplica)
     forbidDebugger();
     closeDebugger();
   });
-takeSignals({ hold: isNode });
+installSignalHandlers({ hold: isNode });
 
 // Loading alone would let the heap outgrow its budget.
-if (isNode) sizeHeap();
+if (isNode) tuneHeapGrowth();
 
 // Import only now, because loading takes a while and a signal may arrive meanwhile.
 const { run } = await import('./program.ts');

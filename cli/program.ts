@@ -20,15 +20,15 @@
 //   app/          test, run and upgrade an application
 //   shared/       code that several of these folders use
 //
-// Example: for `synod verify a.receipt --network genesis.json`, `program` imports only audit/verify.ts, because the
-// first argument names that command. If the receipt is invalid, the command throws a Complaint. `run` then prints
+// Example: for `synod verify a.receipt --network genesis.json`, `buildProgram` imports only audit/verify.ts, because the
+// first argument names that command. If the receipt is invalid, the command throws a CommandError. `run` then prints
 // `synod: not proved: a.receipt: ... [code]` and a remedy, and returns the exit code 3.
 //
-// `npm run docs` generates docs/reference/commands.md from the tree that `program` returns.
+// `npm run docs` generates docs/reference/commands.md from the tree that `buildProgram` returns.
 
 import { Command, type CommandUnknownOpts } from 'commander';
 import { describeBuild, formats, version } from '../daemon/version.ts';
-import { complete, completionCommand } from './shared/completion.ts';
+import { completionCommand, printCompletions } from './shared/completion.ts';
 import { EXIT, explainError, usageError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
 
@@ -36,7 +36,7 @@ import { installPipeHandling, ReaderGone } from './shared/output.ts';
 type Loaders = Record<string, (next?: string) => Promise<CommandUnknownOpts>>;
 
 /** Returns the loader of a command that only groups others. If `next` names one of those, only that one is loaded. */
-const group =
+const commandGroupLoader =
   (name: string, summary: string, example: string, loaders: Loaders) =>
   async (next = '') => {
     const command = new Command(name).summary(summary).description(`Commands that ${summary}.`);
@@ -45,7 +45,7 @@ const group =
     return command.addHelpText('after', `\nExamples:\n  $ synod ${name} ${example}`);
   };
 
-async function change() {
+async function loadChangeCommand() {
   const { changeCommand } = await import('./reconfigure/control.ts');
   const { memberCommand, paramCommand } = await import('./reconfigure/member.ts');
   const { changeAppCommand } = await import('./app/change.ts');
@@ -78,7 +78,7 @@ const groups: Record<string, Loaders> = {
     why: async () => (await import('./diagnose/why.ts')).whyCommand(),
     console: async () => (await import('./diagnose/console.ts')).consoleCommand(),
     doctor: async () => (await import('./node/doctor.ts')).doctorCommand(),
-    audit: group('audit', 'export blocks, and prove that members have lied', 'evidence --network net', {
+    audit: commandGroupLoader('audit', 'export blocks, and prove that members have lied', 'evidence --network net', {
       export: async () => (await import('./audit/export.ts')).exportCommand(),
       evidence: async () => (await import('./audit/evidence.ts')).evidenceCommand(),
       forks: async () => (await import('./audit/audit.ts')).forksCommand(),
@@ -87,7 +87,7 @@ const groups: Record<string, Loaders> = {
   'Maintenance:': {
     backup: async () => (await import('./node/backup.ts')).backupCommand(),
     restore: async () => (await import('./node/restore.ts')).restoreCommand(),
-    node: group('node', 'probe, repair and manage one node', 'probe net/node-0', {
+    node: commandGroupLoader('node', 'probe, repair and manage one node', 'probe net/node-0', {
       probe: async () => (await import('./node/probe.ts')).probeCommand(),
       token: async () => (await import('./node/token.ts')).tokenCommand(),
       repair: async () => (await import('./node/repair.ts')).repairCommand(),
@@ -97,7 +97,7 @@ const groups: Record<string, Loaders> = {
     }),
   },
   'Reconfiguration and recovery:': {
-    change,
+    change: loadChangeCommand,
     grant: async () => (await import('./reconfigure/grant.ts')).grantCommand(),
     recover: async () => (await import('./reconfigure/recover.ts')).recoverCommand(),
   },
@@ -106,7 +106,7 @@ const groups: Record<string, Loaders> = {
 
 /** Runs `synod`. Returns the exit code; nothing is thrown. */
 export const run = (args: readonly string[]): Promise<number> =>
-  exitCodeOf(async () => {
+  runAndReportErrors(async () => {
     // Node has replaced the invalid bytes already, so two different arguments may look the same here (EXACT-1).
     const damaged = args.findIndex((arg) => arg.includes('\uFFFD'));
     if (damaged >= 0)
@@ -116,15 +116,16 @@ export const run = (args: readonly string[]): Promise<number> =>
       );
 
     // `synod complete -- ARGUMENTS`: the last argument may be half a command's name.
-    if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
-    else await (await program(args[0], args[1])).parseAsync(args, { from: 'user' });
+    if (args[0] === 'complete')
+      await printCompletions(await buildProgram(args.length > 3 ? args[2] : undefined), args.slice(2));
+    else await (await buildProgram(args[0], args[1])).parseAsync(args, { from: 'user' });
   });
 
 /** Runs another program's command on this process's arguments, with the errors and exit codes of `synod`. */
 export const runCommand = (command: CommandUnknownOpts): Promise<number> =>
-  exitCodeOf(() => throwing(command).parseAsync());
+  runAndReportErrors(() => makeCommandsThrow(command).parseAsync());
 
-async function exitCodeOf(work: () => Promise<unknown>): Promise<number> {
+async function runAndReportErrors(work: () => Promise<unknown>): Promise<number> {
   installPipeHandling();
   try {
     await work();
@@ -140,7 +141,7 @@ async function exitCodeOf(work: () => Promise<unknown>): Promise<number> {
 }
 
 /** If the first argument names a command, only that command is loaded. */
-export async function program(first?: string, next?: string): Promise<Command> {
+export async function buildProgram(first?: string, next?: string): Promise<Command> {
   const all = new Command('synod')
     .description(
       'A replicated log that stays correct while fewer than a third of its servers crash or lie, with proofs that ' +
@@ -187,11 +188,11 @@ Exit codes:
 
   for (const command of commands) all.addCommand(command);
   all.commandsGroup('Help:').helpCommand(true);
-  return throwing(all);
+  return makeCommandsThrow(all);
 }
 
-/** Makes a command and its subcommands throw their errors, so that only `exitCodeOf` prints them. */
-function throwing<Some extends CommandUnknownOpts>(command: Some): Some {
-  for (const each of command.commands) throwing(each);
+/** Makes a command and its subcommands throw their errors, so that only `runAndReportErrors` prints them. */
+function makeCommandsThrow<Some extends CommandUnknownOpts>(command: Some): Some {
+  for (const each of command.commands) makeCommandsThrow(each);
   return command.exitOverride().configureOutput({ outputError: () => undefined });
 }

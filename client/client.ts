@@ -32,18 +32,18 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, View } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
-import { addressOf, type GivenAddress } from '../protocol/epoch/address.ts';
+import { chooseDialAddress, type GivenAddress } from '../protocol/epoch/address.ts';
 import { type EpochChain, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
 import { receiptBase } from '../protocol/verify/verify-receipt.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { ReplicaAddress, SourceAddress } from './addresses.ts';
-import { ClientError, refuseUnknown } from './errors.ts';
+import { ClientError, refuseUnknownOptions } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
-import { type DeliveredTransaction, type DeliverRequest, deliver } from './follow/delivery.ts';
+import { type DeliveredTransaction, type DeliverRequest, deliverTransactions } from './follow/delivery.ts';
 import { type FollowRequest, FollowStream } from './follow/follow.ts';
 import { ChainView } from './net/chain-view.ts';
-import { closedError, EpochLearner, learnDeadline, learnProofs } from './net/epochs.ts';
+import { addNewEpochProofs, closedError, EpochLearner, newEpochQueryDeadline } from './net/epochs.ts';
 import {
   type ConnectionEvents,
   type ConnectionOptions,
@@ -52,12 +52,18 @@ import {
 } from './net/replica-connection.ts';
 import { setupFaultOf } from './net/setup-fault.ts';
 import { checkSubmitOptions, type Settings } from './options.ts';
-import { BlockTrust } from './submit/committed.ts';
-import type { Judges } from './submit/doubts.ts';
-import { type OrderStatus, type Prepared, Sender, search, type Validity } from './submit/find.ts';
+import { ReceiptVerifier } from './submit/committed.ts';
+import type { RefusalQuorum } from './submit/doubts.ts';
+import {
+  type OrderStatus,
+  type Prepared,
+  PreparedBundleSender,
+  searchLogForBundle,
+  type Validity,
+} from './submit/find.ts';
 import { Pipeline } from './submit/pipeline.ts';
 import type { BundleReceipt, Receipt } from './submit/receipt.ts';
-import { bundleReceiptOf, CommittedWaiter, receiptOf, type Shape, type Waiter } from './submit/waiter.ts';
+import { bundleReceiptOf, CommittedWaiter, type ReceiptFactory, receiptOf, type Waiter } from './submit/waiter.ts';
 
 /**
  * One replica reports that it holds the bundle. This is no proof:
@@ -83,7 +89,7 @@ export interface ClientHead {
 /** Streams of one client, each with a connection of its own. */
 const streamsMax = 32;
 /** How long `connect` waits for the remaining replicas, if enough others have answered. */
-const patienceMs = 1_000;
+const stragglerWaitMs = 1_000;
 
 /** The timer ticks this often within the shortest timeout, but keeps to the range in ms. */
 const tick = { perTimeout: 8, msMin: 2, msMax: 50 };
@@ -91,7 +97,7 @@ const tick = { perTimeout: 8, msMin: 2, msMax: 50 };
 const informedHeadFactor = 8;
 
 /** Returns the caller's key, or a temporary one. */
-function secretOf(key: SecretKey | Bytes | undefined): SecretKey {
+function toSecretKey(key: SecretKey | Bytes | undefined): SecretKey {
   if (key === undefined) return SecretKey.generate();
   return key instanceof SecretKey ? key : SecretKey.fromSeed(key);
 }
@@ -130,8 +136,8 @@ export class Client {
   /** The epochs that this client knows, each with its proof. It adds those that it learns. */
   readonly epochs: EpochChain;
   /** The addresses that the caller gave, by name. */
-  readonly #given = new Map<string, GivenAddress>();
-  readonly #learner: EpochLearner;
+  readonly #givenAddresses = new Map<string, GivenAddress>();
+  readonly #epochLearner: EpochLearner;
   readonly #settings: Settings;
   readonly #crypto: Crypto;
   readonly #signer: ClientSigner;
@@ -143,12 +149,12 @@ export class Client {
   readonly #connectionEvents: ConnectionEvents;
   readonly #chain: ChainView;
   readonly #pipeline: Pipeline;
-  readonly #sender = new Sender();
+  readonly #preparedSender = new PreparedBundleSender();
   readonly #streams = new Set<FollowStream>();
   readonly #emitter = new Emitter();
   readonly #ticker: ReturnType<typeof setInterval>;
-  #ready: {
-    readonly patientUntil: number;
+  #pendingConnect: {
+    readonly waitForAllUntil: number;
     readonly resolve: () => void;
     readonly reject: (error: ClientError) => void;
   } | null = null;
@@ -163,37 +169,38 @@ export class Client {
     this.#settings = settings;
     this.#crypto = crypto;
 
-    const secret = secretOf(key);
+    const secret = toSecretKey(key);
     this.#maySubmit = key !== undefined;
     this.#signer = clientSigner(secret, genesis.chainId);
 
     this.#connectionEvents = {
-      opened: (connection) => this.#opened(connection),
-      ended: (connection, code) => this.#ended(connection, code),
-      refused: (connection, code) => this.#emitter.emit('refused', { replica: connection.name, code }),
-      suspected: (connection, code) => this.#emitter.emit('suspected', { replica: connection.name, code }),
-      message: (connection, message) => this.#message(connection, message),
-      outdated: (connection) => this.#outdated(connection),
+      onOpened: (connection) => this.#onConnected(connection),
+      onEnded: (connection, code) => this.#onDisconnected(connection, code),
+      onRefused: (connection, code) => this.#emitter.emit('refused', { replica: connection.name, code }),
+      onSuspected: (connection, code) => this.#emitter.emit('suspected', { replica: connection.name, code }),
+      onMessage: (connection, message) => this.#onMessage(connection, message),
+      onNewerEpoch: (connection) => this.#onNewerEpoch(connection),
     };
 
-    this.#learner = new EpochLearner({
+    this.#epochLearner = new EpochLearner({
       epochs,
       crypto,
       openSocket: settings.openSocket,
-      deadline: learnDeadline(settings),
+      deadline: newEpochQueryDeadline(settings),
       pauseMs: settings.reconnectMsMax,
-      grown: () => this.#learnt(),
-      refused: (replica, code) => this.#emitter.emit('refused', { replica, code }),
+      onEpochsLearned: () => this.#onChainProgress(),
+      onInvalidProof: (replica, code) => this.#emitter.emit('refused', { replica, code }),
     });
 
     this.#chain = new ChainView(epochs);
-    const saidOf = (name: string) => epochs.last.members.find((member) => member.name === name)?.address;
-    for (const { name, url } of replicas) this.#given.set(name, { url, said: saidOf(name) });
-    this.#reconnect();
+    const addressInEpoch = (name: string) => epochs.last.members.find((member) => member.name === name)?.address;
+    for (const { name, url } of replicas)
+      this.#givenAddresses.set(name, { url, documentAddress: addressInEpoch(name) });
+    this.#updateMemberConnections();
     this.#sources = sources.map(({ name, url, publicKey }) =>
-      this.#connection(
+      this.#createConnection(
         { member: null, name, url, publicKey: publicKey === undefined ? undefined : fromHex(publicKey) },
-        this.#sourceEvents(),
+        this.#createSourceHandlers(),
       ),
     );
 
@@ -204,12 +211,12 @@ export class Client {
       crypto,
       signer: this.#signer,
       chain: this.#chain,
-      trust: new BlockTrust(genesis, crypto, this.#chain, epochs),
+      receiptVerifier: new ReceiptVerifier(genesis, crypto, this.#chain, epochs),
       connections: this.#connections,
       sources: this.#sources,
-      judges: this.#judges,
-      newSession: (session) => this.#emitter.emit('session', { session }),
-      outdated: (connection) => this.#outdated(connection),
+      refusalQuorum: this.#refusalQuorum,
+      onNewSession: (session) => this.#emitter.emit('session', { session }),
+      onNewerEpoch: (connection) => this.#onNewerEpoch(connection),
     });
 
     const { retryMs, withholdMs, headIntervalMs } = settings;
@@ -224,20 +231,23 @@ export class Client {
    */
   ready(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => this.#ready?.reject(this.#unreachable()), this.#settings.connectTimeoutMs);
-      const settled = () => {
+      const timer = setTimeout(
+        () => this.#pendingConnect?.reject(this.#connectError()),
+        this.#settings.connectTimeoutMs,
+      );
+      const clearPendingConnect = () => {
         clearTimeout(timer);
-        this.#ready = null;
+        this.#pendingConnect = null;
       };
 
-      this.#ready = {
-        patientUntil: performance.now() + Math.min(patienceMs, this.#settings.connectTimeoutMs / 2),
+      this.#pendingConnect = {
+        waitForAllUntil: performance.now() + Math.min(stragglerWaitMs, this.#settings.connectTimeoutMs / 2),
         resolve: () => {
-          settled();
+          clearPendingConnect();
           resolve();
         },
         reject: (error) => {
-          settled();
+          clearPendingConnect();
           reject(error);
         },
       };
@@ -246,19 +256,19 @@ export class Client {
     });
   }
 
-  #unreachable(): ClientError {
-    const oneHonest = this.#isFollower ? 1 : this.#chain.quorums.oneHonest;
+  #connectError(): ClientError {
+    const oneHonest = this.#hasOnlySources ? 1 : this.#chain.quorums.oneHonest;
     const replicas = this.nodes.map(
       ({ name, state, lastCode }) => `${name} ${state}${lastCode === null ? '' : ` (${lastCode})`}`,
     );
-    return new ClientError(this.#setupFault() ?? 'connect-timeout', { needed: oneHonest, replicas });
+    return new ClientError(this.#findSetupFault() ?? 'connect-timeout', { needed: oneHonest, replicas });
   }
 
   /** Returns the fault if so many of the given addresses have one that the rest cannot be enough. */
-  #setupFault() {
-    const given = this.#isFollower ? this.#sources : this.#connections;
+  #findSetupFault() {
+    const given = this.#hasOnlySources ? this.#sources : this.#connections;
     const faults = given.flatMap(({ lastCode }) => setupFaultOf(lastCode) ?? []);
-    const needed = this.#isFollower ? 1 : this.#chain.quorums.oneHonest;
+    const needed = this.#hasOnlySources ? 1 : this.#chain.quorums.oneHonest;
     return given.length - faults.length < needed ? faults[0] : undefined;
   }
 
@@ -358,7 +368,7 @@ export class Client {
    * @throws {@link ClientError} with a code of {@link Client.find}.
    */
   send(prepared: Prepared): Promise<OrderStatus> {
-    return this.#sender.send(this, prepared, this.#judges, this.#settings.retryMs);
+    return this.#preparedSender.send(this, prepared, this.#refusalQuorum, this.#settings.retryMs);
   }
 
   /**
@@ -370,18 +380,22 @@ export class Client {
    *   read.
    */
   find(digest: string, validity: Validity = { signedAt: 0, validUntil: Infinity }): Promise<OrderStatus> {
-    return search(this, digest, validity, this.#chain.height);
+    return searchLogForBundle(this, digest, validity, this.#chain.height);
   }
 
   /** Returns a promise that `run` settles. If `run` throws, the promise rejects. */
-  #enqueue<R>(run: (resolve: (value: R) => void, reject: (error: ClientError) => void) => void): Promise<R> {
+  #runIfMaySubmit<R>(run: (resolve: (value: R) => void, reject: (error: ClientError) => void) => void): Promise<R> {
     if (this.#closed) return Promise.reject(closedError(this.epochs));
     if (!this.#maySubmit) return Promise.reject(new ClientError('no-key'));
     return new Promise(run);
   }
 
-  #submit<R>(push: (waiter: Waiter) => void, view: Shape<R>, options?: { wait?: string }): Promise<R | Accepted<R>> {
-    return this.#enqueue((resolve, reject) => {
+  #submit<R>(
+    push: (waiter: Waiter) => void,
+    view: ReceiptFactory<R>,
+    options?: { wait?: string },
+  ): Promise<R | Accepted<R>> {
+    return this.#runIfMaySubmit((resolve, reject) => {
       checkSubmitOptions(options);
       if (options?.wait !== 'accepted') return push(new CommittedWaiter<R>(view, resolve, reject));
 
@@ -395,7 +409,7 @@ export class Client {
           },
           fail,
         );
-        waiter.accepted = (replica) => resolve({ replica, committed });
+        waiter.onAccepted = (replica) => resolve({ replica, committed });
         push(waiter);
       });
 
@@ -415,7 +429,14 @@ export class Client {
    */
   follow(request: FollowRequest): FollowStream {
     if (this.#closed) throw closedError(this.epochs);
-    refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true, source: true, onStatus: true });
+    refuseUnknownOptions(request, {
+      from: true,
+      to: true,
+      headersOnly: true,
+      after: true,
+      source: true,
+      onStatus: true,
+    });
 
     const { source } = request;
     const sources = this.#sources.filter(({ name }) => source === undefined || name === source);
@@ -429,13 +450,13 @@ export class Client {
         chain: this.#chain,
         connections: source === undefined ? this.#connections : [],
         sources,
-        dial: ({ member, name, url, expected }, events) =>
-          this.#connection({ member, name, url, publicKey: expected }, events),
-        outdated: (connection) => this.#outdated(connection),
-        overheard: (connection, message) => this.#overhear(connection, message),
-        certified: () => this.#learnt(),
-        late: ({ name }, nextDeadlineMs) => this.#emitter.emit('late', { replica: name, nextDeadlineMs }),
-        ended: (each) => this.#streams.delete(each),
+        createConnection: ({ member, name, url, expected }, events) =>
+          this.#createConnection({ member, name, url, publicKey: expected }, events),
+        onNewerEpoch: (connection) => this.#onNewerEpoch(connection),
+        onOtherMessage: (connection, message) => this.#onHeadOrEpochs(connection, message),
+        onCertificate: () => this.#onChainProgress(),
+        onDeadlineMissed: ({ name }, nextDeadlineMs) => this.#emitter.emit('late', { replica: name, nextDeadlineMs }),
+        onStreamEnded: (each) => this.#streams.delete(each),
       },
       request,
     );
@@ -451,8 +472,8 @@ export class Client {
    * @throws {@link ClientError} `position-invalid`, `position-foreign`, or a code of {@link Client.follow}.
    */
   deliver(request: DeliverRequest): AsyncGenerator<DeliveredTransaction, void> {
-    refuseUnknown(request, { after: true, to: true, onStatus: true });
-    return deliver(this, request);
+    refuseUnknownOptions(request, { after: true, to: true, onStatus: true });
+    return deliverTransactions(this, request);
   }
 
   /**
@@ -470,7 +491,7 @@ export class Client {
       throw new ClientError('receipt-invalid');
 
     const { epoch, height } = header;
-    const end = this.epochs.endOf(epoch);
+    const end = this.epochs.endBlockOf(epoch);
     if (end === undefined || height === end.height) return receipt;
     if (height > end.height) throw new ClientError('history-fork', { height });
 
@@ -510,8 +531,8 @@ export class Client {
    * Reports each node's answers to bundles, also to those that this client has not signed.
    * @internal
    */
-  onAdmission(listener: Sender['admission']): void {
-    this.#sender.listeners.add(listener);
+  onAdmission(listener: PreparedBundleSender['onAdmission']): void {
+    this.#preparedSender.listeners.add(listener);
   }
 
   /** Returns the state of the connection to each member and source, with the head that each one claims. */
@@ -539,24 +560,24 @@ export class Client {
     clearInterval(this.#ticker);
 
     const error = closedError(this.epochs);
-    this.#ready?.reject(error);
+    this.#pendingConnect?.reject(error);
     this.#pipeline.close(error);
     for (const stream of [...this.#streams]) stream.fail(error);
 
-    this.#learner.close();
+    this.#epochLearner.close();
     for (const connection of this.nodes) connection.close();
     return Promise.resolve();
   }
 
   // ---- members, of this epoch and the next --------------------------------------------------------------------------
 
-  #connection(
+  #createConnection(
     to: Pick<ConnectionOptions, 'member' | 'name' | 'url' | 'publicKey'>,
     events: ConnectionEvents,
   ): ReplicaConnection {
     return new ReplicaConnection({
       ...to,
-      epoch: () => this.#chain.document,
+      currentEpoch: () => this.#chain.document,
       settings: this.#settings,
       crypto: this.#crypto,
       signer: this.#maySubmit ? this.#signer : undefined,
@@ -568,19 +589,19 @@ export class Client {
    * [EPO-25] Keeps the connections to members that stay.
    * The caller's address is used until a later epoch names another.
    */
-  #reconnect(): void {
+  #updateMemberConnections(): void {
     const before = this.#connections.splice(0);
     for (const member of mainMembers(this.epochs.last)) {
       const { name, address } = member;
-      const given = this.#given.get(name);
-      const url = addressOf(address, given);
+      const given = this.#givenAddresses.get(name);
+      const url = chooseDialAddress(address, given);
       // In the first epoch, use only the replicas that the caller gave.
       if (url === undefined || (given === undefined && this.epochs.last.epoch === 0)) continue;
 
-      const kept = before.find(
-        (connection) => connection.url === url && connection.name === name && connection.enter(member),
+      const reused = before.find(
+        (connection) => connection.url === url && connection.name === name && connection.tryUpdateMember(member),
       );
-      this.#connections.push(kept ?? this.#connection({ member, name, url }, this.#connectionEvents));
+      this.#connections.push(reused ?? this.#createConnection({ member, name, url }, this.#connectionEvents));
     }
 
     for (const connection of before) if (!this.#connections.includes(connection)) connection.close();
@@ -589,130 +610,132 @@ export class Client {
   /** [EPO-18] Switches to the members of the latest epoch, learned from epoch proofs or from the blocks of a stream. */
   #enterEpoch(): void {
     const { epoch, members } = this.epochs.last;
-    const forked = this.#chain.enter();
+    const forked = this.#chain.enterLatestEpoch();
     if (forked !== null) {
       this.#knownHeight = this.#chain.height;
       this.#emitter.emit('fork', { epoch: forked.epoch, height: forked.height });
     }
 
-    this.#reconnect();
+    this.#updateMemberConnections();
     for (const connection of this.#connections) connection.start();
-    for (const stream of this.#streams) stream.enter();
-    this.#pipeline.enter();
+    for (const stream of this.#streams) stream.enterEpoch();
+    this.#pipeline.enterEpoch();
 
     this.#emitter.emit('epoch', { epoch, members: members.map(({ name }) => name) });
     this.#emitter.emit('view', { view: this.#chain.view, primary: this.head().primary });
     this.#knownView = this.#chain.view;
-    this.#checkReady();
+    this.#maybeFinishConnect();
   }
 
   /** Handles a block of an unknown epoch from `connection`. If that is null, the epoch is known but not entered yet. */
-  #outdated(connection: ReplicaConnection | null): void {
-    if (connection === null) return this.#learnt();
+  #onNewerEpoch(connection: ReplicaConnection | null): void {
+    if (connection === null) return this.#onChainProgress();
     const { name, url, open, expected } = connection;
     // [AUTH-10] A known key gets in ahead of strangers, but only a node that has proved the expected key may see it.
     const isProved = this.#maySubmit && open && expected !== undefined;
-    this.#learner.ask(name, isProved ? { url, expected, signer: this.#signer } : { url });
+    this.#epochLearner.requestEpochs(name, isProved ? { url, expected, signer: this.#signer } : { url });
   }
 
   /** [WIRE-35] Handles epoch proofs. They arrive before anything that the new members have signed. */
-  #prove(connection: ReplicaConnection, proofs: readonly Bytes[]): void {
-    const refused = learnProofs(this.epochs, proofs);
-    if (refused?.code === 'certificate-epoch') return this.#outdated(connection);
-    if (refused !== null && this.epochs.beyond === null) return connection.suspect(refused.code);
-    this.#learnt();
+  #onEpochProofs(connection: ReplicaConnection, proofs: readonly Bytes[]): void {
+    const refused = addNewEpochProofs(this.epochs, proofs);
+    if (refused?.code === 'certificate-epoch') return this.#onNewerEpoch(connection);
+    if (refused !== null && this.epochs.beyond === null) return connection.disconnectAsFaulty(refused.code);
+    this.#onChainProgress();
   }
 
-  get #isFollower(): boolean {
-    return this.#given.size === 0;
+  get #hasOnlySources(): boolean {
+    return this.#givenAddresses.size === 0;
   }
 
   /** [RLY-7] Returns the nodes whose refusals count, and how many of them must agree. */
-  readonly #judges = (): Judges => {
-    if (!this.#isFollower) return { nodes: this.#connections, needed: this.#chain.quorums.oneHonest, areMembers: true };
+  readonly #refusalQuorum = (): RefusalQuorum => {
+    if (!this.#hasOnlySources)
+      return { nodes: this.#connections, needed: this.#chain.quorums.oneHonest, areMembers: true };
     const nodes = this.#sources.filter(({ open }) => open);
     return { nodes, needed: Math.max(1, nodes.length), areMembers: false };
   };
 
   /** Returns the handlers for nodes that are not members. Only the certified part of their heads counts. */
-  #sourceEvents(): ConnectionEvents {
-    const message = (connection: ReplicaConnection, said: GatewayMessage) => {
-      if (said.kind === 'admissions' || said.kind === 'receipts') return this.#message(connection, said);
-      this.#overhear(connection, said);
-      this.#pipeline.retarget();
-      this.#checkReady();
+  #createSourceHandlers(): ConnectionEvents {
+    const message = (connection: ReplicaConnection, received: GatewayMessage) => {
+      if (received.kind === 'admissions' || received.kind === 'receipts') return this.#onMessage(connection, received);
+      this.#onHeadOrEpochs(connection, received);
+      this.#pipeline.updateTargetsAndResend();
+      this.#maybeFinishConnect();
     };
-    return { ...this.#connectionEvents, message };
+    return { ...this.#connectionEvents, onMessage: message };
   }
 
-  #overhear(connection: ReplicaConnection, message: GatewayMessage): void {
-    if (message.kind === 'epochs') return this.#prove(connection, message.proofs);
+  #onHeadOrEpochs(connection: ReplicaConnection, message: GatewayMessage): void {
+    if (message.kind === 'epochs') return this.#onEpochProofs(connection, message.proofs);
     if (message.kind !== 'head') return;
-    if (connection.member !== null) return this.#hear(connection, message);
+    if (connection.member !== null) return this.#onMemberHead(connection, message);
 
     if (message.epoch > this.#chain.epoch) return;
-    const code = this.#chain.hearCertificate(message);
-    if (code !== undefined) connection.suspect(code);
-    else this.#learnt();
+    const code = this.#chain.verifyAndRecordHead(message);
+    if (code !== undefined) connection.disconnectAsFaulty(code);
+    else this.#onChainProgress();
   }
 
   // ---- what happens on the connections ------------------------------------------------------------------------------
 
-  #opened(connection: ReplicaConnection): void {
+  #onConnected(connection: ReplicaConnection): void {
     this.#emitter.emit('connected', { replica: connection.name });
   }
 
-  #ended(connection: ReplicaConnection, code: string): void {
+  #onDisconnected(connection: ReplicaConnection, code: string): void {
     this.#emitter.emit('disconnected', { replica: connection.name, code });
-    this.#pipeline.retarget();
+    this.#pipeline.updateTargetsAndResend();
   }
 
-  #message(connection: ReplicaConnection, message: GatewayMessage): void {
+  #onMessage(connection: ReplicaConnection, message: GatewayMessage): void {
     switch (message.kind) {
       case 'admissions':
-        for (const admission of message.admissions) this.#pipeline.admission(connection, admission);
-        for (const admission of message.admissions) this.#sender.admission(connection, admission);
+        for (const admission of message.admissions) this.#pipeline.onAdmission(connection, admission);
+        for (const admission of message.admissions) this.#preparedSender.onAdmission(connection, admission);
         return;
       case 'receipts':
-        this.#pipeline.receipts(connection, message);
-        return this.#learnt();
+        this.#pipeline.onReceipts(connection, message);
+        return this.#onChainProgress();
       case 'head':
-        return this.#hear(connection, message);
+        return this.#onMemberHead(connection, message);
       case 'epochs':
-        return this.#prove(connection, message.proofs);
+        return this.#onEpochProofs(connection, message.proofs);
       case 'follow-blocks':
       case 'follow-end':
       case 'checkpoint-here':
       case 'state-here':
         // The client never requests these on this connection.
-        return connection.suspect('follow-unasked');
+        return connection.disconnectAsFaulty('follow-unasked');
     }
   }
 
-  #hear(connection: ReplicaConnection, message: Extract<GatewayMessage, { kind: 'head' }>): void {
-    const code = this.#chain.hear(connection.id, message);
-    if (code !== undefined) return connection.suspect(code);
-    this.#learnt();
-    this.#pipeline.retarget();
-    this.#checkReady();
+  #onMemberHead(connection: ReplicaConnection, message: Extract<GatewayMessage, { kind: 'head' }>): void {
+    const code = this.#chain.recordReportedHead(connection.id, message);
+    if (code !== undefined) return connection.disconnectAsFaulty(code);
+    this.#onChainProgress();
+    this.#pipeline.updateTargetsAndResend();
+    this.#maybeFinishConnect();
   }
 
   /**
    * [EPO-30] Ends `connect` when enough replicas have reported their heads. Also waits briefly for the others: they may
    * know a later epoch, in which the first answers prove nothing.
    */
-  #checkReady(): void {
-    if (this.#ready === null) return;
+  #maybeFinishConnect(): void {
+    if (this.#pendingConnect === null) return;
 
     const { epoch, quorums } = this.#chain;
-    const [connections, needed] = this.#isFollower ? [this.#sources, 1] : [this.#connections, quorums.oneHonest];
-    const heard = connections.filter(({ claim }) => claim !== null && claim.epoch <= epoch);
-    const isSettled = connections.every((connection) => heard.includes(connection) || connection.lastCode !== null);
-    if (heard.length >= needed && (isSettled || performance.now() >= this.#ready.patientUntil)) this.#ready.resolve();
+    const [connections, needed] = this.#hasOnlySources ? [this.#sources, 1] : [this.#connections, quorums.oneHonest];
+    const answered = connections.filter(({ claim }) => claim !== null && claim.epoch <= epoch);
+    const isSettled = connections.every((connection) => answered.includes(connection) || connection.lastCode !== null);
+    if (answered.length >= needed && (isSettled || performance.now() >= this.#pendingConnect.waitForAllUntil))
+      this.#pendingConnect.resolve();
   }
 
   /** Enters a newly proved epoch, and emits the events for a higher head or view. Closes at unknown rules. */
-  #learnt(): void {
+  #onChainProgress(): void {
     if (this.epochs.beyond !== null) return void this.close();
     if (this.#closed) return;
     if (this.epochs.last.epoch > this.#chain.epoch) this.#enterEpoch();
@@ -732,14 +755,15 @@ export class Client {
 
   /** Lets every part check its deadlines. */
   #tick(): void {
-    if (this.#ready !== null && this.#setupFault()) this.#ready.reject(this.#unreachable());
+    if (this.#pendingConnect !== null && this.#findSetupFault()) this.#pendingConnect.reject(this.#connectError());
     const now = performance.now();
-    this.#checkReady();
+    this.#maybeFinishConnect();
 
     const { headIntervalMs } = this.#settings;
     // A receipt also proves a head. Streams compare the heads of all replicas, to notice one that withholds blocks.
-    const isInformed = now - this.#pipeline.receiptAt < 2 * headIntervalMs && this.#streams.size === 0;
-    for (const connection of this.nodes) connection.tick(now, headIntervalMs * (isInformed ? informedHeadFactor : 1));
+    const hasRecentReceipt = now - this.#pipeline.receiptAt < 2 * headIntervalMs && this.#streams.size === 0;
+    for (const connection of this.nodes)
+      connection.tick(now, headIntervalMs * (hasRecentReceipt ? informedHeadFactor : 1));
 
     this.#pipeline.tick(now);
     for (const stream of this.#streams) stream.tick(now);

@@ -11,23 +11,29 @@ import type { Crypto } from '../crypto/provider.ts';
 import { KeyError } from '../keys/errors.ts';
 import { openKeyFile } from '../keys/key-file.ts';
 import { SEED_BYTES, SecretKey } from '../keys/keypair.ts';
-import { mainsOf, quorumsOf } from '../protocol/base/modes.ts';
-import { SeenSignatures, verifyOnce } from '../protocol/base/seen.ts';
+import { mainMemberIds, quorumsOf } from '../protocol/base/modes.ts';
+import { SeenSignatures, verifyCached } from '../protocol/base/seen.ts';
 import type { Epoch } from '../protocol/base/types.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import type { ReplicaAddress, SourceAddress } from './addresses.ts';
 import { Client } from './client.ts';
-import { ClientError, refuseUnknown } from './errors.ts';
-import { accepting, readGenesis } from './genesis.ts';
-import { askAll, Deadline } from './net/deadline.ts';
+import { ClientError, refuseUnknownOptions } from './errors.ts';
+import { readGenesis, withAcceptedRecoveries } from './genesis.ts';
+import { AdaptiveDeadline, queryAllWithRetry } from './net/deadline.ts';
 import { FIRST_ANSWER_MS } from './net/dial-times.ts';
-import { isLate, isRecovered, learnDeadline, learnEpochs, learnEpochsInTurn } from './net/epochs.ts';
-import { type ClientOptions, type Settings, settingsOf } from './options.ts';
+import {
+  detectUnknownRecovery,
+  isLate,
+  learnEpochs,
+  learnEpochsWithDeadline,
+  newEpochQueryDeadline,
+} from './net/epochs.ts';
+import { type ClientOptions, resolveClientSettings, type Settings } from './options.ts';
 
-const seen = new SeenSignatures(1_024);
+const verifiedSignatures = new SeenSignatures(1_024);
 /** A head that has not moved is verified once. So is a certificate that many clients of one process receive. */
-const remembering: Crypto = { ...native, verify: (...signed) => verifyOnce(native, seen, ...signed) };
+const cachingCrypto: Crypto = { ...native, verify: (...signed) => verifyCached(native, verifiedSignatures, ...signed) };
 
 export interface ConnectRequest {
   /** The genesis, or the bytes of its document. Every proof is checked against it. */
@@ -88,7 +94,7 @@ export interface ConnectRequest {
  * ```
  */
 export async function connect(request: ConnectRequest): Promise<Client> {
-  refuseUnknown(request, {
+  refuseUnknownOptions(request, {
     genesis: true,
     recoveries: true,
     epochs: true,
@@ -101,37 +107,38 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     signal: true,
   });
 
-  const key = await keyOf(request);
-  const { replicas, sources = [], crypto = remembering, options = {} } = request;
+  const key = await loadSecretKey(request);
+  const { replicas, sources = [], crypto = cachingCrypto, options = {} } = request;
   if (sources.some(({ publicKey }) => publicKey !== undefined && fromHex(publicKey)?.length !== 32))
     throw new ClientError('option-invalid', { option: 'sources.publicKey' });
 
-  const genesis = accepting(
-    isParsed(request.genesis) ? request.genesis : readGenesis(crypto, request.genesis),
+  const genesis = withAcceptedRecoveries(
+    isParsedGenesis(request.genesis) ? request.genesis : readGenesis(crypto, request.genesis),
     request.recoveries,
   );
   const epochs = request.epochs ?? new EpochChain({ genesis, crypto });
-  const settings = settingsOf(options, epochs.last.parameters);
+  const settings = resolveClientSettings(options, epochs.last.parameters);
 
   const given = epochs.last.epoch;
-  if (replicas.length > 0 || sources.length === 0) await knowMembers({ epochs, replicas, settings, crypto });
+  if (replicas.length > 0 || sources.length === 0) await checkGivenReplicas({ epochs, replicas, settings, crypto });
   request.signal?.throwIfAborted();
 
   const client = new Client({ genesis, epochs, settings, crypto, key, replicas, sources });
   request.signal?.addEventListener('abort', () => void client.close());
   try {
-    const unready = await client.ready().catch((error: unknown) => error);
+    const connectError = await client.ready().catch((error: unknown) => error);
     request.signal?.throwIfAborted();
 
     const known = { epochs, replicas: [...replicas, ...sources], settings, crypto };
     if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.
-    if (epochs.last.epoch > given) await compareEpochs(known, given);
+    if (epochs.last.epoch > given) await checkForEpochFork(known, given);
 
-    const talk = { epochs, crypto, openSocket: settings.openSocket, timeoutMs: firstAnswerMs(settings) };
+    const queryOptions = { epochs, crypto, openSocket: settings.openSocket, timeoutMs: firstAnswerMs(settings) };
     const urls = known.replicas.map(({ url }) => url);
-    if (unready !== undefined && (await isRecovered(urls, talk))) throw new ClientError('recovery-unknown');
-    if (unready !== undefined) throw unready;
+    if (connectError !== undefined && (await detectUnknownRecovery(urls, queryOptions)))
+      throw new ClientError('recovery-unknown');
+    if (connectError !== undefined) throw connectError;
   } catch (error) {
     await client.close();
     throw error;
@@ -143,9 +150,9 @@ export async function connect(request: ConnectRequest): Promise<Client> {
 const firstAnswerMs = ({ connectTimeoutMs }: Settings): number =>
   Math.max(connectTimeoutMs / 8, Math.min(FIRST_ANSWER_MS, connectTimeoutMs / 2));
 
-const isParsed = (genesis: Genesis | Bytes): genesis is Genesis => 'chainId' in Object(genesis);
+const isParsedGenesis = (genesis: Genesis | Bytes): genesis is Genesis => 'chainId' in Object(genesis);
 
-async function keyOf({ key, passphrase }: ConnectRequest): Promise<SecretKey | undefined> {
+async function loadSecretKey({ key, passphrase }: ConnectRequest): Promise<SecretKey | undefined> {
   if (key === undefined || key instanceof SecretKey) return key;
   if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw new ClientError('key-invalid');
   if (typeof key !== 'string' && key.length === SEED_BYTES) return SecretKey.fromSeed(key);
@@ -157,7 +164,7 @@ async function keyOf({ key, passphrase }: ConnectRequest): Promise<SecretKey | u
   }
 }
 
-interface Knowing {
+interface DiscoveryContext {
   readonly epochs: EpochChain;
   readonly replicas: readonly ReplicaAddress[];
   readonly settings: Settings;
@@ -168,15 +175,15 @@ interface Knowing {
  * Checks the given replicas. An unknown name may belong to a later epoch,
  * so the given addresses are asked for epoch proofs.
  */
-async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Promise<void> {
+async function checkGivenReplicas({ epochs, replicas, settings, crypto }: DiscoveryContext): Promise<void> {
   const { openSocket } = settings;
-  const deadline = learnDeadline(settings, settings.connectTimeoutMs);
-  const problem = () => {
+  const deadline = newEpochQueryDeadline(settings, settings.connectTimeoutMs);
+  const findReplicaError = () => {
     const { members, protocol } = epochs.last;
-    const stranger = replicas.find(({ name }) => !isKnown(epochs, name));
+    const stranger = replicas.find(({ name }) => !isMemberOfAnyEpoch(epochs, name));
     if (stranger !== undefined) return new ClientError('unknown-replica', { name: stranger.name });
 
-    const mains = mainsOf({ protocol, members }).map((id) => members[id]?.name);
+    const mains = mainMemberIds({ protocol, members }).map((id) => members[id]?.name);
     const given = replicas.filter(({ name }) => mains.includes(name)).length;
     const { oneHonest } = quorumsOf({ protocol, members });
     return given >= oneHonest || (epochs.last.epoch > 0 && replicas.length > 0)
@@ -184,31 +191,34 @@ async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Pro
       : new ClientError('too-few-replicas', { given, needed: oneHonest });
   };
 
-  if (problem() === null) return;
+  if (findReplicaError() === null) return;
   for (const { url } of replicas) {
-    await learnEpochsInTurn({ url, epochs, crypto, openSocket }, deadline);
-    if (problem() === null) return;
+    await learnEpochsWithDeadline({ url, epochs, crypto, openSocket }, deadline);
+    if (findReplicaError() === null) return;
   }
 
-  const still = problem();
-  if (still !== null) throw still;
+  const remainingError = findReplicaError();
+  if (remainingError !== null) throw remainingError;
 }
 
 /**
  * [EPO-31] Compares the epochs learned above `given` with those of every node, because old keys can sign a second
  * history. The epochs that the caller gave are never questioned.
  */
-async function compareEpochs({ epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
+async function checkForEpochFork(
+  { epochs, replicas, settings, crypto }: DiscoveryContext,
+  given: Epoch,
+): Promise<void> {
   const { openSocket } = settings;
   // Nodes that are down must not hold up a new client for long.
-  const deadline = new Deadline(firstAnswerMs(settings), settings.connectTimeoutMs / 2);
-  const ask = async ({ name, url }: ReplicaAddress, timeoutMs: number) => {
+  const deadline = new AdaptiveDeadline(firstAnswerMs(settings), settings.connectTimeoutMs / 2);
+  const checkNode = async ({ name, url }: ReplicaAddress, timeoutMs: number) => {
     const { fork, code } = await learnEpochs({ url, epochs, crypto, openSocket, timeoutMs });
     if (fork !== null && fork > given) throw new ClientError('epoch-fork', { epoch: fork, replica: name });
     return { code };
   };
-  await askAll(replicas, deadline, ask, isLate);
+  await queryAllWithRetry(replicas, deadline, checkNode, isLate);
 }
 
-const isKnown = (epochs: EpochChain, name: string): boolean =>
+const isMemberOfAnyEpoch = (epochs: EpochChain, name: string): boolean =>
   epochs.documents.some(({ members }) => members.some((member) => member.name === name));

@@ -62,7 +62,7 @@ export function addEpochsFile(chain: EpochChain, bytes: Bytes): EpochChain | Epo
         problem: `epoch ${beyond.epoch} has rules ${beyond.rules}: install a later version`,
         beyond,
       };
-    if ('refused' in known) return problemOf(proof, known, epoch);
+    if ('refused' in known) return describeRefusedProof(proof, known, epoch);
     // Otherwise a source could have one valid proof verified thousands of times.
     if (known.epoch !== epoch) return malformed(`record ${epoch} proves epoch ${known.epoch}`);
     at += length;
@@ -83,7 +83,7 @@ export function epochsFileLimit(chain: EpochChain): SizeLimit {
   };
 }
 
-function problemOf(bytes: Bytes, refusal: VerifyRefusal, epoch: number): EpochsFileProblem {
+function describeRefusedProof(bytes: Bytes, refusal: VerifyRefusal, epoch: number): EpochsFileProblem {
   const proof = decodeEpochProof(native.sha256, bytes);
   const isForged = !('refused' in proof) && isForgedEnd(native.sha256, proof, refusal);
   return { refused: refusal.refused, problem: `epoch ${epoch}: ${refusal.field}`, ...(isForged && { forged: epoch }) };

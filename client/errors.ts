@@ -174,7 +174,10 @@ export class ClientError extends Error {
 /**
  * Throws ClientError 'option-unknown' if `given` has a name that `known` lacks. The compiler keeps `known` complete.
  */
-export function refuseUnknown<T extends object>(given: T | undefined, known: Record<keyof NoInfer<T>, unknown>): void {
+export function refuseUnknownOptions<T extends object>(
+  given: T | undefined,
+  known: Record<keyof NoInfer<T>, unknown>,
+): void {
   for (const option in given)
     if (!Object.hasOwn(known, option)) throw new ClientError('option-unknown', { option, known: Object.keys(known) });
 }

@@ -8,10 +8,10 @@ import type { Crypto } from '../crypto/provider.ts';
 import { asHash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { EpochChain, type ProvenTransaction, verifyTransactionReceipt } from '../protocol/verify/verify.ts';
-import { ClientError, refuseUnknown } from './errors.ts';
+import { ClientError, refuseUnknownOptions } from './errors.ts';
 
 /** [REC-23] Returns the genesis with these recovery hashes added. */
-export function accepting(genesis: Genesis, recoveries: readonly string[] = []): Genesis {
+export function withAcceptedRecoveries(genesis: Genesis, recoveries: readonly string[] = []): Genesis {
   if (recoveries.length === 0) return genesis;
   const hashes = recoveries.map((hash) => fromHex(hash));
   if (hashes.some((hash) => hash?.length !== 32)) throw new ClientError('option-invalid', { option: 'recoveries' });
@@ -34,7 +34,7 @@ export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
  * [PRF-1] Adds consecutive epoch proofs. Returns the code of the first invalid one, or null.
  * A proof of a known epoch is verified too, unless it has the very bytes that were verified before.
  */
-export function addInOrder(epochs: EpochChain, proofs: readonly Bytes[]): string | null {
+export function addEpochProofsInOrder(epochs: EpochChain, proofs: readonly Bytes[]): string | null {
   let last: number | undefined;
   for (const bytes of proofs) {
     const same = epochs.proofs[last ?? 0];
@@ -71,12 +71,15 @@ export function verifyReceipt(
   genesisBytes: Bytes,
   options: { readonly recoveries?: readonly string[]; readonly epochs?: EpochChain | readonly Bytes[] } = {},
 ): ProvenTransaction {
-  refuseUnknown(options, { recoveries: true, epochs: true });
-  const genesis = accepting(readGenesis(native, genesisBytes), options.recoveries);
+  refuseUnknownOptions(options, { recoveries: true, epochs: true });
+  const genesis = withAcceptedRecoveries(readGenesis(native, genesisBytes), options.recoveries);
 
   const { epochs: known = [] } = options;
   const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto: native });
-  if (!equalBytes(epochs.last.chainId, genesis.chainId) || addInOrder(epochs, known instanceof EpochChain ? [] : known))
+  if (
+    !equalBytes(epochs.last.chainId, genesis.chainId) ||
+    addEpochProofsInOrder(epochs, known instanceof EpochChain ? [] : known)
+  )
     throw new ClientError('option-invalid', { option: 'epochs' });
 
   const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });

@@ -1,9 +1,9 @@
 // Every option of a client, with its default, unit and range. Nothing that matters is left to a library's default.
-// `settingsOf` turns the caller's options into complete settings; some defaults follow the chain's parameters.
+// `resolveClientSettings` turns the caller's options into complete settings; some defaults follow the chain's parameters.
 // An unknown option is an error, so that a misspelt name cannot silently leave the default in force.
 
 import type { Parameters } from '../protocol/chain/genesis.ts';
-import { ClientError, refuseUnknown } from './errors.ts';
+import { ClientError, refuseUnknownOptions } from './errors.ts';
 import { type OpenSocket, openWebSocket } from './net/socket.ts';
 
 export interface ClientOptions {
@@ -73,22 +73,22 @@ export type Settings = Required<Omit<ClientOptions, 'session'>> & Pick<ClientOpt
 /** Throws ClientError 'option-unknown' or 'option-invalid'. */
 export function checkSubmitOptions(options: { readonly wait?: string } | undefined): void {
   if (options === undefined) return;
-  refuseUnknown(options, { wait: true });
+  refuseUnknownOptions(options, { wait: true });
   const known = ['committed', 'accepted'];
   if (!known.includes(options.wait ?? 'committed')) throw new ClientError('option-invalid', { option: 'wait', known });
 }
 
 /** Throws ClientError 'option-unknown' or 'option-invalid'. */
-export function settingsOf(options: ClientOptions, parameters: Parameters): Settings {
+export function resolveClientSettings(options: ClientOptions, parameters: Parameters): Settings {
   const { validUntilHorizon, viewTimeoutMs, window, bundleTransactionsMax: transactionsMax } = parameters;
-  const integer = (name: keyof ClientOptions, fallback: number, min: number, max: number): number => {
+  const readIntegerOption = (name: keyof ClientOptions, fallback: number, min: number, max: number): number => {
     const value = options[name] ?? fallback;
     if (typeof value === 'number' && Number.isSafeInteger(value) && value >= min && value <= max) return value;
     throw new ClientError('option-invalid', { option: name, min, max });
   };
 
-  const retryMs = integer('retryMs', Math.max(500, 2 * viewTimeoutMs), 1, 3_600_000);
-  const reconnectMs = integer('reconnectMs', 50, 1, 3_600_000);
+  const retryMs = readIntegerOption('retryMs', Math.max(500, 2 * viewTimeoutMs), 1, 3_600_000);
+  const reconnectMs = readIntegerOption('reconnectMs', 50, 1, 3_600_000);
   const { session } = options;
   if (session !== undefined) {
     const { id, firstSequence } = session;
@@ -97,29 +97,34 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
   }
 
   const settings = {
-    connectTimeoutMs: integer('connectTimeoutMs', 10_000, 1, 3_600_000),
+    connectTimeoutMs: readIntegerOption('connectTimeoutMs', 10_000, 1, 3_600_000),
     reconnectMs,
-    reconnectMsMax: integer('reconnectMsMax', Math.max(5_000, reconnectMs), reconnectMs, 3_600_000),
-    suspicionMs: integer('suspicionMs', 60_000, 0, 86_400_000),
-    headIntervalMs: integer('headIntervalMs', 1_000, 1, 3_600_000),
-    silenceMsMax: integer('silenceMsMax', 10_000, 1, 3_600_000),
+    reconnectMsMax: readIntegerOption('reconnectMsMax', Math.max(5_000, reconnectMs), reconnectMs, 3_600_000),
+    suspicionMs: readIntegerOption('suspicionMs', 60_000, 0, 86_400_000),
+    headIntervalMs: readIntegerOption('headIntervalMs', 1_000, 1, 3_600_000),
+    silenceMsMax: readIntegerOption('silenceMsMax', 10_000, 1, 3_600_000),
     retryMs,
-    escalateMs: integer('escalateMs', Math.max(50, Math.floor(viewTimeoutMs / 8)), 1, 3_600_000),
-    nearMs: integer('nearMs', 20, 0, 3_600_000),
-    bundleDelayMs: integer('bundleDelayMs', 2, 0, 60_000),
-    bundleTransactionsMax: integer('bundleTransactionsMax', transactionsMax, 1, transactionsMax),
-    bundlesInFlightMax: integer('bundlesInFlightMax', 128, 1, 8_192),
-    queueTransactionsMax: integer('queueTransactionsMax', 65_536, 1, 10_000_000),
-    queueBytesMax: integer('queueBytesMax', 32 << 20, 1, 2 ** 31),
+    escalateMs: readIntegerOption('escalateMs', Math.max(50, Math.floor(viewTimeoutMs / 8)), 1, 3_600_000),
+    nearMs: readIntegerOption('nearMs', 20, 0, 3_600_000),
+    bundleDelayMs: readIntegerOption('bundleDelayMs', 2, 0, 60_000),
+    bundleTransactionsMax: readIntegerOption('bundleTransactionsMax', transactionsMax, 1, transactionsMax),
+    bundlesInFlightMax: readIntegerOption('bundlesInFlightMax', 128, 1, 8_192),
+    queueTransactionsMax: readIntegerOption('queueTransactionsMax', 65_536, 1, 10_000_000),
+    queueBytesMax: readIntegerOption('queueBytesMax', 32 << 20, 1, 2 ** 31),
     // Half of the horizon, so that a replica that is slightly behind accepts the bundle too.
-    validBlocks: integer('validBlocks', Math.min(10_000, Math.floor(validUntilHorizon / 2)), 1, validUntilHorizon),
-    followBlocksMax: Math.max(2 * window, integer('followBlocksMax', 64, 1, 4_096)),
-    withholdMs: integer('withholdMs', retryMs, 1, 3_600_000),
+    validBlocks: readIntegerOption(
+      'validBlocks',
+      Math.min(10_000, Math.floor(validUntilHorizon / 2)),
+      1,
+      validUntilHorizon,
+    ),
+    followBlocksMax: Math.max(2 * window, readIntegerOption('followBlocksMax', 64, 1, 4_096)),
+    withholdMs: readIntegerOption('withholdMs', retryMs, 1, 3_600_000),
     openSocket: options.openSocket ?? openWebSocket,
     ...(session === undefined ? {} : { session }),
   };
 
-  refuseUnknown(options, { ...settings, session });
-  refuseUnknown(session, { id: true, firstSequence: true });
+  refuseUnknownOptions(options, { ...settings, session });
+  refuseUnknownOptions(session, { id: true, firstSequence: true });
   return settings;
 }

@@ -21,11 +21,11 @@ export interface ReaderPosition {
   readonly hash: Hash;
 }
 
-const prefixOf = (chainId: Bytes): string => toHex(chainId.subarray(0, 4));
+const chainIdPrefix = (chainId: Bytes): string => toHex(chainId.subarray(0, 4));
 
 /** Returns a function that gives the position after so many transactions of this block. */
-export function positionsIn({ header, hash }: Pick<Block, 'header' | 'hash'>): (count: number) => string {
-  const block = `${prefixOf(header.chainId)}-${header.epoch}-${header.height}`;
+export function positionFormatter({ header, hash }: Pick<Block, 'header' | 'hash'>): (count: number) => string {
+  const block = `${chainIdPrefix(header.chainId)}-${header.epoch}-${header.height}`;
   const hex = toHex(hash);
   return (count) => `${block}-${count}-${hex}`;
 }
@@ -33,7 +33,7 @@ export function positionsIn({ header, hash }: Pick<Block, 'header' | 'hash'>): (
 /** True if the text has the form of a position in a block. */
 export const isPosition = (text: string): boolean => POSITION.test(text);
 
-/** Returns the position in a text, or why it is none in this chain. `liesIn` must still check it against its block. */
+/** Returns the position in a text, or why it is none in this chain. `isPositionInBlock` must still check it against its block. */
 export function parsePosition(
   text: string,
   epochs: EpochChain,
@@ -49,9 +49,11 @@ export function parsePosition(
     count: Number(count),
     hash: asHash(fromHex(hash)!), // by the pattern
   };
-  return chain !== prefixOf(epochs.last.chainId) || epochs.rulesOut(position) ? 'position-foreign' : position;
+  return chain !== chainIdPrefix(epochs.last.chainId) || epochs.rulesOutBlock(position) ? 'position-foreign' : position;
 }
 
 /** True if the position is one of this block. */
-export const liesIn = (position: ReaderPosition, { header, hash }: Pick<Block, 'header' | 'hash'>): boolean =>
-  equalBytes(position.hash, hash) && position.count <= header.transactionCount;
+export const isPositionInBlock = (
+  position: ReaderPosition,
+  { header, hash }: Pick<Block, 'header' | 'hash'>,
+): boolean => equalBytes(position.hash, hash) && position.count <= header.transactionCount;

@@ -9,20 +9,20 @@ import { type Bytes, concatAll } from '../crypto/bytes.ts';
 export type SizeLimit = number | ((received: Bytes) => number);
 
 /** Returns all bytes of the stream. Returns null, and reads no further, as soon as they exceed the limit. */
-export async function readWhole(
+export async function readAllUpTo(
   chunks: AsyncIterable<Bytes> | Iterable<Bytes>,
   limit: SizeLimit,
 ): Promise<Bytes | null> {
-  const held: Bytes[] = [];
-  const currentLimit = () => (typeof limit === 'number' ? limit : limit(concatAll(held)));
+  const buffered: Bytes[] = [];
+  const currentLimit = () => (typeof limit === 'number' ? limit : limit(concatAll(buffered)));
   let bytesMax = currentLimit();
   let size = 0;
 
   for await (const chunk of chunks) {
-    held.push(chunk);
+    buffered.push(chunk);
     size += chunk.length;
     if (size > bytesMax) bytesMax = currentLimit();
     if (size > bytesMax) return null;
   }
-  return concatAll(held);
+  return concatAll(buffered);
 }

@@ -9,7 +9,7 @@ export function randomBytes(length: number): Bytes {
 }
 
 /** A session id that no other process of this key has: 53 random bits. */
-export function randomSession(): number {
+export function randomSessionId(): number {
   const bytes = randomBytes(7);
   let id = bytes[0]! & 0x1f;
   for (let i = 1; i < 7; i++) id = id * 256 + bytes[i]!;
@@ -17,11 +17,11 @@ export function randomSession(): number {
 }
 
 /** Returns a fresh query number: 53 random bits, never 0. */
-export function randomQuestion(): number {
-  return Math.max(1, randomSession());
+export function randomQueryId(): number {
+  return Math.max(1, randomSessionId());
 }
 
 /** Runs the task after all input that has already arrived is handled. */
-export const soon: (task: () => void) => void =
+export const runAtEndOfTurn: (task: () => void) => void =
   // Browsers have no setImmediate, and use a timer.
   typeof setImmediate === 'function' ? (task) => void setImmediate(task) : (task) => void setTimeout(task, 0);

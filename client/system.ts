@@ -14,7 +14,7 @@ export const isForApp = (transaction: Bytes): boolean =>
   !isControl(transaction) && !equalBytes(transaction, NO_OP) && !isGrant(transaction);
 
 /** Returns the indexes of synod's own transactions in a list, or undefined if it has none. */
-export function systemIndexes(transactions: readonly Bytes[]): number[] | undefined {
+export function systemTransactionIndexes(transactions: readonly Bytes[]): number[] | undefined {
   return transactions.every(isForApp)
     ? undefined
     : transactions.flatMap((each, index) => (isForApp(each) ? [] : index));

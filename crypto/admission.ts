@@ -18,14 +18,14 @@ const verdictsMax = 16_384;
  * Checks a key by the whole of rule (b), with @noble/ed25519. Returns 'ok' or the reason for the refusal. The subgroup
  * test takes about a millisecond for a key that is not in the cache.
  */
-export const admitKey = remembered((publicKey) => {
+export const admitKey = withVerdictCache((publicKey) => {
   const point = decodeKey(publicKey);
   if (typeof point === 'string') return point;
   return point.isTorsionFree() ? 'ok' : 'key-torsion';
 });
 
-/** Wraps `judge` with its own bounded cache. */
-export function remembered(judge: (publicKey: Bytes) => KeyVerdict): (publicKey: Bytes) => KeyVerdict {
+/** Wraps `checkKey` with its own bounded cache. */
+export function withVerdictCache(checkKey: (publicKey: Bytes) => KeyVerdict): (publicKey: Bytes) => KeyVerdict {
   const verdicts = new BoundedCache<KeyVerdict>(verdictsMax);
   return (publicKey) => {
     // Check this first. Otherwise the sender could choose the length of the cache key.
@@ -35,7 +35,7 @@ export function remembered(judge: (publicKey: Bytes) => KeyVerdict): (publicKey:
     const known = verdicts.get(id);
     if (known !== undefined) return known;
 
-    const verdict = judge(publicKey);
+    const verdict = checkKey(publicKey);
     verdicts.set(id, verdict);
     return verdict;
   };

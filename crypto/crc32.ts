@@ -13,10 +13,10 @@ export type Crc32 = (bytes: Bytes, seed?: number) => number;
 export const CASTAGNOLI = 0x82f63b78;
 
 /** Runs in every JavaScript engine (the simulator in a browser); a fifth or less of the native speed. */
-export const portableCrc32: Crc32 = crcWith(0xedb88320);
+export const portableCrc32: Crc32 = createCrc32(0xedb88320);
 
 /** The checksum of the database engines' own files. */
-export const crc32c: Crc32 = crcWith(CASTAGNOLI);
+export const crc32c: Crc32 = createCrc32(CASTAGNOLI);
 
 /** Uses node:zlib if available (Node 20.15). Avoids an import, so that this file also loads in a browser. */
 export const crc32: Crc32 = nativeCrc32() ?? portableCrc32;
@@ -29,7 +29,7 @@ function nativeCrc32(): Crc32 | undefined {
   return (bytes, seed = 0) => (bytes.length === 0 ? seed : zlib.crc32(bytes, seed));
 }
 
-function crcWith(polynomial: number): Crc32 {
+function createCrc32(polynomial: number): Crc32 {
   const table = new Uint32Array(256);
   for (let n = 0; n < 256; n++) {
     let c = n;

@@ -67,8 +67,8 @@ export async function encrypt(options: EncryptOptions): Promise<Envelope> {
   const { secret, passphrase, context, cost = defaultCost, allowWeakCost = false } = options;
   if (secret.length === 0 || secret.length > secretBytesMax)
     throw new RangeError('encrypt: secret of 1 to 65,536 bytes');
-  if (!isPassphrase(passphrase)) throw new Error('encrypt: passphrase empty or not well formed');
-  if (!isCost(cost, allowWeakCost)) throw new RangeError('encrypt: cost');
+  if (!isValidPassphrase(passphrase)) throw new Error('encrypt: passphrase empty or not well formed');
+  if (!isAllowedCost(cost, allowWeakCost)) throw new RangeError('encrypt: cost');
 
   const salt = randomBytes(SALT_BYTES);
   const nonce = randomBytes(NONCE_BYTES);
@@ -91,7 +91,7 @@ export async function encrypt(options: EncryptOptions): Promise<Envelope> {
   }
 }
 
-export interface OpenOptions {
+export interface DecryptOptions {
   readonly passphrase: string;
   readonly context: string;
   /** Tests only. Default false. */
@@ -102,15 +102,15 @@ export interface OpenOptions {
  * Decrypts an envelope, and returns the secret or a refusal. The caller should fill the secret with zeros after use.
  * @param envelope parsed JSON of unknown origin
  */
-export async function open(
+export async function decryptEnvelope(
   envelope: unknown,
-  { passphrase, context, allowWeakCost = false }: OpenOptions,
+  { passphrase, context, allowWeakCost = false }: DecryptOptions,
 ): Promise<{ readonly secret: Bytes } | { readonly refused: DecryptRefusal }> {
   const parsed = parseEnvelope(envelope);
   if (parsed === undefined) return { refused: 'decrypt-format' };
   const { header, salt, nonce, encrypted } = parsed;
-  if (!isCost(header.kdf, allowWeakCost)) return { refused: 'decrypt-cost' };
-  if (!isPassphrase(passphrase)) return { refused: 'decrypt-wrong-passphrase-or-damaged' };
+  if (!isAllowedCost(header.kdf, allowWeakCost)) return { refused: 'decrypt-cost' };
+  if (!isValidPassphrase(passphrase)) return { refused: 'decrypt-wrong-passphrase-or-damaged' };
 
   const key = await deriveKey(passphrase, salt, header.kdf);
   try {
@@ -152,16 +152,16 @@ interface Parsed {
 }
 
 function parseEnvelope(envelope: unknown): Parsed | undefined {
-  const fields = fieldsOf(envelope, ['version', 'kdf', 'cipher', 'salt', 'nonce', 'ciphertext']);
-  const kdf = fieldsOf(fields?.kdf, ['name', 'n', 'r', 'p']);
+  const fields = readExactFields(envelope, ['version', 'kdf', 'cipher', 'salt', 'nonce', 'ciphertext']);
+  const kdf = readExactFields(fields?.kdf, ['name', 'n', 'r', 'p']);
   if (fields === undefined || kdf === undefined) return undefined;
   if (fields.version !== 1 || fields.cipher !== 'chacha20-poly1305' || kdf.name !== 'scrypt') return undefined;
 
   const { n, r, p } = kdf;
   if (typeof n !== 'number' || typeof r !== 'number' || typeof p !== 'number') return undefined;
-  const salt = bytesOf(fields.salt, SALT_BYTES, SALT_BYTES);
-  const nonce = bytesOf(fields.nonce, NONCE_BYTES, NONCE_BYTES);
-  const encrypted = bytesOf(fields.ciphertext, 1 + TAG_BYTES, secretBytesMax + TAG_BYTES);
+  const salt = decodeBase64Field(fields.salt, SALT_BYTES, SALT_BYTES);
+  const nonce = decodeBase64Field(fields.nonce, NONCE_BYTES, NONCE_BYTES);
+  const encrypted = decodeBase64Field(fields.ciphertext, 1 + TAG_BYTES, secretBytesMax + TAG_BYTES);
   if (salt === undefined || nonce === undefined || encrypted === undefined) return undefined;
 
   const header: Header = {
@@ -175,20 +175,20 @@ function parseEnvelope(envelope: unknown): Parsed | undefined {
 }
 
 /** Returns the object's own fields if it has exactly these. */
-function fieldsOf(value: unknown, names: readonly string[]): Record<string, unknown> | undefined {
+function readExactFields(value: unknown, names: readonly string[]): Record<string, unknown> | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   const fields = new Map(Object.entries(value));
   if (fields.size !== names.length || !names.every((name) => fields.has(name))) return undefined;
   return Object.fromEntries(fields);
 }
 
-function bytesOf(value: unknown, lengthMin: number, lengthMax: number): Bytes | undefined {
+function decodeBase64Field(value: unknown, lengthMin: number, lengthMax: number): Bytes | undefined {
   if (typeof value !== 'string' || value.length > Math.ceil(lengthMax / 3) * 4) return undefined;
   const bytes = fromBase64(value);
   return bytes !== undefined && bytes.length >= lengthMin && bytes.length <= lengthMax ? bytes : undefined;
 }
 
-function isCost({ n, r, p }: ScryptCost, allowWeak: boolean): boolean {
+function isAllowedCost({ n, r, p }: ScryptCost, allowWeak: boolean): boolean {
   if (!Number.isSafeInteger(n) || !Number.isSafeInteger(r) || !Number.isSafeInteger(p)) return false;
   if (n < 2 || r < 1 || p < 1 || !Number.isInteger(Math.log2(n))) return false;
   // RFC 7914 section 2: n must be below 2^(16 r). Otherwise OpenSSL throws.
@@ -197,7 +197,7 @@ function isCost({ n, r, p }: ScryptCost, allowWeak: boolean): boolean {
   return (allowWeak || memory >= memoryBytesMin) && memory <= memoryBytesMax && memory * p <= workBytesMax;
 }
 
-function isPassphrase(passphrase: string): boolean {
+function isValidPassphrase(passphrase: string): boolean {
   return passphrase.length > 0 && isWellFormed(passphrase);
 }
 

@@ -24,14 +24,14 @@ export class InexactJson extends SyntaxError {
  *
  * @throws SyntaxError if the text is not JSON, repeats a name in one object, or has a number that would lose digits
  */
-export const parseExact = (text: string): unknown => parse(text, false);
+export const parseExact = (text: string): unknown => parseStrictly(text, false);
 
 /**
  * Parses JSON that every language reads alike.
  *
  * @throws SyntaxError as `parseExact` does, and for a number beyond 2^53 - 1 or an unpaired surrogate
  */
-export const parsePortable = (text: string): unknown => parse(text, true);
+export const parsePortable = (text: string): unknown => parseStrictly(text, true);
 
 /**
  * Returns JSON from which `parsePortable` reads the same value. A field that is undefined counts as absent.
@@ -44,30 +44,30 @@ export function stringifyPortable(value: unknown): string {
     // The second argument has passed through `toJSON` already.
     const part = this[name];
     if (isJson(part) || (part === undefined && !Array.isArray(this))) return part;
-    throw inexact(name, 'is no plain JSON value; write it as a string');
+    throw inexactJsonError(name, 'is no plain JSON value; write it as a string');
   });
   parsePortable(text);
   return text;
 }
 
-const sorted = (_: string, value: unknown) =>
+const sortFieldsReplacer = (_: string, value: unknown) =>
   typeof value === 'object' && value !== null && !Array.isArray(value)
     ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
     : value;
 
 /** Returns JSON that is the same for equal values, whatever the order of their fields. */
-export const sortedJson = (value: unknown): string => JSON.stringify(value, sorted);
+export const sortedJson = (value: unknown): string => JSON.stringify(value, sortFieldsReplacer);
 
 /** True for an array, and for an object of no class. */
-export const isPlain = (value: object): boolean =>
+export const isPlainObjectOrArray = (value: object): boolean =>
   Array.isArray(value) || (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;
 
 const isJson = (part: unknown): boolean =>
   typeof part === 'object'
-    ? part === null || isPlain(part)
+    ? part === null || isPlainObjectOrArray(part)
     : typeof part === 'string' || typeof part === 'boolean' || Number.isFinite(part);
 
-function parse(text: string, isPortable: boolean): unknown {
+function parseStrictly(text: string, isPortable: boolean): unknown {
   const value: unknown = JSON.parse(text);
 
   // The text is valid JSON now, so outside strings a colon follows a name, and a digit belongs to a number.
@@ -75,20 +75,22 @@ function parse(text: string, isPortable: boolean): unknown {
   const objects: Set<string>[] = [];
   let string = '';
 
-  for (let found = tokens.exec(text); found !== null; found = tokens.exec(text)) {
-    const [token] = found;
+  for (let match = tokens.exec(text); match !== null; match = tokens.exec(text)) {
+    const [token] = match;
     if (token === '{') objects.push(new Set());
     else if (token === '}') objects.pop();
     else if (token === '"') {
       tokens.lastIndex = endOfString(text, tokens.lastIndex);
-      string = text.slice(found.index + 1, tokens.lastIndex - 1);
+      string = text.slice(match.index + 1, tokens.lastIndex - 1);
       if (string.includes('\\')) string = JSON.parse(`"${string}"`);
-      if (isPortable && !isWellFormed(string)) throw inexact(string, 'has an unpaired surrogate; write valid Unicode');
+      if (isPortable && !isWellFormed(string))
+        throw inexactJsonError(string, 'has an unpaired surrogate; write valid Unicode');
     } else if (token === ':') {
       const names = objects.at(-1)!;
-      if (names.has(string)) throw inexact(string, 'names two fields of one object; remove one');
+      if (names.has(string)) throw inexactJsonError(string, 'names two fields of one object; remove one');
       names.add(string);
-    } else if (!isKept(token, isPortable)) throw inexact(token, 'is too large or too precise; write it as a string');
+    } else if (!isExactNumber(token, isPortable))
+      throw inexactJsonError(token, 'is too large or too precise; write it as a string');
   }
   return value;
 }
@@ -103,16 +105,16 @@ function endOfString(text: string, start: number): number {
 }
 
 /** True if the nearest double prints with the same digits. So 0.1, 1.50 and 1e3 are kept. */
-function isKept(token: string, isPortable: boolean): boolean {
+function isExactNumber(token: string, isPortable: boolean): boolean {
   const number = Number(token);
   if (number > (isPortable ? Number.MAX_SAFE_INTEGER : Number.MAX_VALUE)) return false;
-  return String(number) === token || digitsOf(String(number)) === digitsOf(token);
+  return String(number) === token || significantDigits(String(number)) === significantDigits(token);
 }
 
 /** Returns the significant digits, or undefined for zero. */
-const digitsOf = (token: string) => /[1-9](\d*[1-9])?/.exec(token.split(/e/i)[0]!.replace('.', ''))?.[0];
+const significantDigits = (token: string) => /[1-9](\d*[1-9])?/.exec(token.split(/e/i)[0]!.replace('.', ''))?.[0];
 
-function inexact(part: string, problem: string): InexactJson {
+function inexactJsonError(part: string, problem: string): InexactJson {
   const start = part.slice(0, QUOTED_CHARS_MAX).replace(/[^ -~]/g, '?');
   return new InexactJson(`"${start}${part.length > QUOTED_CHARS_MAX ? '...' : ''}" ${problem}`);
 }

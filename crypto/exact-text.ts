@@ -29,7 +29,7 @@ export function decodeUtf8(bytes: Bytes): string | undefined {
 }
 
 /** Returns one line, with escapes for hidden characters, for backslashes, and for a space at either end. */
-export const visible = (text: string): string =>
+export const escapeForDisplay = (text: string): string =>
   text
     .replaceAll('\\', '\\\\')
     .replace(HIDDEN, (char) => NAMED[char] ?? `\\u{${char.codePointAt(0)!.toString(16)}}`)
@@ -38,20 +38,20 @@ export const visible = (text: string): string =>
 const unitEscape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
 /** Returns JSON that parses to the same value, with escapes for hidden characters. */
-export const visibleJson = (value: unknown, indent?: number): string =>
+export const jsonForDisplay = (value: unknown, indent?: number): string =>
   JSON.stringify(value, null, indent).replace(HIDDEN, (char) =>
     // A line break inside a string is escaped already, so this one belongs to the indentation.
     char === '\n' ? char : char.split('').map(unitEscape).join(''),
   );
 
 /**
- * Returns one line: UTF-8 as `visible` shows it, and other bytes as `\x` and hex.
+ * Returns one line: UTF-8 as `escapeForDisplay` shows it, and other bytes as `\x` and hex.
  * If the text or the hex has more than `charsMax` characters, the line has its start, and then `... (N bytes)`.
  */
-export function visibleBytes(bytes: Bytes, charsMax = Number.POSITIVE_INFINITY): string {
+export function bytesForDisplay(bytes: Bytes, charsMax = Number.POSITIVE_INFINITY): string {
   const text = decodeUtf8(bytes);
   const whole = text ?? toHex(bytes.subarray(0, charsMax));
   const start = whole.slice(0, charsMax);
-  const shown = text === undefined ? `\\x${start}` : visible(start);
+  const shown = text === undefined ? `\\x${start}` : escapeForDisplay(start);
   return start === whole ? shown : `${shown}... (${bytes.length} bytes)`;
 }

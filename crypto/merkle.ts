@@ -23,7 +23,7 @@ export { emptyRoot, HASH_BYTES, leafHash, nodeHash } from './merkle-node.ts';
 /** Returns the root over these leaf hashes (MTH of RFC 9162 section 2.1.1). Costs one hash for each leaf. */
 export function merkleRoot(sha256: Sha256, leafHashes: readonly Bytes[]): Bytes {
   let level = leafHashes;
-  while (level.length > 1) level = parents(sha256, level);
+  while (level.length > 1) level = hashParentLevel(sha256, level);
   return level[0] ?? emptyRoot(sha256);
 }
 
@@ -34,10 +34,10 @@ export function inclusionProof(sha256: Sha256, leafHashes: readonly Bytes[], ind
 
   const proof: Bytes[] = [];
   let at = index;
-  for (let level = leafHashes; level.length > 1; level = parents(sha256, level)) {
+  for (let level = leafHashes; level.length > 1; level = hashParentLevel(sha256, level)) {
     const sibling = level[isOdd(at) ? at - 1 : at + 1];
     if (sibling !== undefined) proof.push(sibling);
-    at = half(at);
+    at = halveDown(at);
   }
   return proof;
 }
@@ -62,7 +62,7 @@ export function verifyInclusion({ sha256, leaf, index, size, proof, root }: Incl
   let at = index;
   let last = size - 1;
   let used = 0;
-  for (; last > 0; at = half(at), last = half(last)) {
+  for (; last > 0; at = halveDown(at), last = halveDown(last)) {
     if (at === last && !isOdd(at)) continue; // lifted, no sibling
     const sibling = proof[used++];
     if (sibling === undefined) return false;
@@ -95,11 +95,11 @@ export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeC
   let nextLeft = 0;
   // Right siblings follow the left ones, of which there is one per bit set in `start`: lo passes through all its bits.
   let nextRight = 0;
-  for (let rest = start; rest > 0; rest = half(rest)) nextRight += rest % 2;
+  for (let rest = start; rest > 0; rest = halveDown(rest)) nextRight += rest % 2;
 
   let level: readonly Bytes[] = leaves;
   let lo = start;
-  for (let width = size; width > 1; width = halfUp(width)) {
+  for (let width = size; width > 1; width = halveUp(width)) {
     const nodes = [...level];
     const hi = lo + level.length;
     if (isOdd(lo)) {
@@ -114,15 +114,15 @@ export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeC
     }
 
     // Now the interval begins at an even node, so its own pairs are the tree's pairs.
-    level = parents(sha256, nodes);
-    lo = half(lo);
+    level = hashParentLevel(sha256, nodes);
+    lo = halveDown(lo);
   }
 
   return nextRight === proof.length && equalBytes(level[0]!, root);
 }
 
 /** Returns the level above these nodes. */
-export function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
+export function hashParentLevel(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
   const out: Bytes[] = [];
   for (let i = 0; i + 1 < level.length; i += 2) {
     const left = level[i]!;
@@ -137,8 +137,8 @@ export function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
 
 // No shifts and masks: they cut numbers to 32 bits, and a log may grow beyond.
 const isOdd = (n: number) => n % 2 === 1;
-export const half = (n: number) => Math.floor(n / 2);
-const halfUp = (n: number) => half(n) + (n % 2);
+export const halveDown = (n: number) => Math.floor(n / 2);
+const halveUp = (n: number) => halveDown(n) + (n % 2);
 
 const isCount = (n: unknown): n is number => Number.isSafeInteger(n) && Number(n) >= 0;
 const isHash = (hash: unknown): hash is Bytes => hash instanceof Uint8Array && hash.length === HASH_BYTES;

@@ -6,21 +6,21 @@
 // Shared code checks (a), (d) and most of (b). libsodium or admission.ts does the subgroup test of (b).
 
 import * as node from 'node:crypto';
-import { admitKey, decodeKey, remembered } from './admission.ts';
+import { admitKey, decodeKey, withVerdictCache } from './admission.ts';
 import type { Bytes } from './bytes.ts';
 import { BoundedCache } from './cache.ts';
 import type { Crypto } from './provider.ts';
-import { isCanonical, isSmallOrder, lengthsHold } from './rule.ts';
+import { hasValidLengths, isCanonical, isSmallOrder } from './rule.ts';
 import { isInSubgroup, sodium } from './sodium.ts';
 
 /** Keys that passed admission. A KeyObject holds memory outside the JavaScript heap, a few kilobytes. */
 const keyObjectsMax = 8192;
 const keyObjects = new BoundedCache<node.KeyObject>(keyObjectsMax);
 
-const hashes = { sha256: hasher('sha256', 32), sha512: hasher('sha512', 64) };
+const hashes = { sha256: createHashFunction('sha256', 32), sha512: createHashFunction('sha512', 64) };
 
 /** Rule (b). For an uncached key this takes a tenth of the portable time. */
-const admitBySodium = remembered((publicKey) => {
+const admitBySodium = withVerdictCache((publicKey) => {
   if (isCanonical(publicKey) && !isSmallOrder(publicKey) && isInSubgroup(publicKey)) return 'ok';
   // Decode only to find the reason.
   const point = decodeKey(publicKey);
@@ -35,7 +35,7 @@ export const native: Crypto =
   sodium === undefined ? openssl : { name: 'sodium', ...hashes, admitKey: admitBySodium, verify: verifyBySodium };
 
 function verifyBySodium(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
-  if (!lengthsHold(publicKey, signature)) return false; // (a)
+  if (!hasValidLengths(publicKey, signature)) return false; // (a)
   if (isSmallOrder(signature)) return false; // (d)
   if (sodium?.crypto_sign_verify_detached(signature, message, publicKey) !== true) return false; // (c), (e)
   // Admission comes last, so that a sender without a valid signature cannot cause its cost or fill the caches.
@@ -43,7 +43,7 @@ function verifyBySodium(publicKey: Bytes, message: Bytes, signature: Bytes): boo
 }
 
 function verifyByOpenssl(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
-  if (!lengthsHold(publicKey, signature)) return false; // (a)
+  if (!hasValidLengths(publicKey, signature)) return false; // (a)
   if (isSmallOrder(signature)) return false; // (d)
 
   const raw = Buffer.from(publicKey.buffer, publicKey.byteOffset, publicKey.length);
@@ -71,7 +71,7 @@ function importKey(raw: Buffer): node.KeyObject | undefined {
   }
 }
 
-function hasher(algorithm: 'sha256' | 'sha512', length: number): (bytes: Bytes) => Bytes {
+function createHashFunction(algorithm: 'sha256' | 'sha512', length: number): (bytes: Bytes) => Bytes {
   // One-shot hashing came with Node 20.12.
   if (typeof node.hash !== 'function') return (bytes) => node.createHash(algorithm).update(bytes).digest();
   return (bytes) => {

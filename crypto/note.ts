@@ -118,7 +118,7 @@ export function parseNote(note: string): Note | { readonly refused: NoteRefusal 
 function parseSignatureLine(line: string): NoteSignature | undefined {
   const [dash, name, encoded, ...more] = line.split(' ');
   if (dash !== '\u2014' || name === undefined || encoded === undefined || more.length > 0) return undefined;
-  if (!isName(name) || encoded.length > Math.ceil((4 + signatureBytesMax) / 3) * 4) return undefined;
+  if (!isValidSignerName(name) || encoded.length > Math.ceil((4 + signatureBytesMax) / 3) * 4) return undefined;
 
   const bytes = fromBase64(encoded);
   if (bytes === undefined || bytes.length < 5 || bytes.length > 4 + signatureBytesMax) return undefined;
@@ -163,7 +163,7 @@ function isNoteText(text: string): boolean {
   return true;
 }
 
-function isName(name: string): boolean {
+function isValidSignerName(name: string): boolean {
   // \s is Unicode's white space except for U+0085.
   return name.length > 0 && name.length <= nameCharsMax && !/[\s\u0085+]/.test(name) && isNoteText(name);
 }

@@ -10,7 +10,7 @@ import { admitKey, decodeKey } from './admission.ts';
 import { type Bytes, concat, equalBytes, toHex } from './bytes.ts';
 import { BoundedCache } from './cache.ts';
 import type { Crypto } from './provider.ts';
-import { isSmallOrder, lengthsHold, scalarHolds } from './rule.ts';
+import { hasValidLengths, isScalarInRange, isSmallOrder } from './rule.ts';
 
 const L = Point.CURVE().n;
 
@@ -21,8 +21,8 @@ const negatedKeys = new BoundedCache<Point>(negatedKeysMax);
 export const portable: Crypto = { name: 'portable', sha256, sha512, admitKey, verify };
 
 function verify(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
-  if (!lengthsHold(publicKey, signature)) return false; // (a)
-  if (!scalarHolds(signature)) return false; // (c)
+  if (!hasValidLengths(publicKey, signature)) return false; // (a)
+  if (!isScalarInRange(signature)) return false; // (c)
   if (isSmallOrder(signature)) return false; // (d)
 
   const id = toHex(publicKey);
@@ -44,13 +44,13 @@ function verify(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
 /** (e): enc(S*B - k*A) = R, k = SHA-512(R || A || M) mod L. */
 function equationHolds(minusA: Point, publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
   const R = signature.subarray(0, 32);
-  const S = littleEndian(signature.subarray(32));
-  const k = littleEndian(sha512(concat(R, publicKey, message))) % L;
+  const S = littleEndianToBigInt(signature.subarray(32));
+  const k = littleEndianToBigInt(sha512(concat(R, publicKey, message))) % L;
   // multiplyUnsafe: not constant-time, faster, and accepts 0; everything here is public.
   const sum = Point.BASE.multiplyUnsafe(S).add(minusA.multiplyUnsafe(k));
   return equalBytes(sum.toBytes(), R);
 }
 
-function littleEndian(bytes: Bytes): bigint {
+function littleEndianToBigInt(bytes: Bytes): bigint {
   return BigInt(`0x${toHex(Uint8Array.from(bytes).reverse())}`);
 }

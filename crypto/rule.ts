@@ -31,15 +31,15 @@ export const PUBLIC_KEY_BYTES = 32;
 export const SIGNATURE_BYTES = 64;
 
 /** Rule (a): true if the key has 32 bytes and the signature 64. */
-export function lengthsHold(publicKey: Bytes, signature: Bytes): boolean {
+export function hasValidLengths(publicKey: Bytes, signature: Bytes): boolean {
   return publicKey.length === PUBLIC_KEY_BYTES && signature.length === SIGNATURE_BYTES;
 }
 
 /** L, the order of the base point, little-endian (RFC 8032 section 5.1). */
-const ORDER = constant('edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010');
+const ORDER = decodeConstant('edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010');
 
 /** Rule (c): true if S, the second half of a signature of 64 bytes, is below L. */
-export function scalarHolds(signature: Bytes): boolean {
+export function isScalarInRange(signature: Bytes): boolean {
   for (let i = 31; i >= 0; i--) {
     const s = signature[32 + i]!;
     const l = ORDER[i]!;
@@ -50,14 +50,14 @@ export function scalarHolds(signature: Bytes): boolean {
 
 /** The canonical encodings of the 8 points whose order divides 8: orders 1, 2, 4, 4, 8, 8, 8, 8. */
 const SMALL_ORDER: readonly Bytes[] = [
-  constant('0100000000000000000000000000000000000000000000000000000000000000'),
-  constant('ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f'),
-  constant('0000000000000000000000000000000000000000000000000000000000000000'),
-  constant('0000000000000000000000000000000000000000000000000000000000000080'),
-  constant('26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05'),
-  constant('26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc85'),
-  constant('c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a'),
-  constant('c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac03fa'),
+  decodeConstant('0100000000000000000000000000000000000000000000000000000000000000'),
+  decodeConstant('ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f'),
+  decodeConstant('0000000000000000000000000000000000000000000000000000000000000000'),
+  decodeConstant('0000000000000000000000000000000000000000000000000000000000000080'),
+  decodeConstant('26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05'),
+  decodeConstant('26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc85'),
+  decodeConstant('c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a'),
+  decodeConstant('c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac03fa'),
 ];
 
 /**
@@ -78,17 +78,17 @@ export function isCanonical(point: Bytes): boolean {
   const sign = point[31]! >= 0x80;
   const top = point[31]! % 0x80;
   const first = point[0]!;
-  const middle = (value: number) => point.every((byte, i) => i === 0 || i === 31 || byte === value);
+  const areMiddleBytesAll = (value: number) => point.every((byte, i) => i === 0 || i === 31 || byte === value);
 
   // y >= p = 2^255 - 19, which begins with ed.
-  if (top === 0x7f && first >= 0xed && middle(0xff)) return false;
+  if (top === 0x7f && first >= 0xed && areMiddleBytesAll(0xff)) return false;
   // x = 0 only if y = 1 or y = p - 1; there is no negative zero.
-  if (sign && top === 0 && first === 0x01 && middle(0x00)) return false;
-  if (sign && top === 0x7f && first === 0xec && middle(0xff)) return false;
+  if (sign && top === 0 && first === 0x01 && areMiddleBytesAll(0x00)) return false;
+  if (sign && top === 0x7f && first === 0xec && areMiddleBytesAll(0xff)) return false;
   return true;
 }
 
-function constant(hex: string): Bytes {
+function decodeConstant(hex: string): Bytes {
   const bytes = fromHex(hex);
   if (bytes?.length !== 32) throw new Error('rule: a constant of this file is not 32 bytes of hex');
   return bytes;

@@ -16,7 +16,7 @@ interface Sodium {
   crypto_core_ed25519_add(sum: Buffer, a: Buffer, b: Buffer): void;
 }
 
-function load(): Sodium | undefined {
+function tryLoadSodium(): Sodium | undefined {
   try {
     // Cast: the package has no types; the rest of this folder calls these three functions.
     return createRequire(import.meta.url)('sodium-native') as Sodium;
@@ -27,7 +27,7 @@ function load(): Sodium | undefined {
 }
 
 /** Undefined if this platform has no binary. */
-export const sodium = load();
+export const sodium = tryLoadSodium();
 
 /** (L + 1) / 2, little-endian; L is the order of the base point (rule.ts). */
 const HALF = Buffer.from('f7e97a2e8d31092c6bce7b51ef7c6f0a00000000000000000000000000000008', 'hex');

@@ -26,10 +26,10 @@ import type { Sha256 } from './provider.ts';
 export const FRONTIER_INTERVAL = 64;
 
 /** Returns the largest size up to this one whose frontier is kept, or -1. */
-export const lastKept = (size: number): number => size - ((size + 1) % FRONTIER_INTERVAL);
+export const lastStoredFrontierSize = (size: number): number => size - ((size + 1) % FRONTIER_INTERVAL);
 
 /** Whether the frontier of a tree of this size is kept. */
-export const isFrontierKept = (size: number): boolean => lastKept(size) === size;
+export const isFrontierKept = (size: number): boolean => lastStoredFrontierSize(size) === size;
 
 export interface SparseTree {
   readonly sha256: Sha256;
@@ -61,16 +61,16 @@ export async function sparseInclusionProof(
 ): Promise<Bytes[] | null> {
   const before = await tree.frontier(index);
   const nearEnd = Math.min(size, index + FRONTIER_INTERVAL - (index % FRONTIER_INTERVAL));
-  const near = await leavesOf(tree, { start: before.size, end: nearEnd });
+  const near = await readLeaves(tree, { start: before.size, end: nearEnd });
   const frontier = Frontier.restore(tree.sha256, before);
   if (near === null || frontier === undefined) return null;
 
   for (const leaf of near.slice(0, index - before.size)) frontier.append(leaf);
   // The subtrees to the left of a leaf are the frontier of the tree that ends before it.
   const left = [...frontier.state().hashes];
-  const proof = siblingsOf(index, size).map(({ start, end }) => {
+  const proof = siblingRanges(index, size).map(({ start, end }) => {
     if (end <= index) return left.pop()!; // one for each bit set in `index`
-    if (end > nearEnd) return rootOf(tree, { start, end });
+    if (end > nearEnd) return subtreeRoot(tree, { start, end });
     return merkleRoot(tree.sha256, near.slice(start - before.size, end - before.size));
   });
 
@@ -82,12 +82,12 @@ export async function sparseInclusionProof(
 export async function sparseRangeProof(tree: SparseTree, { start, end }: Range, size: number): Promise<Bytes[] | null> {
   const before = await tree.frontier(start);
   const left = Frontier.restore(tree.sha256, before);
-  const near = await leavesOf(tree, { start: before.size, end: start });
+  const near = await readLeaves(tree, { start: before.size, end: start });
   if (left === undefined || near === null) return null;
 
   for (const leaf of near) left.append(leaf);
-  const siblings = siblingsOf(end - 1, size).filter((sibling) => sibling.start >= end);
-  const right = await Promise.all(siblings.map((sibling) => rootOf(tree, sibling)));
+  const siblings = siblingRanges(end - 1, size).filter((sibling) => sibling.start >= end);
+  const right = await Promise.all(siblings.map((sibling) => subtreeRoot(tree, sibling)));
   return right.every((hash) => hash !== null) ? [...left.state().hashes.toReversed(), ...right] : null;
 }
 
@@ -102,31 +102,31 @@ export function rangeProver({
   size,
   proof,
 }: Omit<RangeClaim, 'root'>): (start: number, end: number) => Bytes[] {
-  const around = (first: number, last: number) => [
-    ...siblingsOf(first, size).filter((sibling) => sibling.end <= first),
-    ...siblingsOf(last, size).filter((sibling) => sibling.start > last),
+  const siblingsAround = (first: number, last: number) => [
+    ...siblingRanges(first, size).filter((sibling) => sibling.end <= first),
+    ...siblingRanges(last, size).filter((sibling) => sibling.start > last),
   ];
-  const given = around(start, start + leaves.length - 1);
+  const given = siblingsAround(start, start + leaves.length - 1);
   if (given.length !== proof.length || !(start + leaves.length <= size)) throw new RangeError('no proof of this range');
 
   // The sum of its ends identifies a subtree, except on the right edge. There, the start alone does.
-  const keyOf = (from: number, to: number) => (to === size ? -1 - from : from + to);
-  const roots = new Map(given.map((each, at) => [keyOf(each.start, each.end), proof[at]!]));
-  const rootOver = (from: number, to: number): Bytes => {
-    const known = roots.get(keyOf(from, to));
+  const subtreeKey = (from: number, to: number) => (to === size ? -1 - from : from + to);
+  const roots = new Map(given.map((each, at) => [subtreeKey(each.start, each.end), proof[at]!]));
+  const rootOfRange = (from: number, to: number): Bytes => {
+    const known = roots.get(subtreeKey(from, to));
     if (known !== undefined) return known;
     if (to - from === 1) return leaves[from - start]!;
 
     const middle = from + 2 ** (Math.ceil(Math.log2(to - from)) - 1);
-    const root = nodeHash(sha256, rootOver(from, middle), rootOver(middle, to));
-    roots.set(keyOf(from, to), root);
+    const root = nodeHash(sha256, rootOfRange(from, middle), rootOfRange(middle, to));
+    roots.set(subtreeKey(from, to), root);
     return root;
   };
-  return (first, end) => around(first, end - 1).map((each) => rootOver(each.start, each.end));
+  return (first, end) => siblingsAround(first, end - 1).map((each) => rootOfRange(each.start, each.end));
 }
 
 /** The leaves below each hash of an inclusion proof, from the leaf up. */
-function siblingsOf(index: number, size: number): readonly Range[] {
+function siblingRanges(index: number, size: number): readonly Range[] {
   const siblings: Range[] = [];
   for (let width = 1; width < size; width *= 2) {
     const at = Math.floor(index / width);
@@ -137,15 +137,15 @@ function siblingsOf(index: number, size: number): readonly Range[] {
 }
 
 /** The root over leaves that are a subtree, or the tree's right edge. */
-export async function rootOf(tree: SparseTree, { start, end }: Range): Promise<Bytes | null> {
+export async function subtreeRoot(tree: SparseTree, { start, end }: Range): Promise<Bytes | null> {
   const key = `${start}-${end}`;
   const before = tree.roots.get(key);
   if (before !== undefined) return before;
 
-  const kept = await tree.frontier(end - 1);
-  const known = kept.size > start ? frontierFrom(kept, start) : { size: 0, hashes: [] };
+  const storedFrontier = await tree.frontier(end - 1);
+  const known = storedFrontier.size > start ? frontierFrom(storedFrontier, start) : { size: 0, hashes: [] };
   const frontier = Frontier.restore(tree.sha256, known);
-  const leaves = await leavesOf(tree, { start: start + known.size, end });
+  const leaves = await readLeaves(tree, { start: start + known.size, end });
   if (frontier === undefined || leaves === null) return null;
 
   for (const leaf of leaves) frontier.append(leaf);
@@ -158,7 +158,7 @@ export async function rootOf(tree: SparseTree, { start, end }: Range): Promise<B
  * Returns all leaves of the range, or null.
  * A range above two intervals is not read, since it means that a frontier is missing.
  */
-async function leavesOf(tree: SparseTree, { start, end }: Range): Promise<readonly Bytes[] | null> {
+async function readLeaves(tree: SparseTree, { start, end }: Range): Promise<readonly Bytes[] | null> {
   if (end - start > 2 * FRONTIER_INTERVAL) return null;
   const leaves = await tree.leaves(start, end);
   return leaves.length === end - start ? leaves : null;

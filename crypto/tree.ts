@@ -28,18 +28,18 @@ export class MerkleTree {
 
   constructor(sha256: Sha256, leafHashes: readonly Bytes[]) {
     this.#sha256 = sha256;
-    Array.from(this.#build(leafHashes));
+    Array.from(this.#buildLevels(leafHashes));
   }
 
   /** Builds the same tree in short steps. */
-  static *inSteps(sha256: Sha256, leafHashes: readonly Bytes[]): Steps<MerkleTree> {
+  static *buildInSteps(sha256: Sha256, leafHashes: readonly Bytes[]): Steps<MerkleTree> {
     const tree = new MerkleTree(sha256, []);
     tree.#levels.pop();
-    yield* tree.#build(leafHashes);
+    yield* tree.#buildLevels(leafHashes);
     return tree;
   }
 
-  *#build(leafHashes: readonly Bytes[]): Steps<void> {
+  *#buildLevels(leafHashes: readonly Bytes[]): Steps<void> {
     let level = leafLevel(leafHashes);
     this.#levels.push(level);
     while (level.size > 1) {
@@ -55,12 +55,12 @@ export class MerkleTree {
   }
 
   root(): Bytes {
-    return this.size === 0 ? emptyRoot(this.#sha256) : nodeOf(this.#levels.at(-1)!, 0);
+    return this.size === 0 ? emptyRoot(this.#sha256) : nodeHashAt(this.#levels.at(-1)!, 0);
   }
 
   /** The hash of a leaf. */
   leaf(index: number): Bytes {
-    return nodeOf(this.#levels[0]!, index); // there is always one
+    return nodeHashAt(this.#levels[0]!, index); // there is always one
   }
 
   /**
@@ -81,8 +81,8 @@ export class MerkleTree {
     let hi = end;
     for (const level of this.#levels) {
       if (level.size === 1) break;
-      if (lo % 2 === 1) left.push(nodeOf(level, lo - 1));
-      if (hi % 2 === 1 && hi < level.size) right.push(nodeOf(level, hi));
+      if (lo % 2 === 1) left.push(nodeHashAt(level, lo - 1));
+      if (hi % 2 === 1 && hi < level.size) right.push(nodeHashAt(level, hi));
       lo = Math.floor(lo / 2);
       hi = Math.ceil(hi / 2);
     }
@@ -98,7 +98,7 @@ export class MerkleTree {
     let at = index;
     for (const level of this.#levels) {
       const sibling = at % 2 === 1 ? at - 1 : at + 1;
-      if (sibling < level.size) proof.push(nodeOf(level, sibling));
+      if (sibling < level.size) proof.push(nodeHashAt(level, sibling));
       at = Math.floor(at / 2);
     }
     return proof;
@@ -111,13 +111,13 @@ function emptyLevel(size: number): Level {
   return { size, pairs };
 }
 
-function positionOf(index: number): number {
+function byteOffsetOf(index: number): number {
   return Math.floor(index / 2) * PAIR_BYTES + 1 + (index % 2) * HASH_BYTES;
 }
 
 /** Returns a copy, so that a proof does not keep the tree in memory. */
-function nodeOf({ pairs }: Level, index: number): Bytes {
-  const at = positionOf(index);
+function nodeHashAt({ pairs }: Level, index: number): Bytes {
+  const at = byteOffsetOf(index);
   return pairs.slice(at, at + HASH_BYTES);
 }
 
@@ -125,7 +125,7 @@ function leafLevel(leafHashes: readonly Bytes[]): Level {
   const level = emptyLevel(leafHashes.length);
   for (const [i, hash] of leafHashes.entries()) {
     if (hash.length !== HASH_BYTES) throw new RangeError('MerkleTree: not a hash');
-    level.pairs.set(hash, positionOf(i));
+    level.pairs.set(hash, byteOffsetOf(i));
   }
   return level;
 }
@@ -136,7 +136,7 @@ function fillParents(sha256: Sha256, { size, pairs }: Level, above: Level, from:
   for (let i = from; i < to; i++) {
     const pair = pairs.subarray(i * PAIR_BYTES, (i + 1) * PAIR_BYTES);
     // A last unpaired node is lifted unchanged.
-    above.pairs.set(2 * i + 1 < size ? sha256(pair) : pair.subarray(1, 1 + HASH_BYTES), positionOf(i));
+    above.pairs.set(2 * i + 1 < size ? sha256(pair) : pair.subarray(1, 1 + HASH_BYTES), byteOffsetOf(i));
   }
   return to - from;
 }

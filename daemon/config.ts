@@ -17,13 +17,13 @@ import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import { parseExact } from '../crypto/exact-json.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
-import { textOf } from '../keys/text-file.ts';
+import { decodeTextFile } from '../keys/text-file.ts';
 import { asHash, type Hash, type JsonOf } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { foundingProblem } from '../protocol/epoch/successor.ts';
-import { reasonOf } from '../storage/errors.ts';
+import { errorMessageOf } from '../storage/errors.ts';
 import { roleSettingsSchema } from './access/roles.ts';
-import { appModule } from './own-files.ts';
+import { resolveAppModule } from './own-files.ts';
 
 /** The largest config file or genesis document. */
 export const fileBytesMax = 1 << 20;
@@ -44,7 +44,7 @@ const source = z.union(
   [peerUrl, z.strictObject({ url: peerUrl, publicKey })],
   'an address such as ws://10.0.0.2:7000, or {"url": such an address, "publicKey": 64 lower-case hex digits}',
 );
-const count = (low: number, high: number) => z.int().min(low).max(high);
+const intBetween = (low: number, high: number) => z.int().min(low).max(high);
 
 /** The minimum holds one state and a few blocks. Above the maximum, the flight recorder would be an archive. */
 const RECORDER_MIB_MIN = 16;
@@ -52,40 +52,40 @@ const RECORDER_MIB_MAX = 65_536;
 const recorderSizes = `0, or ${RECORDER_MIB_MIN} to ${RECORDER_MIB_MAX}`;
 
 const limitsSchema = z.strictObject({
-  clientsMax: count(1, 100_000)
+  clientsMax: intBetween(1, 100_000)
     .default(4096)
     .describe(
       'This many clients of the SDK may be connected at the same time. Beyond that, a newcomer displaces an ' +
         'idle client or is refused. Each client needs an open file; if the limit of open files is too low, the ' +
         'node takes fewer and logs a warning.',
     ),
-  connectionsPerAddressMax: count(1, 100_000)
+  connectionsPerAddressMax: intBetween(1, 100_000)
     .default(2048)
     .describe(
       'This many clients of the SDK may be connected from one address. Raise it if many clients come through ' +
         'one proxy or NAT. If the node lowers `clientsMax` for lack of open files, this limit shrinks by the ' +
         'same factor.',
     ),
-  httpConnectionsMax: count(1, 100_000)
+  httpConnectionsMax: intBetween(1, 100_000)
     .default(12_288)
     .describe(
       'The HTTP API takes this many connections, and this many open requests. One address, such as a load ' +
         'balancer, may use seven eighths of the requests; further requests get 503 `busy`. If the limit of open ' +
         'files is too low, the node takes fewer and logs a warning.',
     ),
-  clientBufferedBytesMax: count(2 << 20, 1 << 30)
+  clientBufferedBytesMax: intBetween(2 << 20, 1 << 30)
     .default(16 << 20)
     .describe(
       'A client of the SDK is disconnected if more than this many bytes wait for it to read them. A higher ' +
         'value tolerates slower clients, and lets each of them use more memory.',
     ),
-  appLagBlocksMax: count(1, 1_000_000)
+  appLagBlocksMax: intBetween(1, 1_000_000)
     .default(256)
     .describe(
       'The node refuses submissions while its application is more than this many blocks behind the chain. ' +
         'Clients then try other members, and the application can catch up.',
     ),
-  appCallMsMax: count(100, 3_600_000)
+  appCallMsMax: intBetween(100, 3_600_000)
     .default(30_000)
     .describe(
       'The application is restarted if one call takes longer than this many milliseconds. Set it well above ' +
@@ -122,13 +122,13 @@ const httpSchema = z.strictObject({
         'of your load balancer, and of each site whose pages may call the API. Other names are refused, which ' +
         'protects against DNS rebinding.',
     ),
-  keepAliveSeconds: count(1, 3_600)
+  keepAliveSeconds: intBetween(1, 3_600)
     .default(120)
     .describe(
       'An idle HTTP connection stays open for this many seconds. Make it longer than the idle timeout of your ' +
         'load balancer, or the balancer may send a request into a closed connection.',
     ),
-  expirySeconds: count(1, 86_400)
+  expirySeconds: intBetween(1, 86_400)
     .default(60)
     .describe(
       'A submission over HTTP expires after this many seconds. After a 202, its user learns by then whether it ' +
@@ -273,7 +273,7 @@ const configSchema = z.strictObject({
     ),
   log: logSchema.prefault({}),
   retainBlocks: z
-    .union([count(1_024, Number.MAX_SAFE_INTEGER), z.literal('all')], 'a number of blocks from 1024, or "all"')
+    .union([intBetween(1_024, Number.MAX_SAFE_INTEGER), z.literal('all')], 'a number of blocks from 1024, or "all"')
     .default(1_000_000)
     .describe(
       'The log keeps this many of the newest decided blocks, and deletes older ones. It never keeps fewer than ' +
@@ -281,7 +281,7 @@ const configSchema = z.strictObject({
         'have `all`, which keeps every block. The default exists for configs of release 0.4, and causes a warning ' +
         'unless `retainMiB` is set.',
     ),
-  retainMiB: count(64, 2 ** 32)
+  retainMiB: intBetween(64, 2 ** 32)
     .optional()
     .describe(
       "The log deletes its oldest blocks when it grows beyond this many MiB, but keeps at least the chain's " +
@@ -295,7 +295,7 @@ const configSchema = z.strictObject({
         'rebuild the state. Set this to true to delete old blocks anyway. Then no backup holds the state, and a ' +
         'new member cannot build it.',
     ),
-  diskReserveMiB: count(0, 2 ** 32)
+  diskReserveMiB: intBetween(0, 2 ** 32)
     .optional()
     .describe(
       'If fewer MiB than this are free on the volume of `dataDir`, the node reports `disk-low`. Below twice as ' +
@@ -357,7 +357,7 @@ export interface Address {
  * Returns the options of `listen`.
  * Without a host, Node takes both families, or IPv4 if the kernel has no IPv6.
  */
-export const bindingOf = ({ host, port }: Address) => (host === '::' ? { port } : { host, port });
+export const toListenOptions = ({ host, port }: Address) => (host === '::' ? { port } : { host, port });
 
 export type LogLevel = Settings['log']['level'];
 export type LogFormat = Settings['log']['format'];
@@ -378,50 +378,52 @@ export interface ConfigProblem {
 
 /** Returns the config in this file, or its first problem. With `text`, checks that content, and reads no file. */
 export function loadConfig(file: string, text?: string): NodeConfig | ConfigProblem {
-  const where = resolve(file);
+  const absolutePath = resolve(file);
   const refuse = (field: string, problem: string): ConfigProblem => ({
     refused: 'config-invalid',
-    file: where,
+    file: absolutePath,
     field,
     problem,
   });
 
-  const read = text === undefined ? readText(where) : { text };
+  const read = text === undefined ? readText(absolutePath) : { text };
   if ('problem' in read) return { ...refuse('(file)', read.problem), refused: 'config-unreadable' };
 
   let json: unknown;
   try {
     json = parseExact(read.text);
   } catch (error) {
-    return refuse('(file)', `not JSON: ${reasonOf(error)}`);
+    return refuse('(file)', `not JSON: ${errorMessageOf(error)}`);
   }
 
   const parsed = configSchema.safeParse(json);
-  if (!parsed.success) return refuse(...firstIssue(parsed.error));
+  if (!parsed.success) return refuse(...describeFirstIssue(parsed.error));
   const { $schema, genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, http, ...rest } =
     parsed.data;
   if (Object.hasOwn(peers, member)) return refuse(`peers.${member}`, 'this replica itself: leave it out');
   if (rest.app !== undefined && rest.appSocket !== undefined)
     return refuse('app', 'leave it out, since `appSocket` is set');
 
-  const at = (path: string) => resolve(dirname(where), path);
+  const resolvePath = (path: string) => resolve(dirname(absolutePath), path);
   // If the old key was deleted after a rotation, the next key is the node's only key.
-  const isDestroyed = nextKey !== undefined && !existsSync(at(key)) && existsSync(at(nextKey));
+  const isOldKeyDeleted = nextKey !== undefined && !existsSync(resolvePath(key)) && existsSync(resolvePath(nextKey));
   const hasRetention = Object.hasOwn(Object(json), 'retainBlocks') || rest.retainMiB !== undefined;
   return {
     ...rest,
     ...(hasRetention ? {} : { prunesByDefault: true }),
-    ...(rest.app === undefined ? {} : { app: appModule(rest.app, dirname(where)) }),
-    ...(rest.appSocket === undefined ? {} : { appSocket: at(rest.appSocket) }),
-    http: http?.tls ? { ...http, tls: { certFile: at(http.tls.certFile), keyFile: at(http.tls.keyFile) } } : http,
-    file: where,
+    ...(rest.app === undefined ? {} : { app: resolveAppModule(rest.app, dirname(absolutePath)) }),
+    ...(rest.appSocket === undefined ? {} : { appSocket: resolvePath(rest.appSocket) }),
+    http: http?.tls
+      ? { ...http, tls: { certFile: resolvePath(http.tls.certFile), keyFile: resolvePath(http.tls.keyFile) } }
+      : http,
+    file: absolutePath,
     member,
-    genesis: at(genesis),
-    key: at(isDestroyed ? nextKey : key),
-    nextKey: nextKey === undefined || isDestroyed ? null : at(nextKey),
-    passphraseFile: passphraseFile === undefined ? null : at(passphraseFile),
-    dataDir: at(dataDir),
-    ...dataPaths(at(dataDir)),
+    genesis: resolvePath(genesis),
+    key: resolvePath(isOldKeyDeleted ? nextKey : key),
+    nextKey: nextKey === undefined || isOldKeyDeleted ? null : resolvePath(nextKey),
+    passphraseFile: passphraseFile === undefined ? null : resolvePath(passphraseFile),
+    dataDir: resolvePath(dataDir),
+    ...dataPaths(resolvePath(dataDir)),
     peers: new Map(Object.entries(peers)),
     sources: Object.entries(sources).map(([name, to]) =>
       typeof to === 'string' ? { name, url: to } : { name, ...to },
@@ -470,16 +472,17 @@ export interface LoadedGenesis {
 }
 
 export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | ConfigProblem {
-  const where = resolve(file);
-  const read = readText(where, false);
-  if ('problem' in read) return { refused: 'genesis-unreadable', file: where, field: '(file)', problem: read.problem };
+  const absolutePath = resolve(file);
+  const read = readText(absolutePath, false);
+  if ('problem' in read)
+    return { refused: 'genesis-unreadable', file: absolutePath, field: '(file)', problem: read.problem };
 
   const genesis = parseGenesis(crypto, read.bytes, read.text);
-  if ('refused' in genesis) return { ...genesis, file: where };
+  if ('refused' in genesis) return { ...genesis, file: absolutePath };
   const problem = foundingProblem(genesis);
-  if (problem !== null) return { ...problem, file: where };
+  if (problem !== null) return { ...problem, file: absolutePath };
 
-  const recoveries = readRecoveries(recoveriesFile(where));
+  const recoveries = readRecoveries(recoveriesFile(absolutePath));
   if ('refused' in recoveries) return recoveries;
   return { genesis: recoveries.length === 0 ? genesis : { ...genesis, recoveries }, document: read.bytes };
 }
@@ -516,7 +519,7 @@ export function passphraseSource(passphraseFile: string | null): PassphraseSourc
 }
 
 /** Returns the first problem, such as "peers.north: unknown field". */
-function firstIssue(error: z.ZodError): [field: string, problem: string] {
+function describeFirstIssue(error: z.ZodError): [field: string, problem: string] {
   const issue = error.issues[0];
   if (issue === undefined) return ['(file)', 'invalid'];
   const field = issue.path.join('.');
@@ -534,10 +537,10 @@ function readText(
   try {
     bytes = readFileSync(file);
   } catch (error) {
-    return { problem: reasonOf(error) };
+    return { problem: errorMessageOf(error) };
   }
   if (bytes.length > fileBytesMax) return { problem: `larger than ${fileBytesMax} bytes` };
 
-  const text = textOf(bytes);
+  const text = decodeTextFile(bytes);
   return isUtf8(bytes) || (mayBeUtf16 && !text.includes('\uFFFD')) ? { bytes, text } : { problem: 'not UTF-8' };
 }

@@ -11,64 +11,65 @@
 import { readFileSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { reasonOf } from '../storage/errors.ts';
-import { makeDirectory, writeWhole } from '../storage/files.ts';
+import { errorMessageOf } from '../storage/errors.ts';
+import { makeDirectory, writeFileAtomically } from '../storage/files.ts';
 import { DAMAGE_TEXT_MAX, type Damage, type DamagePart, damagePartNames, remedyFor } from './inspect/why/damage.ts';
 import type { Logger } from './ports.ts';
 
-const plain = (text: string): string => text.slice(0, DAMAGE_TEXT_MAX).replace(/[^ -~]/g, '?');
+const toPrintableAscii = (text: string): string => text.slice(0, DAMAGE_TEXT_MAX).replace(/[^ -~]/g, '?');
 
 export class DamageRecord {
   readonly #folder: string;
   readonly #logger: Pick<Logger, 'error' | 'warn'> | undefined;
-  readonly #parts = new Map<DamagePart, Damage>();
+  readonly #damageByPart = new Map<DamagePart, Damage>();
   /** Resolves when the files show all changes so far. */
-  #written: Promise<void> = Promise.resolve();
+  #lastWrite: Promise<void> = Promise.resolve();
 
   constructor(dataDir: string, logger?: Pick<Logger, 'error' | 'warn'>) {
     this.#folder = join(dataDir, 'damage');
     this.#logger = logger;
     for (const part of damagePartNames) {
-      const stored = this.#read(part, false) ?? this.#read(part, true);
-      if (stored !== undefined) this.#parts.set(part, stored);
+      const stored = this.#readDamageFile(part, false) ?? this.#readDamageFile(part, true);
+      if (stored !== undefined) this.#damageByPart.set(part, stored);
     }
   }
 
   /** The parts that are damaged or were, the most urgent first. */
   get all(): Damage[] {
-    return damagePartNames.flatMap((part) => this.#parts.get(part) ?? []);
+    return damagePartNames.flatMap((part) => this.#damageByPart.get(part) ?? []);
   }
 
-  /** True from `found` until `healed`, across restarts. */
+  /** True from `recordDamage` until `recordHealed`, across restarts. */
   has(part: DamagePart): boolean {
-    return this.#parts.get(part)?.isHealed === false;
+    return this.#damageByPart.get(part)?.isHealed === false;
   }
 
   /** Records damage, unless the part is already recorded. Resolves when the record is durable, and never rejects. */
-  found(part: DamagePart, what: string): Promise<void> {
-    if (this.has(part)) return this.#written;
+  recordDamage(part: DamagePart, what: string): Promise<void> {
+    if (this.has(part)) return this.#lastWrite;
     this.#logger?.error({ code: 'damaged', part, what, remedy: remedyFor(part) }, 'damage was found');
-    return this.#store({ part, what: plain(what), at: Date.now(), isHealed: false });
+    return this.#persistDamage({ part, what: toPrintableAscii(what), at: Date.now(), isHealed: false });
   }
 
   /** Records that the part is whole again. Does nothing if the part is not recorded as damaged. Never rejects. */
-  healed(part: DamagePart): Promise<void> {
-    const damage = this.#parts.get(part);
-    if (damage === undefined || damage.isHealed) return this.#written;
+  recordHealed(part: DamagePart): Promise<void> {
+    const damage = this.#damageByPart.get(part);
+    if (damage === undefined || damage.isHealed) return this.#lastWrite;
     this.#logger?.warn({ code: 'healed', part, what: damage.what }, 'the damage is healed');
-    return this.#store({ ...damage, at: Date.now(), isHealed: true });
+    return this.#persistDamage({ ...damage, at: Date.now(), isHealed: true });
   }
 
   /** Records the result of a check of the whole part: the affected data, or null if the part is whole. */
-  checked(part: DamagePart, what: string | null): Promise<void> {
-    return what === null ? this.healed(part) : this.found(part, what);
+  recordCheckResult(part: DamagePart, what: string | null): Promise<void> {
+    return what === null ? this.recordHealed(part) : this.recordDamage(part, what);
   }
 
   /** Takes up the damage that a command has recorded since this process last looked. */
   reload(): void {
     for (const part of damagePartNames) {
-      const stored = this.#read(part, false);
-      if (stored !== undefined && stored.at > (this.#parts.get(part)?.at ?? 0)) void this.found(part, stored.what);
+      const stored = this.#readDamageFile(part, false);
+      if (stored !== undefined && stored.at > (this.#damageByPart.get(part)?.at ?? 0))
+        void this.recordDamage(part, stored.what);
     }
   }
 
@@ -76,29 +77,29 @@ export class DamageRecord {
     return join(this.#folder, isHealed ? `${part}.healed` : part);
   }
 
-  #read(part: DamagePart, isHealed: boolean): Damage | undefined {
+  #readDamageFile(part: DamagePart, isHealed: boolean): Damage | undefined {
     const path = this.#pathOf(part, isHealed);
     try {
       const at = statSync(path, { throwIfNoEntry: false })?.mtime.getTime();
-      return at === undefined ? undefined : { part, what: plain(readFileSync(path, 'utf8')), at, isHealed };
+      return at === undefined ? undefined : { part, what: toPrintableAscii(readFileSync(path, 'utf8')), at, isHealed };
     } catch {
       return undefined; // the next check finds the damage again
     }
   }
 
-  #store(damage: Damage): Promise<void> {
+  #persistDamage(damage: Damage): Promise<void> {
     const { part, what, at, isHealed } = damage;
-    this.#parts.set(part, damage);
-    const write = async () => {
+    this.#damageByPart.set(part, damage);
+    const writeDamageFile = async () => {
       await makeDirectory(this.#folder);
       await rm(this.#pathOf(part, !isHealed), { force: true });
-      await writeWhole(this.#pathOf(part, isHealed), Buffer.from(what), new Date(at));
+      await writeFileAtomically(this.#pathOf(part, isHealed), Buffer.from(what), new Date(at));
     };
-    this.#written = this.#written
-      .then(write)
+    this.#lastWrite = this.#lastWrite
+      .then(writeDamageFile)
       .catch((error) =>
-        this.#logger?.error({ part, error: reasonOf(error) }, 'the record of damage cannot be written'),
+        this.#logger?.error({ part, error: errorMessageOf(error) }, 'the record of damage cannot be written'),
       );
-    return this.#written;
+    return this.#lastWrite;
   }
 }

@@ -12,7 +12,7 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { MEMORY_BUDGET } from '../storage/memory-budget.ts';
 
 /** From now on, the old generation may grow to three times what the last full collection has kept. */
-export function sizeHeap(): void {
+export function tuneHeapGrowth(): void {
   setFlagsFromString('--heap-growing-percent=200');
 
   let factor = 1;

@@ -11,9 +11,9 @@ import { clearTimeout, setTimeout } from 'node:timers';
 
 /** The time between two ticks of a busy loop. */
 export const RESOLUTION_MS = 10;
-const REST_MS = 100;
+const IDLE_TICK_MS = 100;
 /** A loop is busy if it has worked for this long between two ticks, or if a tick was late by the resolution. */
-const BUSY_MS = REST_MS / 2;
+const BUSY_MS = IDLE_TICK_MS / 2;
 /** The timer rests only if the loop has not been busy for this long. */
 const CALM_MS = 500;
 
@@ -21,10 +21,10 @@ const histograms = new Set<RecordableHistogram>();
 let timer: NodeJS.Timeout | undefined;
 let busyAt = Number.NEGATIVE_INFINITY;
 
-function tickLater(): void {
+function scheduleNextTick(): void {
   const setAt = performance.now();
   const idleBefore = performance.nodeTiming.idleTime;
-  const waitMs = setAt - busyAt < CALM_MS ? RESOLUTION_MS : REST_MS;
+  const waitMs = setAt - busyAt < CALM_MS ? RESOLUTION_MS : IDLE_TICK_MS;
 
   const tick = () => {
     const now = performance.now();
@@ -33,10 +33,10 @@ function tickLater(): void {
     if (workedMs >= BUSY_MS || lateMs >= RESOLUTION_MS) busyAt = now;
 
     // After a long delay, the work since the last tick tells how much of a rest belongs to the delay.
-    const delayMs = lateMs > REST_MS / 2 ? Math.max(lateMs, workedMs - RESOLUTION_MS) : lateMs;
+    const delayMs = lateMs > IDLE_TICK_MS / 2 ? Math.max(lateMs, workedMs - RESOLUTION_MS) : lateMs;
     // A histogram takes only positive integers.
     for (const histogram of histograms) histogram.record(1 + Math.floor(delayMs * 1_000));
-    tickLater();
+    scheduleNextTick();
   };
 
   timer = setTimeout(tick, waitMs).unref();
@@ -48,7 +48,7 @@ export class LoopDelays {
   readonly #histogram = createHistogram();
 
   constructor() {
-    if (histograms.size === 0) tickLater();
+    if (histograms.size === 0) scheduleNextTick();
     histograms.add(this.#histogram);
   }
 

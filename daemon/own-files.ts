@@ -23,8 +23,8 @@ const drivers = ['evm', 'abci'] as const;
 const driverPath = (name: string): string => modulePath(`apps/drivers/${name}/driver.ts`);
 
 /** Returns the module of an application, given the name of a driver or a path that is relative to `folder`. */
-export const appModule = (app: string, folder = '.'): string =>
+export const resolveAppModule = (app: string, folder = '.'): string =>
   drivers.some((name) => name === app) ? driverPath(app) : resolve(folder, app);
 
 /** Returns the name of the driver with this module, if there is one. */
-export const driverOf = (module: string | undefined) => drivers.find((name) => driverPath(name) === module);
+export const driverNameOf = (module: string | undefined) => drivers.find((name) => driverPath(name) === module);

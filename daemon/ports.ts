@@ -58,7 +58,7 @@ export interface PeerTransport {
    * Disconnects a peer for a while, because it broke the protocol.
    * `isSigned` is false if only the connection identifies the sender.
    */
-  punish(peer: ReplicaId, code: string, isSigned?: boolean): void;
+  banPeer(peer: ReplicaId, code: string, isSigned?: boolean): void;
   connectedPeers(): readonly ReplicaId[];
   close(): Promise<void>;
 }
@@ -70,9 +70,9 @@ export interface PeerEvents {
    * [EPO-23] `key` is set if the peer used a key that it proved for a later epoch. That epoch's document must
    * confirm the key.
    */
-  frame(from: ReplicaId, bytes: Bytes, key?: Bytes): void;
-  connected(peer: ReplicaId): void;
-  disconnected(peer: ReplicaId): void;
+  onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes): void;
+  onConnected(peer: ReplicaId): void;
+  onDisconnected(peer: ReplicaId): void;
 }
 
 /** The replica as the gateway, the HTTP API and the metrics see it. */
@@ -113,17 +113,17 @@ export interface ReplicaPort {
   /** Absent at an observer. */
   explainMempool?(): MempoolExplanation;
   /** [LINK-5] At an observer, describes the relay's send window. */
-  uplink?(): UplinkLoad;
+  uplinkLoad?(): UplinkLoad;
   /** [RLY-2] Returns how many members answer this observer. Absent at a member. */
-  reach?(): Reach;
+  memberReachability?(): MemberReachability;
   /** Returns the peers that keep asking for more than their share. Absent at an observer. */
-  throttled?(): ReplicaId[];
+  throttledPeers?(): ReplicaId[];
   /** Returns the evidence for this replica's report. Absent at an observer. */
   evidence?(): Bytes[];
   /** True if this replica's uplink stays full. Absent at an observer. */
   isUplinkFull?(): boolean;
   /** Returns how long the current synced write has taken, or 0 if there is none. */
-  writingMs(): number;
+  currentWriteMs(): number;
   /** The last decided height, with a certificate that covers it once one is known. */
   head(): { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   /** Returns the function that ends the subscription. */
@@ -146,7 +146,7 @@ export interface OwnBundle {
 }
 
 /** `have` of the `of` members answer an observer, and `need` make a quorum. */
-export interface Reach {
+export interface MemberReachability {
   readonly have: number;
   readonly need: number;
   readonly of: number;
@@ -159,18 +159,18 @@ export interface ReplicaEvents {
    * Newly decided blocks, in order.
    * A certificate is null if a later block covers it, nearly always in the same call (core.ts).
    */
-  decided?(blocks: readonly Proven[]): void;
+  onDecided?(blocks: readonly Proven[]): void;
   /** The verdict on a submitted bundle. */
-  admission?(digest: Hash, code: AdmissionResult): void;
+  onAdmission?(digest: Hash, code: AdmissionResult): void;
   /** An event of the core, such as a view change. */
-  event?(event: CoreEvent): void;
+  onCoreEvent?(event: CoreEvent): void;
   /** The process must end: a write failed, or an invariant broke. The cause has been logged. */
-  fatal?(error: Error): void;
+  onFatalError?(error: Error): void;
   /**
    * The epoch has ended, and this replica does nothing more. `written` resolves to true when the whole epoch is
    * durable; then the next replica may begin (EPO-12). If it resolves to false, `onFatalError` gives the reason.
    */
-  ended?(end: EpochEnd, written: Promise<boolean>): void;
+  onEpochEnded?(end: EpochEnd, written: Promise<boolean>): void;
 }
 
 /** Figures that the parts report; telemetry/metrics.ts turns them into Prometheus series. All times in milliseconds. */

@@ -16,20 +16,20 @@ import type { ReplicaPort } from './ports.ts';
 const READING_MS = 50;
 
 export class QuorumClock {
-  readonly #read: () => number | null;
+  readonly #readQuorumTime: () => number | null;
   /** The last reading minus the monotonic clock. */
   #aheadMs: number | null = null;
   #readAt = Number.NEGATIVE_INFINITY;
 
   /** `read` returns the quorum's time, or null while no quorum answers. */
   constructor(read: () => number | null) {
-    this.#read = read;
+    this.#readQuorumTime = read;
   }
 
   /** Returns whole milliseconds since 1970, or null before the first reading. A corrected clock can set it back. */
   now(): number | null {
     const at = performance.now();
-    const time = at < this.#readAt + READING_MS ? null : this.#read();
+    const time = at < this.#readAt + READING_MS ? null : this.#readQuorumTime();
     if (time !== null) {
       this.#aheadMs = time - at;
       this.#readAt = at;

@@ -9,15 +9,17 @@ import { type Build, thisBuild } from '../protocol/base/versions.ts';
 import { FORMAT_VERSION } from '../storage/layout.ts';
 import { projectPath } from './own-files.ts';
 
-let known: string | undefined;
+let cachedVersion: string | undefined;
 
 /** Returns the version of package.json and the commit that tools/setup.mjs has noted, such as `0.2.0+55c11eb20aa9`. */
 export function version(): string {
-  if (known !== undefined) return known;
-  const read = (path: string) => readFileSync(projectPath(path), 'utf8');
-  const release = String(JSON.parse(read('package.json')).version);
-  known = existsSync(projectPath('dist/commit')) ? `${release}+${read('dist/commit').trim()}` : release;
-  return known;
+  if (cachedVersion !== undefined) return cachedVersion;
+  const readProjectFile = (path: string) => readFileSync(projectPath(path), 'utf8');
+  const release = String(JSON.parse(readProjectFile('package.json')).version);
+  cachedVersion = existsSync(projectPath('dist/commit'))
+    ? `${release}+${readProjectFile('dist/commit').trim()}`
+    : release;
+  return cachedVersion;
 }
 
 export const ownBuild = (): Build => ({ ...thisBuild, version: version() });

@@ -9,7 +9,7 @@ import type { Hash } from '../protocol/base/types.ts';
 import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import { type SecretKey, signBytes } from './keypair.ts';
-import { type FrameSigningBytes, statementBytes } from './statement.ts';
+import { checkedStatementBytes, type FrameSigningBytes } from './statement.ts';
 
 export interface ClientSigner {
   /** 32 bytes. */
@@ -32,6 +32,6 @@ export function clientSigner(secret: SecretKey & Pick<ClientSigner, 'passes'>, c
     publicKey: secret.publicKey,
     passes: secret.passes,
     signBundle: (digest) => signBytes(secret, bundleSigningBytes(chainId, digest)),
-    signStatement: (kind, payload) => signBytes(secret, statementBytes(frameBytes, kind, payload)),
+    signStatement: (kind, payload) => signBytes(secret, checkedStatementBytes(frameBytes, kind, payload)),
   };
 }

@@ -22,13 +22,13 @@ const ANSWER_BYTES_MAX = 1_024;
 /** Returns the device's answer, which the caller must verify. @throws KeyError key-device */
 export async function signInDevice({ publicKey, program }: Device, message: Bytes): Promise<Bytes> {
   try {
-    return program === 'ssh-agent' ? await askAgent(publicKey, message) : askProgram(program, message);
+    return program === 'ssh-agent' ? await signWithSshAgent(publicKey, message) : signWithProgram(program, message);
   } catch (error) {
     throw new KeyError('key-device', { program, problem: error instanceof Error ? error.message : 'it has failed' });
   }
 }
 
-function askProgram(program: string, input: Bytes): Bytes {
+function signWithProgram(program: string, input: Bytes): Bytes {
   const { error, status, signal, stdout } = spawnSync(program, {
     input,
     stdio: ['pipe', 'pipe', 'inherit'],
@@ -49,7 +49,7 @@ function sshString(...parts: Bytes[]): Buffer {
   return bytes;
 }
 
-async function askAgent(publicKey: Bytes, message: Bytes): Promise<Bytes> {
+async function signWithSshAgent(publicKey: Bytes, message: Bytes): Promise<Bytes> {
   const path = process.env.SSH_AUTH_SOCK;
   if (!path) throw new Error('SSH_AUTH_SOCK is not set');
 

@@ -12,7 +12,7 @@ class CodedError<Code extends KeyErrorCode | GuardErrorCode | GuardRefusalCode> 
   readonly fields: Fields;
 
   constructor(code: Code, fields: Fields = {}, cause?: unknown) {
-    super(sentence(code, fields), cause === undefined ? undefined : { cause });
+    super(formatErrorMessage(code, fields), cause === undefined ? undefined : { cause });
     this.code = code;
     this.fields = fields;
   }
@@ -111,7 +111,7 @@ const advice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-lock-unavailable': 'on Linux, install the flock command of util-linux',
 };
 
-function sentence(code: KeyErrorCode | GuardErrorCode | GuardRefusalCode, fields: Fields): string {
+function formatErrorMessage(code: KeyErrorCode | GuardErrorCode | GuardRefusalCode, fields: Fields): string {
   const details = Object.entries(fields).map(([name, value]) => `${name} ${value}`);
   const hint = Object.entries(advice).find(([of]) => of === code)?.[1];
   return [code, ...details, ...(hint === undefined ? [] : [hint])].join(', ');

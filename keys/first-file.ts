@@ -17,7 +17,7 @@ const noLinks = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EMLINK'];
  * name first. If a crash leaves that file, every reader refuses it as damaged.
  * Rejects with EEXIST if the name is taken.
  */
-export async function nameFirst(draft: string, path: string, linkFile: typeof link = link): Promise<void> {
+export async function publishFileExclusively(draft: string, path: string, linkFile: typeof link = link): Promise<void> {
   try {
     // If the name exists, a link fails, but a rename would replace the file.
     await linkFile(draft, path);
@@ -29,7 +29,7 @@ export async function nameFirst(draft: string, path: string, linkFile: typeof li
 }
 
 /** Creates the file atomically and durably, with mode 0600. Rejects with EEXIST if the name is taken. */
-export async function createFirst(path: string, content: string | Uint8Array): Promise<void> {
+export async function createFileExclusively(path: string, content: string | Uint8Array): Promise<void> {
   const draft = `${path}.${randomUUID()}.new`;
   try {
     const file = await open(draft, 'wx', 0o600);
@@ -37,7 +37,7 @@ export async function createFirst(path: string, content: string | Uint8Array): P
       .writeFile(content)
       .then(() => file.sync())
       .finally(() => file.close());
-    await nameFirst(draft, path);
+    await publishFileExclusively(draft, path);
   } finally {
     await rm(draft, { force: true });
   }

@@ -6,7 +6,7 @@
 
 import * as z from 'zod';
 import { equalBytes, fromHex } from '../crypto/bytes.ts';
-import { open } from '../crypto/encrypt.ts';
+import { decryptEnvelope } from '../crypto/encrypt.ts';
 import { KeyError } from './errors.ts';
 import { SecretKey } from './keypair.ts';
 
@@ -31,7 +31,7 @@ export type AskPassphrase = () => Promise<string>;
 /** [KEY-3] Returns the key if its halves match. Otherwise throws a KeyError that names `path`. */
 export async function openKeyFile(text: string, path: string, passphrase?: AskPassphrase): Promise<LoadedKey> {
   const file = parseKeyFile(text, path);
-  const seed = 'unencrypted' in file ? fromHex(file.unencrypted) : await decrypt(file, path, passphrase);
+  const seed = 'unencrypted' in file ? fromHex(file.unencrypted) : await decryptSeed(file, path, passphrase);
   if (seed === undefined) throw new KeyError('key-file-invalid', { path });
 
   try {
@@ -44,13 +44,16 @@ export async function openKeyFile(text: string, path: string, passphrase?: AskPa
   }
 }
 
-async function decrypt(
+async function decryptSeed(
   file: Extract<KeyFile, { encrypted: unknown }>,
   path: string,
   askPassphrase: AskPassphrase | undefined,
 ): Promise<Uint8Array> {
   if (askPassphrase === undefined) throw new KeyError('key-passphrase-missing', { path });
-  const opened = await open(file.encrypted, { passphrase: await askPassphrase(), context: contextOf(file.publicKey) });
+  const opened = await decryptEnvelope(file.encrypted, {
+    passphrase: await askPassphrase(),
+    context: encryptionContextOf(file.publicKey),
+  });
   if ('secret' in opened) return opened.secret;
 
   const { refused } = opened;
@@ -60,7 +63,7 @@ async function decrypt(
   });
 }
 
-export function contextOf(publicKey: string): string {
+export function encryptionContextOf(publicKey: string): string {
   return `synod-key:${publicKey}`;
 }
 

@@ -10,12 +10,12 @@ import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { toHex } from '../crypto/bytes.ts';
 import { encrypt, type ScryptCost } from '../crypto/encrypt.ts';
 import { errnoOf, KeyError } from './errors.ts';
-import { createFirst } from './first-file.ts';
-import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
+import { createFileExclusively } from './first-file.ts';
+import { encryptionContextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readPassphrase } from './passphrase.ts';
 import { announceSecretAccess } from './secret-access.ts';
-import { textOf } from './text-file.ts';
+import { decodeTextFile } from './text-file.ts';
 
 /** A key file has about 500 bytes. */
 const fileBytesMax = 8192;
@@ -41,10 +41,10 @@ export type SaveKeyOptions = {
  */
 export async function saveKey(options: SaveKeyOptions): Promise<void> {
   announceSecretAccess();
-  const text = `${JSON.stringify(await keyFileOf(options), null, 2)}\n`;
+  const text = `${JSON.stringify(await buildKeyFile(options), null, 2)}\n`;
   const { path } = options;
   try {
-    await createFirst(path, text);
+    await createFileExclusively(path, text);
   } catch (error) {
     if (errnoOf(error) === 'EEXIST') throw new KeyError('key-file-exists', { path });
     throw new KeyError('key-file-io', { path, errno: errnoOf(error) ?? 'unknown' });
@@ -69,7 +69,7 @@ export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<Loa
   return { ...(await openKeyFile(text, path, passphrase && (() => readPassphrase(passphrase)))), wasShared };
 }
 
-async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
+async function buildKeyFile(options: SaveKeyOptions): Promise<KeyFile> {
   const publicKey = toHex(options.secret.publicKey);
   // Read the passphrase first, so that no seed is in memory during the prompt.
   const passphrase = options.protection === 'encrypted' ? await readPassphrase(options.passphrase) : undefined;
@@ -81,7 +81,7 @@ async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
     }
 
     const cost = options.cost === undefined ? {} : { cost: options.cost };
-    const encrypted = await encrypt({ secret: seed, passphrase, context: contextOf(publicKey), ...cost });
+    const encrypted = await encrypt({ secret: seed, passphrase, context: encryptionContextOf(publicKey), ...cost });
     return { 'synod-key': 1, publicKey, encrypted: { ...encrypted } };
   } finally {
     seed.fill(0);
@@ -118,7 +118,7 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
     const hasTrustedOwner = self === undefined || uid === self || (isSecret && uid === 0);
     if (!hasTrustedOwner) throw new KeyError('key-file-owner', { path, owner: uid, self });
 
-    return { text: textOf(await file.readFile()), wasShared };
+    return { text: decodeTextFile(await file.readFile()), wasShared };
   } finally {
     await file.close();
   }

@@ -2,14 +2,14 @@
 // argument is not a source, since every user of the host can see it.
 //
 // A variable is erased as it is read, so that no child process inherits it. A second read then finds nothing: use
-// `readOnce` if several keys share the passphrase.
+// `cachedPassphraseSource` if several keys share the passphrase.
 
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { errnoOf, KeyError } from './errors.ts';
 import type { AskPassphrase } from './key-file.ts';
 import { announceSecretAccess } from './secret-access.ts';
-import { textOf } from './text-file.ts';
+import { decodeTextFile } from './text-file.ts';
 
 export type PassphraseSource =
   /**
@@ -30,7 +30,7 @@ const passphraseBytesMax = 4096;
  */
 export async function readPassphrase(source: PassphraseSource): Promise<string> {
   announceSecretAccess();
-  const passphrase = await read(source);
+  const passphrase = await readFromSource(source);
   if (!passphrase || passphrase.length > passphraseBytesMax)
     throw new KeyError('key-passphrase-missing', { from: source.from });
 
@@ -40,20 +40,20 @@ export async function readPassphrase(source: PassphraseSource): Promise<string> 
 }
 
 /** The same passphrase for several keys. The source is read when the first encrypted key needs it, and never again. */
-export function readOnce(source: PassphraseSource): PassphraseSource {
+export function cachedPassphraseSource(source: PassphraseSource): PassphraseSource {
   let passphrase: Promise<string> | undefined;
   return { from: 'ask', ask: () => (passphrase ??= readPassphrase(source)) };
 }
 
 /** Returns the passphrase without a byte order mark or a line ending. */
-async function read(source: PassphraseSource): Promise<string> {
+async function readFromSource(source: PassphraseSource): Promise<string> {
   switch (source.from) {
     case 'file':
-      return textOf(await readBytes(source.path)).split(/\r?\n/, 2)[source.isSecondLine ? 1 : 0] ?? '';
+      return decodeTextFile(await readBytes(source.path)).split(/\r?\n/, 2)[source.isSecondLine ? 1 : 0] ?? '';
     case 'environment': {
       const value = process.env[source.name] ?? '';
       delete process.env[source.name];
-      if (value !== '' && process.platform === 'linux') eraseInitial(source.name);
+      if (value !== '' && process.platform === 'linux') eraseFromProcEnviron(source.name);
       // `$(cat FILE)` keeps the byte order mark and the carriage return.
       return value.replace(/^\uFEFF|\r$/g, '');
     }
@@ -66,7 +66,7 @@ async function read(source: PassphraseSource): Promise<string> {
  * Overwrites the variable in the initial environment, which /proc/PID/environ shows even after a deletion.
  * These bytes are in the process's own memory, and nothing refers to a deleted variable.
  */
-function eraseInitial(name: string): void {
+function eraseFromProcEnviron(name: string): void {
   try {
     const entries = readFileSync('/proc/self/environ', 'latin1').split('\0');
     // proc(5): `env_start` is the 50th field. The second one may hold spaces.

@@ -23,7 +23,7 @@ const tag = domainTag('synod-v1:pass');
 export type ReaderKey = SecretKey & { readonly passes: Bytes };
 
 /** Attaches a pass from each sponsor to the key, and returns the key. Give the newest sponsor last. */
-export function withPasses(reader: SecretKey, sponsors: readonly SecretKey[], chainId: Hash): ReaderKey {
+export function attachReaderPasses(reader: SecretKey, sponsors: readonly SecretKey[], chainId: Hash): ReaderKey {
   const parts = sponsors.flatMap((each) => [each.publicKey, signBytes(each, concat(tag, chainId, reader.publicKey))]);
   return Object.assign(reader, { passes: concat(...parts) });
 }
@@ -32,7 +32,7 @@ export function withPasses(reader: SecretKey, sponsors: readonly SecretKey[], ch
  * Returns the last known sponsor in these untrusted passes, or else the first sponsor. Returns null if that sponsor has
  * not signed. Checks at most one signature.
  */
-export function sponsorOf(
+export function findVerifiedSponsor(
   { crypto, chainId }: { readonly crypto: Crypto; readonly chainId: Hash },
   reader: Bytes,
   passes: Bytes,

@@ -42,16 +42,16 @@ const newline = 10;
  * or a bundle. The bytes are checked because `frameBytes` comes from outside.
  * @throws GuardRefusal guard-binding-kind, guard-unknown-kind
  */
-export function statementBytes(frameBytes: FrameSigningBytes, kind: string, payload: Bytes): Bytes {
+export function checkedStatementBytes(frameBytes: FrameSigningBytes, kind: string, payload: Bytes): Bytes {
   if (bindingKinds.has(kind)) throw new GuardRefusal('guard-binding-kind', { kind });
-  if (!isKind(kind)) throw new GuardRefusal('guard-unknown-kind', { kind });
+  if (!isMessageKind(kind)) throw new GuardRefusal('guard-unknown-kind', { kind });
   const bytes = frameBytes(kind, payload);
-  assertFrame(kind, bytes);
+  assertNotVoteOrBundle(kind, bytes);
   return bytes;
 }
 
 /** Refuses bytes in the layout of a vote or a bundle. Those have their own signing functions. */
-export function assertFrame(kind: string, bytes: Bytes): void {
+export function assertNotVoteOrBundle(kind: string, bytes: Bytes): void {
   if (startsWith(bytes, voteTag) || startsWith(bytes, bundleTag))
     throw new GuardRefusal('guard-binding-kind', { kind });
 }
@@ -59,7 +59,7 @@ export function assertFrame(kind: string, bytes: Bytes): void {
 /**
  * A checkpoint note is text that ends with a newline; a frame starts with a zero-padded tag. Neither can be the other.
  */
-export function assertNote(bytes: Bytes): void {
+export function assertCheckpointNote(bytes: Bytes): void {
   if (bytes.at(-1) !== newline || bytes.includes(0))
     throw new GuardRefusal('guard-binding-kind', { kind: 'checkpoint' });
 }
@@ -68,6 +68,6 @@ function startsWith(bytes: Bytes, tag: Bytes): boolean {
   return bytes.length >= tag.length && tag.every((byte, i) => bytes[i] === byte);
 }
 
-function isKind(kind: string): kind is Kind {
+function isMessageKind(kind: string): kind is Kind {
   return Object.hasOwn(kindNumbers, kind);
 }

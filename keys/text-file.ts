@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 
 /** Returns the text without a byte order mark, and with LF as the end of each line. */
-export function textOf(bytes: Uint8Array): string {
+export function decodeTextFile(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes).replaceAll('\r\n', '\n');
 }
 
@@ -16,4 +16,4 @@ function encodingOf([first, second]: Uint8Array): string {
   return 'utf-8';
 }
 
-export const readTextFile = (path: string): string => textOf(readFileSync(path));
+export const readTextFile = (path: string): string => decodeTextFile(readFileSync(path));

@@ -15,7 +15,7 @@ const SEQUENCE = 0x30;
 const SET = 0x31;
 
 /** One value in DER (X.690), of less than 256 bytes. */
-function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
+function encodeDer(tag: number, ...parts: readonly Uint8Array[]): Buffer {
   const body = Buffer.concat(parts);
   return Buffer.concat([Uint8Array.of(tag, ...(body.length < 128 ? [] : [0x81]), body.length), body]);
 }
@@ -26,14 +26,27 @@ function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
 export function makeTlsIdentity(): { readonly key: string; readonly cert: string } {
   const { publicKey, privateKey } = generateKeyPairSync('ed25519');
 
-  const ed25519 = der(SEQUENCE, der(OID, Uint8Array.of(43, 101, 112)));
-  const commonName = der(SEQUENCE, der(OID, Uint8Array.of(85, 4, 3)), der(TEXT, Buffer.from('synod')));
-  const name = der(SEQUENCE, der(SET, commonName));
-  const validity = der(SEQUENCE, der(TIME, Buffer.from('700101000000Z')), der(TIME, Buffer.from('491231235959Z')));
+  const ed25519 = encodeDer(SEQUENCE, encodeDer(OID, Uint8Array.of(43, 101, 112)));
+  const commonName = encodeDer(
+    SEQUENCE,
+    encodeDer(OID, Uint8Array.of(85, 4, 3)),
+    encodeDer(TEXT, Buffer.from('synod')),
+  );
+  const name = encodeDer(SEQUENCE, encodeDer(SET, commonName));
+  const validity = encodeDer(
+    SEQUENCE,
+    encodeDer(TIME, Buffer.from('700101000000Z')),
+    encodeDer(TIME, Buffer.from('491231235959Z')),
+  );
   const key = publicKey.export({ type: 'spki', format: 'der' });
 
-  const body = der(SEQUENCE, der(INTEGER, Uint8Array.of(1)), ed25519, name, validity, name, key);
-  const certificate = der(SEQUENCE, body, ed25519, der(BITS, Uint8Array.of(0), sign(null, body, privateKey)));
+  const body = encodeDer(SEQUENCE, encodeDer(INTEGER, Uint8Array.of(1)), ed25519, name, validity, name, key);
+  const certificate = encodeDer(
+    SEQUENCE,
+    body,
+    ed25519,
+    encodeDer(BITS, Uint8Array.of(0), sign(null, body, privateKey)),
+  );
 
   return {
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),

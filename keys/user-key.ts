@@ -31,11 +31,11 @@ export interface UserEnvelope {
   readonly expires: number;
 }
 
-export const isId = (id: unknown): boolean =>
+export const isValidTransactionId = (id: unknown): boolean =>
   typeof id === 'string' && id !== '' && isWellFormed(id) && encodeUtf8(id).length <= ID_BYTES_MAX;
 
 /** [FATE-1] True if both times are whole numbers, in order, and at most the longest lifetime apart. */
-export const isSpan = ({ start, expires }: UserEnvelope): boolean =>
+export const hasValidLifetime = ({ start, expires }: UserEnvelope): boolean =>
   [start, expires, expires - start].every((each) => Number.isSafeInteger(each) && each >= 0) &&
   expires - start <= LIFETIME_MS.max;
 
@@ -76,7 +76,7 @@ export class UserKey {
       expires = Date.now() + LIFETIME_MS.usual,
       start = Math.max(0, expires - LIFETIME_MS.max),
     } = Object(envelope);
-    if (!isId(id) || !isSpan({ id, start, expires }))
+    if (!isValidTransactionId(id) || !hasValidLifetime({ id, start, expires }))
       throw new TypeError('sign(chainId, body, { id, start, expires }) needs an id, and times at most an hour apart');
 
     const name = encodeUtf8(id);

@@ -80,7 +80,7 @@ export interface Core {
   step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready;
 
   /** If the last step threw, the evidence that it had found and could not return. Otherwise empty. */
-  readonly found: readonly Evidence[];
+  readonly unreportedEvidence: readonly Evidence[];
 
   // ---- changing the epoch -------------------------------------------------------------------------------------------
 
@@ -94,7 +94,7 @@ export interface Core {
    * [EPO-15] [PBFT-VC-8] Takes over waiting times, suspicions and clocks from the core of the previous epoch.
    * Call it before the first step.
    */
-  takeOver(previous: Core): void;
+  inheritFrom(previous: Core): void;
 
   // ---- scheduling messages before a step ----------------------------------------------------------------------------
 
@@ -102,7 +102,7 @@ export interface Core {
    * True if the message is worth the cost of verifying its signatures. A late vote often is not.
    * `others` are the senders of equal messages that are already verified and queued for the next step.
    */
-  wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
+  isWorthVerifying(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
 
   /**
    * [LOOP-1] True if a peer's message, or this replica's own pledge, can change anything and so needs a step now.
@@ -110,7 +110,7 @@ export interface Core {
    * If this returns false, the caller may postpone the message, unverified, until the next step.
    * If the method is absent, postpone nothing.
    */
-  presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
+  needsStepNow?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
 
   /**
    * The primary of the last view that this replica has entered or asked for.
@@ -136,10 +136,10 @@ export interface Core {
   readonly quorumAheadMs: number | null;
 
   /** Returns the bundle if it waits in the mempool. */
-  pooled(digest: Hash): SignedBundle | undefined;
+  findInMempool(digest: Hash): SignedBundle | undefined;
 
   /** [LINK-5] Returns the load of this replica's uplink. Takes constant time, so the APIs may ask for each request. */
-  uplink(): UplinkLoad;
+  uplinkLoad(): UplinkLoad;
 
   /** Returns the grants after the last decided block. */
   grants(): Grants;
@@ -170,8 +170,8 @@ export interface Core {
    * A keyframe includes the mempool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per
    * megabyte. If the keyframe would exceed `bytesMax`, returns null as early as possible.
    */
-  keyframe(): Bytes;
-  keyframe(bytesMax: number): Bytes | null;
+  encodeKeyframe(): Bytes;
+  encodeKeyframe(bytesMax: number): Bytes | null;
 }
 
 export type Input =
@@ -243,7 +243,7 @@ export interface Ready {
   /** Records to append to the log, in this order and in one synced write. */
   readonly records: readonly LogRecord[];
   /** Unsigned messages to send after the write. Only the guard can sign them, once it has recorded them. */
-  readonly pledges: readonly Pledged[];
+  readonly pledges: readonly OutgoingPledge[];
   /**
    * The highest prepared certificate, if it changed.
    * The guard stores it beside its votes, so that it survives the loss of the log.
@@ -263,7 +263,7 @@ export interface Ready {
   /** Messages to retransmit. Their signers have already made them durable, so they may be sent at any time. */
   readonly resend: readonly { readonly to: Audience; readonly signed: Verified<ReplicaMessage> }[];
   /** Catch-up requests for which the budget has room. A peer's next request waits for the `answered` input. */
-  readonly serve: readonly Serving[];
+  readonly serve: readonly ServeRequest[];
 
   // ---- for the application (duty 4), and for clients
   /** Newly decided blocks, in ascending height without gaps. */
@@ -289,7 +289,7 @@ export interface Ready {
 }
 
 /** A peer's catch-up request, which the caller answers from the log. */
-export interface Serving {
+export interface ServeRequest {
   readonly to: ReplicaId;
   readonly request: FetchRequest;
   /** A range of blocks ends after this many bytes, or after its first block. */
@@ -310,7 +310,7 @@ export interface EpochEnd {
 }
 
 /** A pledge with its recipients. */
-export interface Pledged {
+export interface OutgoingPledge {
   readonly pledge: ReplicaPledge;
   /**
    * If false, sign the pledge but do not send it.

@@ -30,13 +30,14 @@ export function makeCore(options: CoreOptions, recovery: CoreRecovery, now: Mill
 
 /** Restores a core from its keyframe. For inspection only, never for a replica that votes. */
 export function restoreCore(options: CoreOptions, keyframe: Bytes): Core | KeyframeRefusal {
-  if (protocolOf(options) !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(keyframe);
+  if (protocolOf(options) !== 'pbft')
+    return makeCrashCore(options, EMPTY_RECOVERY, asMillis(0)).restoreFromKeyframe(keyframe);
   return Pbft.restore(options, keyframe);
 }
 
 const protocolOf = ({ genesis, document }: CoreOptions) => (document ?? genesis.initial).protocol;
 
-const NOTHING: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
+const EMPTY_RECOVERY: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
 
 function makeCrashCore(options: CoreOptions, recovery: CoreRecovery, now: Millis): CrashCore {
   switch (protocolOf(options)) {

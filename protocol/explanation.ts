@@ -198,10 +198,10 @@ export interface HeightExplanation {
    * The blocks proposed or voted for at this height; several only if a replica is faulty.
    * Empty once the height is decided.
    */
-  readonly candidates: readonly Candidate[];
+  readonly candidates: readonly CandidateBlock[];
 }
 
-export interface Candidate {
+export interface CandidateBlock {
   readonly hash: Hash;
   /** The block is here, and part of the chain that this replica votes for. */
   readonly accepted: boolean;
@@ -223,10 +223,10 @@ export interface BundleExplanation {
   readonly transaction: number | null;
   /** The undecided block that holds it. */
   readonly height: Height | null;
-  readonly mempool: Pooled | null;
+  readonly mempool: PooledBundleView | null;
 }
 
-export interface Pooled {
+export interface PooledBundleView {
   readonly since: Millis;
   /** The number of older bundles that also wait. */
   readonly ahead: number;

@@ -4,7 +4,7 @@
 // A step has four parts:
 //   1. Account for this replica's own stalls, so that no timer blames a peer for them (STALL-1).
 //   2. Take all inputs in order. The shell handles bundles, checkpoints and catch-up. The protocol gets the other
-//      inputs through `onInput`, `onMessage` and `onPledge`.
+//      inputs through `onInput`, `onMessage` and `onOwnPledge`.
 //   3. Run the protocol's rules once (`runRules`). So the votes of one step cause only one search for a quorum.
 //   4. Turn the output into the Ready, and compute the time of the next step.
 //
@@ -29,20 +29,20 @@ import { assert } from './base/assert.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Core, Evidence, Input, Ready, Stall, StepObserver } from './core.ts';
-import { onRequest, payDebts, serveRequests, spend } from './engine/budget.ts';
+import { chargeBudget, enqueueFetchRequest, repayBudgetDebts, serveFetchRequests } from './engine/budget.ts';
 import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
 import { CoreOutput } from './engine/output.ts';
-import { resumeProposing } from './engine/pacing.ts';
-import { onAck, resetPath, tendPaths } from './engine/paths.ts';
+import { maybeResumeProposing } from './engine/pacing.ts';
+import { ackAndExpireFlights, onAck, resetPath } from './engine/paths.ts';
 import { uplinkLoad } from './engine/send-queue.ts';
 import { stalledMs, withStall } from './engine/stalls.ts';
 import type { EngineState, SharedPeer } from './engine/state.ts';
-import { quorumClock } from './engine/wall-clock.ts';
+import { quorumClockOffset } from './engine/wall-clock.ts';
 import type { MempoolExplanation, UplinkLoad } from './explanation.ts';
 import type { KeyframeRefusal } from './recording/keyframe.ts';
-import { type KeyframePart, keyframeOf, loadKeyframe } from './recording/state-keyframe.ts';
-import { countsIn } from './verify/verify-message.ts';
+import { type KeyframePart, loadKeyframe, takeKeyframe } from './recording/state-keyframe.ts';
+import { countsInEpoch } from './verify/verify-message.ts';
 import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 /** The inputs that each protocol handles in its own way. */
@@ -60,7 +60,7 @@ export abstract class Shell {
   }
 
   /** [STALL-1] Gives every peer `ms` more time, because this replica has stalled for so long. */
-  protected abstract blameSelf(ms: number): void;
+  protected abstract onOwnStall(ms: number): void;
 
   protected abstract onInput(input: ProtocolInput): void;
 
@@ -68,7 +68,7 @@ export abstract class Shell {
   protected abstract onMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void;
 
   /** Takes this replica's own pledge, which is durable and signed. */
-  protected abstract onPledge(signed: Verified<ReplicaPledge>): void;
+  protected abstract onOwnPledge(signed: Verified<ReplicaPledge>): void;
 
   /** Applies the protocol's rules, after all inputs. */
   protected abstract runRules(): void;
@@ -76,9 +76,13 @@ export abstract class Shell {
   /** Returns when the next step is due. `s.out` is already the output of that step. */
   protected abstract endStep(): Millis;
 
-  protected abstract wantsMessage(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
+  protected abstract isProtocolMessageUseful(
+    message: ReplicaMessage,
+    sender: ReplicaId,
+    others?: ReadonlySet<ReplicaId>,
+  ): boolean;
 
-  protected abstract peer(replica: ReplicaId): SharedPeer;
+  protected abstract peerState(replica: ReplicaId): SharedPeer;
 
   /** The protocol's state outside `s`, for keyframes. */
   protected get ownState(): KeyframePart | undefined {
@@ -89,7 +93,7 @@ export abstract class Shell {
   protected beginStep(): void {}
 
   /** True if the log cannot answer a peer's request yet, but soon will. */
-  protected mustWait(_request: FetchRequest): boolean {
+  protected mustDeferRequest(_request: FetchRequest): boolean {
     return false;
   }
 
@@ -99,11 +103,11 @@ export abstract class Shell {
   }
 
   /** [EPO-12] True once the epoch's last block is decided. The core then sends nothing more. */
-  protected get isOver(): boolean {
+  protected get hasEpochEnded(): boolean {
     return this.s.chainState.ended !== null;
   }
 
-  get found(): readonly Evidence[] {
+  get unreportedEvidence(): readonly Evidence[] {
     return this.s.out.evidence;
   }
 
@@ -116,15 +120,15 @@ export abstract class Shell {
   }
 
   get quorumAheadMs(): number | null {
-    return quorumClock(this.s);
+    return quorumClockOffset(this.s);
   }
 
   get noOpHeight(): Height | null {
     const { chainState } = this.s;
-    return this.keepsLog && !this.isOver && chainState.needsNoOps ? chainState.height : null;
+    return this.keepsLog && !this.hasEpochEnded && chainState.needsNoOps ? chainState.height : null;
   }
 
-  pooled(digest: Hash): SignedBundle | undefined {
+  findInMempool(digest: Hash): SignedBundle | undefined {
     return this.s.mempool.get(digest);
   }
 
@@ -132,7 +136,7 @@ export abstract class Shell {
     return this.s.chainState.grants();
   }
 
-  uplink(): UplinkLoad {
+  uplinkLoad(): UplinkLoad {
     return uplinkLoad(this.s);
   }
 
@@ -145,31 +149,31 @@ export abstract class Shell {
     assert(now >= s.now, 'time never runs back');
     s.now = now;
     this.beginStep();
-    payDebts(s);
+    repayBudgetDebts(s);
 
     // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/explain/adversary.md, A32).
     const lateMs = now - this.#wakeAt;
     const loopMs = stalledMs(inputs, 'loop');
-    this.#noteStall('loop', lateMs > s.parameters.heartbeatMs ? Math.max(lateMs, loopMs) : loopMs);
-    this.#noteStall('disk', stalledMs(inputs, 'disk'));
+    this.#recordStall('loop', lateMs > s.parameters.heartbeatMs ? Math.max(lateMs, loopMs) : loopMs);
+    this.#recordStall('disk', stalledMs(inputs, 'disk'));
 
-    for (const input of inputs) if (!this.isOver) this.#take(input, observer);
+    for (const input of inputs) if (!this.hasEpochEnded) this.#handleInput(input, observer);
 
-    resumeProposing(s);
-    tendPaths(s);
+    maybeResumeProposing(s);
+    ackAndExpireFlights(s);
     this.runRules();
-    if (!this.isOver) serveRequests(s, (request) => this.mustWait(request));
+    if (!this.hasEpochEnded) serveFetchRequests(s, (request) => this.mustDeferRequest(request));
 
     const { out } = s;
     s.out = new CoreOutput();
     this.#wakeAt = asMillis(Math.min(this.endStep(), s.pacing.proposeAt, out.awaitedAt));
-    return out.ready(this.#wakeAt);
+    return out.toReady(this.#wakeAt);
   }
 
-  #noteStall(what: Stall['what'], ms: number): void {
+  #recordStall(what: Stall['what'], ms: number): void {
     if (ms <= 0) return;
     this.s.stalls = withStall(this.s.stalls, this.s.now, what, ms);
-    this.blameSelf(ms);
+    this.onOwnStall(ms);
   }
 
   /**
@@ -178,7 +182,7 @@ export abstract class Shell {
    * are, with their clocks. Otherwise one operator could restart every transfer and every clock as often as it liked.
    * [BLK-9] Always takes over the peers' wall clocks, because the first proposal may precede their first statuses.
    */
-  takeOver(previous: Core): void {
+  inheritFrom(previous: Core): void {
     if (!(previous instanceof Shell)) return;
 
     const earlier = previous.s;
@@ -193,24 +197,24 @@ export abstract class Shell {
     Object.assign(this.s, { mempool, queue, paths, uplink, budget, pacing });
 
     // The pending `answered` inputs go to the previous core, so this core must not wait for them.
-    budget.reading.clear();
+    budget.peersBeingServed.clear();
   }
 
-  #take(input: Input, observer?: StepObserver): void {
+  #handleInput(input: Input, observer?: StepObserver): void {
     const { s } = this;
     switch (input.type) {
       case 'message': {
-        const onTaken = observer?.(input.signed, this.isRequested(input.signed, input.via));
-        this.receive(input.signed, input.via);
-        return onTaken?.();
+        const onMessageHandled = observer?.(input.signed, this.bringsRequestedData(input.signed, input.via));
+        this.receiveMessage(input.signed, input.via);
+        return onMessageHandled?.();
       }
       case 'answered':
-        s.budget.reading.delete(input.peer);
-        return void spend(s, input.peer, 'answer', input.bytes);
+        s.budget.peersBeingServed.delete(input.peer);
+        return void chargeBudget(s, input.peer, 'answer', input.bytes);
       case 'own':
         assert(input.signed.sender === s.self, 'an own pledge is signed by this replica');
         if (input.signed.kind === 'checkpoint') return s.checkpoints.onVote(s, input.signed);
-        return this.onPledge(input.signed);
+        return this.onOwnPledge(input.signed);
       case 'bundle': {
         const code = this.keepsLog ? s.mempool.admit(input.bundle, s) : 'mempool-full';
         s.out.admissions.push({ digest: input.bundle.digest, code });
@@ -220,11 +224,11 @@ export abstract class Shell {
       }
       case 'connected':
         // The peer has proved its key, which counts as a message.
-        Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
+        Object.assign(this.peerState(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
         resetPath(s, input.peer);
         return this.onInput(input);
       case 'disconnected':
-        this.peer(input.peer).connected = false;
+        this.peerState(input.peer).connected = false;
         resetPath(s, input.peer);
         s.budget.requests.delete(input.peer);
         return this.onInput(input);
@@ -251,12 +255,12 @@ export abstract class Shell {
    * [SHARE-1] True if the message brings data that this replica has asked for and still lacks.
    * Taking such a message ends the request, so a copy is not requested.
    */
-  protected isRequested({ message, sender }: Verified<ReplicaMessage>, _via?: ReplicaId): boolean {
+  protected bringsRequestedData({ message, sender }: Verified<ReplicaMessage>, _via?: ReplicaId): boolean {
     return this.s.catchUp.isMissingAnswer(this.s, message, sender);
   }
 
   /** Notes that the sender is alive, and passes its message to the part that handles the kind. */
-  protected receive(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
+  protected receiveMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
     const { s } = this;
     const { kind, sender, message } = signed;
 
@@ -265,13 +269,13 @@ export abstract class Shell {
     const isRelayedBatch = kind === 'batch' && via !== undefined;
     if (sender === s.self && !isRelayedBatch) return;
 
-    const peer = this.peer(via ?? sender);
+    const peer = this.peerState(via ?? sender);
     peer.heardAt = s.now;
     peer.heard = kind;
     if (kind === 'status') peer.wallAheadMs = message.time - s.now;
 
     // [EPO-13] A peer in another epoch is not faulty. Only the height in its status counts.
-    if ('epoch' in message && !countsIn(s.epoch, message.epoch, kind)) {
+    if ('epoch' in message && !countsInEpoch(s.epoch, message.epoch, kind)) {
       if (kind === 'status')
         peer.status = { ...message, view: asView(0), active: false, suspects: false, stable: asHeight(0) };
       return;
@@ -282,7 +286,7 @@ export abstract class Shell {
         peer.status = message;
         return this.onMessage(signed);
       case 'batch':
-        if (message.flight > 0 && via === undefined) s.paths.acks.set(sender, message.flight);
+        if (message.flight > 0 && via === undefined) s.paths.pendingAcks.set(sender, message.flight);
         return this.onMessage(signed, via);
       case 'ack':
         return onAck(s, sender, message.flight);
@@ -300,25 +304,25 @@ export abstract class Shell {
       case 'fetch-block':
       case 'fetch-checkpoint':
       case 'fetch-state':
-        return onRequest(s, sender, message, kind + toHex(signed.payload));
+        return enqueueFetchRequest(s, sender, message, kind + toHex(signed.payload));
       default:
         return this.onMessage(signed, via);
     }
   }
 
-  wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
+  isWorthVerifying(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
     const { s } = this;
-    if (this.isOver) return false;
+    if (this.hasEpochEnded) return false;
 
     // Another epoch may have other members, so its signatures cannot be checked.
-    if ('epoch' in message && !countsIn(s.epoch, message.epoch, message.kind)) return message.kind === 'status';
+    if ('epoch' in message && !countsInEpoch(s.epoch, message.epoch, message.kind)) return message.kind === 'status';
 
     switch (message.kind) {
       case 'checkpoint':
-        return s.checkpoints.wants(message);
+        return s.checkpoints.needsVote(message);
       case 'blocks':
       case 'checkpoint-proof':
-        return s.catchUp.awaits(message.kind, sender);
+        return s.catchUp.awaitsAnswer(message.kind, sender);
       case 'state-chunk':
         return s.catchUp.awaitsChunk(message.chunk, sender);
       case 'block-data':
@@ -331,21 +335,21 @@ export abstract class Shell {
       case 'fetch-state':
         return true;
       default:
-        return this.wantsMessage(message, sender, others);
+        return this.isProtocolMessageUseful(message, sender, others);
     }
   }
 
-  keyframe(): Bytes;
-  keyframe(bytesMax: number): Bytes | null;
-  keyframe(bytesMax = Number.POSITIVE_INFINITY): Bytes | null {
-    return keyframeOf(this.s, { own: this.ownState, wakeAt: this.#wakeAt }, bytesMax);
+  encodeKeyframe(): Bytes;
+  encodeKeyframe(bytesMax: number): Bytes | null;
+  encodeKeyframe(bytesMax = Number.POSITIVE_INFINITY): Bytes | null {
+    return takeKeyframe(this.s, { own: this.ownState, wakeAt: this.#wakeAt }, bytesMax);
   }
 
   /**
    * Loads a keyframe into this core, or returns why the bytes are invalid.
    * For inspection only, never for voting.
    */
-  restored(keyframe: Bytes): this | KeyframeRefusal {
+  restoreFromKeyframe(keyframe: Bytes): this | KeyframeRefusal {
     const wakeAt = loadKeyframe(this.s, keyframe, this.ownState);
     if (typeof wakeAt !== 'number') return wakeAt;
     this.#wakeAt = wakeAt;

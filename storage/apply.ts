@@ -8,7 +8,7 @@
 //
 // The decided chain grows by one pending block at a time, whose parent must be the head (LOG-7). A record that
 // contradicts this is a bug in the caller, so it throws InvariantViolation, and the process stops before a fork reaches
-// the disk. Only a checkpoint from peers moves the head further. That leaves a gap, which `addFilled` fills later.
+// the disk. Only a checkpoint from peers moves the head further. That leaves a gap, which `addFilledBlocks` fills later.
 //
 // Every decided block enters the log through this file, and only with its proof (protocol/chain/provable.ts).
 //
@@ -23,21 +23,21 @@ import type { Sha256 } from '../crypto/provider.ts';
 import { assert, unreachable } from '../protocol/base/assert.ts';
 import { asHeight } from '../protocol/base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader } from '../protocol/chain/block.ts';
-import { type Gap, gapAt, lacks, withGap, without } from '../protocol/chain/gaps.ts';
+import { type Gap, gapAt, gapsWithout, isBlockMissing, withGap } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
-import { CERTIFIED_RUN_MAX, unprovable } from '../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX, unprovableBlocks } from '../protocol/chain/provable.ts';
 import { Batch } from './batch.ts';
 import { isDamage } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
   bodyHashIn,
   type DecidedRecord,
-  decidedParts,
   decodeCheckpoint,
   decodeDecided,
   decodeHeaderRecord,
   encodeAccepted,
   encodeCheckpoint,
+  encodeDecidedParts,
   keys,
 } from './layout.ts';
 import type { FilledBlock } from './port.ts';
@@ -47,10 +47,10 @@ import {
   addChunkVersion,
   keepsStateAt,
   type LogState,
+  markObsoleteChunks,
   newestCheckpoint,
   oldestKeptCheckpoint,
   RECENT_CHECKPOINTS,
-  retireChunks,
 } from './state.ts';
 
 export interface ApplyContext {
@@ -62,7 +62,7 @@ export interface ApplyContext {
 }
 
 /** The changes that readers see once the write batch is durable. */
-export interface Applied {
+export interface AppliedBatch {
   readonly batch: Batch;
   /** Newly decided blocks, in order. The body is null if it is only on disk. */
   readonly decided: readonly (Omit<StoredBlock, 'bytes'> & { readonly header: Bytes; readonly body: Bytes | null })[];
@@ -70,26 +70,26 @@ export interface Applied {
   readonly certified: ReadonlyMap<number, Bytes>;
 }
 
-type Of<T extends LogRecord['type']> = Extract<LogRecord, { type: T }>;
+type RecordOfType<T extends LogRecord['type']> = Extract<LogRecord, { type: T }>;
 
 /**
  * Turns records into a write batch, in their order. Throws InvariantViolation on a contradiction:
  * the caller is broken, not the disk.
  */
-export async function applyRecords(context: ApplyContext, records: readonly LogRecord[]): Promise<Applied> {
-  const run = new Run(context);
-  for (const record of records) await run.apply(record);
-  return run.finish();
+export async function applyRecords(context: ApplyContext, records: readonly LogRecord[]): Promise<AppliedBatch> {
+  const applier = new RecordApplier(context);
+  for (const record of records) await applier.apply(record);
+  return applier.finish();
 }
 
-class Run {
+class RecordApplier {
   readonly #context: ApplyContext;
   readonly #state: LogState;
   readonly #batch = new Batch();
-  readonly #decided = new Map<number, Applied['decided'][number]>();
+  readonly #decided = new Map<number, AppliedBatch['decided'][number]>();
   /** Only the last of several in one write batch is written. */
   #hardState: Bytes | null = null;
-  readonly #accepted = new Map<number, Of<'accepted'>>();
+  readonly #accepted = new Map<number, RecordOfType<'accepted'>>();
 
   constructor(context: ApplyContext) {
     this.#context = context;
@@ -99,23 +99,23 @@ class Run {
   async apply(record: LogRecord): Promise<void> {
     switch (record.type) {
       case 'block':
-        return this.#block(record);
+        return this.#storeBlock(record);
       case 'accepted':
         return void this.#accepted.set(record.height, record);
       case 'hard-state':
         this.#hardState = record.bytes;
         return;
       case 'decided':
-        return this.#decide(record);
+        return this.#decideBlock(record);
       case 'forget-accepted':
         return this.#forgetAccepted(record.height);
       case 'state-chunk':
         this.#batch.put(keys.chunk(record.chunk, record.height), record.bytes);
         return addChunkVersion(this.#state, record.chunk, record.height);
       case 'checkpoint':
-        return await this.#checkpoint(record);
+        return await this.#storeCheckpoint(record);
       case 'reset-to-checkpoint':
-        return this.#reset(record);
+        return this.#resetToCheckpoint(record);
       case 'log-tree':
         return this.#batch.put(keys.tree(record.height), ...record.hashes);
       default:
@@ -125,11 +125,11 @@ class Run {
 
   /** [LOG-22] Throws unless the blocks that this write batch has decided so far are whole certified runs. */
   #assertProvable(): void {
-    const [first] = unprovable([...this.#decided.values()]);
+    const [first] = unprovableBlocks([...this.#decided.values()]);
     assert(first === undefined, () => `a decided block is written with its proof: ${first?.height}`);
   }
 
-  finish(): Applied {
+  finish(): AppliedBatch {
     this.#assertProvable();
     const { accepted, head, pending } = this.#state;
 
@@ -153,17 +153,17 @@ class Run {
   }
 
   /** Keeps all blocks of one height until one is decided. A shared body is stored once. */
-  #block({ height, hash, bytes }: Of<'block'>): void {
+  #storeBlock({ height, hash, bytes }: RecordOfType<'block'>): void {
     const isDecidedOrStored = height <= this.#state.head || this.#state.pending.get(height, hash) !== undefined;
     if (isDecidedOrStored) return;
 
-    const header = this.#header(bytes.header, height);
+    const header = this.#decodeHeaderAt(bytes.header, height);
     assert(header !== undefined, 'a block of this chain and of the height it is filed under');
     assert(equalBytes(blockHash(this.#context.sha256, bytes.header), hash), 'a block is filed under its own hash');
 
     // A later view may propose the same bundles under another header. Both blocks then share one stored body.
     const { body } = bytes;
-    const sibling = this.#state.pending.withBody(height, header.bodyHash);
+    const sibling = this.#state.pending.findByBodyHash(height, header.bodyHash);
     const bodyCrc = sibling?.bodyCrc ?? this.#batch.putBody(height, header.bodyHash, body);
     assert((sibling?.bodyBytes ?? body.length) === body.length, 'a body hash is that of one body');
 
@@ -176,21 +176,21 @@ class Run {
    * [LOG-7] Extends the decided chain by one stored block, whose parent is the head.
    * Deletes the other blocks of that height.
    */
-  #decide({ height, hash, certificate, bundles }: Of<'decided'>): void {
+  #decideBlock({ height, hash, certificate, bundles }: RecordOfType<'decided'>): void {
     const state = this.#state;
     assert(height === state.head + 1, `the decided chain grows by one block: ${height} after ${state.head}`);
     const block = state.pending.get(height, hash);
     assert(block !== undefined, `a decided block is in the log: ${height}`);
 
-    const parent = this.#header(block.header, height)?.parent;
+    const parent = this.#decodeHeaderAt(block.header, height)?.parent;
     const extendsHead = state.headHash === null || (parent !== undefined && equalBytes(parent, state.headHash));
     assert(extendsHead, `a decided block names the one before as its parent: ${height}`);
 
     const decidedBodyHash = bodyHashIn(block.header);
-    for (const sibling of state.pending.take(height))
+    for (const sibling of state.pending.removeHeight(height))
       if (!equalBytes(sibling.hash, hash)) this.#dropBlock(height, sibling, decidedBodyHash);
 
-    this.#batch.put(keys.decided(height), ...decidedParts(hash, certificate));
+    this.#batch.put(keys.decided(height), ...encodeDecidedParts(hash, certificate));
     this.#batch.putBundles(height, bundles);
 
     state.head = height;
@@ -214,23 +214,23 @@ class Run {
 
     for (const height of pending.heights()) {
       if (height <= head || height > upTo) continue;
-      for (const block of pending.take(height)) this.#dropBlock(height, block);
+      for (const block of pending.removeHeight(height)) this.#dropBlock(height, block);
     }
   }
 
   /** Stores a checkpoint, and marks the chunk versions that no kept checkpoint needs any more for deletion. */
-  async #checkpoint({ height, content, certificate }: Of<'checkpoint'>): Promise<void> {
+  async #storeCheckpoint({ height, content, certificate }: RecordOfType<'checkpoint'>): Promise<void> {
     const state = this.#state;
-    const pinned = this.#context.pins.heights(state.head);
+    const pinned = this.#context.pins.expireAndListHeights(state.head);
     // A checkpoint whose state is gone must not become the stable one, which peers fetch (LOG-8).
     if (height > state.stable && !keepsStateAt(state, height, pinned)) return;
 
     // A block decided in this write batch has no checkpoint yet. Skip the read, which would delay this write.
-    const known = this.#decided.has(height) ? undefined : await this.#context.kv.get(keys.checkpoint(height));
-    const before = known === undefined ? undefined : decodeCheckpoint(keys.checkpoint(height), known);
+    const storedValue = this.#decided.has(height) ? undefined : await this.#context.kv.get(keys.checkpoint(height));
+    const before = storedValue === undefined ? undefined : decodeCheckpoint(keys.checkpoint(height), storedValue);
     // A checkpoint that was stable stays so.
     const proof = certificate ?? before?.certificate ?? null;
-    const header = before?.header ?? (await this.#decidedHeader(height));
+    const header = before?.header ?? (await this.#readDecidedHeader(height));
     this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, content, certificate: proof }));
 
     const sequence = state.position.sequence + 1;
@@ -246,16 +246,16 @@ class Run {
       state.stableSequence = sequence;
     }
 
-    if (isNewStable || oldestKeptCheckpoint(state).height > oldestBefore) retireChunks(state, pinned);
+    if (isNewStable || oldestKeptCheckpoint(state).height > oldestBefore) markObsoleteChunks(state, pinned);
   }
 
   /**
    * [LOG-10] Moves the head up to a checkpoint of the peers.
    * Every decided block stays, and the heights in between become a gap.
    */
-  #reset({ height, header, content, certificate }: Of<'reset-to-checkpoint'>): void {
+  #resetToCheckpoint({ height, header, content, certificate }: RecordOfType<'reset-to-checkpoint'>): void {
     const state = this.#state;
-    assert(this.#header(header, height) !== undefined, 'a checkpoint of this chain and of its height');
+    assert(this.#decodeHeaderAt(header, height) !== undefined, 'a checkpoint of this chain and of its height');
     assert(height > state.head, `a checkpoint from peers lies above the head: ${height}`);
     this.#assertProvable();
 
@@ -273,24 +273,24 @@ class Run {
     // A recovery must not use anything older: the earlier versions belong to the replaced state.
     state.previousStable = 0;
     state.previousStableSequence = 0;
-    retireChunks(state);
+    markObsoleteChunks(state);
   }
 
-  /** Deletes the header, and also the body unless its hash is `kept`. */
+  /** Deletes the header, and also the body unless its hash is `keptBodyHash`. */
   #dropBlock(
     height: number,
     { hash, header }: { readonly hash: Bytes; readonly header: Bytes },
-    kept: Bytes | null = null,
+    keptBodyHash: Bytes | null = null,
   ): void {
     const bodyHash = bodyHashIn(header);
     this.#batch.del(keys.header(height, hash));
-    if (kept === null || !equalBytes(bodyHash, kept)) this.#batch.del(keys.body(height, bodyHash));
+    if (keptBodyHash === null || !equalBytes(bodyHash, keptBodyHash)) this.#batch.del(keys.body(height, bodyHash));
   }
 
-  async #decidedHeader(height: number): Promise<Bytes | null> {
+  async #readDecidedHeader(height: number): Promise<Bytes | null> {
     const inBatch = this.#decided.get(height);
     if (inBatch !== undefined) return inBatch.header;
-    if (height > this.#state.head || lacks(this.#state.bounds, height)) return null;
+    if (height > this.#state.head || isBlockMissing(this.#state.bounds, height)) return null;
     const record = await readDecision(this.#context.kv, height);
     if (record === undefined) return null;
     const key = keys.header(height, record.hash);
@@ -298,7 +298,7 @@ class Run {
     return value === undefined ? null : decodeHeaderRecord(key, value).header;
   }
 
-  #header(bytes: Bytes, height: number): BlockHeader | undefined {
+  #decodeHeaderAt(bytes: Bytes, height: number): BlockHeader | undefined {
     const header = decodeHeader(bytes);
     if (header === undefined || header.height !== asHeight(height)) return undefined;
     return equalBytes(header.chainId, this.#context.chainId) ? header : undefined;
@@ -313,8 +313,11 @@ export interface AdmittedBlock extends FilledBlock {
  * [LOG-18] [LOG-22] Returns the first of these blocks, as far as the log could prove them after a fill.
  * Null if the blocks do not form a chain with each other, and with the stored ones.
  */
-export async function admit(context: ReaderContext, offered: readonly FilledBlock[]): Promise<AdmittedBlock[] | null> {
-  const stored = async (from: number, to: number) => {
+export async function selectProvableBlocks(
+  context: ReaderContext,
+  offered: readonly FilledBlock[],
+): Promise<AdmittedBlock[] | null> {
+  const readStoredHeaders = async (from: number, to: number) => {
     const query = { from: asHeight(from), to: asHeight(to), bytesMax: Number.POSITIVE_INFINITY, headersOnly: true };
     return (await readDecidedRange(context, query)).blocks;
   };
@@ -324,8 +327,8 @@ export async function admit(context: ReaderContext, offered: readonly FilledBloc
   if (first === undefined) return [];
 
   const next = first + blocks.length;
-  const above = await stored(next, next + CERTIFIED_RUN_MAX);
-  const chain = [...(await stored(first - 1, first - 1)), ...blocks, ...above];
+  const above = await readStoredHeaders(next, next + CERTIFIED_RUN_MAX);
+  const chain = [...(await readStoredHeaders(first - 1, first - 1)), ...blocks, ...above];
   const isLinked = chain.slice(1).every(({ height, bytes }, i) => {
     const before = chain[i]!; // the slice begins at index 1
     const header = decodeHeader(bytes.header);
@@ -342,7 +345,7 @@ export async function admit(context: ReaderContext, offered: readonly FilledBloc
     certificate: decisions[i]?.certificate ?? block.certificate,
     hasNewCertificate: block.certificate !== null && !decisions[i]?.certificate,
   }));
-  return merged.slice(0, (unprovable(merged, above)[0]?.height ?? next) - first);
+  return merged.slice(0, (unprovableBlocks(merged, above)[0]?.height ?? next) - first);
 }
 
 /** Returns the stored decision at the height of this block, unless it is missing or damaged. */
@@ -354,7 +357,7 @@ async function readSoundDecision(context: ReaderContext, block: FilledBlock): Pr
 
     // A file that does not link to its neighbours counts as a gap, so a certified block overrules that file.
     const [head] = await catalog.readHeads({ from: height, to: height });
-    return head !== undefined && lacks(view, height) && !equalBytes(head.hash, block.hash) ? undefined : head;
+    return head !== undefined && isBlockMissing(view, height) && !equalBytes(head.hash, block.hash) ? undefined : head;
   } catch (error) {
     if (isDamage(error)) return undefined;
     throw error;
@@ -371,35 +374,35 @@ async function readDecision(kv: KeyValueStore, height: number): Promise<DecidedR
  * A stored block only gets its certificate. Retention may have passed the others meanwhile.
  * [SEG-3] A segment never changes, so a sealed block returns to the engine as a whole.
  */
-export function addFilled(
+export function addFilledBlocks(
   batch: Batch,
   state: LogState,
   blocks: readonly AdmittedBlock[],
   wanted: readonly Gap[],
-): Applied {
+): AppliedBatch {
   let { gaps } = state.bounds;
   const sealedBefore = state.sealed;
   const certified = new Map<number, Bytes>();
 
   for (const { height, hash, bytes, certificate, bundles, hasNewCertificate } of blocks) {
     const isWanted = gapAt(wanted, height) !== undefined;
-    if (!isWanted && (!hasNewCertificate || lacks(state.bounds, height))) continue;
-    batch.put(keys.decided(height), ...decidedParts(hash, certificate));
+    if (!isWanted && (!hasNewCertificate || isBlockMissing(state.bounds, height))) continue;
+    batch.put(keys.decided(height), ...encodeDecidedParts(hash, certificate));
     if (certificate !== null) certified.set(height, certificate);
 
     const { heights, undeleted } = state.sealed;
     const own = { from: height, to: height };
     const isSealed = gapAt(heights, height) !== undefined;
     if (!isWanted && !isSealed) continue;
-    if (isSealed) state.sealed = { heights: without(heights, own), undeleted: without(undeleted, own) };
+    if (isSealed) state.sealed = { heights: gapsWithout(heights, own), undeleted: gapsWithout(undeleted, own) };
 
     const { header, body } = bytes;
     // A damaged body in the engine would hide a new one in a file (bulk.ts).
-    if (gapAt(gaps, height) === undefined) batch.delUnlisted(keys.body(height, bodyHashIn(header)));
+    if (gapAt(gaps, height) === undefined) batch.delUnjournaled(keys.body(height, bodyHashIn(header)));
     const bodyCrc = batch.putBody(height, bodyHashIn(header), body);
     batch.putHeader(height, hash, { header, bodyBytes: body.length, bodyCrc });
     batch.putBundles(height, bundles);
-    gaps = without(gaps, own);
+    gaps = gapsWithout(gaps, own);
   }
 
   if (state.sealed !== sealedBefore) batch.putSealed(state.sealed);

@@ -2,7 +2,7 @@
 //
 // Each method adds to both lists at once, so the journal describes what the write batch really wrote, and the next
 // start can check it (journal.ts). Two things stay out of the journal to keep it small, because other records imply
-// them: the index entries of a block's bundles, and the deletions of `delUnlisted`.
+// them: the index entries of a block's bundles, and the deletions of `delUnjournaled`.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { type JournalItem, TOMBSTONE } from './journal.ts';
@@ -28,18 +28,18 @@ const INDEX_ENTRY_BYTES = INDEX_CRC_AT + 4;
 
 export class Batch {
   readonly ops: KvOp[] = [];
-  readonly items: JournalItem[] = [];
+  readonly journalItems: JournalItem[] = [];
 
   /** The size of the values that the journal lists. */
   get journaledBytes(): number {
-    return this.items.reduce((sum, { length }) => sum + length, 0);
+    return this.journalItems.reduce((sum, { length }) => sum + length, 0);
   }
 
   /** Adds a value, followed by its checksum. */
   put(key: Bytes, ...parts: readonly Bytes[]): void {
     const { value, crc } = addChecksum(key, ...parts);
     this.ops.push({ type: 'put', key, value });
-    this.items.push({ key, length: value.length, crc });
+    this.journalItems.push({ key, length: value.length, crc });
   }
 
   /** Adds a body without copying it. Returns its checksum, which the header records of its blocks store. */
@@ -47,7 +47,7 @@ export class Batch {
     const key = keys.body(height, bodyHash);
     const crc = checksum(key, body);
     this.ops.push({ type: 'put', key, value: body });
-    this.items.push({ key, length: body.length, crc });
+    this.journalItems.push({ key, length: body.length, crc });
     return crc;
   }
 
@@ -91,11 +91,11 @@ export class Batch {
 
   del(key: Bytes): void {
     this.ops.push({ type: 'del', key });
-    this.items.push({ key, length: 0, crc: TOMBSTONE });
+    this.journalItems.push({ key, length: 0, crc: TOMBSTONE });
   }
 
   /** Deletes a key without a journal item. The bounds, the sealed heights or the journal's start imply it. */
-  delUnlisted(key: Bytes): void {
+  delUnjournaled(key: Bytes): void {
     this.ops.push({ type: 'del', key });
   }
 }

@@ -11,7 +11,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 /** The alignment of offset, length and memory for direct I/O. No current disk needs more. */
 const blockBytes = 4096;
 /** Bytes written at once. */
-const stageBytes = 4 << 20;
+const writeBufferBytes = 4 << 20;
 /** Bytes read at once if bodies are adjacent. */
 const spanBytesMax = 4 << 20;
 
@@ -21,28 +21,28 @@ declare const WebAssembly: {
 };
 
 /** Returns a write buffer. In Node, only WebAssembly memory is guaranteed to be page-aligned. */
-export function makeStage(): Bytes {
-  const pages = stageBytes / 65_536;
+export function allocateWriteBuffer(): Bytes {
+  const pages = writeBufferBytes / 65_536;
   return new Uint8Array(new WebAssembly.Memory({ initial: pages, maximum: pages }).buffer);
 }
 
 export class BodyFile {
   readonly number: number;
   readonly #handle: FileHandle;
-  readonly #stage: Bytes;
+  readonly #writeBuffer: Bytes;
   #bytes = 0;
 
-  private constructor(number: number, handle: FileHandle, stage: Bytes) {
+  private constructor(number: number, handle: FileHandle, writeBuffer: Bytes) {
     this.number = number;
     this.#handle = handle;
-    this.#stage = stage;
+    this.#writeBuffer = writeBuffer;
   }
 
   /** Creates a file, whose name is not durable yet. Throws system errors. */
-  static async create(path: string, number: number, stage: Bytes): Promise<BodyFile> {
+  static async create(path: string, number: number, writeBuffer: Bytes): Promise<BodyFile> {
     const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL;
-    const handle = (await openDirect(path, flags, stage)) ?? (await open(path, flags, 0o600));
-    return new BodyFile(number, handle, stage);
+    const handle = (await tryOpenDirectIo(path, flags, writeBuffer)) ?? (await open(path, flags, 0o600));
+    return new BodyFile(number, handle, writeBuffer);
   }
 
   get bytes(): number {
@@ -55,23 +55,23 @@ export class BodyFile {
    */
   async append(values: readonly Bytes[]): Promise<number> {
     const start = this.#bytes;
-    const stage = this.#stage;
+    const writeBuffer = this.#writeBuffer;
 
     let filled = 0;
     for (const value of values)
       for (let from = 0; from < value.length; ) {
-        const some = value.subarray(from, from + stage.length - filled);
-        stage.set(some, filled);
-        from += some.length;
-        filled += some.length;
-        if (filled < stage.length) continue;
-        await this.#write(filled);
+        const piece = value.subarray(from, from + writeBuffer.length - filled);
+        writeBuffer.set(piece, filled);
+        from += piece.length;
+        filled += piece.length;
+        if (filled < writeBuffer.length) continue;
+        await this.#flushBuffer(filled);
         filled = 0;
       }
 
     const end = Math.ceil(filled / blockBytes) * blockBytes;
-    stage.fill(0, filled, end);
-    await this.#write(end);
+    writeBuffer.fill(0, filled, end);
+    await this.#flushBuffer(end);
     await this.#handle.datasync();
     return start;
   }
@@ -80,17 +80,17 @@ export class BodyFile {
     return this.#handle.close();
   }
 
-  async #write(bytes: number): Promise<void> {
-    for (let have = 0; have < bytes; ) {
-      const { bytesWritten } = await this.#handle.write(this.#stage, have, bytes - have, this.#bytes);
-      have += bytesWritten;
+  async #flushBuffer(bytes: number): Promise<void> {
+    for (let doneBytes = 0; doneBytes < bytes; ) {
+      const { bytesWritten } = await this.#handle.write(this.#writeBuffer, doneBytes, bytes - doneBytes, this.#bytes);
+      doneBytes += bytesWritten;
       this.#bytes += bytesWritten;
     }
   }
 }
 
 /** Returns null if direct I/O is not supported. Some file systems report that at open, others at the first write. */
-async function openDirect(path: string, flags: number, stage: Bytes): Promise<FileHandle | null> {
+async function tryOpenDirectIo(path: string, flags: number, writeBuffer: Bytes): Promise<FileHandle | null> {
   // Some platforms lack this flag.
   const { O_DIRECT } = constants;
   if (O_DIRECT === undefined) return null;
@@ -98,7 +98,7 @@ async function openDirect(path: string, flags: number, stage: Bytes): Promise<Fi
   let handle: FileHandle | null = null;
   try {
     handle = await open(path, flags | O_DIRECT, 0o600);
-    await handle.write(stage, 0, blockBytes, 0);
+    await handle.write(writeBuffer, 0, blockBytes, 0);
     return handle;
   } catch (error) {
     await handle?.close();
@@ -120,7 +120,7 @@ export interface FileSpan {
  * Returns the bodies at these locations, in order, or undefined if there is no such file. A truncated file gives short
  * bodies, which the caller detects by length and checksum. Throws system errors.
  */
-export async function readParts(path: string, parts: readonly FileSpan[]): Promise<readonly Bytes[] | undefined> {
+export async function readFileSpans(path: string, parts: readonly FileSpan[]): Promise<readonly Bytes[] | undefined> {
   let handle: FileHandle;
   try {
     handle = await open(path, 'r');
@@ -132,7 +132,7 @@ export async function readParts(path: string, parts: readonly FileSpan[]): Promi
   try {
     const { size } = await handle.stat();
     const out: Bytes[] = [];
-    for (const span of spansOf(parts, size)) {
+    for (const span of mergeAdjacentSpans(parts, size)) {
       const bytes = await readSpan(handle, span);
       for (const part of span.parts) out.push(bytes.subarray(part.at - span.at, part.at - span.at + part.bytes));
     }
@@ -147,14 +147,15 @@ interface Span extends FileSpan {
 }
 
 /** Joins adjacent parts into one read, and cuts them at the end of the file. */
-function spansOf(parts: readonly FileSpan[], size: number): readonly Span[] {
+function mergeAdjacentSpans(parts: readonly FileSpan[], size: number): readonly Span[] {
   const out: Span[] = [];
   for (const { at, bytes } of parts) {
     const part = { at: Math.min(at, size), bytes: Math.max(0, Math.min(bytes, size - at)) };
     const last = out.at(-1);
 
-    const joins = last !== undefined && last.at + last.bytes === part.at && last.bytes + part.bytes <= spanBytesMax;
-    if (joins) out[out.length - 1] = { at: last.at, bytes: last.bytes + part.bytes, parts: [...last.parts, part] };
+    const isAdjacent =
+      last !== undefined && last.at + last.bytes === part.at && last.bytes + part.bytes <= spanBytesMax;
+    if (isAdjacent) out[out.length - 1] = { at: last.at, bytes: last.bytes + part.bytes, parts: [...last.parts, part] };
     else out.push({ ...part, parts: [part] });
   }
   return out;
@@ -162,11 +163,11 @@ function spansOf(parts: readonly FileSpan[], size: number): readonly Span[] {
 
 async function readSpan(handle: FileHandle, { at, bytes }: FileSpan): Promise<Bytes> {
   const out = Buffer.allocUnsafeSlow(bytes);
-  let have = 0;
-  while (have < bytes) {
-    const { bytesRead } = await handle.read(out, have, bytes - have, at + have);
+  let doneBytes = 0;
+  while (doneBytes < bytes) {
+    const { bytesRead } = await handle.read(out, doneBytes, bytes - doneBytes, at + doneBytes);
     if (bytesRead === 0) break;
-    have += bytesRead;
+    doneBytes += bytesRead;
   }
-  return out.subarray(0, have);
+  return out.subarray(0, doneBytes);
 }

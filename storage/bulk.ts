@@ -25,10 +25,10 @@ import { join } from 'node:path';
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
-import { BodyFile, type FileSpan, makeStage, readParts } from './body-file.ts';
-import { directoryBytes, readError, syncDirectory, UnderWay, writeError } from './files.ts';
+import { allocateWriteBuffer, BodyFile, type FileSpan, readFileSpans } from './body-file.ts';
+import { directoryBytes, PendingCalls, syncDirectory, toReadError, toWriteError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
-import { addChecksum, BODY_KEY_BYTES, column, damaged, keys, verifyChecksum } from './layout.ts';
+import { addChecksum, BODY_KEY_BYTES, column, damageError, keys, verifyChecksum } from './layout.ts';
 import { SEGMENTS_FOLDER, type SegmentFolder, segmentFolderOf } from './segments/folder.ts';
 
 /** Bytes of bodies in one write batch that are worth a sync of their own. */
@@ -63,18 +63,18 @@ interface BulkParts {
 /**
  * Wraps the engine with files for bodies. On failure, closes the engine and throws `storage-damaged` or a read error.
  */
-export async function withBulk(parts: BulkParts): Promise<KeyValueStore> {
+export async function wrapWithBodyFiles(parts: BulkParts): Promise<KeyValueStore> {
   const { engine, directory } = parts;
   try {
-    const known = new Map<number, Heights>();
+    const heightsByFile = new Map<number, Heights>();
     for await (const { key, value } of engine.range({ gte: Uint8Array.of(FILES), lt: fileKey(0xffffffff) })) {
-      const { file, heights } = decodeFile(key, value);
-      known.set(file, heights);
+      const { file, heights } = decodeFileRecord(key, value);
+      heightsByFile.set(file, heights);
     }
 
-    const found = (await readdir(directory)).flatMap((name) => fileNamePattern.exec(name)?.[1] ?? []).map(Number);
-    const orphans = new Set(found.filter((file) => !known.has(file)));
-    return new BulkStore(parts, known, orphans);
+    const filesOnDisk = (await readdir(directory)).flatMap((name) => fileNamePattern.exec(name)?.[1] ?? []).map(Number);
+    const orphans = new Set(filesOnDisk.filter((file) => !heightsByFile.has(file)));
+    return new BulkStore(parts, heightsByFile, orphans);
   } catch (error) {
     await engine.close();
     throw error;
@@ -88,28 +88,28 @@ class BulkStore implements KeyValueStore {
   readonly #directory: string;
   readonly #bytesMin: number;
   /** Files that have a record in the engine, or get one with the current write batch. */
-  readonly #known: Map<number, Heights>;
+  readonly #heightsByFile: Map<number, Heights>;
   /** Unreferenced files of write batches that a crash interrupted. They are deleted before the next file is created. */
   readonly #orphans: Set<number>;
   /** Deleted files. The next write batch deletes their records. */
-  #gone: number[] = [];
+  #deletedFiles: number[] = [];
   /** The file for the next bodies; null if a new one is needed. Files from before this start are never appended to. */
-  #file: BodyFile | null = null;
+  #currentFile: BodyFile | null = null;
   /** Allocated with the first file. */
-  #stage: Bytes | null = null;
-  #next: number;
+  #writeBuffer: Bytes | null = null;
+  #nextFileNumber: number;
   #writing = false;
-  readonly #underWay = new UnderWay();
+  readonly #pendingCalls = new PendingCalls();
 
-  constructor(parts: BulkParts, known: Map<number, Heights>, orphans: Set<number>) {
+  constructor(parts: BulkParts, heightsByFile: Map<number, Heights>, orphans: Set<number>) {
     this.name = parts.engine.name;
     this.segments = segmentFolderOf(parts.directory);
     this.#engine = parts.engine;
     this.#directory = parts.directory;
     this.#bytesMin = parts.bytesMin ?? bulkBytesMin;
-    this.#known = known;
+    this.#heightsByFile = heightsByFile;
     this.#orphans = orphans;
-    this.#next = Math.max(0, ...known.keys(), ...orphans) + 1;
+    this.#nextFileNumber = Math.max(0, ...heightsByFile.keys(), ...orphans) + 1;
   }
 
   async get(key: Bytes): Promise<Bytes | undefined> {
@@ -118,17 +118,17 @@ class BulkStore implements KeyValueStore {
 
   /** A body never changes, and is either in the engine or in a file. So two reads are as consistent as one snapshot. */
   getMany(keys: readonly Bytes[]): Promise<readonly (Bytes | undefined)[]> {
-    return this.#underWay.track(async () => {
+    return this.#pendingCalls.track(async () => {
       const values = await this.#engine.getMany(keys);
-      if (this.#known.size === 0) return values;
+      if (this.#heightsByFile.size === 0) return values;
 
-      const missing = keys.filter((key, i) => values[i] === undefined && isBody(key)).map(locationKey);
+      const missing = keys.filter((key, i) => values[i] === undefined && isBodyKey(key)).map(locationKey);
       if (missing.length === 0) return values;
 
       const locations = await this.#engine.getMany(missing);
-      const bodies = await this.#read(locations.map((value, i) => value && decodeLocation(missing[i]!, value)));
+      const bodies = await this.#readBodies(locations.map((value, i) => value && decodeLocation(missing[i]!, value)));
       const next = bodies.values();
-      return values.map((value, i) => (value === undefined && isBody(keys[i]!) ? next.next().value : value));
+      return values.map((value, i) => (value === undefined && isBodyKey(keys[i]!) ? next.next().value : value));
     });
   }
 
@@ -137,7 +137,7 @@ class BulkStore implements KeyValueStore {
 
     this.#writing = true;
     try {
-      await this.#underWay.track(() => this.#write(ops));
+      await this.#pendingCalls.track(() => this.#writeBatch(ops));
     } finally {
       this.#writing = false;
     }
@@ -145,10 +145,10 @@ class BulkStore implements KeyValueStore {
 
   async *range(range: KvRange): AsyncIterable<KvEntry> {
     for await (const { key, value } of this.#engine.range(range)) {
-      if (!isLocation(key)) yield { key, value };
+      if (!isLocationKey(key)) yield { key, value };
       else if (range.values === false) yield { key: bodyKey(key), value };
       else {
-        const [body] = await this.#underWay.track(() => this.#read([decodeLocation(key, value)]));
+        const [body] = await this.#pendingCalls.track(() => this.#readBodies([decodeLocation(key, value)]));
         // The body may have been deleted since the range began.
         if (body !== undefined) yield { key: bodyKey(key), value: body };
       }
@@ -157,7 +157,7 @@ class BulkStore implements KeyValueStore {
 
   async reclaim(gte: Bytes, lt: Bytes): Promise<void> {
     // The files go first, because a compaction needs free space.
-    await this.#underWay.track(() => this.#dropFiles(lt[0] === column.body ? heightIn(lt) : 0));
+    await this.#pendingCalls.track(() => this.#deleteUnusedFiles(lt[0] === column.body ? heightInKey(lt) : 0));
     await this.#engine.reclaim(gte, lt);
   }
 
@@ -171,67 +171,67 @@ class BulkStore implements KeyValueStore {
   }
 
   close(): Promise<void> {
-    return this.#underWay.close(async () => {
-      await this.#leaveFile();
+    return this.#pendingCalls.close(async () => {
+      await this.#closeCurrentFile();
       await this.#engine.close();
     });
   }
 
-  async #write(ops: readonly KvOp[]): Promise<void> {
-    const staleFileRecords = this.#gone.splice(0).map((file): KvOp => ({ type: 'del', key: fileKey(file) }));
-    const bodies = ops.flatMap((op) => (op.type === 'put' && isBody(op.key) ? [op] : []));
+  async #writeBatch(ops: readonly KvOp[]): Promise<void> {
+    const staleFileRecords = this.#deletedFiles.splice(0).map((file): KvOp => ({ type: 'del', key: fileKey(file) }));
+    const bodies = ops.flatMap((op) => (op.type === 'put' && isBodyKey(op.key) ? [op] : []));
     const bodyBytes = bodies.reduce((sum, { value }) => sum + value.length, 0);
 
     // A file costs a second sync, so a small write batch keeps its bodies in the engine.
     if (bodyBytes === 0 || bodyBytes < this.#bytesMin) {
-      await this.#engine.write([...this.#withLocations(ops), ...staleFileRecords]);
+      await this.#engine.write([...this.#withLocationDeletes(ops), ...staleFileRecords]);
       return;
     }
 
     // The bodies must be durable before the engine refers to them.
-    const { file, start } = await this.#append(bodies.map(({ value }) => value));
+    const { file, start } = await this.#appendBodies(bodies.map(({ value }) => value));
 
     // The engine gets the location of each body instead of its bytes.
     let at = start;
-    let heights = this.#known.get(file.number);
-    const engineOps = this.#withLocations(ops, true).map((op) => {
-      if (op.type === 'del' || !isBody(op.key)) return op;
+    let heights = this.#heightsByFile.get(file.number);
+    const engineOps = this.#withLocationDeletes(ops, true).map((op) => {
+      if (op.type === 'del' || !isBodyKey(op.key)) return op;
       const location = { file: file.number, at, bytes: op.value.length };
       at += op.value.length;
-      heights = including(heights, heightIn(op.key));
-      return putLocation(op.key, location);
+      heights = extendHeights(heights, heightInKey(op.key));
+      return locationPutOp(op.key, location);
     });
     assert(heights !== undefined, 'a batch of bodies has a body');
-    this.#known.set(file.number, heights);
+    this.#heightsByFile.set(file.number, heights);
 
     // The file's record comes first: a file without a record is deleted as an orphan.
-    await this.#engine.write([putFile(file.number, heights), ...engineOps, ...staleFileRecords]);
-    if (file.bytes >= fileBytesMax) await this.#leaveFile();
+    await this.#engine.write([fileRecordPutOp(file.number, heights), ...engineOps, ...staleFileRecords]);
+    if (file.bytes >= fileBytesMax) await this.#closeCurrentFile();
   }
 
   /** Adds the deletion of each deleted body's location, since the body may be in the engine or in a file. */
-  #withLocations(ops: readonly KvOp[], always = this.#known.size > 0): readonly KvOp[] {
+  #withLocationDeletes(ops: readonly KvOp[], always = this.#heightsByFile.size > 0): readonly KvOp[] {
     if (!always) return ops;
     return ops.flatMap((op) =>
-      op.type === 'del' && isBody(op.key) ? [op, { ...op, key: locationKey(op.key) }] : [op],
+      op.type === 'del' && isBodyKey(op.key) ? [op, { ...op, key: locationKey(op.key) }] : [op],
     );
   }
 
   /** Appends the bodies to the current file or a new one, and resolves when they are durable. */
-  async #append(values: readonly Bytes[]): Promise<{ readonly file: BodyFile; readonly start: number }> {
+  async #appendBodies(values: readonly Bytes[]): Promise<{ readonly file: BodyFile; readonly start: number }> {
     try {
-      this.#file ??= await this.#begin();
-      return { file: this.#file, start: await this.#file.append(values) };
+      this.#currentFile ??= await this.#createBodyFile();
+      return { file: this.#currentFile, start: await this.#currentFile.append(values) };
     } catch (error) {
-      const file = this.#file;
-      await this.#leaveFile().catch(() => {});
+      const file = this.#currentFile;
+      await this.#closeCurrentFile().catch(() => {});
       // A disk that is full must not get fuller with every start.
-      if (file !== null && !this.#known.has(file.number)) await this.#unlink(file.number).catch(() => {});
-      throw writeError(error);
+      if (file !== null && !this.#heightsByFile.has(file.number)) await this.#unlink(file.number).catch(() => {});
+      throw toWriteError(error);
     }
   }
 
-  async #begin(): Promise<BodyFile> {
+  async #createBodyFile(): Promise<BodyFile> {
     for (const file of this.#orphans) {
       await this.#unlink(file);
       this.#orphans.delete(file);
@@ -239,11 +239,11 @@ class BulkStore implements KeyValueStore {
 
     // Each start begins a new file.
     // Without this call, a node that restarts often would keep files that retention has emptied.
-    await this.#dropFiles(0);
+    await this.#deleteUnusedFiles(0);
 
-    const number = this.#next++;
-    this.#stage ??= makeStage();
-    const file = await BodyFile.create(this.#pathOf(number), number, this.#stage);
+    const number = this.#nextFileNumber++;
+    this.#writeBuffer ??= allocateWriteBuffer();
+    const file = await BodyFile.create(this.#pathOf(number), number, this.#writeBuffer);
 
     try {
       await syncDirectory(this.#directory);
@@ -254,13 +254,13 @@ class BulkStore implements KeyValueStore {
     }
   }
 
-  async #leaveFile(): Promise<void> {
-    const file = this.#file;
-    this.#file = null;
+  async #closeCurrentFile(): Promise<void> {
+    const file = this.#currentFile;
+    this.#currentFile = null;
     await file?.close();
   }
 
-  async #read(locations: readonly (BodyLocation | undefined)[]): Promise<readonly (Bytes | undefined)[]> {
+  async #readBodies(locations: readonly (BodyLocation | undefined)[]): Promise<readonly (Bytes | undefined)[]> {
     const out: (Bytes | undefined)[] = locations.map(() => undefined);
     const files = new Map<number, number[]>();
     for (const [i, location] of locations.entries()) {
@@ -272,8 +272,8 @@ class BulkStore implements KeyValueStore {
 
     for (const [file, group] of files) {
       const parts = group.map((i) => locations[i]!);
-      const bodies = await readParts(this.#pathOf(file), parts).catch((error: unknown) => {
-        throw readError(error);
+      const bodies = await readFileSpans(this.#pathOf(file), parts).catch((error: unknown) => {
+        throw toReadError(error);
       });
       for (const [j, i] of group.entries()) out[i] = bodies?.[j];
     }
@@ -284,18 +284,18 @@ class BulkStore implements KeyValueStore {
    * Deletes the files that have no body left, except the current one. Stops at the first file in use, but always tries
    * those below `height`. Iterates over the live map, since concurrent writes change the heights of the current file.
    */
-  async #dropFiles(height: number): Promise<void> {
+  async #deleteUnusedFiles(height: number): Promise<void> {
     let isOldest = true;
-    for (const [file, { lowest, highest }] of this.#known) {
+    for (const [file, { lowest, highest }] of this.#heightsByFile) {
       if (!isOldest && highest >= height) continue;
-      if (file === this.#file?.number || (await this.#hasBodies(lowest, highest))) {
+      if (file === this.#currentFile?.number || (await this.#hasBodies(lowest, highest))) {
         isOldest = false;
         continue;
       }
 
       await this.#unlink(file);
-      this.#known.delete(file);
-      this.#gone.push(file);
+      this.#heightsByFile.delete(file);
+      this.#deletedFiles.push(file);
     }
   }
 
@@ -316,11 +316,11 @@ class BulkStore implements KeyValueStore {
 
 export const bodyFileName = (file: number): string => `bodies-${String(file).padStart(10, '0')}`;
 
-export function isBody(key: Bytes): boolean {
+export function isBodyKey(key: Bytes): boolean {
   return key[0] === column.body && key.length === BODY_KEY_BYTES;
 }
 
-export function isLocation(key: Bytes): boolean {
+export function isLocationKey(key: Bytes): boolean {
   return key[0] === column.body && key.length === BODY_KEY_BYTES + LOCATION.length;
 }
 
@@ -333,23 +333,23 @@ export function bodyKey(key: Bytes): Bytes {
 }
 
 /** Returns the height in a body's key, or in the bound of a range of such keys. */
-function heightIn(key: Bytes): number {
+function heightInKey(key: Bytes): number {
   return key.length < 9 ? 0 : new LayoutReader(key.subarray(1)).u64();
 }
 
-function including(heights: Heights | undefined, height: number): Heights {
+function extendHeights(heights: Heights | undefined, height: number): Heights {
   if (heights === undefined) return { lowest: height, highest: height };
   return { lowest: Math.min(heights.lowest, height), highest: Math.max(heights.highest, height) };
 }
 
-function putLocation(body: Bytes, { file, at, bytes }: BodyLocation): KvOp {
+function locationPutOp(body: Bytes, { file, at, bytes }: BodyLocation): KvOp {
   const key = locationKey(body);
   return { type: 'put', key, value: addChecksum(key, new LayoutWriter(12).u32(file).u32(at).u32(bytes).done()).value };
 }
 
 export function decodeLocation(key: Bytes, value: Bytes): BodyLocation {
   const payload = verifyChecksum(key, value);
-  if (payload.length !== 12) throw damaged(bodyKey(key), 'length');
+  if (payload.length !== 12) throw damageError(bodyKey(key), 'length');
   const reader = new LayoutReader(payload);
   return { file: reader.u32(), at: reader.u32(), bytes: reader.u32() };
 }
@@ -358,14 +358,14 @@ function fileKey(file: number): Bytes {
   return new LayoutWriter(5).u8(FILES).u32(file).done();
 }
 
-function putFile(file: number, { lowest, highest }: Heights): KvOp {
+function fileRecordPutOp(file: number, { lowest, highest }: Heights): KvOp {
   const key = fileKey(file);
   return { type: 'put', key, value: addChecksum(key, new LayoutWriter(16).u64(lowest).u64(highest).done()).value };
 }
 
-function decodeFile(key: Bytes, value: Bytes): { readonly file: number; readonly heights: Heights } {
+function decodeFileRecord(key: Bytes, value: Bytes): { readonly file: number; readonly heights: Heights } {
   const payload = verifyChecksum(key, value);
-  if (key.length !== 5 || payload.length !== 16) throw damaged(key, 'length');
+  if (key.length !== 5 || payload.length !== 16) throw damageError(key, 'length');
   const reader = new LayoutReader(payload);
   const number = new LayoutReader(key.subarray(1));
   return { file: number.u32(), heights: { lowest: reader.u64(), highest: reader.u64() } };

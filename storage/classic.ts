@@ -7,7 +7,7 @@
 import type { ClassicLevel } from 'classic-level';
 import type { Bytes } from '../crypto/bytes.ts';
 import { type Binding, EngineStore } from './engine-store.ts';
-import { makeDirectory, openError } from './files.ts';
+import { makeDirectory, toOpenError } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { MEMORY_BUDGET } from './memory-budget.ts';
 import { engineFilesMax } from './open-files.ts';
@@ -45,13 +45,13 @@ export async function openClassic(directory: string): Promise<KeyValueStore> {
     // The engine's own error is in `cause`.
     const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
     const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
-    throw openError(directory, cause, code === 'LEVEL_LOCKED' || /LOCK: /.test(String(cause)));
+    throw toOpenError(directory, cause, code === 'LEVEL_LOCKED' || /LOCK: /.test(String(cause)));
   }
 
-  return new EngineStore(bindingOf(db), directory);
+  return new EngineStore(createBinding(db), directory);
 }
 
-const bindingOf = (db: Level): Binding => ({
+const createBinding = (db: Level): Binding => ({
   name: 'classic-level',
   // The binding reads all of them from one snapshot.
   getMany: (keys) => db.getMany([...keys], { fillCache: true }),

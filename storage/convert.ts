@@ -15,13 +15,13 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { withBulk } from './bulk.ts';
+import { wrapWithBodyFiles } from './bulk.ts';
 import type { Backend, EngineLocation } from './engine-location.ts';
 import { StorageError } from './errors.ts';
 import { syncDirectory } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp } from './kv.ts';
 import { type LogOptions, openLogStore } from './log-store.ts';
-import { assertAvailable, findEngine, isBackend, lockEngine, openEngine, writeMark } from './open.ts';
+import { assertBackendAvailable, findEngine, isBackend, lockEngine, openEngine, writeBackendFile } from './open.ts';
 
 const BATCH_BYTES_MAX = 4 << 20;
 const BATCH_RECORDS_MAX = 16_384;
@@ -47,35 +47,35 @@ export async function convertLog(directory: string, options: ConvertOptions): Pr
   const from = existsSync(directory) ? await findEngine(directory) : undefined;
   if (from === undefined) return undefined;
 
-  await assertAvailable(directory, from.backend);
-  await assertAvailable(directory, options.to);
+  await assertBackendAvailable(directory, from.backend);
+  await assertBackendAvailable(directory, options.to);
 
   const source = await lockEngine(directory, from);
   let target: KeyValueStore | undefined;
   try {
-    await removeAllBut(directory, from);
+    await removeOtherEngines(directory, from);
     if (from.backend === options.to) return from.backend;
 
     // The oldest directories have no mark, and with two engines they need one.
-    await writeMark(directory, from);
+    await writeBackendFile(directory, from);
     const to = { backend: options.to, folder: join(directory, options.to) };
     try {
-      await verify(directory, to, await copy(source, to, options), options);
+      await verifyCopy(directory, to, await copyRecords(source, to, options), options);
       // Both engines are locked during the switch.
       target = await openEngine(to);
     } catch (error) {
       // If the disk is full, the replica needs this space back.
-      await removeAllBut(directory, from);
+      await removeOtherEngines(directory, from);
       throw error;
     }
 
     await syncDirectory(to.folder);
     options.progress({ phase: 'switching' });
-    await writeMark(directory, to);
+    await writeBackendFile(directory, to);
 
     await source.close();
     options.progress({ phase: 'cleaning' });
-    await removeAllBut(directory, to);
+    await removeOtherEngines(directory, to);
     return from.backend;
   } finally {
     await source.close();
@@ -84,10 +84,10 @@ export async function convertLog(directory: string, options: ConvertOptions): Pr
 }
 
 /** Returns the digest of the records that were copied. */
-async function copy(source: KeyValueStore, to: EngineLocation, { progress }: ConvertOptions): Promise<string> {
+async function copyRecords(source: KeyValueStore, to: EngineLocation, { progress }: ConvertOptions): Promise<string> {
   const target = await openEngine(to);
   try {
-    return await scan(source, async (batch, count) => {
+    return await scanAndHashRecords(source, async (batch, count) => {
       await target.write(batch.map((entry): KvOp => ({ type: 'put', ...entry })));
       progress({ phase: 'copying', ...count });
     });
@@ -97,14 +97,19 @@ async function copy(source: KeyValueStore, to: EngineLocation, { progress }: Con
 }
 
 /** Opens the copy again. Throws unless it has exactly the copied records and opens as a log of this chain. */
-async function verify(directory: string, to: EngineLocation, digest: string, options: ConvertOptions): Promise<void> {
+async function verifyCopy(
+  directory: string,
+  to: EngineLocation,
+  digest: string,
+  options: ConvertOptions,
+): Promise<void> {
   const { sha256, chainId, progress } = options;
   const engine = await openEngine(to);
   try {
-    if ((await scan(engine, async (_, count) => progress({ phase: 'verifying', ...count }))) !== digest)
+    if ((await scanAndHashRecords(engine, async (_, count) => progress({ phase: 'verifying', ...count }))) !== digest)
       throw new StorageError('storage-write-failed', { directory, reason: 'the copy differs from the log' });
 
-    const kv = await withBulk({ engine, directory, bytesMin: undefined });
+    const kv = await wrapWithBodyFiles({ engine, directory, bytesMin: undefined });
     const { log } = await openLogStore(kv, { sha256, chainId, floor: null, retainBlocks: 'all', keepsSegments: true });
     await log.close();
   } finally {
@@ -112,16 +117,16 @@ async function verify(directory: string, to: EngineLocation, digest: string, opt
   }
 }
 
-/** Gives all records to `take` in write batches, and returns their SHA-256. */
-async function scan(
+/** Gives all records to `onBatch` in write batches, and returns their SHA-256. */
+async function scanAndHashRecords(
   engine: KeyValueStore,
-  take: (batch: KvEntry[], count: { records: number; bytes: number }) => Promise<void>,
+  onBatch: (batch: KvEntry[], count: { records: number; bytes: number }) => Promise<void>,
 ): Promise<string> {
   const hash = createHash('sha256');
   const batch: KvEntry[] = [];
   let records = 0;
   let bytes = 0;
-  let taken = 0;
+  let flushedBytes = 0;
 
   for await (const { key, value } of engine.range(everyKey)) {
     hash.update(`${key.length},${value.length};`).update(key).update(value);
@@ -129,17 +134,17 @@ async function scan(
     records += 1;
     bytes += key.length + value.length;
 
-    if (bytes - taken < BATCH_BYTES_MAX && batch.length < BATCH_RECORDS_MAX) continue;
-    taken = bytes;
-    await take(batch.splice(0), { records, bytes });
+    if (bytes - flushedBytes < BATCH_BYTES_MAX && batch.length < BATCH_RECORDS_MAX) continue;
+    flushedBytes = bytes;
+    await onBatch(batch.splice(0), { records, bytes });
   }
 
-  await take(batch, { records, bytes });
+  await onBatch(batch, { records, bytes });
   return hash.digest('hex');
 }
 
 /** Removes the files of every other engine. The caller holds the lock of the engine that stays. */
-async function removeAllBut(directory: string, { folder }: EngineLocation): Promise<void> {
+async function removeOtherEngines(directory: string, { folder }: EngineLocation): Promise<void> {
   // A killed conversion may have renamed the mark without syncing it.
   await syncDirectory(directory);
   for (const name of await readdir(directory)) {

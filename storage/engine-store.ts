@@ -7,7 +7,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { checkTables, checkWriteAhead } from './damage/check-files.ts';
-import { directoryBytes, readError, UnderWay, writeError } from './files.ts';
+import { directoryBytes, PendingCalls, toReadError, toWriteError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 import { column } from './layout.ts';
 
@@ -30,8 +30,8 @@ export class EngineStore implements KeyValueStore {
   readonly #directory: string;
   #writing = false;
   /** The key of the last write batch's journal entry. Undefined if this process has written none. */
-  #lastKey: Bytes | undefined;
-  readonly #underWay = new UnderWay();
+  #lastJournalKey: Bytes | undefined;
+  readonly #pendingCalls = new PendingCalls();
 
   constructor(db: Binding, directory: string) {
     this.name = db.name;
@@ -45,11 +45,11 @@ export class EngineStore implements KeyValueStore {
 
   getMany(keys: readonly Bytes[]): Promise<readonly (Bytes | undefined)[]> {
     if (keys.length === 0) return Promise.resolve([]);
-    return this.#underWay.track(async () => {
+    return this.#pendingCalls.track(async () => {
       try {
         return await this.#db.getMany(keys);
       } catch (error) {
-        throw readError(error);
+        throw toReadError(error);
       }
     });
   }
@@ -60,17 +60,17 @@ export class EngineStore implements KeyValueStore {
 
     this.#writing = true;
     try {
-      await this.#underWay.track(() => this.#db.write(ops));
-      this.#lastKey = ops.findLast(({ type, key }) => type === 'put' && key[0] === column.journal)?.key;
+      await this.#pendingCalls.track(() => this.#db.write(ops));
+      this.#lastJournalKey = ops.findLast(({ type, key }) => type === 'put' && key[0] === column.journal)?.key;
     } catch (error) {
-      throw writeError(error);
+      throw toWriteError(error);
     } finally {
       this.#writing = false;
     }
   }
 
   async *range(range: KvRange): AsyncIterable<KvEntry> {
-    this.#underWay.assertOpen();
+    this.#pendingCalls.assertOpen();
     const values = range.values !== false;
     const iterator = this.#db.iterator({
       gte: range.gte,
@@ -80,35 +80,35 @@ export class EngineStore implements KeyValueStore {
       values,
     });
 
-    const end = this.#underWay.begin();
+    const endCall = this.#pendingCalls.begin();
     try {
       for (;;) {
         const entry = await iterator.next().catch((error: unknown) => {
-          throw readError(error);
+          throw toReadError(error);
         });
         if (entry === undefined) return;
         yield { key: entry[0], value: values ? (entry[1] ?? nothing) : nothing };
       }
     } finally {
       await iterator.close();
-      end();
+      endCall();
     }
   }
 
   reclaim(gte: Bytes, lt: Bytes): Promise<void> {
-    return this.#underWay.track(() => this.#db.reclaim(gte, lt));
+    return this.#pendingCalls.track(() => this.#db.reclaim(gte, lt));
   }
 
   async *checkFiles(): AsyncGenerator<void, string | null> {
-    const tables = (): number[] => {
-      this.#underWay.assertOpen();
+    const listTableNumbers = (): number[] => {
+      this.#pendingCalls.assertOpen();
       return [...this.#db.listTables().matchAll(/^ (\d+):\d/gm)].map(([, number]) => Number(number));
     };
 
-    const { damage, isComplete } = yield* checkWriteAhead(this.#directory, this.#lastKey);
+    const { damage, isComplete } = yield* checkWriteAhead(this.#directory, this.#lastJournalKey);
     // The engine still has those records in memory, so a new table saves them.
-    if (damage !== null || !isComplete) await this.#underWay.track(() => this.#db.flush());
-    return damage ?? (yield* checkTables(this.#directory, tables));
+    if (damage !== null || !isComplete) await this.#pendingCalls.track(() => this.#db.flush());
+    return damage ?? (yield* checkTables(this.#directory, listTableNumbers));
   }
 
   sizeBytes(): Promise<number> {
@@ -116,7 +116,7 @@ export class EngineStore implements KeyValueStore {
   }
 
   close(): Promise<void> {
-    return this.#underWay.close(() => this.#db.close());
+    return this.#pendingCalls.close(() => this.#db.close());
   }
 }
 

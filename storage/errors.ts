@@ -38,7 +38,7 @@ export class StorageError extends Error {
 }
 
 /** Returns the error for a task that was not begun, because it needs more free bytes than the volume has. */
-export const noRoom = (task: string, needed: number, free: number): StorageError =>
+export const noSpaceError = (task: string, needed: number, free: number): StorageError =>
   new StorageError('storage-no-room', {
     task,
     neededMiB: Math.ceil(needed / 2 ** 20),
@@ -46,7 +46,7 @@ export const noRoom = (task: string, needed: number, free: number): StorageError
   });
 
 /** The text of whatever was thrown, for a field of an error. */
-export function reasonOf(thrown: unknown): string {
+export function errorMessageOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }
 

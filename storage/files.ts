@@ -12,17 +12,17 @@
 //   .synod-arriving  Complete and synced. Its entries are moving up into the folder.
 //   .synod-leaving   No draft: the old content is moving in here, to be kept as .synod-aside-TIME.
 //
-// The rename that ends the first state is the commit point. Every later step can be repeated, so `settleFolder`
+// The rename that ends the first state is the commit point. Every later step can be repeated, so `finishPendingMoves`
 // finishes whatever a crash has interrupted.
 //
-// Example: a restore is killed after it has moved two of five entries up. `settleFolder` finds .synod-arriving, and
+// Example: a restore is killed after it has moved two of five entries up. `finishPendingMoves` finds .synod-arriving, and
 // moves the other three. Until then no reader takes the folder for complete, because config.json arrives last.
 
 import { randomUUID } from 'node:crypto';
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { lchown, mkdir, open, readdir, rename, rm, rmdir, stat, unlink, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { reasonOf, StorageError } from './errors.ts';
+import { errorMessageOf, StorageError } from './errors.ts';
 
 /** Creates the directory and its parents, with mode 0700. Throws `storage-not-writable`. */
 export async function makeDirectory(directory: string): Promise<void> {
@@ -31,7 +31,7 @@ export async function makeDirectory(directory: string): Promise<void> {
     // Without a sync, a power loss could remove the directory and the log in it.
     if (first !== undefined) await syncDirectory(dirname(first));
   } catch (error) {
-    throw new StorageError('storage-not-writable', { directory, reason: reasonOf(error) }, error);
+    throw new StorageError('storage-not-writable', { directory, reason: errorMessageOf(error) }, error);
   }
 }
 
@@ -51,10 +51,15 @@ const lastWrites = new Map<string, Promise<void>>();
  * Writes a file atomically and durably, with mode 0600.
  * Writes of one file share a draft, so they run in the order of the calls.
  */
-export async function writeWhole(path: string, content: Uint8Array, modified?: Date, mode = 0o600): Promise<void> {
+export async function writeFileAtomically(
+  path: string,
+  content: Uint8Array,
+  modified?: Date,
+  mode = 0o600,
+): Promise<void> {
   const key = resolve(path);
-  const run = () => replaceFile(path, content, mode, modified);
-  const write = lastWrites.get(key)?.then(run, run) ?? run();
+  const startWrite = () => replaceFile(path, content, mode, modified);
+  const write = lastWrites.get(key)?.then(startWrite, startWrite) ?? startWrite();
   lastWrites.set(key, write);
   try {
     await write;
@@ -63,9 +68,9 @@ export async function writeWhole(path: string, content: Uint8Array, modified?: D
   }
 }
 
-/** Like `writeWhole`, for a text that is not secret. Follows a symbolic link. */
-export const replaceText = (path: string, text: string): Promise<void> =>
-  writeWhole(existsSync(path) ? realpathSync(path) : path, Buffer.from(text), undefined, 0o666);
+/** Like `writeFileAtomically`, for a text that is not secret. Follows a symbolic link. */
+export const replaceTextFile = (path: string, text: string): Promise<void> =>
+  writeFileAtomically(existsSync(path) ? realpathSync(path) : path, Buffer.from(text), undefined, 0o666);
 
 async function replaceFile(path: string, content: Uint8Array, mode: number, modified?: Date): Promise<void> {
   const draft = `${path}.partial`;
@@ -89,14 +94,14 @@ async function replaceFile(path: string, content: Uint8Array, mode: number, modi
 // be a mount point or a link, and its parent may be read-only. So the draft is inside the folder, and one rename
 // decides that the draft counts.
 
-const OWN = '.synod-';
-const DRAFT = `${OWN}draft-`;
+const HIDDEN_PREFIX = '.synod-';
+const DRAFT = `${HIDDEN_PREFIX}draft-`;
 /** A complete draft. The old content is being deleted. */
-const NEXT = `${OWN}next`;
+const NEXT = `${HIDDEN_PREFIX}next`;
 /** A complete draft. Its entries are moving into the folder. */
-const ARRIVING = `${OWN}arriving`;
+const ARRIVING = `${HIDDEN_PREFIX}arriving`;
 /** The content is moving into this folder, to be kept. */
-const LEAVING = `${OWN}leaving`;
+const LEAVING = `${HIDDEN_PREFIX}leaving`;
 /** Every reader needs one of these, so a folder in which they have not arrived is never taken for complete. */
 const arriveLast = ['party.json', 'genesis.json', 'config.json'];
 
@@ -104,25 +109,31 @@ const arriveLast = ['party.json', 'genesis.json', 'config.json'];
  * Returns the names in a folder, without drafts, content that was set aside, and `lost+found`.
  * A missing folder has none.
  */
-export const contentOf = (folder: string): string[] =>
-  existsSync(folder) ? readdirSync(folder).filter((name) => name !== 'lost+found' && !name.startsWith(OWN)) : [];
+export const listFolderContent = (folder: string): string[] =>
+  existsSync(folder)
+    ? readdirSync(folder).filter((name) => name !== 'lost+found' && !name.startsWith(HIDDEN_PREFIX))
+    : [];
 
 /**
  * Fills a missing or empty folder, completely or not at all. Rejects with ENOTEMPTY if it has content.
  * `mode` is for a missing one.
  */
-export async function fillFolder(folder: string, fill: (draft: string) => Promise<void>, mode = 0o700): Promise<void> {
+export async function fillFolderAtomically(
+  folder: string,
+  fill: (draft: string) => Promise<void>,
+  mode = 0o700,
+): Promise<void> {
   const isNew = !existsSync(folder);
-  const draft = await newDraft(folder, mode);
+  const draft = await createDraftFolder(folder, mode);
   try {
     // A second process that fills this folder deletes our draft, and `fill` might create a part of it again.
-    const witness = join(draft, `${OWN}witness`);
+    const witness = join(draft, `${HIDDEN_PREFIX}witness`);
     await writeFile(witness, '');
     await fill(draft);
     await unlink(witness);
 
-    await finish(draft, folder);
-    if (contentOf(folder).length > 0)
+    await syncDraft(draft, folder);
+    if (listFolderContent(folder).length > 0)
       throw Object.assign(new Error(`${folder} is not empty`), { code: 'ENOTEMPTY', syscall: 'rename', path: folder });
     await rename(draft, join(folder, ARRIVING));
   } catch (error) {
@@ -131,95 +142,95 @@ export async function fillFolder(folder: string, fill: (draft: string) => Promis
     throw error;
   }
 
-  await settleFolder(folder);
+  await finishPendingMoves(folder);
 }
 
 /** Returns an empty draft for the folder, and deletes earlier drafts. Creates the folder if it is missing. */
-export async function newDraft(folder: string, mode = 0o700): Promise<string> {
+export async function createDraftFolder(folder: string, mode = 0o700): Promise<string> {
   const first = await mkdir(folder, { recursive: true, mode });
   if (first !== undefined) await syncDirectory(dirname(first));
-  await settleFolder(folder);
-  await dropDrafts(folder);
+  await finishPendingMoves(folder);
+  await deleteDrafts(folder);
 
   const draft = join(folder, `${DRAFT}${randomUUID().slice(0, 8)}`);
   await mkdir(draft, { mode: 0o700 });
   return draft;
 }
 
-export async function dropDrafts(folder: string): Promise<void> {
+export async function deleteDrafts(folder: string): Promise<void> {
   for (const name of await readdir(folder))
     if (name.startsWith(DRAFT)) await rm(join(folder, name), { recursive: true, force: true });
 }
 
-/** Replaces the folder's content by that of a draft from `newDraft`. */
-export async function adoptDraft(folder: string, draft: string): Promise<void> {
-  await finish(draft, folder);
+/** Replaces the folder's content by that of a draft from `createDraftFolder`. */
+export async function replaceWithDraft(folder: string, draft: string): Promise<void> {
+  await syncDraft(draft, folder);
   await rename(draft, join(folder, NEXT));
-  await settleFolder(folder);
+  await finishPendingMoves(folder);
 }
 
 /** Empties the folder. Returns the hidden folder in it that keeps the old content. */
 export async function setContentAside(folder: string): Promise<string> {
-  await settleFolder(folder);
+  await finishPendingMoves(folder);
   await mkdir(join(folder, LEAVING), { mode: 0o700 });
-  return leave(folder);
+  return finishSettingAside(folder);
 }
 
 /** Empties the folder. The hidden folder `kept` in it gets the old content, unless it already has some. */
 export async function setContentAsideOnce(folder: string, kept: string): Promise<void> {
   const aside = await setContentAside(folder);
-  await (contentOf(kept).length === 0 ? rename(aside, kept) : rm(aside, { recursive: true }));
+  await (listFolderContent(kept).length === 0 ? rename(aside, kept) : rm(aside, { recursive: true }));
 }
 
 /**
  * Completes what a crash has interrupted.
  * Call this before you read a folder whose content is ever replaced or set aside.
  */
-export async function settleFolder(folder: string): Promise<void> {
+export async function finishPendingMoves(folder: string): Promise<void> {
   const next = join(folder, NEXT);
   const arriving = join(folder, ARRIVING);
-  if (existsSync(join(folder, LEAVING))) await leave(folder);
+  if (existsSync(join(folder, LEAVING))) await finishSettingAside(folder);
 
   if (existsSync(next)) {
     await syncDirectory(folder);
-    for (const name of contentOf(folder)) await rm(join(folder, name), { recursive: true });
+    for (const name of listFolderContent(folder)) await rm(join(folder, name), { recursive: true });
     await syncDirectory(folder);
     await rename(next, arriving);
   }
 
   if (!existsSync(arriving)) return;
   const names = (await readdir(arriving)).sort((a, b) => arriveLast.indexOf(a) - arriveLast.indexOf(b));
-  await move(names, arriving, folder);
+  await moveEntriesDurably(names, arriving, folder);
   await rmdir(arriving);
 }
 
-async function leave(folder: string): Promise<string> {
-  const aside = join(folder, `${OWN}aside-${new Date().toISOString().replaceAll(':', '')}`);
-  await move(contentOf(folder), folder, join(folder, LEAVING));
+async function finishSettingAside(folder: string): Promise<string> {
+  const aside = join(folder, `${HIDDEN_PREFIX}aside-${new Date().toISOString().replaceAll(':', '')}`);
+  await moveEntriesDurably(listFolderContent(folder), folder, join(folder, LEAVING));
   await rename(join(folder, LEAVING), aside);
   await syncDirectory(folder);
   return aside;
 }
 
-async function move(names: readonly string[], from: string, to: string): Promise<void> {
+async function moveEntriesDurably(names: readonly string[], from: string, to: string): Promise<void> {
   for (const path of [from, to]) await syncDirectory(path);
   for (const name of names) await rename(join(from, name), join(to, name));
   for (const path of [to, from]) await syncDirectory(path);
 }
 
 /** Makes a draft durable. If root wrote it, the folder's owner gets it. */
-async function finish(draft: string, folder: string): Promise<void> {
+async function syncDraft(draft: string, folder: string): Promise<void> {
   const { uid, gid } = await stat(folder);
-  const visit = async (at: string, kind: { isDirectory(): boolean; isFile(): boolean }): Promise<void> => {
+  const syncTree = async (at: string, kind: { isDirectory(): boolean; isFile(): boolean }): Promise<void> => {
     if (kind.isDirectory())
-      for (const entry of await readdir(at, { withFileTypes: true })) await visit(join(at, entry.name), entry);
+      for (const entry of await readdir(at, { withFileTypes: true })) await syncTree(join(at, entry.name), entry);
     if (process.getuid?.() === 0 && uid !== 0) await lchown(at, uid, gid);
     if (!kind.isDirectory() && !kind.isFile()) return;
     const handle = await open(at, 'r');
     await handle.sync().finally(() => handle.close());
   };
 
-  await visit(draft, await stat(draft));
+  await syncTree(draft, await stat(draft));
 }
 
 /** Returns the size of the files in a directory and below it, except the entry with the name `skipped`. */
@@ -227,22 +238,22 @@ export async function directoryBytes(directory: string, skipped?: string): Promi
   let total = 0;
   for (const name of await readdir(directory)) {
     // Files that are set aside must not count against `retainMiB`.
-    if (name.startsWith(OWN) || name === skipped) continue;
+    if (name.startsWith(HIDDEN_PREFIX) || name === skipped) continue;
     // A compaction may delete a file between the listing and the stat.
-    const found = await stat(join(directory, name)).catch(() => undefined);
-    if (found?.isFile()) total += found.size;
+    const stats = await stat(join(directory, name)).catch(() => undefined);
+    if (stats?.isFile()) total += stats.size;
     // A converted log has its engine in a folder. Other folders, such as lost+found, may be unreadable.
-    else if (found?.isDirectory()) total += await directoryBytes(join(directory, name)).catch(() => 0);
+    else if (stats?.isDirectory()) total += await directoryBytes(join(directory, name)).catch(() => 0);
   }
   return total;
 }
 
 /** The words of an engine for a damaged file. LevelDB's mapped files report a truncated table with the last pattern. */
-const unreadable = /corruption|no such file|truncated|checksum|input\/output error|\.ldb: invalid argument/i;
+const corruptionPattern = /corruption|no such file|truncated|checksum|input\/output error|\.ldb: invalid argument/i;
 
 /** Translates the error of an engine that did not open. `lock` is true if the engine failed at its lock file. */
-export function openError(directory: string, error: unknown, lock: boolean): StorageError {
-  const reason = reasonOf(error);
+export function toOpenError(directory: string, error: unknown, lock: boolean): StorageError {
+  const reason = errorMessageOf(error);
   const fields = { directory, reason };
   if (lock) {
     const denied = /permission denied|read-only/i.test(reason);
@@ -253,29 +264,29 @@ export function openError(directory: string, error: unknown, lock: boolean): Sto
     return new StorageError('storage-not-writable', fields, error);
   }
 
-  if (unreadable.test(reason)) {
+  if (corruptionPattern.test(reason)) {
     return new StorageError('storage-damaged', { kind: 'engine', ...fields }, error);
   }
   return new StorageError('storage-open-failed', fields, error);
 }
 
-export function readError(error: unknown): StorageError {
-  const reason = reasonOf(error);
-  if (unreadable.test(reason)) {
+export function toReadError(error: unknown): StorageError {
+  const reason = errorMessageOf(error);
+  if (corruptionPattern.test(reason)) {
     return new StorageError('storage-damaged', { kind: 'engine', why: reason }, error);
   }
   return new StorageError('storage-read-failed', { reason }, error);
 }
 
-export function writeError(error: unknown): StorageError {
+export function toWriteError(error: unknown): StorageError {
   if (error instanceof StorageError) return error;
   // After a compaction has met a damaged table, the engine refuses all writes.
-  if (/corruption|\.(ldb|sst): (no such file|invalid argument)/i.test(reasonOf(error))) return readError(error);
-  return new StorageError('storage-write-failed', { reason: reasonOf(error) }, error);
+  if (/corruption|\.(ldb|sst): (no such file|invalid argument)/i.test(errorMessageOf(error))) return toReadError(error);
+  return new StorageError('storage-write-failed', { reason: errorMessageOf(error) }, error);
 }
 
 /** The pending calls into an engine. The engine must stay open until they return. */
-export class UnderWay {
+export class PendingCalls {
   readonly #calls = new Set<Promise<unknown>>();
   #closing: Promise<void> | undefined;
 

@@ -27,7 +27,7 @@ import { gapAt } from '../protocol/chain/gaps.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore, KvEntry } from './kv.ts';
-import { checksum, column, crcOf, damaged, decodeHeight, keys, parseKey, verifyChecksum } from './layout.ts';
+import { checksum, column, damageError, decodeHeight, keys, parseKey, storedCrcOf, verifyChecksum } from './layout.ts';
 import type { LogOptions } from './port.ts';
 import type { HeightRange } from './segments/names.ts';
 
@@ -57,7 +57,7 @@ const journalTag = domainTag('synod-v1:journal');
 const DELETED = 0;
 const WRITTEN = 1;
 
-export function encodeEntry(entry: JournalEntry): Bytes {
+export function encodeJournalEntry(entry: JournalEntry): Bytes {
   let size = 32 + 8 + 8 + 4;
   for (const item of entry.items) size += 2 + item.key.length + (item.crc === TOMBSTONE ? 0 : 8);
 
@@ -73,7 +73,7 @@ export function encodeEntry(entry: JournalEntry): Bytes {
 }
 
 /** Throws `storage-damaged`. */
-export function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
+export function decodeJournalEntry(key: Bytes, payload: Bytes): JournalEntry {
   try {
     const reader = new LayoutReader(payload);
     const previous = reader.bytes(32);
@@ -92,7 +92,7 @@ export function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
     }
     return { previous, first, head, items };
   } catch (error) {
-    throw damaged(key, 'layout', error);
+    throw damageError(key, 'layout', error);
   }
 }
 
@@ -100,7 +100,7 @@ export function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
  * [LOG-3] Returns the hash of a LogPosition. The payload holds the previous hash, so the result depends on every write
  * batch since the first.
  */
-export function entryHash(sha256: Sha256, chainId: Bytes, sequence: number, payload: Bytes): Bytes {
+export function journalEntryHash(sha256: Sha256, chainId: Bytes, sequence: number, payload: Bytes): Bytes {
   return sha256(concat(journalTag, chainId, keys.journal(sequence), payload));
 }
 
@@ -130,42 +130,45 @@ export async function readJournal(
   for await (const { key, value } of kv.range({ gte: keys.start('journal'), lt: keys.end('journal') })) {
     const sequence = parseKey(key)?.number ?? Number.NaN;
     const payload = verifyChecksum(key, value);
-    const entry = decodeEntry(key, payload);
+    const entry = decodeJournalEntry(key, payload);
     if (start === 0) start = sequence;
-    else if (sequence !== position.sequence + 1) throw damaged(keys.journal(position.sequence + 1), 'missing');
+    else if (sequence !== position.sequence + 1) throw damageError(keys.journal(position.sequence + 1), 'missing');
 
     // The oldest entry of a trimmed journal has no predecessor left to compare with.
     const isPreviousKnown = start !== sequence || sequence === 1;
-    if (isPreviousKnown && !equalBytes(entry.previous, position.hash)) throw damaged(key, 'chain');
+    if (isPreviousKnown && !equalBytes(entry.previous, position.hash)) throw damageError(key, 'chain');
 
-    position = { sequence, hash: entryHash(chain.sha256, chain.chainId, sequence, payload) };
+    position = { sequence, hash: journalEntryHash(chain.sha256, chain.chainId, sequence, payload) };
     claimedFirst = entry.first;
     hashes.set(sequence, position.hash);
-    for (const item of entry.items) latest.set(textOf(item.key), { ...item, sequence });
+    for (const item of entry.items) latest.set(keyToString(item.key), { ...item, sequence });
   }
 
-  if (start !== claimedFirst) throw damaged(keys.journal(claimedFirst), 'missing');
+  if (start !== claimedFirst) throw damageError(keys.journal(claimedFirst), 'missing');
 
   // Only the guard's floor keeps the journal from being trimmed, so `lastWrite` is checked only if its entry is left.
-  for (const floor of floorsOf(chain))
+  for (const floor of requiredPositions(chain))
     if (floor === chain.floor || floor.sequence >= start)
       checkFloor(floor, position, start, hashes.get(floor.sequence));
   return { position, first: start === 0 ? 1 : start, latest };
 }
 
 /** Returns the positions that bind a log, rising. A log without a floor has none, since no signature depends on it. */
-export function floorsOf({ floor, lastWrite }: Pick<LogOptions, 'floor' | 'lastWrite'>): readonly LogPosition[] {
+export function requiredPositions({
+  floor,
+  lastWrite,
+}: Pick<LogOptions, 'floor' | 'lastWrite'>): readonly LogPosition[] {
   if (floor === null) return [];
   const all = lastWrite && lastWrite.sequence > floor.sequence ? [floor, lastWrite] : [floor];
   return all.filter(({ sequence }) => sequence > 0);
 }
 
 function checkFloor(floor: LogPosition, position: LogPosition, start: number, atFloor: Bytes | undefined): void {
-  const lost = (found: string | number): StorageError =>
+  const lostWritesError = (found: string | number): StorageError =>
     new StorageError('storage-lost-writes', { expected: floor.sequence, found });
-  if (position.sequence < floor.sequence) throw lost(position.sequence);
+  if (position.sequence < floor.sequence) throw lostWritesError(position.sequence);
   if (floor.sequence < start) throw new StorageError('storage-floor-passed', { floor: floor.sequence, first: start });
-  if (atFloor === undefined || !equalBytes(atFloor, floor.hash)) throw lost('another batch of that number');
+  if (atFloor === undefined || !equalBytes(atFloor, floor.hash)) throw lostWritesError('another batch of that number');
 }
 
 /** The engine need not hold the blocks below `lowest`, nor the sealed ones. */
@@ -179,10 +182,14 @@ const checkKeysMax = 256;
 const checkBytesMax = 8 << 20;
 
 /** [LOG-5] Checks that each key has the value that the retained journal last recorded. Throws `storage-damaged`. */
-export async function checkValues(kv: KeyValueStore, journal: Journal, extent: EngineExtent): Promise<void> {
+export async function checkValuesAgainstJournal(
+  kv: KeyValueStore,
+  journal: Journal,
+  extent: EngineExtent,
+): Promise<void> {
   let group: JournalItem[] = [];
   let bytes = 0;
-  const flush = async (): Promise<void> => {
+  const checkGroup = async (): Promise<void> => {
     const values = await kv.getMany(group.map((item) => item.key));
     for (const [i, item] of group.entries()) await checkValue(kv, item, values[i]);
     group = [];
@@ -190,16 +197,16 @@ export async function checkValues(kv: KeyValueStore, journal: Journal, extent: E
   };
 
   for (const item of journal.latest.values()) {
-    if (hasLeftEngine(item.key, extent)) continue;
+    if (isPrunedOrSealed(item.key, extent)) continue;
     group.push(item);
     bytes += item.length;
-    if (group.length >= checkKeysMax || bytes >= checkBytesMax) await flush();
+    if (group.length >= checkKeysMax || bytes >= checkBytesMax) await checkGroup();
   }
-  if (group.length > 0) await flush();
+  if (group.length > 0) await checkGroup();
 }
 
 /** True if the key is pruned or sealed. The journal does not list such deletions, since other records imply them. */
-function hasLeftEngine(key: Bytes, { lowest, sealed }: EngineExtent): boolean {
+function isPrunedOrSealed(key: Bytes, { lowest, sealed }: EngineExtent): boolean {
   const parsed = parseKey(key);
   if (parsed === undefined || parsed.number < 0) return false;
 
@@ -211,28 +218,28 @@ function hasLeftEngine(key: Bytes, { lowest, sealed }: EngineExtent): boolean {
 async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | undefined): Promise<void> {
   const { key, length, crc } = item;
   if (crc === TOMBSTONE) {
-    if (value !== undefined) throw damaged(key, 'undeleted');
+    if (value !== undefined) throw damageError(key, 'undeleted');
     return;
   }
 
-  if (value === undefined) throw damaged(key, 'missing');
-  if (value.length !== length) throw damaged(key, 'length');
+  if (value === undefined) throw damageError(key, 'missing');
+  if (value.length !== length) throw damageError(key, 'length');
 
   if (key[0] === column.body) {
-    if (checksum(key, value) !== crc) throw damaged(key, 'checksum');
+    if (checksum(key, value) !== crc) throw damageError(key, 'checksum');
     return;
   }
 
   const payload = verifyChecksum(key, value);
-  if (crcOf(value) !== crc) throw damaged(key, 'stale');
-  if (key[0] === column.bundles) await checkIndex(kv, [{ key, value: payload }]);
+  if (storedCrcOf(value) !== crc) throw damageError(key, 'stale');
+  if (key[0] === column.bundles) await checkBundleIndex(kv, [{ key, value: payload }]);
 }
 
 /**
  * Checks the index entries of blocks against their lists of bundles, since the journal records only the lists.
  * Blocks may be pruned or sealed during the read.
  */
-export async function checkIndex(
+export async function checkBundleIndex(
   kv: KeyValueStore,
   lists: readonly KvEntry[],
   view: EngineExtent = { lowest: 0, sealed: [] },
@@ -247,25 +254,25 @@ export async function checkIndex(
   for (const [i, { key, height }] of entries.entries()) {
     const value = values[i];
     if (height < view.lowest || gapAt(view.sealed, height) !== undefined) continue;
-    if (value === undefined) throw damaged(keys.bundles(height), 'index missing');
-    if (decodeHeight(key, value) !== height) throw damaged(keys.bundles(height), 'index');
+    if (value === undefined) throw damageError(keys.bundles(height), 'index missing');
+    if (decodeHeight(key, value) !== height) throw damageError(keys.bundles(height), 'index');
   }
 }
 
 /** True for the key of an undecided record: the hard state, or an acceptance. */
-export const isPromise = (key: Bytes): boolean => key[0] === column.hardState || key[0] === column.accepted;
+export const isPromiseKey = (key: Bytes): boolean => key[0] === column.hardState || key[0] === column.accepted;
 
 /** [DMG-6] Applies the items to a map of the undecided records that exist, and returns that map. */
-export function notePromises(promises: Map<string, JournalItem>, items: Iterable<JournalItem>) {
+export function updatePromiseItems(promises: Map<string, JournalItem>, items: Iterable<JournalItem>) {
   for (const item of items) {
-    if (!isPromise(item.key)) continue;
-    if (item.crc === TOMBSTONE) promises.delete(textOf(item.key));
-    else promises.set(textOf(item.key), item);
+    if (!isPromiseKey(item.key)) continue;
+    if (item.crc === TOMBSTONE) promises.delete(keyToString(item.key));
+    else promises.set(keyToString(item.key), item);
   }
   return promises;
 }
 
 /** Keys are short (at most 41 bytes), so spreading them into arguments is safe. */
-function textOf(key: Bytes): string {
+function keyToString(key: Bytes): string {
   return String.fromCharCode(...key);
 }

@@ -70,19 +70,19 @@ export const keys = {
   hardState: Uint8Array.of(column.hardState),
   bounds: Uint8Array.of(column.bounds),
   sealed: Uint8Array.of(column.sealed),
-  accepted: (height: number): Bytes => numbered(column.accepted, height),
-  decided: (height: number): Bytes => numbered(column.decided, height),
-  checkpoint: (height: number): Bytes => numbered(column.checkpoint, height),
-  tree: (height: number): Bytes => numbered(column.tree, height),
-  bundles: (height: number): Bytes => numbered(column.bundles, height),
-  journal: (sequence: number): Bytes => numbered(column.journal, sequence),
-  header: (height: number, hash: Bytes): Bytes => concat(numbered(column.header, height), hash),
+  accepted: (height: number): Bytes => numberedKey(column.accepted, height),
+  decided: (height: number): Bytes => numberedKey(column.decided, height),
+  checkpoint: (height: number): Bytes => numberedKey(column.checkpoint, height),
+  tree: (height: number): Bytes => numberedKey(column.tree, height),
+  bundles: (height: number): Bytes => numberedKey(column.bundles, height),
+  journal: (sequence: number): Bytes => numberedKey(column.journal, sequence),
+  header: (height: number, hash: Bytes): Bytes => concat(numberedKey(column.header, height), hash),
   /** Uses the header's body hash, so that blocks of one height with the same body share it. */
-  body: (height: number, bodyHash: Bytes): Bytes => concat(numbered(column.body, height), bodyHash),
+  body: (height: number, bodyHash: Bytes): Bytes => concat(numberedKey(column.body, height), bodyHash),
   bundle: (digest: Bytes): Bytes => concat(Uint8Array.of(column.bundle), digest),
   chunk: (chunk: number, height: number): Bytes => new LayoutWriter(13).u8(column.chunk).u32(chunk).u64(height).done(),
   /** Lower end of a height's keys in a column, whatever the hash. */
-  at: (name: 'header' | 'body' | 'decided' | 'bundles', height: number): Bytes => numbered(column[name], height),
+  at: (name: 'header' | 'body' | 'decided' | 'bundles', height: number): Bytes => numberedKey(column[name], height),
   /** First key of a column; the first key after it is the start of the next byte. */
   start: (name: Column): Bytes => Uint8Array.of(column[name]),
   end: (name: Column): Bytes => Uint8Array.of(column[name] + 1),
@@ -91,7 +91,7 @@ export const keys = {
 /** Column, height, body hash. */
 export const BODY_KEY_BYTES = 1 + 8 + 32;
 
-function numbered(prefix: number, number: number): Bytes {
+function numberedKey(prefix: number, number: number): Bytes {
   return new LayoutWriter(9).u8(prefix).u64(number).done();
 }
 
@@ -121,7 +121,7 @@ export function parseKey(key: Bytes): DecodedKey | undefined {
   return { ...none, number: reader.u64(), hash: key.subarray(9) };
 }
 
-export function damaged(key: Bytes, why: string, cause?: unknown): StorageError {
+export function damageError(key: Bytes, why: string, cause?: unknown): StorageError {
   const parsed = parseKey(key);
   const kind = parsed?.kind ?? 'unknown';
   const number =
@@ -152,14 +152,14 @@ export function addChecksum(key: Bytes, ...parts: readonly Bytes[]): Checksummed
 }
 
 /** Returns the checksum at the end of a value, without checking it. Returns -1 if the value is too short. */
-export function crcOf(value: Bytes): number {
+export function storedCrcOf(value: Bytes): number {
   return value.length < 4 ? -1 : new DataView(value.buffer, value.byteOffset + value.length - 4, 4).getUint32(0);
 }
 
 /** Returns the checked payload as a view, not a copy. Throws `storage-damaged`. */
 export function verifyChecksum(key: Bytes, value: Bytes): Bytes {
   const payload = value.subarray(0, Math.max(0, value.length - 4));
-  if (checksum(key, payload) !== crcOf(value)) throw damaged(key, 'checksum');
+  if (checksum(key, payload) !== storedCrcOf(value)) throw damageError(key, 'checksum');
   return payload;
 }
 
@@ -183,7 +183,7 @@ export function encodeHeaderRecord({ header, bodyBytes, bodyCrc }: HeaderRecord)
 
 export function decodeHeaderRecord(key: Bytes, value: Bytes): HeaderRecord {
   const payload = verifyChecksum(key, value);
-  if (payload.length !== HEADER_BYTES + 8) throw damaged(key, 'length');
+  if (payload.length !== HEADER_BYTES + 8) throw damageError(key, 'length');
   const reader = new LayoutReader(payload);
   return { header: reader.bytes(HEADER_BYTES), bodyBytes: reader.u32(), bodyCrc: reader.u32() };
 }
@@ -194,7 +194,7 @@ export function encodeAccepted(hash: Hash, view: View): Bytes {
 
 export function decodeAccepted(key: Bytes, value: Bytes): { readonly hash: Hash; readonly view: View } {
   const payload = verifyChecksum(key, value);
-  if (payload.length !== 40) throw damaged(key, 'length');
+  if (payload.length !== 40) throw damageError(key, 'length');
   const reader = new LayoutReader(payload);
   return { hash: asHash(reader.bytes(32)), view: asView(reader.u64()) };
 }
@@ -203,7 +203,7 @@ export function decodeAccepted(key: Bytes, value: Bytes): { readonly hash: Hash;
  * Returns the parts of a decided record: the hash, a flag for the certificate, and the certificate. They stay apart, so
  * that `addChecksum` copies them only once.
  */
-export function decidedParts(hash: Hash, certificate: Bytes | null): readonly Bytes[] {
+export function encodeDecidedParts(hash: Hash, certificate: Bytes | null): readonly Bytes[] {
   return certificate === null ? [hash, Uint8Array.of(0)] : [hash, Uint8Array.of(1), certificate];
 }
 
@@ -214,7 +214,7 @@ export interface DecidedRecord {
 
 export function decodeDecided(key: Bytes, value: Bytes): DecidedRecord {
   const payload = verifyChecksum(key, value);
-  if (payload.length < 33) throw damaged(key, 'length');
+  if (payload.length < 33) throw damageError(key, 'length');
   return { hash: asHash(payload.subarray(0, 32)), certificate: payload[32] === 1 ? payload.subarray(33) : null };
 }
 
@@ -248,13 +248,13 @@ export function encodeCheckpoint({ header, content, certificate }: CheckpointRec
 
 export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
   const payload = verifyChecksum(key, value);
-  if (payload.length < CHECKPOINT_PREFIX_BYTES) throw damaged(key, 'length');
+  if (payload.length < CHECKPOINT_PREFIX_BYTES) throw damageError(key, 'length');
 
   const reader = new LayoutReader(payload);
   const flags = reader.u8();
   const contentBytes = reader.u32();
   const headerBytes = flags & HAS_HEADER ? HEADER_BYTES : 0;
-  if (payload.length < CHECKPOINT_PREFIX_BYTES + headerBytes + contentBytes) throw damaged(key, 'length');
+  if (payload.length < CHECKPOINT_PREFIX_BYTES + headerBytes + contentBytes) throw damageError(key, 'length');
 
   return {
     header: headerBytes === 0 ? null : reader.bytes(headerBytes),
@@ -283,7 +283,7 @@ export function encodeBounds({ lowest, purged, chunkFloor, gaps }: LogBounds): B
 export function decodeBounds(value: Bytes): LogBounds {
   const payload = verifyChecksum(keys.bounds, value);
   const gapCount = (payload.length - 24) / 16;
-  if (!Number.isInteger(gapCount) || gapCount < 0) throw damaged(keys.bounds, 'length');
+  if (!Number.isInteger(gapCount) || gapCount < 0) throw damageError(keys.bounds, 'length');
 
   const reader = new LayoutReader(payload);
   const bounds = { lowest: reader.u64(), purged: reader.u64(), chunkFloor: reader.u64() };
@@ -305,7 +305,7 @@ export function encodeSealed({ heights, undeleted }: SealedRecord): Bytes {
 
 export function decodeSealed(value: Bytes): SealedRecord {
   const payload = verifyChecksum(keys.sealed, value);
-  if (payload.length % 16 !== 4) throw damaged(keys.sealed, 'length');
+  if (payload.length % 16 !== 4) throw damageError(keys.sealed, 'length');
 
   const reader = new LayoutReader(payload);
   const count = reader.u32();
@@ -321,7 +321,7 @@ export function encodeHeight(height: number): Bytes {
 export function decodeHeight(key: Bytes, value: Bytes): Height {
   const payload = verifyChecksum(key, value);
   const height = payload.length === 8 ? new LayoutReader(payload).u64() : Number.NaN;
-  if (!Number.isSafeInteger(height)) throw damaged(key, 'length');
+  if (!Number.isSafeInteger(height)) throw damageError(key, 'length');
   return asHeight(height);
 }
 
@@ -341,13 +341,13 @@ export function checkFormat(found: number): void {
  */
 export function checkMeta(value: Bytes, chainId: Bytes, hex: (bytes: Bytes) => string): number {
   const payload = verifyChecksum(keys.meta, value);
-  if (payload.length < 4) throw damaged(keys.meta, 'length');
+  if (payload.length < 4) throw damageError(keys.meta, 'length');
 
   const reader = new LayoutReader(payload);
   const format = reader.u32();
   checkFormat(format);
 
-  if (payload.length !== 36) throw damaged(keys.meta, 'length');
+  if (payload.length !== 36) throw damageError(keys.meta, 'length');
   const chain = hex(reader.bytes(32));
   if (chain !== hex(chainId)) throw new StorageError('storage-wrong-chain', { expected: hex(chainId), found: chain });
   return format;

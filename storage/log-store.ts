@@ -65,19 +65,19 @@ import type { Roots } from '../crypto/sparse-tree.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import type { EpochInclusion } from '../protocol/chain/block.ts';
-import { type Gap, gapAt, lacks, nextHeld, withGap, without } from '../protocol/chain/gaps.ts';
+import { type Gap, gapAt, gapsWithout, isBlockMissing, nextStoredHeight, withGap } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX } from '../protocol/chain/provable.ts';
-import { type Applied, addFilled, admit, applyRecords } from './apply.ts';
+import { type AppliedBatch, addFilledBlocks, applyRecords, selectProvableBlocks } from './apply.ts';
 import { Batch } from './batch.ts';
 import { checkBlocks } from './damage/check-records.ts';
 import { blockColumns, DamageTracker } from './damage/damage-tracker.ts';
 import { isDamage, StorageError } from './errors.ts';
-import { readError } from './files.ts';
-import { encodeEntry, entryHash, notePromises } from './journal.ts';
+import { toReadError } from './files.ts';
+import { encodeJournalEntry, journalEntryHash, updatePromiseItems } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
-import { addChecksum, damaged, decodeCheckpoint, keys, verifyChecksum } from './layout.ts';
-import { frontiersWith, readInclusionProof, readTile, type Tile, type TileRead } from './log-tree.ts';
+import { addChecksum, damageError, decodeCheckpoint, keys, verifyChecksum } from './layout.ts';
+import { computeFrontiersAfterFill, readInclusionProof, readTile, type Tile, type TileRead } from './log-tree.ts';
 import { MEMORY_BUDGET } from './memory-budget.ts';
 import type { CheckpointRead, FilledBlock, FillResult, LogOptions, LogStore } from './port.ts';
 import {
@@ -91,8 +91,15 @@ import {
   readDecidedRange,
 } from './reader.ts';
 import { RecentBlocks } from './recent.ts';
-import { load, recover } from './recover.ts';
-import { chunkDeletesMax, journalDeletesMax, journalWanted, lowestWanted, type Purge, planPurge } from './retention.ts';
+import { loadLogState, recoverLog } from './recover.ts';
+import {
+  chunkDeletesMax,
+  journalDeletesMax,
+  lowestHeightToKeep,
+  lowestSequenceToKeep,
+  type Purge,
+  planPurge,
+} from './retention.ts';
 import { type PinOwner, RetentionPins } from './retention-pins.ts';
 import { SegmentCatalog } from './segments/catalog.ts';
 import { SEGMENT_BYTES } from './segments/format.ts';
@@ -119,7 +126,7 @@ export async function openLogStore(
   options: LogOptions,
 ): Promise<{ readonly log: LogStore; readonly recovered: RecoveredLog }> {
   const recent = new RecentBlocks(options.recentBytesMax ?? MEMORY_BUDGET.recentBlocks);
-  const names = await kv.segments?.list().catch((error) => Promise.reject(readError(error)));
+  const names = await kv.segments?.list().catch((error) => Promise.reject(toReadError(error)));
   const catalog = kv.segments && new SegmentCatalog(kv.segments, names ?? [], options);
   const volumeBytes = (await kv.segments?.measureVolume())?.total ?? Number.POSITIVE_INFINITY;
   const segmentBytes = Math.min(
@@ -129,7 +136,7 @@ export async function openLogStore(
   );
 
   try {
-    const { state, recovered } = await recover(kv, options, { recent, catalog });
+    const { state, recovered } = await recoverLog(kv, options, { recent, catalog });
     return { log: new Log(kv, { ...options, segmentBytes }, state, { recent, catalog }), recovered };
   } catch (error) {
     await catalog?.close();
@@ -141,18 +148,18 @@ class Log implements LogStore {
   readonly #kv: KeyValueStore;
   readonly #options: LogOptions & { readonly segmentBytes: number };
   readonly #state: LogState;
-  readonly #recent: RecentBlocks;
+  readonly #recentBlocks: RecentBlocks;
   readonly #pins: RetentionPins;
   readonly #catalog: SegmentCatalog | undefined;
   readonly #sealer: Sealer | undefined;
-  readonly #damage: DamageTracker;
+  readonly #damageTracker: DamageTracker;
   /** The reads that run now. */
   readonly #reads = new Set<Promise<unknown>>();
   /**
    * The state that readers see. It follows the writer's state when a write batch is durable;
    * `lowest` and the floors move earlier.
    */
-  readonly #view: {
+  readonly #readView: {
     lowest: number;
     gaps: readonly Gap[];
     head: number;
@@ -161,7 +168,7 @@ class Log implements LogStore {
     chunkFloor: number;
   };
   /** Cached subtree roots of the log tree. */
-  readonly #roots: Roots = new BoundedCache(rootsMax);
+  readonly #subtreeRoots: Roots = new BoundedCache(rootsMax);
   #position: LogPosition;
   #floor: number;
   #retainMin = 0;
@@ -182,7 +189,7 @@ class Log implements LogStore {
   #housekeeping: Promise<void> | undefined;
   #purge: Purge | undefined;
   /** Counts the fills, because each makes a planned deletion incomplete. */
-  #fills = 0;
+  #fillCount = 0;
   /** Begins at 0, because an earlier process may have left deleted blocks on the disk. */
   #unreclaimed = { from: 0, bytes: 0 };
 
@@ -195,7 +202,7 @@ class Log implements LogStore {
     this.#kv = kv;
     this.#options = options;
     this.#state = state;
-    this.#recent = recent;
+    this.#recentBlocks = recent;
     this.#catalog = catalog;
     this.#pins = new RetentionPins(options.now ?? (() => performance.now()));
     this.#position = state.position;
@@ -203,7 +210,7 @@ class Log implements LogStore {
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
 
     const { head, stable, bounds } = state;
-    this.#view = {
+    this.#readView = {
       lowest: bounds.lowest,
       gaps: bounds.gaps,
       head,
@@ -212,16 +219,16 @@ class Log implements LogStore {
       chunkFloor: bounds.chunkFloor,
     };
 
-    this.#damage = new DamageTracker({
+    this.#damageTracker = new DamageTracker({
       kv,
       catalog,
-      view: this.#view,
+      view: this.#readView,
       onDamage: options.onDamage,
-      read: (read) => this.#read(read),
+      read: (read) => this.#runRead(read),
       wakeSealer: () => this.#sealer?.wake(),
     });
     this.#sealer = catalog === undefined || options.keepsSegments ? undefined : this.#createSealer(catalog);
-    this.#keepHouse();
+    this.#maybeStartHousekeeping();
   }
 
   #createSealer(catalog: SegmentCatalog): Sealer {
@@ -229,19 +236,19 @@ class Log implements LogStore {
       kv: this.#kv,
       catalog,
       state: this.#state,
-      view: this.#view,
+      view: this.#readView,
       segmentBytes: this.#options.segmentBytes,
-      read: (read) => this.#read(read),
+      read: (read) => this.#runRead(read),
       commit: (build) =>
-        this.#enqueue(() => {
+        this.#enqueueBatch(() => {
           const batch = new Batch();
           build(batch);
-          return this.#commit(batch, { batch, decided: [], certified: new Map() });
+          return this.#commitBatch(batch, { batch, decided: [], certified: new Map() });
         }),
       awaitReads: () => Promise.allSettled(this.#reads),
       retainedFrom: () => this.#retainedFrom,
       prunableBelow: () => this.#prunableBelow,
-      pinnedCheckpoints: () => this.#pins.heights(this.#state.head),
+      pinnedCheckpoints: () => this.#pins.expireAndListHeights(this.#state.head),
     });
   }
 
@@ -250,15 +257,15 @@ class Log implements LogStore {
   }
 
   get head(): Height {
-    return asHeight(this.#view.head);
+    return asHeight(this.#readView.head);
   }
 
   get lowest(): Height {
-    return nextHeld(this.#view, 1);
+    return nextStoredHeight(this.#readView, 1);
   }
 
   get gaps(): readonly Gap[] {
-    return this.#view.gaps;
+    return this.#readView.gaps;
   }
 
   get sealingBacklog(): number {
@@ -266,7 +273,7 @@ class Log implements LogStore {
   }
 
   get damaged(): readonly Gap[] {
-    return this.#damage.blocks;
+    return this.#damageTracker.blocks;
   }
 
   get hasDamagedSegments(): boolean {
@@ -274,7 +281,7 @@ class Log implements LogStore {
   }
 
   get sealed(): readonly HeightRange[] {
-    return this.#view.sealed;
+    return this.#readView.sealed;
   }
 
   get sealingProblem(): StorageError | null {
@@ -292,7 +299,7 @@ class Log implements LogStore {
       // depends on that write.
       const hasPromise = records.some(({ type }) => type === 'accepted' || type === 'hard-state');
       if (this.#isCatchingUp && !hasPromise) await this.#awaitHousekeeping();
-      return await this.#enqueue(() => this.#write(records));
+      return await this.#enqueueBatch(() => this.#writeRecords(records));
     } finally {
       this.#isWriting = false;
     }
@@ -301,7 +308,7 @@ class Log implements LogStore {
   /** Lets pruning and sealing make room for the next blocks. Ignores their errors: a lasting cause fails the write. */
   async #awaitHousekeeping(): Promise<void> {
     for (let batches = 0; batches < PURGES_PER_WRITE_MAX; batches++) {
-      const hasPurged = await this.#purgeNext().catch(() => false);
+      const hasPurged = await this.#purgeNextBatch().catch(() => false);
       if (!hasPurged) break;
     }
 
@@ -310,7 +317,7 @@ class Log implements LogStore {
   }
 
   async fill(offered: readonly FilledBlock[]): Promise<FillResult> {
-    const result = await (this.#sealer?.runExclusively(() => this.#fill(offered)) ?? this.#fill(offered));
+    const result = await (this.#sealer?.runExclusively(() => this.#fillGap(offered)) ?? this.#fillGap(offered));
     this.#sealer?.countWritten(
       offered.length,
       offered.reduce((sum, { bytes }) => sum + bytes.body.length, 0),
@@ -319,48 +326,49 @@ class Log implements LogStore {
     return result;
   }
 
-  async #fill(offered: readonly FilledBlock[]): Promise<FillResult> {
-    const blocks = await this.#read((reader) => admit(reader, offered));
+  async #fillGap(offered: readonly FilledBlock[]): Promise<FillResult> {
+    const blocks = await this.#runRead((reader) => selectProvableBlocks(reader, offered));
     if (blocks === null) return 'unlinked';
     if (blocks.length === 0) return 'unprovable';
 
     const heights = { from: blocks[0]!.height, to: blocks.at(-1)!.height }; // not empty
-    const repairs = intersect(this.#damage.blocks, heights);
+    const repairs = intersect(this.#damageTracker.blocks, heights);
 
     // The engine has the frontiers of its damaged blocks already.
-    const sealedBefore = this.#view.sealed;
-    const isNew = overlaps(sealedBefore, heights) || blocks.some(({ height }) => lacks(this.#state.bounds, height));
-    const frontiers = isNew ? await this.#read((reader) => frontiersWith(reader, blocks)) : [];
+    const sealedBefore = this.#readView.sealed;
+    const isNew =
+      overlaps(sealedBefore, heights) || blocks.some(({ height }) => isBlockMissing(this.#state.bounds, height));
+    const frontiers = isNew ? await this.#runRead((reader) => computeFrontiersAfterFill(reader, blocks)) : [];
 
     this.#assertUsable();
-    await this.#enqueue(async () => {
+    await this.#enqueueBatch(async () => {
       const batch = new Batch();
       this.#addPurge(batch);
       for (const { size, hashes } of frontiers) batch.put(keys.tree(size), ...hashes);
-      await this.#commit(batch, addFilled(batch, this.#state, blocks, this.#wanted));
-      this.#fills += 1;
+      await this.#commitBatch(batch, addFilledBlocks(batch, this.#state, blocks, this.#missingOrDamaged));
+      this.#fillCount += 1;
       this.#purge = undefined;
-      this.#keepHouse();
+      this.#maybeStartHousekeeping();
     });
 
-    for (const range of repairs) await this.#endRepair(range, sealedBefore);
+    for (const range of repairs) await this.#finishRepair(range, sealedBefore);
 
     // The damaged blocks right below may have lacked only their proof. If not, the check finds them again.
-    if (gapAt(this.#damage.blocks, heights.from - 1) !== undefined) {
+    if (gapAt(this.#damageTracker.blocks, heights.from - 1) !== undefined) {
       let next = heights.from - CERTIFIED_RUN_MAX;
-      await this.#forgetDamage({ from: next, to: heights.from - 1 });
-      while (next < heights.from) next = await this.#read((reader) => checkBlocks(reader, next));
+      await this.#clearDamage({ from: next, to: heights.from - 1 });
+      while (next < heights.from) next = await this.#runRead((reader) => checkBlocks(reader, next));
     }
     return blocks.length === offered.length ? 'stored' : 'unprovable';
   }
 
   /** [DMG-3] Has the engine drop the damaged bytes of these blocks, and shows the new ones if they can be read. */
-  async #endRepair({ from, to }: HeightRange, sealedBefore: readonly HeightRange[]): Promise<void> {
-    for (const part of sealedBefore.reduce(without, [{ from, to }]))
+  async #finishRepair({ from, to }: HeightRange, sealedBefore: readonly HeightRange[]): Promise<void> {
+    for (const part of sealedBefore.reduce(gapsWithout, [{ from, to }]))
       for (const name of blockColumns) await this.#kv.reclaim(keys.at(name, part.from), keys.at(name, part.to + 1));
 
     // Retention may delete the blocks during the read.
-    const current = this.#view;
+    const current = this.#readView;
     const view = {
       ...current,
       gaps: this.#state.bounds.gaps,
@@ -371,25 +379,25 @@ class Log implements LogStore {
     };
 
     try {
-      for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#reader(), view }, next, false);
+      for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#readerContext(), view }, next, false);
     } catch (error) {
       if (isDamage(error)) this.#options.onDamage?.(error, false);
       throw error;
     }
 
-    await this.#forgetDamage({ from, to });
+    await this.#clearDamage({ from, to });
   }
 
-  #forgetDamage(heights: Gap): Promise<void> {
-    return this.#enqueue(async () => {
-      this.#damage.blocks = without(this.#damage.blocks, heights);
-      this.#view.gaps = this.#wanted;
+  #clearDamage(heights: Gap): Promise<void> {
+    return this.#enqueueBatch(async () => {
+      this.#damageTracker.blocks = gapsWithout(this.#damageTracker.blocks, heights);
+      this.#readView.gaps = this.#missingOrDamaged;
     });
   }
 
   /** The missing and the damaged blocks, as the writer sees them. */
-  get #wanted(): readonly Gap[] {
-    return this.#damage.blocks.reduce(withGap, this.#state.bounds.gaps);
+  get #missingOrDamaged(): readonly Gap[] {
+    return this.#damageTracker.blocks.reduce(withGap, this.#state.bounds.gaps);
   }
 
   async *scrub(): AsyncGenerator<void> {
@@ -399,25 +407,25 @@ class Log implements LogStore {
 
   async *scrubEngine(): AsyncGenerator<void> {
     this.#assertUsable();
-    yield* this.#damage.scrubEngine();
+    yield* this.#damageTracker.scrubEngine();
   }
 
   async *scrubSegment(height: number): AsyncGenerator<void, number | null> {
     this.#assertUsable();
-    return yield* this.#damage.scrubSegment(height);
+    return yield* this.#damageTracker.scrubSegment(height);
   }
 
   /** Runs a read, and reports its damage. If blocks have become a gap, runs the read again. */
-  async #read<Result>(read: (reader: ReaderContext) => Promise<Result>): Promise<Result> {
+  async #runRead<Result>(read: (reader: ReaderContext) => Promise<Result>): Promise<Result> {
     for (;;) {
       this.#assertUsable();
-      const extentBefore = { ...this.#view };
-      const running = read(this.#reader());
+      const extentBefore = { ...this.#readView };
+      const running = read(this.#readerContext());
       this.#reads.add(running);
       try {
         return await running;
       } catch (error) {
-        const height = this.#damage.turnIntoGap(error, extentBefore);
+        const height = this.#damageTracker.turnIntoGap(error, extentBefore);
 
         // [LOG-22] If the block below has now lost its proof, this read adds it to the gap, and so on downwards.
         const below = asHeight(height - 1);
@@ -429,19 +437,19 @@ class Log implements LogStore {
   }
 
   /** Deletes the next blocks in a write batch of their own. Returns false if the retention allows no more. */
-  async #purgeNext(): Promise<boolean> {
+  async #purgeNextBatch(): Promise<boolean> {
     await this.#housekeeping;
     this.#assertUsable();
     if (this.#state.bounds.purged >= this.#retainedFrom) return false;
 
     if (this.#purge === undefined) await this.#planPurge();
     this.#assertUsable();
-    await this.#enqueue(() => this.#write([]));
+    await this.#enqueueBatch(() => this.#writeRecords([]));
     return true;
   }
 
   async prune(): Promise<void> {
-    while (await this.#purgeNext());
+    while (await this.#purgeNextBatch());
 
     const sealer = this.#sealer;
     await sealer?.runExclusively(() => sealer.removePrunedFiles());
@@ -462,7 +470,7 @@ class Log implements LogStore {
     this.#assertUsable();
     if (this.#catalog?.fileAt(height) === undefined) return undefined;
     const view = { lowest: height, head: height, gaps: [], sealed: [{ from: height, to: height }] };
-    return readDecided({ ...this.#reader(), view }, height).catch((error) =>
+    return readDecided({ ...this.#readerContext(), view }, height).catch((error) =>
       isDamage(error) ? undefined : Promise.reject(error),
     );
   }
@@ -472,13 +480,13 @@ class Log implements LogStore {
     this.#assertUsable();
 
     // Pruning sealed blocks leaves nothing in the engine, and a needless compaction could fill the volume.
-    const mayHaveGarbage = this.#unreclaimed.bytes > 0 || this.#view.sealed.length === 0;
+    const mayHaveGarbage = this.#unreclaimed.bytes > 0 || this.#readView.sealed.length === 0;
     if (mayHaveGarbage && this.#unreclaimed.from < this.#state.bounds.purged)
-      await this.#reclaim(['body', 'decided', 'header', 'bundles']);
+      await this.#compactColumns(['body', 'decided', 'header', 'bundles']);
   }
 
   /** Runs the write batch after the earlier ones, and at once if there are none. */
-  #enqueue<Result>(writeBatch: () => Promise<Result>): Promise<Result> {
+  #enqueueBatch<Result>(writeBatch: () => Promise<Result>): Promise<Result> {
     const runBatch = async (): Promise<Result> => {
       try {
         if (this.#failed) throw this.#failure;
@@ -527,13 +535,13 @@ class Log implements LogStore {
   }
 
   get wantedFrom(): number {
-    return lowestWanted(this.#state, this.#retainByLimits, !this.#isCatchingUp);
+    return lowestHeightToKeep(this.#state, this.#retainByLimits, !this.#isCatchingUp);
   }
 
   get #retainByLimits(): number {
     const { retainBlocks } = this.#options;
     const { head } = this.#state;
-    const pinnedBlocks = head - Math.min(...this.#pins.heights(head));
+    const pinnedBlocks = head - Math.min(...this.#pins.expireAndListHeights(head));
     return Math.max(
       this.#retainMin,
       retainBlocks === 'all' ? this.#retainMax : Math.min(Math.max(retainBlocks, pinnedBlocks), this.#retainMax),
@@ -552,51 +560,52 @@ class Log implements LogStore {
   /** Returns the lowest height if the log kept this many blocks, and those of `retainFrom`. */
   #lowestIfKeeping(blocks: number, { keepsStable }: { keepsStable: boolean }): number {
     const from = this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY;
-    return lowestWanted(this.#state, Math.max(blocks, this.#state.head - from), keepsStable);
+    return lowestHeightToKeep(this.#state, Math.max(blocks, this.#state.head - from), keepsStable);
   }
 
   async recover(): Promise<RecoveredLog> {
     this.#assertUsable();
     assert(!this.#isWriting, 'no write in flight');
-    return await this.#enqueue(async () => {
+    return await this.#enqueueBatch(async () => {
       // This process has written or checked every write batch, so it need not read the journal.
       const journal = { position: this.#position, first: this.#state.journalFirst, latest: new Map() };
-      return (await load(this.#kv, this.#options, { ...this.#reader(), journal, format: this.#state.format }))
-        .recovered;
+      return (
+        await loadLogState(this.#kv, this.#options, { ...this.#readerContext(), journal, format: this.#state.format })
+      ).recovered;
     });
   }
 
   readDecided(height: Height): Promise<StoredBlock | undefined> {
-    return this.#read((reader) => readDecided(reader, height));
+    return this.#runRead((reader) => readDecided(reader, height));
   }
 
   readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange> {
     const { retainBlocks } = this.#options;
-    if (retainBlocks !== 'all' && query.from <= this.#view.head - retainBlocks) this.#pins.read(query.from);
-    return this.#read((reader) => readDecidedRange(reader, query));
+    if (retainBlocks !== 'all' && query.from <= this.#readView.head - retainBlocks) this.#pins.renewBelow(query.from);
+    return this.#runRead((reader) => readDecidedRange(reader, query));
   }
 
   readBundleDigests(blocks: readonly StoredBlock[]): Promise<Bytes[]> {
-    return this.#read((reader) => readBundleDigests(reader, blocks));
+    return this.#runRead((reader) => readBundleDigests(reader, blocks));
   }
 
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined> {
-    return this.#read((reader) => readBlock(reader, height, hash));
+    return this.#runRead((reader) => readBlock(reader, height, hash));
   }
 
   readInclusionProof(height: Height, end: Height): Promise<EpochInclusion | undefined> {
-    return this.#read((reader) => readInclusionProof(reader, this.#roots, height, end));
+    return this.#runRead((reader) => readInclusionProof(reader, this.#subtreeRoots, height, end));
   }
 
   readTile(tile: Tile): Promise<TileRead> {
-    return this.#read((reader) => readTile(reader, this.#roots, tile));
+    return this.#runRead((reader) => readTile(reader, this.#subtreeRoots, tile));
   }
 
   findBundle(
     digest: Hash,
     heights: HeightRange = { from: 1, to: Number.POSITIVE_INFINITY },
   ): Promise<Height | undefined> {
-    return this.#read((reader) => findBundle(reader, digest, heights));
+    return this.#runRead((reader) => findBundle(reader, digest, heights));
   }
 
   limitToSegments(heights: HeightRange, segmentsMax: number): HeightRange & { readonly segments: number } {
@@ -604,13 +613,13 @@ class Log implements LogStore {
   }
 
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined> {
-    return this.#read(async (reader) => {
-      const at = height ?? asHeight(this.#view.stable);
+    return this.#runRead(async (reader) => {
+      const at = height ?? asHeight(this.#readView.stable);
       if (at === 0) return undefined;
 
       const value = await this.#kv.get(keys.checkpoint(at));
       if (value === undefined) {
-        if (height === undefined) throw damaged(keys.checkpoint(at), 'missing');
+        if (height === undefined) throw damageError(keys.checkpoint(at), 'missing');
         return undefined;
       }
 
@@ -620,9 +629,9 @@ class Log implements LogStore {
   }
 
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined> {
-    return this.#read(async ({ kv }) => {
-      const { chunkFloor } = this.#view;
-      const isKept = keepsStateAt(this.#state, checkpointHeight, this.#pins.heights(this.#state.head));
+    return this.#runRead(async ({ kv }) => {
+      const { chunkFloor } = this.#readView;
+      const isKept = keepsStateAt(this.#state, checkpointHeight, this.#pins.expireAndListHeights(this.#state.head));
       if (!isKept || checkpointHeight < chunkFloor) return undefined;
 
       const range = { gte: keys.chunk(chunk, chunkFloor), lt: keys.chunk(chunk, checkpointHeight + 1) };
@@ -647,16 +656,16 @@ class Log implements LogStore {
     return this.#closing;
   }
 
-  async #write(records: readonly LogRecord[]): Promise<LogPosition> {
+  async #writeRecords(records: readonly LogRecord[]): Promise<LogPosition> {
     const { sha256, chainId } = this.#options;
     const context = { kv: this.#kv, sha256, chainId, state: this.#state, pins: this.#pins };
     const checkpointBefore = newestCheckpoint(this.#state);
 
     const applied = await applyRecords(context, records);
     this.#addPurge(applied.batch);
-    await this.#commit(applied.batch, applied);
+    await this.#commitBatch(applied.batch, applied);
 
-    this.#keepHouse();
+    this.#maybeStartHousekeeping();
     this.#sealer?.countWritten(applied.decided.length, applied.batch.journaledBytes);
 
     // A new checkpoint allows the blocks below it to be sealed.
@@ -666,25 +675,25 @@ class Log implements LogStore {
   }
 
   /** Writes the write batch with its journal entry, and shows it to readers once it is durable. */
-  async #commit(batch: Batch, applied: Applied): Promise<void> {
+  async #commitBatch(batch: Batch, applied: AppliedBatch): Promise<void> {
     this.#addChunkDeletes(batch);
-    const { entry, position } = this.#makeEntry(batch);
+    const { entry, position } = this.#buildJournalEntry(batch);
     this.#state.position = position;
 
     // Readers must stop reading below `lowest` before anything there is deleted.
-    this.#view.lowest = this.#state.bounds.lowest;
-    this.#view.chunkFloor = this.#state.bounds.chunkFloor;
+    this.#readView.lowest = this.#state.bounds.lowest;
+    this.#readView.chunkFloor = this.#state.bounds.chunkFloor;
 
     // The entry comes first: should an engine ever keep only the front of a write batch, the entry names what is
     // missing.
     await this.#kv.write([entry, ...batch.ops]);
 
     // The write batch is durable now, so readers may see its blocks.
-    this.#remember(applied);
-    this.#view.gaps = this.#wanted;
-    this.#view.sealed = this.#state.sealed.heights;
-    this.#view.head = this.#state.head;
-    this.#view.stable = this.#state.stable;
+    this.#cacheDecidedBlocks(applied);
+    this.#readView.gaps = this.#missingOrDamaged;
+    this.#readView.sealed = this.#state.sealed.heights;
+    this.#readView.head = this.#state.head;
+    this.#readView.stable = this.#state.stable;
     this.#position = position;
   }
 
@@ -700,10 +709,10 @@ class Log implements LogStore {
     // A pin or the application may have asked for these blocks since the plan was made.
     if (purge.to > this.#retainedFrom) return;
 
-    for (const key of purge.deletes) batch.delUnlisted(key);
-    const gaps = without(bounds.gaps, { from: 0, to: purge.to - 1 });
+    for (const key of purge.deletes) batch.delUnjournaled(key);
+    const gaps = gapsWithout(bounds.gaps, { from: 0, to: purge.to - 1 });
     this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to, gaps };
-    this.#damage.blocks = without(this.#damage.blocks, { from: 0, to: purge.to - 1 });
+    this.#damageTracker.blocks = gapsWithout(this.#damageTracker.blocks, { from: 0, to: purge.to - 1 });
     batch.putBounds(this.#state.bounds);
     this.#unreclaimed.bytes += purge.bodyBytes;
   }
@@ -718,36 +727,41 @@ class Log implements LogStore {
    * [LOG-3] Returns the write batch's journal entry and its position. Also adds the deletion of old entries to the
    * write batch.
    */
-  #makeEntry(batch: Batch): { readonly entry: KvOp; readonly position: LogPosition } {
+  #buildJournalEntry(batch: Batch): { readonly entry: KvOp; readonly position: LogPosition } {
     const state = this.#state;
     const sequence = state.position.sequence + 1;
 
-    const trimTo = Math.min(journalWanted(state, this.#floor), state.journalFirst + journalDeletesMax);
-    for (; state.journalFirst < trimTo; state.journalFirst++) batch.delUnlisted(keys.journal(state.journalFirst));
+    const trimTo = Math.min(lowestSequenceToKeep(state, this.#floor), state.journalFirst + journalDeletesMax);
+    for (; state.journalFirst < trimTo; state.journalFirst++) batch.delUnjournaled(keys.journal(state.journalFirst));
 
     // Every entry lists all current promises too, so that a rebuild needs only the last entry (DMG-6).
-    const promises = notePromises(state.promises, batch.items);
-    const items = [...new Set([...batch.items, ...promises.values()])];
-    const payload = encodeEntry({ previous: state.position.hash, first: state.journalFirst, head: state.head, items });
+    const promises = updatePromiseItems(state.promises, batch.journalItems);
+    const items = [...new Set([...batch.journalItems, ...promises.values()])];
+    const payload = encodeJournalEntry({
+      previous: state.position.hash,
+      first: state.journalFirst,
+      head: state.head,
+      items,
+    });
 
     const key = keys.journal(sequence);
-    const hash = entryHash(this.#options.sha256, this.#options.chainId, sequence, payload);
+    const hash = journalEntryHash(this.#options.sha256, this.#options.chainId, sequence, payload);
     return { entry: { type: 'put', key, value: addChecksum(key, payload).value }, position: { sequence, hash } };
   }
 
-  #remember(applied: Applied): void {
+  #cacheDecidedBlocks(applied: AppliedBatch): void {
     for (const { height, hash, certificate, header, body } of applied.decided) {
-      if (body !== null) this.#recent.set({ height, hash, certificate, bytes: { header, body } });
+      if (body !== null) this.#recentBlocks.set({ height, hash, certificate, bytes: { header, body } });
     }
 
     for (const [height, certificate] of applied.certified) {
-      const cached = this.#recent.get(height);
-      if (cached !== undefined) this.#recent.set({ ...cached, certificate });
+      const cached = this.#recentBlocks.get(height);
+      if (cached !== undefined) this.#recentBlocks.set({ ...cached, certificate });
     }
   }
 
   /** Plans the next deletions and frees disk space, in the background. Never throws: an error only delays this work. */
-  #keepHouse(): void {
+  #maybeStartHousekeeping(): void {
     if (this.#housekeeping !== undefined || this.#closing !== undefined) return;
 
     const isPurgeDue = this.#purge === undefined && this.#state.bounds.purged < this.#retainedFrom;
@@ -755,7 +769,7 @@ class Log implements LogStore {
     if (!isPurgeDue && !isReclaimDue) return;
 
     const runHousekeeping = async (): Promise<void> => {
-      if (isReclaimDue) await this.#reclaim(['body']);
+      if (isReclaimDue) await this.#compactColumns(['body']);
       if (isPurgeDue) await this.#planPurge();
     };
     this.#housekeeping = runHousekeeping()
@@ -768,13 +782,13 @@ class Log implements LogStore {
   }
 
   async #planPurge(): Promise<void> {
-    const fills = this.#fills;
+    const fills = this.#fillCount;
     const purge = await planPurge(this.#kv, this.#state, this.#retainedFrom);
-    if (fills === this.#fills) this.#purge = purge;
+    if (fills === this.#fillCount) this.#purge = purge;
   }
 
   /** Compacts the deleted heights of these columns. */
-  async #reclaim(columns: readonly Parameters<typeof keys.at>[0][]): Promise<void> {
+  async #compactColumns(columns: readonly Parameters<typeof keys.at>[0][]): Promise<void> {
     const { from } = this.#unreclaimed;
     const to = this.#state.bounds.purged;
     this.#unreclaimed = { from: to, bytes: 0 };
@@ -783,13 +797,13 @@ class Log implements LogStore {
     for (const name of columns) await this.#kv.reclaim(keys.at(name, from), keys.at(name, to));
   }
 
-  #reader(): ReaderContext {
+  #readerContext(): ReaderContext {
     return {
       kv: this.#kv,
       sha256: this.#options.sha256,
-      recent: this.#recent,
+      recent: this.#recentBlocks,
       catalog: this.#catalog,
-      view: this.#view,
+      view: this.#readView,
     };
   }
 

@@ -15,18 +15,18 @@ import { leafHash } from '../crypto/merkle.ts';
 import {
   FRONTIER_INTERVAL,
   isFrontierKept,
-  lastKept,
+  lastStoredFrontierSize,
   type Roots,
-  rootOf,
   type SparseTree,
   sparseInclusionProof,
+  subtreeRoot,
 } from '../crypto/sparse-tree.ts';
 import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader, type EpochInclusion, logLeafData } from '../protocol/chain/block.ts';
-import { lacks, without } from '../protocol/chain/gaps.ts';
+import { gapsWithout, isBlockMissing } from '../protocol/chain/gaps.ts';
 import type { StoredBlock } from '../protocol/chain/log-records.ts';
 import { isDamage } from './errors.ts';
-import { damaged, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
+import { damageError, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
 import { type ReaderContext, readDecidedRange, splitByLocation } from './reader.ts';
 import { type HeightRange, intersect } from './segments/names.ts';
 import type { SealedHead } from './segments/segment-file.ts';
@@ -35,7 +35,7 @@ import type { SealedHead } from './segments/segment-file.ts';
  * Returns the first height whose header is still needed below `lowest`.
  * The frontier before that height is needed too.
  */
-export const headersFrom = (lowest: number): number => lowest - (lowest % FRONTIER_INTERVAL);
+export const firstNeededHeader = (lowest: number): number => lowest - (lowest % FRONTIER_INTERVAL);
 
 /**
  * Returns the proof that the block at `height` is under the log root of the block at `end`.
@@ -47,13 +47,13 @@ export async function readInclusionProof(
   height: Height,
   end: Height,
 ): Promise<EpochInclusion | undefined> {
-  if (lacks(context.view, height) || height >= end || end > context.view.head) return undefined;
+  if (isBlockMissing(context.view, height) || height >= end || end > context.view.head) return undefined;
 
   // Block h + 1 is the leaf with index h.
   const next = asHeight(height + 1);
   const [{ blocks }, path] = await Promise.all([
     readDecidedRange(context, { from: next, to: next, bytesMax: 0, headersOnly: true }),
-    sparseInclusionProof(treeOf(context, roots), { index: height, size: end }),
+    sparseInclusionProof(sparseTreeOf(context, roots), { index: height, size: end }),
   ]);
 
   const header = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].bytes.header);
@@ -85,16 +85,16 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
   // The headers below `lowest` may still await their deletion.
   if (start + span < context.view.lowest) return 'pruned';
 
-  const tree = treeOf(context, roots);
+  const tree = sparseTreeOf(context, roots);
   if (span === 1) {
-    const leaves = await (level === 'entries' ? leavesIn(context, start, end) : tree.leaves(start, end));
+    const leaves = await (level === 'entries' ? readLeaves(context, start, end) : tree.leaves(start, end));
     return leaves.length === width ? leaves : 'pruned';
   }
 
   const hashes: Bytes[] = [];
   // One read at a time, so that the log's writes never queue behind a tile.
   for (let at = start; at < end; at += span) {
-    const hash = await rootOf(tree, { start: at, end: at + span });
+    const hash = await subtreeRoot(tree, { start: at, end: at + span });
     if (hash === null) return 'pruned';
     hashes.push(hash);
   }
@@ -105,30 +105,33 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
  * [LOG-18] Returns the frontiers that become known if these blocks fill a gap. That includes those of stored blocks
  * above them, which were filled in earlier. Returns none if the block before them is missing, or has no frontier.
  */
-export async function frontiersWith(context: ReaderContext, blocks: readonly StoredBlock[]): Promise<FrontierState[]> {
+export async function computeFrontiersAfterFill(
+  context: ReaderContext,
+  blocks: readonly StoredBlock[],
+): Promise<FrontierState[]> {
   const { sha256 } = context;
   const headers = blocks.map(({ bytes }) => decodeHeader(bytes.header)!); // the caller has verified the blocks
   const start = headers[0]!.height - 1; // never empty
   const frontier = await computeFrontier(context, start);
   if (frontier === null) return [];
 
-  const found: FrontierState[] = [];
-  const append = (leaves: readonly Bytes[]) => {
+  const frontiers: FrontierState[] = [];
+  const appendLeaves = (leaves: readonly Bytes[]) => {
     for (const data of leaves) {
       frontier.append(leafHash(sha256, data));
-      if (isFrontierKept(frontier.size)) found.push(frontier.state());
+      if (isFrontierKept(frontier.size)) frontiers.push(frontier.state());
     }
   };
 
   // A damaged block may have taken this frontier with it.
-  if (isFrontierKept(start)) found.push(frontier.state());
-  append(headers.map(logLeafData));
+  if (isFrontierKept(start)) frontiers.push(frontier.state());
+  appendLeaves(headers.map(logLeafData));
 
   for (;;) {
-    const due = lastKept(frontier.size + FRONTIER_INTERVAL);
-    if (due > context.view.head || (await readFrontier(context, due)).size === due) return found;
-    append(await leavesIn(context, frontier.size, due));
-    if (frontier.size < due) return found;
+    const due = lastStoredFrontierSize(frontier.size + FRONTIER_INTERVAL);
+    if (due > context.view.head || (await readFrontier(context, due)).size === due) return frontiers;
+    appendLeaves(await readLeaves(context, frontier.size, due));
+    if (frontier.size < due) return frontiers;
   }
 }
 
@@ -138,7 +141,7 @@ export async function computeFrontier(context: ReaderContext, size: number): Pro
   const frontier = Frontier.restore(sha256, await readFrontier(context, size))!; // the read has checked its length
   if (size - frontier.size > FRONTIER_INTERVAL) return null;
 
-  for (const data of await leavesIn(context, frontier.size, size)) frontier.append(leafHash(sha256, data));
+  for (const data of await readLeaves(context, frontier.size, size)) frontier.append(leafHash(sha256, data));
   return frontier.size === size ? frontier : null;
 }
 
@@ -152,13 +155,13 @@ export async function findSealedFrontiers(context: ReaderContext, { from, to }: 
   return duplicates;
 }
 
-function treeOf(context: ReaderContext, roots: Roots): SparseTree {
+function sparseTreeOf(context: ReaderContext, roots: Roots): SparseTree {
   const { sha256 } = context;
   return {
     sha256,
     roots,
     frontier: (size) => readFrontier(context, size),
-    leaves: async (start, end) => (await leavesIn(context, start, end)).map((data) => leafHash(sha256, data)),
+    leaves: async (start, end) => (await readLeaves(context, start, end)).map((data) => leafHash(sha256, data)),
   };
 }
 
@@ -170,7 +173,7 @@ async function readFrontier(context: ReaderContext, size: number): Promise<Front
   // Above a gap the nearest frontier is that of the checkpoint, which may have any size (LOG-10).
   let nearest: FrontierState = { size: 0, hashes: [] };
   const range = { gte: keys.start('tree'), lt: keys.tree(size + 1), reverse: true, limit: 1 };
-  for await (const entry of context.kv.range(range)) nearest = frontierIn(entry.key, entry.value);
+  for await (const entry of context.kv.range(range)) nearest = decodeFrontierRecord(entry.key, entry.value);
 
   const sizeMin = Math.max(nearest.size + 1, size - FRONTIER_INTERVAL);
   return (await readSealedFrontier(context, sizeMin, size)) ?? nearest;
@@ -185,11 +188,11 @@ async function readSealedFrontier(context: ReaderContext, sizeMin: number, sizeM
 /** Returns the sealed blocks among these heights, without the damaged ones. A file may still have pruned blocks. */
 async function readSealedHeads({ catalog, view }: ReaderContext, heights: HeightRange): Promise<SealedHead[]> {
   if (catalog === undefined) return [];
-  const sealed = view.gaps.reduce(without, intersect(view.sealed, heights));
+  const sealed = view.gaps.reduce(gapsWithout, intersect(view.sealed, heights));
   const pruned = { from: 0, to: view.lowest - 1 };
 
   const heads: SealedHead[] = [];
-  for (const part of [...intersect(sealed, pruned), ...without(sealed, pruned)]) {
+  for (const part of [...intersect(sealed, pruned), ...gapsWithout(sealed, pruned)]) {
     try {
       heads.push(...(await catalog.readHeads(part)));
     } catch (error) {
@@ -199,10 +202,10 @@ async function readSealedHeads({ catalog, view }: ReaderContext, heights: Height
   return heads;
 }
 
-function frontierIn(key: Bytes, value: Bytes): FrontierState {
+function decodeFrontierRecord(key: Bytes, value: Bytes): FrontierState {
   const size = parseKey(key)?.number ?? 0;
   const bytes = verifyChecksum(key, value);
-  if (bytes.length !== 32 * bitsSet(size)) throw damaged(key, 'length');
+  if (bytes.length !== 32 * bitsSet(size)) throw damageError(key, 'length');
   return splitFrontier(size, bytes);
 }
 
@@ -211,7 +214,7 @@ function splitFrontier(size: number, bytes: Bytes): FrontierState {
 }
 
 /** Returns the data of leaves [start, end) from the headers of decided blocks. Stops at the first missing header. */
-async function leavesIn(context: ReaderContext, start: number, end: number): Promise<readonly Bytes[]> {
+async function readLeaves(context: ReaderContext, start: number, end: number): Promise<readonly Bytes[]> {
   const leaves: Bytes[] = [];
   if (start >= end) return leaves;
 
@@ -233,7 +236,7 @@ async function* readHeaders(context: ReaderContext, heights: HeightRange): Async
     const range = { gte: keys.at('header', from), lt: keys.at('header', to + 1) };
     for await (const { key, value } of context.kv.range(range)) {
       const header = decodeHeader(decodeHeaderRecord(key, value).header);
-      if (header === undefined) throw damaged(key, 'layout');
+      if (header === undefined) throw damageError(key, 'layout');
       yield header;
     }
   }

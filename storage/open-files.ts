@@ -4,18 +4,18 @@
 
 import { execFileSync } from 'node:child_process';
 
-let known: number | undefined;
+let cachedLimit: number | undefined;
 
 /** Returns the limit of this process, sockets included. Returns Infinity if the system has none, or does not tell. */
 export function openFilesMax(): number {
   try {
     // Node cannot ask for the limit, but a child inherits it.
-    known ??=
+    cachedLimit ??=
       Number(execFileSync('/bin/sh', ['-c', 'ulimit -n'], { env: {}, encoding: 'utf8' })) || Number.POSITIVE_INFINITY;
   } catch {
-    known = Number.POSITIVE_INFINITY;
+    cachedLimit = Number.POSITIVE_INFINITY;
   }
-  return known;
+  return cachedLimit;
 }
 
 /** LevelDB uses this many files, even with a lower setting. */

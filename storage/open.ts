@@ -7,11 +7,11 @@
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { withBulk } from './bulk.ts';
+import { wrapWithBodyFiles } from './bulk.ts';
 import { openClassic } from './classic.ts';
 import type { Backend, EngineLocation } from './engine-location.ts';
-import { reasonOf, StorageError } from './errors.ts';
-import { makeDirectory, writeWhole } from './files.ts';
+import { errorMessageOf, StorageError } from './errors.ts';
+import { makeDirectory, writeFileAtomically } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { checkFormat, FORMAT_VERSION } from './layout.ts';
 import { openRocks } from './rocks.ts';
@@ -27,7 +27,7 @@ export interface StoreOptions {
 }
 
 /** The file that names the engine. A slash after the name says that the engine has its own folder. */
-const MARK = 'BACKEND';
+const BACKEND_FILE = 'BACKEND';
 
 /**
  * The file that names the log's format.
@@ -42,22 +42,25 @@ const FORMAT = 'FORMAT';
 export async function openStore(directory: string, options: StoreOptions = {}): Promise<KeyValueStore> {
   await makeDirectory(directory);
   const position = await findEngine(directory);
-  const found = position?.backend;
+  const existingBackend = position?.backend;
   const { backend } = options;
-  if (found !== undefined && backend !== undefined && backend !== found)
-    throw new StorageError('storage-open-failed', { directory, reason: `it was made by ${found}, not by ${backend}` });
+  if (existingBackend !== undefined && backend !== undefined && backend !== existingBackend)
+    throw new StorageError('storage-open-failed', {
+      directory,
+      reason: `it was made by ${existingBackend}, not by ${backend}`,
+    });
 
-  const chosen = found ?? backend ?? (await chooseDefaultBackend(options));
-  await assertAvailable(directory, chosen);
+  const chosen = existingBackend ?? backend ?? (await chooseDefaultBackend(options));
+  await assertBackendAvailable(directory, chosen);
   const wanted = position ?? { backend: chosen, folder: directory };
   const raiseFormat = () => writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
 
   if (position === undefined) await raiseFormat();
   // The mark is written before the engine starts, so that not even a power cut leaves files of an unknown engine.
-  if (!(await namesIn(directory)).includes(MARK)) await writeMark(directory, wanted);
+  if (!(await listDirectory(directory)).includes(BACKEND_FILE)) await writeBackendFile(directory, wanted);
 
   const engine = await lockEngine(directory, wanted);
-  return Object.assign(await withBulk({ engine, directory, bytesMin: options.bulkBytesMin }), { raiseFormat });
+  return Object.assign(await wrapWithBodyFiles({ engine, directory, bytesMin: options.bulkBytesMin }), { raiseFormat });
 }
 
 export const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValueStore> =>
@@ -83,32 +86,32 @@ export async function lockEngine(directory: string, position: EngineLocation): P
  * Throws `storage-damaged` if its mark and its files contradict each other.
  */
 export async function findEngine(directory: string): Promise<EngineLocation | undefined> {
-  const damaged = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
-  const names = await namesIn(directory);
+  const damageError = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
+  const names = await listDirectory(directory);
   if (names.includes(FORMAT)) await checkFormatFile(directory);
 
-  if (!names.includes(MARK)) {
-    if (names.some(isBackend)) throw damaged(`${MARK} is missing`);
+  if (!names.includes(BACKEND_FILE)) {
+    if (names.some(isBackend)) throw damageError(`${BACKEND_FILE} is missing`);
     // RocksDB's directory has IDENTITY from its beginning on.
     const backend =
-      backendByFiles(names) ?? (names.some((name) => /^MANIFEST-/.test(name)) ? 'classic-level' : undefined);
+      detectBackend(names) ?? (names.some((name) => /^MANIFEST-/.test(name)) ? 'classic-level' : undefined);
     return backend && { backend, folder: directory };
   }
 
-  const text = (await attempt(directory, () => readFile(join(directory, MARK), 'utf8'))).trim();
-  const says = `${MARK} says ${JSON.stringify(text.slice(0, 40))}`;
+  const text = (await withStorageError(directory, () => readFile(join(directory, BACKEND_FILE), 'utf8'))).trim();
+  const markDescription = `${BACKEND_FILE} says ${JSON.stringify(text.slice(0, 40))}`;
   const backend = text.replace(/\/$/, '');
-  if (!isBackend(backend)) throw damaged(says);
-  if (backend !== text && !names.includes(backend)) throw damaged(`${says}, and that folder is missing`);
+  if (!isBackend(backend)) throw damageError(markDescription);
+  if (backend !== text && !names.includes(backend)) throw damageError(`${markDescription}, and that folder is missing`);
 
   const folder = backend === text ? directory : join(directory, backend);
-  const files = await namesIn(folder);
+  const files = await listDirectory(folder);
   // Without this file, an engine would begin a new database, and delete the tables.
   if (!files.includes('CURRENT') && files.some((name) => /\.(ldb|sst)$/.test(name)))
-    throw damaged('CURRENT is missing');
+    throw damageError('CURRENT is missing');
 
-  const byFiles = backendByFiles(files);
-  if (byFiles !== undefined && byFiles !== backend) throw damaged(`${says}, the files ${byFiles}`);
+  const byFiles = detectBackend(files);
+  if (byFiles !== undefined && byFiles !== backend) throw damageError(`${markDescription}, the files ${byFiles}`);
   return { backend, folder };
 }
 
@@ -119,33 +122,35 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
  * meta record decides.
  */
 async function checkFormatFile(directory: string): Promise<void> {
-  const found = /^(\d+)( \1)?\n$/.exec(await attempt(directory, () => readFile(join(directory, FORMAT), 'utf8')));
-  if (found !== null) checkFormat(Number(found[1]));
+  const match = /^(\d+)( \1)?\n$/.exec(
+    await withStorageError(directory, () => readFile(join(directory, FORMAT), 'utf8')),
+  );
+  if (match !== null) checkFormat(Number(match[1]));
 }
 
 export const isBackend = (name: string): name is Backend => name === 'rocksdb' || name === 'classic-level';
 
-const namesIn = (directory: string): Promise<string[]> => attempt(directory, () => readdir(directory));
+const listDirectory = (directory: string): Promise<string[]> => withStorageError(directory, () => readdir(directory));
 
 /** Identifies the engine by file names that only it uses. Returns undefined if there is no such file. */
-function backendByFiles(names: readonly string[]): Backend | undefined {
+function detectBackend(names: readonly string[]): Backend | undefined {
   if (names.some((name) => /^(OPTIONS-\d+|IDENTITY|\d+\.sst)$/.test(name))) return 'rocksdb';
   return names.some((name) => /^\d+\.ldb$/.test(name)) ? 'classic-level' : undefined;
 }
 
 /** Names the directory's engine, atomically and durably. */
-export async function writeMark(directory: string, { backend, folder }: EngineLocation): Promise<void> {
-  await writeLine(directory, MARK, `${backend}${folder === directory ? '' : '/'}`);
+export async function writeBackendFile(directory: string, { backend, folder }: EngineLocation): Promise<void> {
+  await writeLine(directory, BACKEND_FILE, `${backend}${folder === directory ? '' : '/'}`);
 }
 
 const writeLine = (directory: string, name: string, line: string): Promise<void> =>
-  attempt(directory, () => writeWhole(join(directory, name), Buffer.from(`${line}\n`)));
+  withStorageError(directory, () => writeFileAtomically(join(directory, name), Buffer.from(`${line}\n`)));
 
-async function attempt<T>(directory: string, work: () => Promise<T>): Promise<T> {
+async function withStorageError<T>(directory: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
-    throw new StorageError('storage-not-writable', { directory, reason: reasonOf(error) }, error);
+    throw new StorageError('storage-not-writable', { directory, reason: errorMessageOf(error) }, error);
   }
 }
 
@@ -159,7 +164,7 @@ export async function chooseDefaultBackend({ onFallback }: StoreOptions = {}): P
 }
 
 /** Throws `storage-backend-unavailable` if this Node cannot load the engine. */
-export async function assertAvailable(directory: string, backend: Backend): Promise<void> {
+export async function assertBackendAvailable(directory: string, backend: Backend): Promise<void> {
   const reason = backend === 'rocksdb' ? await tryLoadRocks({ testedOnly: false }) : undefined;
   if (reason !== undefined) throw new StorageError('storage-backend-unavailable', { backend, directory, reason });
 }

@@ -12,14 +12,14 @@ import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
-import { type Extent, gapAt, lacks, without } from '../protocol/chain/gaps.ts';
+import { type Extent, gapAt, gapsWithout, isBlockMissing } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
-import { CERTIFIED_RUN_MAX, unprovable } from '../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX, unprovableBlocks } from '../protocol/chain/provable.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
   bodyHashIn,
   checksum,
-  damaged,
+  damageError,
   decodeDecided,
   decodeHeaderRecord,
   decodeHeight,
@@ -31,7 +31,7 @@ import type { RecentBlocks } from './recent.ts';
 import type { SegmentCatalog } from './segments/catalog.ts';
 import { DIGEST_BYTES, hasDigest } from './segments/format.ts';
 import { type HeightRange, intersect } from './segments/names.ts';
-import { type SealedHead, segmentDamage } from './segments/segment-file.ts';
+import { type SealedHead, segmentDamageError } from './segments/segment-file.ts';
 
 export interface StoredHeader {
   readonly height: Height;
@@ -69,7 +69,7 @@ const windowHeightsMax = 64;
 const noBody = new Uint8Array(0);
 
 /** A decided block without its body. `block` is set if the whole block is in memory. */
-interface Found extends StoredHeader {
+interface DecidedEntry extends StoredHeader {
   readonly record: HeaderRecord | undefined;
   readonly block: StoredBlock | undefined;
   /** Set if the block was found in a segment. */
@@ -94,42 +94,42 @@ export function splitByLocation({ view, catalog }: ReaderContext, heights: Heigh
   const sealed = intersect(view.sealed, heights);
   return [
     ...sealed.map((part) => ({ ...part, catalog })),
-    ...sealed.reduce(without, [heights]).map((part) => ({ ...part, catalog: undefined })),
+    ...sealed.reduce(gapsWithout, [heights]).map((part) => ({ ...part, catalog: undefined })),
   ].sort((a, b) => a.from - b.from);
 }
 
 export async function readDecided(context: ReaderContext, height: Height): Promise<StoredBlock | undefined> {
-  const [entry] = await find(context, height, height);
-  return entry === undefined ? undefined : (await withBodies(context, [entry]))[0];
+  const [entry] = await readEntries(context, height, height);
+  return entry === undefined ? undefined : (await loadBodies(context, [entry]))[0];
 }
 
 export async function readDecidedRange(context: ReaderContext, query: DecidedRangeQuery): Promise<DecidedRange> {
   const headersOnly = query.headersOnly === true;
-  const entries = await findWithin(context, query, headersOnly);
+  const entries = await readEntriesWithinBudget(context, query, headersOnly);
 
-  let proof: readonly Found[] = [];
+  let proof: readonly DecidedEntry[] = [];
   if (query.toCertificate === true && entries.length > 0) {
     // The answer ends at its last certified block. If it has none, the following headers prove its blocks.
     const lastCertified = entries.findLastIndex((entry) => entry.certificate !== null);
     if (lastCertified >= 0) entries.length = lastCertified + 1;
-    else proof = await findProof(context, entries.at(-1)!);
+    else proof = await readHeadersToCertificate(context, entries.at(-1)!);
 
     // A block without a proof is damage, unless the log has dropped that block during the read (LOG-22).
-    const unproven = unprovable(entries, proof).at(-1);
-    if (unproven !== undefined && lacks(context.view, unproven.height)) return { blocks: [], proof: [] };
-    if (unproven !== undefined) throw damaged(keys.decided(unproven.height), 'unprovable');
+    const unproven = unprovableBlocks(entries, proof).at(-1);
+    if (unproven !== undefined && isBlockMissing(context.view, unproven.height)) return { blocks: [], proof: [] };
+    if (unproven !== undefined) throw damageError(keys.decided(unproven.height), 'unprovable');
   }
 
-  const blocks = headersOnly ? entries.map(headerOnly) : await withBodies(context, entries);
+  const blocks = headersOnly ? entries.map(toBlockWithoutBody) : await loadBodies(context, entries);
   // If a block was pruned during the read, the answer ends before it.
   const isTruncated = blocks.length < entries.length;
-  return { blocks, proof: isTruncated ? [] : proof.map(plain) };
+  return { blocks, proof: isTruncated ? [] : proof.map(toStoredHeader) };
 }
 
 /** A block's bytes by height and hash, decided or not. */
 export async function readBlock(context: ReaderContext, height: Height, hash: Hash): Promise<BlockBytes | undefined> {
-  const known = context.recent.get(height);
-  if (known !== undefined && equalBytes(known.hash, hash)) return known.bytes;
+  const cached = context.recent.get(height);
+  if (cached !== undefined && equalBytes(cached.hash, hash)) return cached.bytes;
 
   if (gapAt(context.view.sealed, height) !== undefined) {
     const sealed = await readDecided(context, height);
@@ -139,14 +139,14 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
   const headerKey = keys.header(height, hash);
   const header = await context.kv.get(headerKey);
   if (header === undefined) return undefined;
-  const record = checkedHeader(context, height, hash, header);
+  const record = decodeAndVerifyHeader(context, height, hash, header);
 
   const bodyKey = keys.body(height, bodyHashIn(record.header));
   const body = await context.kv.get(bodyKey);
   // The block was pruned except for its header, or dropped during the read.
-  if (body === undefined && (lacks(context.view, height) || (await context.kv.get(headerKey)) === undefined))
+  if (body === undefined && (isBlockMissing(context.view, height) || (await context.kv.get(headerKey)) === undefined))
     return undefined;
-  return { header: record.header, body: checkedBody(bodyKey, record, body) };
+  return { header: record.header, body: verifyBody(bodyKey, record, body) };
 }
 
 /** Returns the joined digests of the bundles, for each of these consecutive blocks. */
@@ -164,7 +164,7 @@ export async function readBundleDigests(context: ReaderContext, blocks: readonly
     for (const [i, { height, bytes }] of part.entries()) {
       const list = values[i] === undefined ? noBody : verifyChecksum(keys.bundles(height), values[i]);
       const isShort = list.length < DIGEST_BYTES * decodeHeader(bytes.header)!.bundleCount; // a checked header
-      if (isShort && height >= context.view.lowest) throw damaged(keys.bundles(height), 'missing');
+      if (isShort && height >= context.view.lowest) throw damageError(keys.bundles(height), 'missing');
       lists.push(list);
     }
   }
@@ -180,16 +180,16 @@ export async function findBundle(
   const { catalog, view } = context;
   // A block that is not sealed now stays in the engine until this read has ended.
   const sealed = intersect(view.sealed, { ...heights, from: Math.max(heights.from, view.lowest) });
-  const readable = view.gaps.reduce(without, sealed);
+  const readable = view.gaps.reduce(gapsWithout, sealed);
 
   let height = await findBundleInEngine(context, digest);
   for (const range of readable.toReversed()) height ??= await catalog?.findBundle(digest, range);
 
   // The caller takes every block outside the log's gaps as searched, also one that was healed during this read.
-  const healed = [...readable, ...view.gaps].reduce(without, sealed);
+  const healed = [...readable, ...view.gaps].reduce(gapsWithout, sealed);
   if (height === undefined && healed.length > 0) return findBundle(context, digest, heights);
 
-  return height === undefined || lacks(view, height) || height > view.head ? undefined : height;
+  return height === undefined || isBlockMissing(view, height) || height > view.head ? undefined : height;
 }
 
 /**
@@ -206,21 +206,25 @@ async function findBundleInEngine({ kv, view }: ReaderContext, digest: Hash): Pr
   if (list !== undefined && hasDigest(verifyChecksum(keys.bundles(height), list), digest)) return height;
 
   const isInEngine = [viewBefore, view].every(
-    (each) => height <= each.head && !lacks(each, height) && gapAt(each.sealed, height) === undefined,
+    (each) => height <= each.head && !isBlockMissing(each, height) && gapAt(each.sealed, height) === undefined,
   );
-  if (isInEngine) throw damaged(keys.bundles(height), 'index');
+  if (isInEngine) throw damageError(keys.bundles(height), 'index');
   return undefined;
 }
 
-async function findWithin(context: ReaderContext, query: DecidedRangeQuery, headersOnly: boolean): Promise<Found[]> {
-  const entries: Found[] = [];
-  const to = Math.min(query.to, endFrom(context, query.from));
+async function readEntriesWithinBudget(
+  context: ReaderContext,
+  query: DecidedRangeQuery,
+  headersOnly: boolean,
+): Promise<DecidedEntry[]> {
+  const entries: DecidedEntry[] = [];
+  const to = Math.min(query.to, lastContiguousHeight(context, query.from));
   let bytes = 0;
   let windowHeights = windowHeightsMin;
 
   for (let at: number = query.from; at <= to; ) {
     const end = Math.min(to, at + windowHeights - 1);
-    const window = await find(context, at, end);
+    const window = await readEntries(context, at, end);
     for (const entry of window) {
       bytes += entry.header.length + (headersOnly ? 0 : bodyBytesOf(entry)) + (entry.certificate?.length ?? 0);
       if (bytes > query.bytesMax && entries.length > 0) return entries;
@@ -236,13 +240,13 @@ async function findWithin(context: ReaderContext, query: DecidedRangeQuery, head
   return entries;
 }
 
-function bodyBytesOf({ block, record, sealed }: Found): number {
+function bodyBytesOf({ block, record, sealed }: DecidedEntry): number {
   return block?.bytes.body.length ?? (record ?? sealed)?.bodyBytes ?? 0;
 }
 
-async function findProof(context: ReaderContext, after: Found): Promise<readonly Found[]> {
-  const to = Math.min(endFrom(context, after.height), after.height + CERTIFIED_RUN_MAX - 1);
-  const headers = await find(context, after.height + 1, to);
+async function readHeadersToCertificate(context: ReaderContext, after: DecidedEntry): Promise<readonly DecidedEntry[]> {
+  const to = Math.min(lastContiguousHeight(context, after.height), after.height + CERTIFIED_RUN_MAX - 1);
+  const headers = await readEntries(context, after.height + 1, to);
   const end = headers.findIndex((entry) => entry.certificate !== null);
   if (end < 0) return [];
 
@@ -255,8 +259,8 @@ async function findProof(context: ReaderContext, after: Found): Promise<readonly
  * Returns the last height of the stored blocks that follow each other from `from` on.
  * Less than `from` if that block is missing.
  */
-function endFrom({ view }: ReaderContext, from: number): number {
-  if (lacks(view, from)) return from - 1;
+function lastContiguousHeight({ view }: ReaderContext, from: number): number {
+  if (isBlockMissing(view, from)) return from - 1;
   return Math.min(view.head, (view.gaps.find((gap) => gap.from > from)?.from ?? Number.POSITIVE_INFINITY) - 1);
 }
 
@@ -264,25 +268,27 @@ function endFrom({ view }: ReaderContext, from: number): number {
  * Returns decided entries and headers from..to, from memory if possible.
  * Returns none if the first ones were pruned meanwhile.
  */
-async function find(context: ReaderContext, from: number, to: number): Promise<readonly Found[]> {
-  if (to > endFrom(context, from)) return [];
+async function readEntries(context: ReaderContext, from: number, to: number): Promise<readonly DecidedEntry[]> {
+  if (to > lastContiguousHeight(context, from)) return [];
 
-  const found: Found[] = [];
+  const entries: DecidedEntry[] = [];
   for (const { catalog, ...part } of splitByLocation(context, { from, to })) {
-    const blocks = catalog ? (await catalog.readHeads(part)).map(foundInSegment) : await findInEngine(context, part);
+    const blocks = catalog
+      ? (await catalog.readHeads(part)).map(entryFromSegment)
+      : await readEngineEntries(context, part);
     if (blocks.length === 0) return [];
-    found.push(...blocks);
+    entries.push(...blocks);
   }
-  return found;
+  return entries;
 }
 
-async function findInEngine(context: ReaderContext, { from, to }: HeightRange): Promise<readonly Found[]> {
+async function readEngineEntries(context: ReaderContext, { from, to }: HeightRange): Promise<readonly DecidedEntry[]> {
   const { kv, recent, view } = context;
-  const entries: (Found | undefined)[] = [];
+  const entries: (DecidedEntry | undefined)[] = [];
   const uncached: number[] = [];
   for (let height = from; height <= to; height++) {
     const block = recent.get(height);
-    entries.push(block === undefined ? undefined : foundInMemory(block));
+    entries.push(block === undefined ? undefined : entryFromCache(block));
     if (block === undefined) uncached.push(height);
   }
 
@@ -294,7 +300,7 @@ async function findInEngine(context: ReaderContext, { from, to }: HeightRange): 
       const value = values[i];
       if (value !== undefined) return decodeDecided(key, value);
       if (height < view.lowest) return undefined;
-      throw damaged(key, 'missing');
+      throw damageError(key, 'missing');
     });
 
     const headers = await kv.getMany(uncached.map((height, i) => keys.header(height, decisions[i]?.hash ?? noBody)));
@@ -306,9 +312,9 @@ async function findInEngine(context: ReaderContext, { from, to }: HeightRange): 
       // A missing header is damage, unless the block was pruned between the two reads.
       const value = headers[i];
       if (value === undefined && height < view.lowest) return [];
-      if (value === undefined) throw damaged(keys.header(height, hash), 'missing');
+      if (value === undefined) throw damageError(keys.header(height, hash), 'missing');
 
-      const record = checkedHeader(context, height, hash, value);
+      const record = decodeAndVerifyHeader(context, height, hash, value);
       const { header } = record;
       entries[height - from] = { height: asHeight(height), hash, header, certificate, record, block: undefined };
     }
@@ -318,17 +324,17 @@ async function findInEngine(context: ReaderContext, { from, to }: HeightRange): 
 }
 
 /** Returns none if a block was pruned meanwhile. */
-async function withBodies(context: ReaderContext, found: readonly Found[]): Promise<readonly StoredBlock[]> {
+async function loadBodies(context: ReaderContext, entries: readonly DecidedEntry[]): Promise<readonly StoredBlock[]> {
   const runs: SealedHead[][] = [];
-  for (const { sealed } of found) {
+  for (const { sealed } of entries) {
     if (sealed === undefined) continue;
     const run = runs.at(-1);
     if (run?.at(-1)?.height === sealed.height - 1) run.push(sealed);
     else runs.push([sealed]);
   }
 
-  const inEngine = found.filter(({ sealed }) => sealed === undefined);
-  const blocks = [...(await withEngineBodies(context, inEngine))];
+  const inEngine = entries.filter(({ sealed }) => sealed === undefined);
+  const blocks = [...(await loadEngineBodies(context, inEngine))];
   if (blocks.length < inEngine.length) return [];
 
   for (const run of runs) {
@@ -339,7 +345,10 @@ async function withBodies(context: ReaderContext, found: readonly Found[]): Prom
   return blocks.sort((a, b) => a.height - b.height);
 }
 
-async function withEngineBodies(context: ReaderContext, entries: readonly Found[]): Promise<readonly StoredBlock[]> {
+async function loadEngineBodies(
+  context: ReaderContext,
+  entries: readonly DecidedEntry[],
+): Promise<readonly StoredBlock[]> {
   const uncached = entries.filter(({ block }) => block === undefined);
   const bodyKeys = uncached.map(({ height, header }) => keys.body(height, bodyHashIn(header)));
   const bodies = await context.kv.getMany(bodyKeys);
@@ -353,22 +362,22 @@ async function withEngineBodies(context: ReaderContext, entries: readonly Found[
     const { key, value } = byHeight.get(height)!; // the map has every uncached block
     const wasPruned = value === undefined && height < context.view.lowest;
     if (wasPruned) return [];
-    blocks.push({ height, hash, certificate, bytes: { header, body: checkedBody(key, record, value) } });
+    blocks.push({ height, hash, certificate, bytes: { header, body: verifyBody(key, record, value) } });
   }
   return blocks;
 }
 
-function checkedHeader(context: ReaderContext, height: number, hash: Bytes, value: Bytes): HeaderRecord {
+function decodeAndVerifyHeader(context: ReaderContext, height: number, hash: Bytes, value: Bytes): HeaderRecord {
   const key = keys.header(height, hash);
   const record = decodeHeaderRecord(key, value);
-  if (!equalBytes(blockHash(context.sha256, record.header), hash)) throw damaged(key, 'hash');
+  if (!equalBytes(blockHash(context.sha256, record.header), hash)) throw damageError(key, 'hash');
   return record;
 }
 
-function checkedBody(key: Bytes, record: HeaderRecord, body: Bytes | undefined): Bytes {
-  if (body === undefined) throw damaged(key, 'missing');
-  if (body.length !== record.bodyBytes) throw damaged(key, 'length');
-  if (checksum(key, body) !== record.bodyCrc) throw damaged(key, 'checksum');
+function verifyBody(key: Bytes, record: HeaderRecord, body: Bytes | undefined): Bytes {
+  if (body === undefined) throw damageError(key, 'missing');
+  if (body.length !== record.bodyBytes) throw damageError(key, 'length');
+  if (checksum(key, body) !== record.bodyCrc) throw damageError(key, 'checksum');
   return body;
 }
 
@@ -384,24 +393,24 @@ function checkParent(context: ReaderContext, before: StoredHeader | undefined, a
     .filter(({ height }) => gapAt(context.view.sealed, height) !== undefined)
     .flatMap(({ height }) => context.catalog?.fileAt(height) ?? []);
   const [lower, upper = lower] = files;
-  if (lower === undefined || upper === undefined) throw damaged(keys.header(after.height, after.hash), 'parent');
-  throw segmentDamage({ from: lower.from, to: upper.to }, `block ${after.height} has another parent`, lower);
+  if (lower === undefined || upper === undefined) throw damageError(keys.header(after.height, after.hash), 'parent');
+  throw segmentDamageError({ from: lower.from, to: upper.to }, `block ${after.height} has another parent`, lower);
 }
 
-function foundInMemory(block: StoredBlock): Found {
+function entryFromCache(block: StoredBlock): DecidedEntry {
   const { height, hash, certificate } = block;
   return { height, hash, header: block.bytes.header, certificate, record: undefined, block };
 }
 
-function foundInSegment(sealed: SealedHead): Found {
+function entryFromSegment(sealed: SealedHead): DecidedEntry {
   const { height, hash, header, certificate } = sealed;
   return { height, hash, header, certificate, record: undefined, block: undefined, sealed };
 }
 
-function headerOnly({ height, hash, header, certificate }: Found): StoredBlock {
+function toBlockWithoutBody({ height, hash, header, certificate }: DecidedEntry): StoredBlock {
   return { height, hash, certificate, bytes: { header, body: noBody } };
 }
 
-function plain({ height, hash, header, certificate }: Found): StoredHeader {
+function toStoredHeader({ height, hash, header, certificate }: DecidedEntry): StoredHeader {
   return { height, hash, header, certificate };
 }

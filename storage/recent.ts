@@ -28,8 +28,8 @@ export class RecentBlocks {
    * A block known already is replaced in its place.
    */
   set(block: StoredBlock): void {
-    const known = this.#blocks.get(block.height);
-    if (known !== undefined) this.#bytes -= sizeOf(known);
+    const replaced = this.#blocks.get(block.height);
+    if (replaced !== undefined) this.#bytes -= sizeOf(replaced);
     this.#blocks.set(block.height, block);
     this.#bytes += sizeOf(block);
 
@@ -62,7 +62,7 @@ export class PendingBlocks {
   }
 
   /** A block of this height that has this body. */
-  withBody(height: number, bodyHash: Hash): PendingBlock | undefined {
+  findByBodyHash(height: number, bodyHash: Hash): PendingBlock | undefined {
     const siblings = this.#heights.get(height)?.values() ?? [];
     return [...siblings].find(({ header }) => equalBytes(bodyHashIn(header), bodyHash));
   }
@@ -74,9 +74,15 @@ export class PendingBlocks {
       this.#heights.set(height, blocks);
     }
 
-    const keep = body !== null && this.#bytes + body.length <= this.#bytesMax;
-    if (keep) this.#bytes += body.length;
-    blocks.set(toHex(hash), { hash, header: unpinned(header), body: keep ? unpinned(body) : null, bodyBytes, bodyCrc });
+    const keepsBody = body !== null && this.#bytes + body.length <= this.#bytesMax;
+    if (keepsBody) this.#bytes += body.length;
+    blocks.set(toHex(hash), {
+      hash,
+      header: copyIfSmallSlice(header),
+      body: keepsBody ? copyIfSmallSlice(body) : null,
+      bodyBytes,
+      bodyCrc,
+    });
   }
 
   heights(): readonly number[] {
@@ -84,7 +90,7 @@ export class PendingBlocks {
   }
 
   /** Forgets the blocks of a height and returns them. */
-  take(height: number): readonly PendingBlock[] {
+  removeHeight(height: number): readonly PendingBlock[] {
     const blocks = [...(this.#heights.get(height)?.values() ?? [])];
     this.#heights.delete(height);
     for (const block of blocks) this.#bytes -= block.body?.length ?? 0;
@@ -93,7 +99,7 @@ export class PendingBlocks {
 }
 
 /** Copies the bytes if they keep more than twice their size alive. Received data is often a small slice of a frame. */
-function unpinned(bytes: Bytes): Bytes {
+function copyIfSmallSlice(bytes: Bytes): Bytes {
   return bytes.buffer.byteLength > 2 * bytes.length + 64 ? Uint8Array.from(bytes) : bytes;
 }
 

@@ -13,16 +13,16 @@
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
-import { contiguousFrom, without } from '../protocol/chain/gaps.ts';
+import { gapsWithout, lowestContiguousHeight } from '../protocol/chain/gaps.ts';
 import type { RecoveredLog, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
-import { checkValues, type Journal, noPosition, notePromises, readJournal } from './journal.ts';
+import { checkValuesAgainstJournal, type Journal, noPosition, readJournal, updatePromiseItems } from './journal.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
   addChecksum,
   type CheckpointRecord,
   checkMeta,
-  damaged,
+  damageError,
   decodeAccepted,
   decodeBounds,
   decodeCheckpoint,
@@ -42,7 +42,7 @@ import { type ReaderContext, readBlock, readDecidedRange } from './reader.ts';
 import { PendingBlocks } from './recent.ts';
 import type { SegmentCatalog } from './segments/catalog.ts';
 import { overlaps } from './segments/names.ts';
-import { type LogState, RECENT_CHECKPOINTS, retireChunks } from './state.ts';
+import { type LogState, markObsoleteChunks, RECENT_CHECKPOINTS } from './state.ts';
 
 /** Bodies of undecided blocks kept in memory. */
 const pendingBytesMax = 32 << 20;
@@ -57,16 +57,16 @@ export interface LogRecovery {
 }
 
 /** Checks the log on disk, and loads its state. Throws StorageError if the log is damaged, too short or foreign. */
-export async function recover(kv: KeyValueStore, options: LogOptions, sources: BlockSources): Promise<LogRecovery> {
-  const format = await claim(kv, options);
+export async function recoverLog(kv: KeyValueStore, options: LogOptions, sources: BlockSources): Promise<LogRecovery> {
+  const format = await checkOrWriteMeta(kv, options);
   const journal = await readJournal(kv, options);
   const { bounds, sealed } = await readExtent(kv, sources.catalog);
-  await checkValues(kv, journal, { lowest: bounds.lowest, sealed: sealed.heights });
-  return load(kv, options, { ...sources, journal, format });
+  await checkValuesAgainstJournal(kv, journal, { lowest: bounds.lowest, sealed: sealed.heights });
+  return loadLogState(kv, options, { ...sources, journal, format });
 }
 
 /** Loads the state of a log that has been checked. */
-export async function load(
+export async function loadLogState(
   kv: KeyValueStore,
   options: LogOptions,
   { journal, format, recent, catalog }: BlockSources & { readonly journal: Journal; readonly format: number },
@@ -79,14 +79,14 @@ export async function load(
     kv.get(keys.hardState),
   ]);
 
-  const head = Math.max(decidedHead?.height ?? 0, contiguousFrom(bounds) - 1, sealed.heights.at(-1)?.to ?? 0);
-  const found = await readCheckpoints(kv, bounds, head);
+  const head = Math.max(decidedHead?.height ?? 0, lowestContiguousHeight(bounds) - 1, sealed.heights.at(-1)?.to ?? 0);
+  const stored = await readCheckpoints(kv, bounds, head);
 
   const view = { ...bounds, head, sealed: sealed.heights };
   const context: ReaderContext = { kv, sha256: options.sha256, recent, catalog, view };
-  const checkpoint = await completed(context, found.newest);
-  const lowest = contiguousFrom(bounds);
-  if (checkpoint === null && lowest > 1) throw damaged(keys.checkpoint(lowest - 1), 'missing');
+  const checkpoint = await loadCheckpointHeader(context, stored.newest);
+  const lowest = lowestContiguousHeight(bounds);
+  if (checkpoint === null && lowest > 1) throw damageError(keys.checkpoint(lowest - 1), 'missing');
 
   const base = checkpoint === null ? null : blockHash(options.sha256, checkpoint.header);
   const decided = await loadDecided(context, checkpoint?.height ?? 0, base);
@@ -100,22 +100,22 @@ export async function load(
     bounds,
     sealed,
     format,
-    checkpoints: found.heights.map((height) => ({ height, sequence: writtenAt(journal, height) })),
-    stable: found.stable?.height ?? 0,
-    previousStable: found.previousStable,
-    stableSequence: writtenAt(journal, found.stable?.height ?? 0),
-    previousStableSequence: writtenAt(journal, found.previousStable),
+    checkpoints: stored.heights.map((height) => ({ height, sequence: checkpointSequence(journal, height) })),
+    stable: stored.stable?.height ?? 0,
+    previousStable: stored.previousStable,
+    stableSequence: checkpointSequence(journal, stored.stable?.height ?? 0),
+    previousStableSequence: checkpointSequence(journal, stored.previousStable),
     accepted: new Set(),
-    promises: notePromises(new Map(), journal.latest.values()),
+    promises: updatePromiseItems(new Map(), journal.latest.values()),
     pending: new PendingBlocks(pendingBytesMax),
     chunkVersions,
     chunkGarbage: [],
   };
 
-  await readPending(kv, state);
-  const accepted = await readAccepted(context, state);
+  await loadPendingBlocks(kv, state);
+  const accepted = await loadAcceptedBlocks(context, state);
   const chunks = checkpoint === null ? null : await readChunks(kv, state, checkpoint.height);
-  retireChunks(state);
+  markObsoleteChunks(state);
 
   return {
     state,
@@ -123,7 +123,7 @@ export async function load(
       position: journal.position,
       hardState: hardState === undefined ? null : verifyChecksum(keys.hardState, hardState),
       checkpoint: checkpoint === null || chunks === null ? null : { ...checkpoint, chunks },
-      stable: found.stable,
+      stable: stored.stable,
       decided,
       accepted,
       lowest,
@@ -135,12 +135,12 @@ export async function load(
  * Checks format and chain in the meta record, and returns the format.
  * Claims an empty directory, unless signatures depend on an earlier log.
  */
-async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise<number> {
+async function checkOrWriteMeta(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise<number> {
   const meta = await kv.get(keys.meta);
   if (meta !== undefined) return checkMeta(meta, chainId, toHex);
 
   for await (const { key } of kv.range({ gte: Uint8Array.of(0), lt: Uint8Array.of(0xff), values: false, limit: 1 })) {
-    throw damaged(keys.meta, `missing, but there is a ${parseKey(key)?.kind ?? 'foreign'} record`);
+    throw damageError(keys.meta, `missing, but there is a ${parseKey(key)?.kind ?? 'foreign'} record`);
   }
 
   if (floor !== null && floor.sequence > 0)
@@ -156,7 +156,7 @@ async function readExtent(
   const [boundsValue, sealedValue] = await kv.getMany([keys.bounds, keys.sealed]);
   const bounds = boundsValue ? decodeBounds(boundsValue) : { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] };
   const sealed = sealedValue ? decodeSealed(sealedValue) : { heights: [], undeleted: [] };
-  if (!isPossible(sealed, bounds)) throw damaged(keys.sealed, 'layout');
+  if (!isValidSealedRecord(sealed, bounds)) throw damageError(keys.sealed, 'layout');
 
   // Segments that were deleted while the engine was closed are pruned, and not lost (SEG-6).
   const note = catalog?.pruned.findLast((file) => overlaps(sealed.heights, file));
@@ -164,17 +164,17 @@ async function readExtent(
 
   const pruned = { from: 0, to: note.to };
   return {
-    bounds: { ...bounds, lowest: Math.max(bounds.lowest, note.to + 1), gaps: without(bounds.gaps, pruned) },
+    bounds: { ...bounds, lowest: Math.max(bounds.lowest, note.to + 1), gaps: gapsWithout(bounds.gaps, pruned) },
     sealed,
   };
 }
 
 /** True if the sealer could have written this record. The sealer will delete the engine's `undeleted` blocks. */
-function isPossible({ heights, undeleted }: SealedRecord, { lowest }: LogBounds): boolean {
+function isValidSealedRecord({ heights, undeleted }: SealedRecord, { lowest }: LogBounds): boolean {
   const areRising = [heights, undeleted].every((ranges) =>
     ranges.every(({ from, to }, i) => from <= to && from > (ranges[i - 1]?.to ?? 0)),
   );
-  return areRising && [{ from: 0, to: lowest - 1 }, ...heights].reduce(without, undeleted).length === 0;
+  return areRising && [{ from: 0, to: lowest - 1 }, ...heights].reduce(gapsWithout, undeleted).length === 0;
 }
 
 async function readDecidedHead(
@@ -187,7 +187,7 @@ async function readDecidedHead(
   return undefined;
 }
 
-interface FoundCheckpoints {
+interface NewestCheckpoints {
   /** The newest at or below the head, stable or not. */
   readonly newest: (CheckpointRecord & { readonly height: number }) | null;
   readonly stable: StoredCheckpoint | null;
@@ -196,8 +196,8 @@ interface FoundCheckpoints {
   readonly heights: readonly number[];
 }
 
-async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: number): Promise<FoundCheckpoints> {
-  let newest: FoundCheckpoints['newest'] = null;
+async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: number): Promise<NewestCheckpoints> {
+  let newest: NewestCheckpoints['newest'] = null;
   let stable: StoredCheckpoint | null = null;
   const heights: number[] = [];
 
@@ -215,20 +215,23 @@ async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: numbe
   return { newest, stable, heights, previousStable: 0 };
 }
 
-type WithHeader = StoredCheckpoint & { readonly header: Bytes };
+type CheckpointWithHeader = StoredCheckpoint & { readonly header: Bytes };
 
 /**
  * Returns the checkpoint with its block's header. Reads the header if the block was decided after the record was
  * written.
  */
-async function completed(context: ReaderContext, newest: FoundCheckpoints['newest']): Promise<WithHeader | null> {
+async function loadCheckpointHeader(
+  context: ReaderContext,
+  newest: NewestCheckpoints['newest'],
+): Promise<CheckpointWithHeader | null> {
   if (newest === null) return null;
   const { content, certificate } = newest;
   const height = asHeight(newest.height);
   if (newest.header !== null) return { height, content, certificate, header: newest.header };
   const { blocks } = await readDecidedRange(context, { from: height, to: height, bytesMax: 0, headersOnly: true });
   const header = blocks[0]?.bytes.header;
-  if (header === undefined) throw damaged(keys.decided(height), 'missing');
+  if (header === undefined) throw damageError(keys.decided(height), 'missing');
   return { height, content, certificate, header };
 }
 
@@ -240,12 +243,12 @@ async function loadDecided(context: ReaderContext, from: number, base: Hash | nu
     const at = asHeight(from + out.length + 1);
     const { blocks } = await readDecidedRange(context, { from: at, to: asHeight(head), bytesMax: loadBytes });
     const first = blocks[0];
-    if (first === undefined) throw damaged(keys.decided(at), 'missing');
+    if (first === undefined) throw damageError(keys.decided(at), 'missing');
 
     const parent = decodeHeader(first.bytes.header)?.parent;
     const before = out.at(-1)?.hash ?? base;
     if (before !== null && (parent === undefined || !equalBytes(parent, before))) {
-      throw damaged(keys.header(at, first.hash), 'parent');
+      throw damageError(keys.header(at, first.hash), 'parent');
     }
 
     out.push(...blocks);
@@ -258,7 +261,7 @@ async function readChunkVersions(kv: KeyValueStore): Promise<Map<number, number[
   const range = { gte: keys.start('chunk'), lt: keys.end('chunk'), values: false };
   for await (const { key } of kv.range(range)) {
     const parsed = parseKey(key);
-    if (parsed === undefined) throw damaged(key, 'key');
+    if (parsed === undefined) throw damageError(key, 'key');
     const versions = out.get(parsed.chunk);
     if (versions === undefined) out.set(parsed.chunk, [parsed.number]);
     else versions.push(parsed.number);
@@ -266,16 +269,16 @@ async function readChunkVersions(kv: KeyValueStore): Promise<Map<number, number[
   return out;
 }
 
-async function readPending(kv: KeyValueStore, state: LogState): Promise<void> {
+async function loadPendingBlocks(kv: KeyValueStore, state: LogState): Promise<void> {
   const range = { gte: keys.at('header', state.head + 1), lt: keys.end('header') };
   for await (const { key, value } of kv.range(range)) {
     const parsed = parseKey(key);
-    if (parsed === undefined) throw damaged(key, 'key');
+    if (parsed === undefined) throw damageError(key, 'key');
     state.pending.add(parsed.number, { hash: asHash(parsed.hash), ...decodeHeaderRecord(key, value), body: null });
   }
 }
 
-async function readAccepted(context: ReaderContext, state: LogState): Promise<RecoveredLog['accepted']> {
+async function loadAcceptedBlocks(context: ReaderContext, state: LogState): Promise<RecoveredLog['accepted']> {
   const out: RecoveredLog['accepted'][number][] = [];
   for await (const { key, value } of context.kv.range({ gte: keys.start('accepted'), lt: keys.end('accepted') })) {
     const height = asHeight(parseKey(key)?.number ?? 0);
@@ -283,11 +286,11 @@ async function readAccepted(context: ReaderContext, state: LogState): Promise<Re
     if (height <= state.head) continue;
 
     const { hash, view } = decodeAccepted(key, value);
-    const known = state.pending.get(height, hash);
+    const pendingBlock = state.pending.get(height, hash);
     const bytes = await readBlock(context, height, hash);
-    if (known === undefined || bytes === undefined) throw damaged(keys.header(height, hash), 'missing');
+    if (pendingBlock === undefined || bytes === undefined) throw damageError(keys.header(height, hash), 'missing');
 
-    state.pending.add(height, { ...known, body: bytes.body });
+    state.pending.add(height, { ...pendingBlock, body: bytes.body });
     out.push({ height, hash, view, bytes });
   }
   return out;
@@ -304,14 +307,14 @@ async function readChunks(kv: KeyValueStore, state: LogState, height: number): P
   const values = await kv.getMany(wanted.map(({ key }) => key));
   for (const [i, { chunk, key }] of wanted.entries()) {
     const value = values[i];
-    if (value === undefined) throw damaged(key, 'missing');
+    if (value === undefined) throw damageError(key, 'missing');
     out.set(chunk, verifyChecksum(key, value));
   }
   return out;
 }
 
 /** Returns the write batch that wrote the checkpoint at this height, or 0 if the journal no longer has it. */
-function writtenAt(journal: Journal, height: number): number {
+function checkpointSequence(journal: Journal, height: number): number {
   if (height === 0) return 0;
   return journal.latest.get(String.fromCharCode(...keys.checkpoint(height)))?.sequence ?? 0;
 }

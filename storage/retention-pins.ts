@@ -31,19 +31,19 @@ export class RetentionPins {
    * `log` has the heights of its last two stable checkpoints.
    */
   set(owner: PinOwner, height: number, log: { head: number; stable: number; previousStable: number }): void {
-    const pinned = this.heights(log.head);
+    const pinned = this.expireAndListHeights(log.head);
     if (height !== log.stable && height !== log.previousStable && !pinned.includes(height)) return;
     if (typeof owner === 'string' && !this.#pins.has(owner) && pinned.length >= PIN_LIMITS.pinsMax) return;
     if (height > 0) this.#pins.set(owner, { height, usedAt: this.#now() });
   }
 
   /** Notes a read of a block that the retention alone would not keep. Renews the pins below that block. */
-  read(height: number): void {
+  renewBelow(height: number): void {
     for (const pin of this.#pins.values()) if (pin.height < height) pin.usedAt = this.#now();
   }
 
   /** Returns the heights of the pinned checkpoints, and forgets the pins that have ended. */
-  heights(head: number): number[] {
+  expireAndListHeights(head: number): number[] {
     for (const [owner, { height, usedAt }] of this.#pins)
       if (this.#now() - usedAt > PIN_LIMITS.idleMsMax || head - height > PIN_LIMITS.blocksMax) this.#pins.delete(owner);
     return [...this.#pins.values()].map(({ height }) => height);

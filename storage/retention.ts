@@ -14,11 +14,11 @@
 // A plan names each key, because the RocksDB binding cannot delete a range.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { gapAt, without } from '../protocol/chain/gaps.ts';
+import { gapAt, gapsWithout } from '../protocol/chain/gaps.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
 import { bodyHashIn, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
-import { headersFrom } from './log-tree.ts';
+import { firstNeededHeader } from './log-tree.ts';
 import { keepsStateAt, type LogState, newestCheckpoint, oldestKeptCheckpoint } from './state.ts';
 
 /** Work per write batch, so that no write batch waits for a big deletion. */
@@ -36,7 +36,7 @@ export const journalEntriesMin = 256;
 export const journalEntriesMax = 16_384;
 
 /** [LOG-8] Returns the height below which blocks may be deleted. */
-export function lowestWanted(state: LogState, retainBlocks: number, keepsStable: boolean): number {
+export function lowestHeightToKeep(state: LogState, retainBlocks: number, keepsStable: boolean): number {
   const checkpoint = keepsStable ? state.stable : newestCheckpoint(state);
   return Math.max(state.bounds.lowest, Math.min(state.head - retainBlocks, checkpoint));
 }
@@ -45,7 +45,7 @@ export function lowestWanted(state: LogState, retainBlocks: number, keepsStable:
  * [LOG-3] Returns the sequence below which journal entries may be deleted. Keeps the floor and, up to the maximum, the
  * entries since the oldest kept checkpoint.
  */
-export function journalWanted(state: LogState, floorSequence: number): number {
+export function lowestSequenceToKeep(state: LogState, floorSequence: number): number {
   const newest = state.position.sequence + 1;
   const needed = Math.min(newest - journalEntriesMin + 1, oldestKeptCheckpoint(state).sequence);
   return Math.max(state.journalFirst, Math.min(Math.max(needed, newest - journalEntriesMax), floorSequence));
@@ -66,11 +66,11 @@ export async function planPurge(kv: KeyValueStore, state: LogState, target: numb
   const { bounds, sealed } = state;
 
   // A gap or a sealed range has nothing to delete, however long it is.
-  const keyless = [...bounds.gaps, ...sealed.undeleted.reduce(without, sealed.heights)];
+  const keyless = [...bounds.gaps, ...sealed.undeleted.reduce(gapsWithout, sealed.heights)];
   const from = Math.min(target, (gapAt(keyless, bounds.purged)?.to ?? bounds.purged - 1) + 1);
   const { to, deletes, bodyBytes } = await findBlockKeys(kv, from, Math.min(target, from + purgeHeightsMax));
 
-  deletes.push(...(await needlessForTree(kv, headersFrom(bounds.purged), headersFrom(to))));
+  deletes.push(...(await findObsoleteTreeKeys(kv, firstNeededHeader(bounds.purged), firstNeededHeader(to))));
   deletes.push(...(await findOutdatedCheckpoints(kv, state, to, [])));
   return { to, deletes, bodyBytes };
 }
@@ -86,13 +86,13 @@ export async function findBlockKeys(kv: KeyValueStore, from: number, limit: numb
   let to = from;
   if (from >= limit) return { to, deletes, headers, bodyBytes };
 
-  const lists = await kv.getMany(heightsOf(from, limit).map((height) => keys.bundles(height)));
+  const lists = await kv.getMany(heightsBetween(from, limit).map((height) => keys.bundles(height)));
   for (; to < limit && (to === from || deletes.length < purgeDeletesMax); to++) {
     deletes.push(keys.decided(to));
     const list = lists[to - from];
     if (list !== undefined) {
       deletes.push(keys.bundles(to));
-      const digests = undamaged(() => verifyChecksum(keys.bundles(to), list)) ?? new Uint8Array(0);
+      const digests = ignoreDamage(() => verifyChecksum(keys.bundles(to), list)) ?? new Uint8Array(0);
       for (let at = 0; at < digests.length; at += 32) deletes.push(keys.bundle(digests.subarray(at, at + 32)));
     }
   }
@@ -102,9 +102,9 @@ export async function findBlockKeys(kv: KeyValueStore, from: number, limit: numb
     if (parsed === undefined) continue;
     headers.push(key);
 
-    const record = undamaged(() => decodeHeaderRecord(key, value));
+    const record = ignoreDamage(() => decodeHeaderRecord(key, value));
     if (record !== undefined) deletes.push(keys.body(parsed.number, bodyHashIn(record.header)));
-    else deletes.push(...(await bodiesAt(kv, parsed.number)));
+    else deletes.push(...(await findBodyKeys(kv, parsed.number)));
     bodyBytes += record?.bodyBytes ?? 0;
   }
   return { to, deletes, headers, bodyBytes };
@@ -125,30 +125,30 @@ export async function findOutdatedCheckpoints(
 }
 
 /** Returns the keys of the headers in [from, to), and of the frontiers that no block above them needs. */
-async function needlessForTree(kv: KeyValueStore, from: number, to: number): Promise<readonly Bytes[]> {
-  const found: Bytes[] = [];
-  if (from === to) return found;
+async function findObsoleteTreeKeys(kv: KeyValueStore, from: number, to: number): Promise<readonly Bytes[]> {
+  const obsoleteKeys: Bytes[] = [];
+  if (from === to) return obsoleteKeys;
   for (const [gte, lt] of [
     [keys.at('header', from), keys.at('header', to)],
     [keys.start('tree'), keys.tree(to - 1)],
   ] as const)
-    for await (const { key } of kv.range({ gte, lt, values: false })) found.push(key);
-  return found;
+    for await (const { key } of kv.range({ gte, lt, values: false })) obsoleteKeys.push(key);
+  return obsoleteKeys;
 }
 
 /** Returns the keys of all bodies at this height. Needed if a damaged header cannot give the body hash. */
-async function bodiesAt(kv: KeyValueStore, height: number): Promise<readonly Bytes[]> {
-  const found: Bytes[] = [];
+async function findBodyKeys(kv: KeyValueStore, height: number): Promise<readonly Bytes[]> {
+  const bodyKeys: Bytes[] = [];
   const range = { gte: keys.at('body', height), lt: keys.at('body', height + 1), values: false };
-  for await (const { key } of kv.range(range)) found.push(key);
-  return found;
+  for await (const { key } of kv.range(range)) bodyKeys.push(key);
+  return bodyKeys;
 }
 
-function heightsOf(from: number, to: number): readonly number[] {
+function heightsBetween(from: number, to: number): readonly number[] {
   return Array.from({ length: Math.max(0, to - from) }, (_, i) => from + i);
 }
 
-function undamaged<T>(read: () => T): T | undefined {
+function ignoreDamage<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {

@@ -16,7 +16,7 @@ import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
-import { reasonOf } from './errors.ts';
+import { errorMessageOf } from './errors.ts';
 import { hashBinary, ORIGINAL_SHA256, PATCHED_SHA256 } from './rocks-patch.ts';
 
 const PUBLISHED_SHA256 = [
@@ -61,7 +61,7 @@ export async function tryLoadRocks({ testedOnly }: { readonly testedOnly: boolea
     loadedBinary = binary;
     return undefined;
   } catch (error) {
-    return reasonOf(error);
+    return errorMessageOf(error);
   }
 }
 

@@ -7,8 +7,8 @@
 import type { RocksDatabase } from 'rocksdb';
 import type { Bytes } from '../crypto/bytes.ts';
 import { type Binding, EngineStore } from './engine-store.ts';
-import { reasonOf } from './errors.ts';
-import { makeDirectory, openError } from './files.ts';
+import { errorMessageOf } from './errors.ts';
+import { makeDirectory, toOpenError } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { keys } from './layout.ts';
 import { MEMORY_BUDGET } from './memory-budget.ts';
@@ -35,17 +35,18 @@ export async function openRocks(directory: string): Promise<KeyValueStore> {
   const db = rocksdb(directory);
 
   try {
-    await called((done) => db.open({ ...openOptions, maxOpenFiles: engineFilesMax() }, done));
+    await awaitCallback((done) => db.open({ ...openOptions, maxOpenFiles: engineFilesMax() }, done));
   } catch (error) {
-    throw openError(directory, error, /lock (file|hold)/i.test(reasonOf(error)));
+    throw toOpenError(directory, error, /lock (file|hold)/i.test(errorMessageOf(error)));
   }
 
-  return new EngineStore(bindingOf(db), directory);
+  return new EngineStore(createBinding(db), directory);
 }
 
-const bindingOf = (db: RocksDatabase): Binding => ({
+const createBinding = (db: RocksDatabase): Binding => ({
   name: 'rocksdb',
-  getMany: (keys) => called<(Buffer | undefined)[]>((done) => db.getMany(keys.map(asBuffer), { asBuffer: true }, done)),
+  getMany: (keys) =>
+    awaitCallback<(Buffer | undefined)[]>((done) => db.getMany(keys.map(asBuffer), { asBuffer: true }, done)),
   write(ops) {
     // Measured at 500 small puts, a chained batch takes a third of the main-thread time of `batch(array)`.
     const batch = db.batch();
@@ -53,22 +54,23 @@ const bindingOf = (db: RocksDatabase): Binding => ({
       if (op.type === 'put') batch.put(asBuffer(op.key), asBuffer(op.value));
       else batch.del(asBuffer(op.key));
     }
-    return called((done) => batch.write({ sync: true }, done));
+    return awaitCallback((done) => batch.write({ sync: true }, done));
   },
   iterator(range) {
     const gte = asBuffer(range.gte);
     const lt = asBuffer(range.lt);
     const iterator = db.iterator({ ...range, gte, lt, keyAsBuffer: true, valueAsBuffer: true, fillCache: false });
     return {
-      next: () => called((done) => iterator.next((error, key, value) => done(error, key && [key, value]))),
-      close: () => called((done) => iterator.end(done)),
+      next: () => awaitCallback((done) => iterator.next((error, key, value) => done(error, key && [key, value]))),
+      close: () => awaitCallback((done) => iterator.end(done)),
     };
   },
-  reclaim: (gte, lt) => called((done) => db.compactRange(asBuffer(gte), asBuffer(lt), done)),
+  reclaim: (gte, lt) => awaitCallback((done) => db.compactRange(asBuffer(gte), asBuffer(lt), done)),
   listTables: () => db.getProperty('rocksdb.sstables'),
   // RocksDB flushes only if the range has a key in memory, and every write batch has a journal entry.
-  flush: () => called((done) => db.compactRange(asBuffer(keys.start('journal')), asBuffer(keys.end('journal')), done)),
-  close: () => called((done) => db.close(done)),
+  flush: () =>
+    awaitCallback((done) => db.compactRange(asBuffer(keys.start('journal')), asBuffer(keys.end('journal')), done)),
+  close: () => awaitCallback((done) => db.close(done)),
 });
 
 /** Returns a view of the same memory. The binding copies it into its write batch before the call returns. */
@@ -76,7 +78,9 @@ function asBuffer(bytes: Bytes): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-function called<T = void>(start: (done: (error: Error | null | undefined, result?: T) => void) => void): Promise<T> {
+function awaitCallback<T = void>(
+  start: (done: (error: Error | null | undefined, result?: T) => void) => void,
+): Promise<T> {
   return new Promise((resolve, reject) => {
     start((error, result) => {
       if (error) reject(error);

@@ -70,7 +70,7 @@ export const keepsStateAt = (state: LogState, height: number, pinned: readonly n
   height >= oldestKeptCheckpoint(state).height || [state.stable, state.previousStable, ...pinned].includes(height);
 
 /** Moves the versions that no kept or `pinned` checkpoint needs to the garbage. */
-export function retireChunks(state: LogState, pinned: readonly number[] = []): void {
+export function markObsoleteChunks(state: LogState, pinned: readonly number[] = []): void {
   const oldest = oldestKeptCheckpoint(state).height;
   const older = [state.stable, state.previousStable, ...pinned];
 
@@ -78,14 +78,14 @@ export function retireChunks(state: LogState, pinned: readonly number[] = []): v
     let keepFrom = 0;
     for (let i = 0; i < versions.length; i++) if (versions[i]! <= oldest) keepFrom = i;
     const needed = older.map((at) => versions.findLastIndex((height) => height <= at));
-    const kept = versions.filter(
+    const keptVersions = versions.filter(
       (height, i) => (i >= keepFrom || needed.includes(i)) && height >= state.bounds.chunkFloor,
     );
-    if (kept.length === versions.length) continue;
+    if (keptVersions.length === versions.length) continue;
 
-    for (const height of versions) if (!kept.includes(height)) state.chunkGarbage.push({ chunk, height });
-    if (kept.length === 0) state.chunkVersions.delete(chunk);
-    else state.chunkVersions.set(chunk, kept);
+    for (const height of versions) if (!keptVersions.includes(height)) state.chunkGarbage.push({ chunk, height });
+    if (keptVersions.length === 0) state.chunkVersions.delete(chunk);
+    else state.chunkVersions.set(chunk, keptVersions);
   }
 }
 

@@ -8,7 +8,7 @@ import { transactionHashHex } from '../../daemon/app/contract/skips.ts';
 import { CheckedTable } from './checked-table.ts';
 import { OutcomeRows } from './outcome-rows.ts';
 import type { Database } from './sqlite.ts';
-import { entryOf, type Occurrence, TransactionIndex } from './transaction-index.ts';
+import { encodeIndexEntry, type Occurrence, TransactionIndex } from './transaction-index.ts';
 
 /** Each block drops the rows of at most this many old blocks. */
 const DROPPED_BLOCKS_MAX = 16;
@@ -38,14 +38,20 @@ export class Archive {
    * Stores a block's results, and the positions of its transactions. Drops those of blocks below `lowest`.
    * @param first the number of the block's first outcome
    */
-  note(block: OrderedBlock, results: readonly Result[], outcomes: readonly OutcomeLine[], first: number, lowest = 0) {
+  recordBlock(
+    block: OrderedBlock,
+    results: readonly Result[],
+    outcomes: readonly OutcomeLine[],
+    first: number,
+    lowest = 0,
+  ) {
     const { height, transactions } = block;
     const entries: string[] = [];
     outcomes.forEach(({ position, hash }, offset) => {
-      if (position !== undefined) entries[position] = entryOf(hash!, true, height, position, first + offset);
+      if (position !== undefined) entries[position] = encodeIndexEntry(hash!, true, height, position, first + offset);
     });
     results.forEach((result, position) => {
-      entries[position] ??= entryOf(
+      entries[position] ??= encodeIndexEntry(
         transactionHashHex(transactions[position]!),
         result === 'applied',
         height,
@@ -61,45 +67,48 @@ export class Archive {
     const start = Math.min(lowest, height, this.blocks.start + DROPPED_BLOCKS_MAX);
     if (start <= this.blocks.start) return;
     this.blocks.start = start;
-    this.#results.drop(0, start);
-    this.outcomes.dropBelow(this.#block(start)!.first);
+    this.#results.deleteRange(0, start);
+    this.outcomes.dropBelow(this.#readBlockResults(start)!.first);
   }
 
   /** Stores and indexes the true outcomes of a batch. `height` and `head` are those of the present state. */
-  fill(batch: string | null, head: string, height: number, lowest: number): void {
+  backfillOutcomes(batch: string | null, head: string, height: number, lowest: number): void {
     const entries = this.outcomes
-      .fill(batch, head, lowest)
-      .flatMap((each) => (each.transaction ? entryOf(each.transaction, true, each.height, -1, each.number) : []));
+      .backfill(batch, head, lowest)
+      .flatMap((each) =>
+        each.transaction ? encodeIndexEntry(each.transaction, true, each.height, -1, each.number) : [],
+      );
     this.index.add(height, entries, lowest);
   }
 
   /** Returns a JSON list, with 0 or the code of the refusal for each transaction. */
-  results(height: number): string | undefined {
-    return this.#block(height)?.codes;
+  resultCodesAt(height: number): string | undefined {
+    return this.#readBlockResults(height)?.codes;
   }
 
   /**
    * Returns the number of the last outcome before this block, or of the block's first if no earlier one is kept.
    * Undefined if the block's results are not kept.
    */
-  before(height: number): number | undefined {
-    const first = this.firstOf(height);
+  lastOutcomeBefore(height: number): number | undefined {
+    const first = this.firstOutcomeOf(height);
     return first !== undefined && first > this.outcomes.extent.oldest ? first - 1 : first;
   }
 
   /** Returns the number of the block's first outcome. Undefined if the block's results are not kept. */
-  firstOf(height: number): number | undefined {
-    return this.#block(height)?.first;
+  firstOutcomeOf(height: number): number | undefined {
+    return this.#readBlockResults(height)?.first;
   }
 
   /** Returns where the transaction with this hash was executed. Undefined if it is unknown, or was dropped. */
-  find(hash: string): Occurrence | undefined {
-    const found = this.index.find(hash);
-    if (found?.number !== undefined) return found.number >= this.outcomes.extent.oldest ? found : undefined;
-    return found && found.height >= this.blocks.start ? found : undefined;
+  findTransaction(hash: string): Occurrence | undefined {
+    const occurrence = this.index.find(hash);
+    if (occurrence?.number !== undefined)
+      return occurrence.number >= this.outcomes.extent.oldest ? occurrence : undefined;
+    return occurrence && occurrence.height >= this.blocks.start ? occurrence : undefined;
   }
 
-  #block(height: number) {
+  #readBlockResults(height: number) {
     if (!Number.isInteger(height) || height < this.blocks.start || height >= this.blocks.end) return undefined;
     const [first, codes] = this.#results.get(height).split('\n');
     return { first: Number(first), codes };

@@ -2,7 +2,7 @@
 // SQLite has no checksums of its own. This one covers the row's number too, so no row can pose as another.
 
 import { crc32 } from 'node:zlib';
-import { bytesIn, type Database, demandSound, statementsOf, textIn } from './sqlite.ts';
+import { assertUndamaged, columnToBytes, columnToText, type Database, prepareStatements } from './sqlite.ts';
 
 export interface Row {
   readonly id: number;
@@ -11,10 +11,10 @@ export interface Row {
 }
 
 const COLUMNS = 'id, CAST(sum AS REAL) AS sum, CAST(text AS BLOB) AS text';
-const sumOf = (id: number, text: string | Uint8Array): number => crc32(String(id), crc32(text));
+const checksumOf = (id: number, text: string | Uint8Array): number => crc32(String(id), crc32(text));
 
-function rowOf({ id, sum, text }: Record<string, unknown>): Row {
-  return { id: Number(id), text: sumOf(Number(id), bytesIn(text)) === sum ? textIn(text) : undefined };
+function decodeRow({ id, sum, text }: Record<string, unknown>): Row {
+  return { id: Number(id), text: checksumOf(Number(id), columnToBytes(text)) === sum ? columnToText(text) : undefined };
 }
 
 export class CheckedTable {
@@ -24,7 +24,7 @@ export class CheckedTable {
   constructor(database: Database, name: string) {
     database.exec(`CREATE TABLE IF NOT EXISTS ${name} (id INTEGER PRIMARY KEY, sum INTEGER, text TEXT)`);
     this.#name = name;
-    this.#sql = statementsOf(database, {
+    this.#sql = prepareStatements(database, {
       put: `INSERT OR REPLACE INTO ${name} VALUES (?, ?, ?)`,
       down: `SELECT ${COLUMNS} FROM ${name} WHERE id <= ? ORDER BY id DESC LIMIT 1`,
       up: `SELECT ${COLUMNS} FROM ${name} WHERE id >= ? ORDER BY id LIMIT ?`,
@@ -33,34 +33,34 @@ export class CheckedTable {
   }
 
   put(id: number, text: string): void {
-    this.#sql.put.run(id, sumOf(id, text), text);
+    this.#sql.put.run(id, checksumOf(id, text), text);
   }
 
   /** Deletes the rows from `start` up to, but without, `end`. */
-  drop(start = 0, end = Number.MAX_SAFE_INTEGER): void {
+  deleteRange(start = 0, end = Number.MAX_SAFE_INTEGER): void {
     this.#sql.drop.run(start, end);
   }
 
-  atOrBelow(id: number): Row | undefined {
-    return this.#sql.down.all(id).map(rowOf)[0];
+  rowAtOrBelow(id: number): Row | undefined {
+    return this.#sql.down.all(id).map(decodeRow)[0];
   }
 
-  atOrAbove(id: number): Row | undefined {
-    return this.#sql.up.all(id, 1).map(rowOf)[0];
+  rowAtOrAbove(id: number): Row | undefined {
+    return this.#sql.up.all(id, 1).map(decodeRow)[0];
   }
 
   /** Returns the text of a row that must exist. @throws ClientError state-damaged */
   get(id: number): string {
-    const row = this.atOrBelow(id);
-    demandSound(row?.id === id && row.text !== undefined, `row ${id} of ${this.#name}`);
+    const row = this.rowAtOrBelow(id);
+    assertUndamaged(row?.id === id && row.text !== undefined, `row ${id} of ${this.#name}`);
     return row.text;
   }
 
   /** Returns the rows from `start` on, whose numbers must be consecutive. @throws ClientError state-damaged */
-  read(start = 0, limit = -1): { id: number; text: string }[] {
-    const rows = this.#sql.up.all(start, limit).map(rowOf);
+  readRows(start = 0, limit = -1): { id: number; text: string }[] {
+    const rows = this.#sql.up.all(start, limit).map(decodeRow);
     return rows.map(({ id, text }, at) => {
-      demandSound(id >= start && id === rows[0]!.id + at && text !== undefined, `row ${id} of ${this.#name}`);
+      assertUndamaged(id >= start && id === rows[0]!.id + at && text !== undefined, `row ${id} of ${this.#name}`);
       return { id, text };
     });
   }

@@ -12,7 +12,7 @@
 // A leaf names the next key, so each key travels twice. The keys are compressed to make up for that.
 
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
-import { followLeaves, leafOf, textHash } from '../../client/ledger/merkle-map.ts';
+import { encodeLeaf, textHash, verifyNextLeaves } from '../../client/ledger/merkle-map.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 
@@ -22,21 +22,21 @@ export const CHUNK_WEIGHT = 256 << 10;
 const PATH_CHARS = 44;
 const HEADER_BYTES = 12;
 
-/** The key as JSON, the result of `linkTo` for the next key, and the value. */
+/** The key as JSON, the result of `encodeNextKeyLink` for the next key, and the value. */
 export type ChunkEntry = readonly [name: string, link: string, text: string];
 
 /** Returns an upper bound of the bytes that an entry takes in a chunk. No entry weighs as much as a chunk. */
-export const weightOf = (name: string, text: string | undefined | null): number =>
+export const entryWeight = (name: string, text: string | undefined | null): number =>
   typeof text === 'string' ? Buffer.byteLength(name) + Buffer.byteLength(text) + PATH_CHARS + 4 : 0;
 
-export const endsChunk = (weightBefore: number, weight: number): boolean =>
+export const crossesChunkBoundary = (weightBefore: number, weight: number): boolean =>
   Math.floor(weight / CHUNK_WEIGHT) > Math.floor(weightBefore / CHUNK_WEIGHT);
 
 /** Returns the next key as JSON, or its path if that is shorter. The last key has an empty link. */
-export const linkTo = (name = ''): string =>
+export const encodeNextKeyLink = (name = ''): string =>
   Buffer.byteLength(name) > PATH_CHARS ? Buffer.from(textHash(name)).toString('base64') : name;
 
-const pathIn = (link: string): Bytes => (link.startsWith('"') ? textHash(link) : Buffer.from(link, 'base64'));
+const treePathOfLink = (link: string): Bytes => (link.startsWith('"') ? textHash(link) : Buffer.from(link, 'base64'));
 
 /** @param weight of these entries and all earlier ones */
 export function encodeChunk(entries: readonly ChunkEntry[], weight: number, proof: Bytes): Bytes {
@@ -48,7 +48,7 @@ export function encodeChunk(entries: readonly ChunkEntry[], weight: number, proo
   return Buffer.concat([header, proof, keys, Buffer.from(entries.map(([, , text]) => text).join('\n'))]);
 }
 
-function partsOf(chunk: Bytes) {
+function splitChunk(chunk: Bytes) {
   const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
   const keysAt = HEADER_BYTES + bytes.readUInt16BE(6);
   const textsAt = keysAt + bytes.readUInt32BE(8);
@@ -63,7 +63,7 @@ function partsOf(chunk: Bytes) {
 
 /** Returns what a chunk claims, without any check of its proof. Throws if the chunk is malformed or padded. */
 export function decodeChunk(chunk: Bytes) {
-  const { weight, proof, keys, texts } = partsOf(chunk);
+  const { weight, proof, keys, texts } = splitChunk(chunk);
   const inflated = inflateRawSync(keys, { maxOutputLength: 2 * CHUNK_WEIGHT });
   const [lines, values] = [inflated, texts].map((bytes) => decodeUtf8(bytes)?.split('\n', CHUNK_WEIGHT / PATH_CHARS));
   if (!lines || lines.length !== values?.length || keys.length > inflated.length + 1_024)
@@ -73,25 +73,25 @@ export function decodeChunk(chunk: Bytes) {
     const tab = line.indexOf('\t');
     return [line.slice(0, tab), line.slice(tab + 1), values[at]!];
   });
-  const leaves = entries.map(([name, link, text]) => leafOf(textHash(name), text, pathIn(link)));
+  const leaves = entries.map(([name, link, text]) => encodeLeaf(textHash(name), text, treePathOfLink(link)));
   return { weight, proof, entries, leaves };
 }
 
 /** Implements `Snapshots.verify` for the map with this root. Never throws. */
 export function verifyChunk(root: Bytes, chunk: Bytes, previous: Bytes | null): 'more' | 'last' | 'wrong' {
   try {
-    const before = previous && partsOf(previous);
+    const before = previous && splitChunk(previous);
     const { weight, proof, entries, leaves } = decodeChunk(chunk);
 
     const start = before?.weight ?? 0;
     let sum = start;
     for (const [name, link, text] of entries) {
-      if (endsChunk(start, sum) || link.length > PATH_CHARS) return 'wrong';
-      sum += weightOf(name, text);
+      if (crossesChunkBoundary(start, sum) || link.length > PATH_CHARS) return 'wrong';
+      sum += entryWeight(name, text);
     }
 
-    const verdict = followLeaves(root, before?.proof, leaves, proof);
-    return sum === weight && (verdict === 'last' || endsChunk(start, sum)) ? verdict : 'wrong';
+    const verdict = verifyNextLeaves(root, before?.proof, leaves, proof);
+    return sum === weight && (verdict === 'last' || crossesChunkBoundary(start, sum)) ? verdict : 'wrong';
   } catch {
     return 'wrong';
   }

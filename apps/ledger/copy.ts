@@ -12,9 +12,24 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { provePath, textHash } from '../../client/ledger/merkle-map.ts';
 import { LOG_KEY } from '../../client/ledger/outcome-log.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { CHUNK_WEIGHT, type ChunkEntry, encodeChunk, endsChunk, linkTo, verifyChunk, weightOf } from './chunk.ts';
-import { bytesIn, type Database, demandSound, openChecked, statementsOf, textIn } from './sqlite.ts';
-import { columnOf, ITEM, keyIn, parseLine, queries } from './stored-map.ts';
+import {
+  CHUNK_WEIGHT,
+  type ChunkEntry,
+  crossesChunkBoundary,
+  encodeChunk,
+  encodeNextKeyLink,
+  entryWeight,
+  verifyChunk,
+} from './chunk.ts';
+import {
+  assertUndamaged,
+  columnToBytes,
+  columnToText,
+  type Database,
+  openCheckedDatabase,
+  prepareStatements,
+} from './sqlite.ts';
+import { columnToKey, ITEM, keyToColumn, parseJournalLine, queries } from './stored-map.ts';
 
 const ROWS_AT_ONCE = 256;
 /** A longer value stays out of its pile, and the second pass reads it again. */
@@ -23,7 +38,7 @@ const PILED_CHARS_MAX = 128;
 const TURN_MS = { min: 2, max: 50, share: 1 / 4 };
 
 /** Numbered records in a file that has no name, and so vanishes with this process. */
-class Scratch {
+class ScratchFile {
   readonly #fd: number;
   readonly #offsets = [0];
 
@@ -37,7 +52,7 @@ class Scratch {
   }
 
   /** Returns the record's number. */
-  add(record: Bytes): number {
+  append(record: Bytes): number {
     writeFileSync(this.#fd, record);
     return this.#offsets.push(this.#offsets.at(-1)! + record.length) - 2;
   }
@@ -55,37 +70,37 @@ class Scratch {
   }
 }
 
-export class StateCopy {
+export class SnapshotWriter {
   /** The last chunk is empty if the last entry has ended the chunk before it. */
   readonly chunks: number;
-  readonly #written: Scratch;
+  readonly #chunkFile: ScratchFile;
   #isWriting = true;
   #error: unknown;
 
   constructor(file: string, hash: Bytes, weight: number) {
     this.chunks = Math.ceil(weight / CHUNK_WEIGHT);
-    this.#written = new Scratch(`${file}.copy`);
-    void this.#inTurns(this.#write(file, hash, weight))
+    this.#chunkFile = new ScratchFile(`${file}.copy`);
+    void this.#runInTimeSlices(this.#writeChunks(file, hash, weight))
       .catch((error) => (this.#error = error))
       .then(() => (this.#isWriting = false));
   }
 
-  isReady(index: number): boolean {
-    return !this.#isWriting || index < Math.min(this.#written.length, this.chunks - 1);
+  isChunkReady(index: number): boolean {
+    return !this.#isWriting || index < Math.min(this.#chunkFile.length, this.chunks - 1);
   }
 
-  async chunk(index: number): Promise<Bytes> {
-    while (!this.isReady(index)) await nextTurn();
+  async readChunk(index: number): Promise<Bytes> {
+    while (!this.isChunkReady(index)) await nextTurn();
     if (this.#error !== undefined) throw this.#error;
-    return this.#written.read(index);
+    return this.#chunkFile.read(index);
   }
 
   close(): void {
     this.#isWriting = false;
-    this.#written.close();
+    this.#chunkFile.close();
   }
 
-  async #inTurns(steps: Iterable<void>): Promise<void> {
+  async #runInTimeSlices(steps: Iterable<void>): Promise<void> {
     let until = 0;
     for (const _ of steps) {
       const pausedAt = performance.now();
@@ -97,36 +112,36 @@ export class StateCopy {
     }
   }
 
-  *#write(file: string, root: Bytes, total: number): Generator<void> {
-    const view = openChecked(file);
-    const scratch = new Scratch(`${file}.copy`);
+  *#writeChunks(file: string, root: Bytes, total: number): Generator<void> {
+    const view = openCheckedDatabase(file);
+    const scratch = new ScratchFile(`${file}.copy`);
     try {
       // The first read fixes the view, before the constructor returns.
       view.exec('BEGIN');
-      const { get, getPage } = statementsOf(view, queries);
-      const tree = { get: (id: number) => bytesIn(getPage.all(id)[0]?.page), set: () => {} };
+      const { get, getPage } = prepareStatements(view, queries);
+      const tree = { get: (id: number) => columnToBytes(getPage.all(id)[0]?.page), set: () => {} };
 
       const entries: ChunkEntry[] = [];
       let previous: Bytes | null = null;
       let weight = 0;
-      for (const pile of yield* deal(view, scratch, total))
+      for (const pile of yield* partitionEntries(view, scratch, total))
         for (const line of pile.flatMap((index) => scratch.read(index).toString().split('\n')).sort()) {
           const [, name = '', link = '', piled] = line.split('\t');
-          const text = piled || textIn(get.all(columnOf(parseLine(name)[0]))[0]?.text);
+          const text = piled || columnToText(get.all(keyToColumn(parseJournalLine(name)[0]))[0]?.text);
           const before = weight;
-          weight += weightOf(name, text);
+          weight += entryWeight(name, text);
           entries.push([name, link, text]);
-          if (weight < total && !endsChunk(before, weight)) continue;
+          if (weight < total && !crossesChunkBoundary(before, weight)) continue;
 
           const chunk = encodeChunk(entries.splice(0), weight, provePath(tree, textHash(name)));
           yield;
-          demandSound(verifyChunk(root, chunk, previous) === (weight < total ? 'more' : 'last'), 'the entries');
-          this.#written.add(chunk);
+          assertUndamaged(verifyChunk(root, chunk, previous) === (weight < total ? 'more' : 'last'), 'the entries');
+          this.#chunkFile.append(chunk);
           previous = chunk;
           yield;
         }
 
-      demandSound(weight === total, 'the entries');
+      assertUndamaged(weight === total, 'the entries');
     } finally {
       scratch.close();
       view.exec('ROLLBACK');
@@ -136,31 +151,31 @@ export class StateCopy {
 }
 
 /** Writes a line for each entry, which begins with its path in hex. Returns the numbers of each pile's records. */
-function* deal(view: Database, scratch: Scratch, total: number): Generator<void, number[][]> {
+function* partitionEntries(view: Database, scratch: ScratchFile, total: number): Generator<void, number[][]> {
   const piles = Array.from({ length: 256 }, () => ({ lines: [] as string[], records: [] as number[] }));
-  const store = (lines: string[]) => scratch.add(Buffer.from(lines.splice(0).join('\n')));
+  const spillToDisk = (lines: string[]) => scratch.append(Buffer.from(lines.splice(0).join('\n')));
 
   // Downwards, each entry comes after the one that it links to. Every column sorts before `t`.
   const below = view.prepare(`SELECT ${ITEM} FROM items WHERE key < ? ORDER BY key DESC LIMIT ${ROWS_AT_ONCE}`);
   let following: string | undefined;
   let weight = 0;
-  for (let rows = below.all('t'); rows.length > 0; rows = below.all(textIn(rows.at(-1)!.name))) {
+  for (let rows = below.all('t'); rows.length > 0; rows = below.all(columnToText(rows.at(-1)!.name))) {
     for (const row of rows) {
-      const key = keyIn(textIn(row.name));
+      const key = columnToKey(columnToText(row.name));
       const name = JSON.stringify(key);
-      const text = textIn(row.text);
-      weight += weightOf(name, text);
-      demandSound(weight <= total && !text.includes('\n'), 'the entries');
+      const text = columnToText(row.text);
+      weight += entryWeight(name, text);
+      assertUndamaged(weight <= total && !text.includes('\n'), 'the entries');
 
       const path = Buffer.from(textHash(name));
       const { lines, records } = piles[path[0]!]!;
-      const link = key === LOG_KEY ? '' : linkTo(following);
+      const link = key === LOG_KEY ? '' : encodeNextKeyLink(following);
       lines.push([path.toString('hex'), name, link, text.length > PILED_CHARS_MAX ? '' : text].join('\t'));
-      if (lines.length === ROWS_AT_ONCE) records.push(store(lines));
+      if (lines.length === ROWS_AT_ONCE) records.push(spillToDisk(lines));
       following = name;
     }
     yield;
   }
 
-  return piles.map(({ lines, records }) => (lines.length > 0 ? [...records, store(lines)] : records));
+  return piles.map(({ lines, records }) => (lines.length > 0 ? [...records, spillToDisk(lines)] : records));
 }

@@ -5,7 +5,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { AppNode } from '../../daemon/app/contract/application.ts';
 
-const LOOK_MS = 50;
+const POLL_MS = 50;
 
 /** Add this to the time of an empty block. Members then tick at different moments, and the first tick serves all. */
 export const IDLE_LAG_MS = 700 * Math.random();
@@ -29,8 +29,8 @@ export function quorumTime(node: AppNode): number | null {
 export async function keepTime(node: AppNode, now: () => { height: number; dueAt: number }): Promise<never> {
   for (let ticked = 0; ; ) {
     const { height, dueAt } = now();
-    const ms = height < ticked ? LOOK_MS : dueAt - (quorumTime(node) ?? 0);
+    const ms = height < ticked ? POLL_MS : dueAt - (quorumTime(node) ?? 0);
     if (ms < 0) ticked = await node.tick().catch(() => pause(1_000, 0));
-    await pause(ms < 0 ? 2 * LOOK_MS : Math.min(ms + 2, LOOK_MS));
+    await pause(ms < 0 ? 2 * POLL_MS : Math.min(ms + 2, POLL_MS));
   }
 }

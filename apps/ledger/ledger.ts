@@ -34,12 +34,12 @@
 // used-ids.ts keeps the ids, and signature-threads.ts checks signatures on the other cores.
 // copy.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit test.
 
-import { findUse, idName, recordOf } from '../../client/ledger/id-bucket.ts';
+import { encodeIdUse, findIdUse, hashSignerAndId } from '../../client/ledger/id-bucket.ts';
 import {
   bodyHashOf,
-  envelopeIn,
   isSameEnvelope,
-  readChecked,
+  parseSignedTransaction,
+  parseUserEnvelope,
   readSigned,
   type Signed,
 } from '../../client/ledger/user-transaction.ts';
@@ -54,15 +54,15 @@ import type {
   TracedStep,
 } from '../../daemon/app/contract/application.ts';
 import { SKIPPED, transactionHashHex, withoutSkipped } from '../../daemon/app/contract/skips.ts';
-import { APP_FAILURES, LEDGER_LIMITS, refusalFor } from '../../daemon/app/contract/values.ts';
-import { isId, isSpan, LIFETIME_MS } from '../../keys/user-key.ts';
+import { APP_FAILURES, LEDGER_LIMITS, refusalCodeForLimit } from '../../daemon/app/contract/values.ts';
+import { hasValidLifetime, isValidTransactionId, LIFETIME_MS } from '../../keys/user-key.ts';
 import type { OutcomeLine } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
-import { checkSignatures } from './signature-threads.ts';
-import { checkedText, State, TIMERS } from './state.ts';
-import { misused, type StateContext, Store } from './store.ts';
-import { bucketOf, storeBucket, sweepIds, withoutDue } from './used-ids.ts';
-import { flawOf, isLocalFault, TOO_DEEP } from './values.ts';
+import { startSignatureChecks } from './signature-threads.ts';
+import { State, stringifyWithinLimit, TIMER_KEY_PREFIX } from './state.ts';
+import { misuseError, type StateContext, Store } from './store.ts';
+import { loadIdBucket, storeBucket, sweepExpiredIds, withoutExpiredIds } from './used-ids.ts';
+import { findJsonProblem, isLocalFault, TOO_DEEP } from './values.ts';
 
 /** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
 // biome-ignore lint/suspicious/noConfusingVoidType: a method may end without `return`
@@ -70,7 +70,7 @@ export type Effect<Value = unknown, Event = unknown> = void | 'applied' | Refusa
 type Applied<Value, Event> = { readonly value?: Value; readonly events?: readonly Event[] };
 
 /** A refusal, or the JSON object with the value and the events. */
-type Judged = Refusal | string;
+type EncodedEffect = Refusal | string;
 
 /** A transaction of a block, with its position among all that synod has given. */
 type Entry = { readonly transaction: Bytes; readonly position: number; readonly isSkipped: boolean };
@@ -84,13 +84,13 @@ interface Execution {
   readonly first: number;
   readonly keptUntil: number;
   /** Says whether the signature at a position is valid. Undefined if the ledger has its own `read`. */
-  readonly isValid: ((position: number) => boolean) | undefined;
+  readonly isSignatureValid: ((position: number) => boolean) | undefined;
 }
 
 const DAY_MS = 86_400_000;
 const TIME_DIGITS = 16;
-const NAME_AT = TIMERS.length + TIME_DIGITS + 1;
-const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT - 1));
+const NAME_AT = TIMER_KEY_PREFIX.length + TIME_DIGITS + 1;
+const dueTimeOf = (key: string): number => Number(key.slice(TIMER_KEY_PREFIX.length, NAME_AT - 1));
 
 /**
  * The base class of a ledger. Write `apply`, and perhaps `init`, `begin` and `timer`. No method may be async.
@@ -169,11 +169,11 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
    *   `timer`, or no block and no `init` is running.
    */
   schedule(name: string, time: number): void {
-    const key = `${TIMERS}${String(time).padStart(TIME_DIGITS, '0')}/${name}`;
+    const key = `${TIMER_KEY_PREFIX}${String(time).padStart(TIME_DIGITS, '0')}/${name}`;
     if (typeof name !== 'string' || !Number.isSafeInteger(time) || time < 0)
-      throw misused('schedule a name for a whole number of milliseconds');
-    if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.pass('keyChars');
-    if (this.timer === undefined) throw misused('write the method timer');
+      throw misuseError('schedule a name for a whole number of milliseconds');
+    if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.recordExceededLimit('keyChars');
+    if (this.timer === undefined) throw misuseError('write the method timer');
     this.#store.write(key, 'true');
   }
 
@@ -187,10 +187,10 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     store.hook = 'init';
     const opened = store.open(chain, () => {
       storeBucket(store.parts.map, { prefix: '', since: 0, records: [] });
-      store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}')));
+      store.runStep('init', () => this.init?.(JSON.parse(chain.settings ?? '{}')));
     });
 
-    this.#lookAhead();
+    this.#updateNextDueTime();
     if (chain.node !== undefined && this.timer !== undefined)
       void keepTime(chain.node, () => ({ height: store.height, dueAt: this.#dueAt + IDLE_LAG_MS }));
     return opened;
@@ -205,25 +205,31 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   execute(block: OrderedBlock): Executed {
     const { kept, isSkipped } = withoutSkipped(block);
     const usesDefaultRead = this.read === Ledger.prototype.read;
-    const isValid = usesDefaultRead ? checkSignatures(block.transactions, this.state.chainId) : undefined;
+    const isValid = usesDefaultRead ? startSignatureChecks(block.transactions, this.state.chainId) : undefined;
     this.#timerThrew = false;
 
-    const executed = this.#store.execute(block, (outcomes, first) => {
-      const execution = { block: kept, outcomes, first, keptUntil: this.#keptUntil(kept), isValid };
-      sweepIds(this.#store.parts.map, block);
+    const executed = this.#store.executeBlock(block, (outcomes, first) => {
+      const execution = {
+        block: kept,
+        outcomes,
+        first,
+        keptUntil: this.#idRetentionEnd(kept),
+        isSignatureValid: isValid,
+      };
+      sweepExpiredIds(this.#store.parts.map, block);
 
-      this.#begin(kept, outcomes);
+      this.#runBeginHook(kept, outcomes);
       this.#store.hook = null;
-      for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
-        if (timeIn(key) <= block.time) this.#runTimer(key, kept, outcomes);
+      for (const key of this.#earliestTimerKeys(LEDGER_LIMITS.timersPerBlock))
+        if (dueTimeOf(key) <= block.time) this.#runTimer(key, kept, outcomes);
 
       return block.transactions.map((transaction, position) => {
         const entry = { transaction, position, isSkipped: isSkipped[position] === true };
-        return this.#store.step(position, (traced) => this.#transact(entry, execution, traced));
+        return this.#store.runStep(position, (traced) => this.#executeTransaction(entry, execution, traced));
       });
     });
 
-    this.#lookAhead();
+    this.#updateNextDueTime();
     return this.#timerThrew ? { ...executed, timerThrew: true } : executed;
   }
 
@@ -237,40 +243,45 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   }
 
   /** [FATE-2] A repeat that is signed at the end of the safe time may be held back for a whole lifetime. */
-  #keptUntil(block: OrderedBlock): number {
+  #idRetentionEnd(block: OrderedBlock): number {
     const ms = typeof this.safeRepeatMs === 'function' ? this.safeRepeatMs(block) : undefined;
-    if (typeof ms !== 'number' || !(ms >= 0)) throw misused('make safeRepeatMs a method that returns 0 to Infinity');
+    if (typeof ms !== 'number' || !(ms >= 0))
+      throw misuseError('make safeRepeatMs a method that returns 0 to Infinity');
     return Math.min(Number.MAX_SAFE_INTEGER, block.time + Math.ceil(ms) + LIFETIME_MS.max);
   }
 
   /** Returns the keys of the earliest timers. */
-  #timers(limit: number): string[] {
-    return this.timer === undefined ? [] : this.#store.parts.map.scan({ prefix: TIMERS }, limit).map(([key]) => key);
+  #earliestTimerKeys(limit: number): string[] {
+    return this.timer === undefined
+      ? []
+      : this.#store.parts.map.scan({ prefix: TIMER_KEY_PREFIX }, limit).map(([key]) => key);
   }
 
   /** Notes when the next timer is due, for `keepTime`. */
-  #lookAhead(): void {
-    this.#dueAt = Math.min(...this.#timers(1).map(timeIn));
+  #updateNextDueTime(): void {
+    this.#dueAt = Math.min(...this.#earliestTimerKeys(1).map(dueTimeOf));
   }
 
-  #begin(block: OrderedBlock, outcomes: OutcomeLine[]): void {
+  #runBeginHook(block: OrderedBlock, outcomes: OutcomeLine[]): void {
     if (this.begin === undefined) return;
     this.#store.hook = 'begin';
-    this.#store.step('begin', (traced) => {
-      const judged = this.#judged(this.begin?.(block));
-      if (judged !== '{}')
-        outcomes.push({ line: this.#settle({ height: block.height, time: block.time }, judged, 0, traced) });
+    this.#store.runStep('begin', (traced) => {
+      const encodedEffect = this.#encodeEffect(this.begin?.(block));
+      if (encodedEffect !== '{}')
+        outcomes.push({
+          line: this.#finalizeOutcome({ height: block.height, time: block.time }, encodedEffect, 0, traced),
+        });
     });
   }
 
   #runTimer(key: string, block: OrderedBlock, outcomes: OutcomeLine[]): void {
     const timer = key.slice(NAME_AT);
-    this.#store.step(`timer ${timer}`, (traced) => {
+    this.#store.runStep(`timer ${timer}`, (traced) => {
       this.#store.write(key, undefined);
-      const judged = this.#guarded(block, traced, () => this.#judged(this.timer?.(timer, block)));
-      this.#timerThrew ||= typeof judged !== 'string' && APP_FAILURES.includes(judged.refused);
+      const encodedEffect = this.#runOrRefuse(block, traced, () => this.#encodeEffect(this.timer?.(timer, block)));
+      this.#timerThrew ||= typeof encodedEffect !== 'string' && APP_FAILURES.includes(encodedEffect.refused);
       const start = { height: block.height, time: block.time, timer };
-      outcomes.push({ line: this.#settle(start, judged, 1, traced) });
+      outcomes.push({ line: this.#finalizeOutcome(start, encodedEffect, 1, traced) });
     });
   }
 
@@ -278,12 +289,14 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
    * [OUT-1] Executes one transaction, in the four steps of the opening comment.
    * Only the occurrence that uses the id has an outcome, so no copy can prove that a paid payment was refused.
    */
-  #transact(entry: Entry, execution: Execution, traced: TracedStep): Result {
+  #executeTransaction(entry: Entry, execution: Execution, traced: TracedStep): Result {
     const { transaction, position, isSkipped } = entry;
-    const { block, outcomes, keptUntil, isValid } = execution;
+    const { block, outcomes, keptUntil, isSignatureValid } = execution;
     const { height, time } = block;
 
-    const signed = isValid ? readChecked(transaction, isValid(position)) : this.#readOwn(entry, block, traced);
+    const signed = isSignatureValid
+      ? parseSignedTransaction(transaction, isSignatureValid(position))
+      : this.#runCustomRead(entry, block, traced);
     if ('refused' in signed) return isSkipped ? SKIPPED : signed;
 
     // A transaction can have an effect only from its start to its expiry, and only with an unused id [FATE-1].
@@ -293,60 +306,60 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     if (!this.#tryUseId(signed, execution)) return { refused: 'id-used' };
 
     // The body is hashed before `apply` runs, because `apply` may change it [FATE-8].
-    const flaw = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
+    const flaw = findJsonProblem(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
     const bodyHash = flaw === null ? bodyHashOf(signed) : undefined;
     const effect =
       flaw === null
-        ? this.#guarded(block, traced, () => (isSkipped ? SKIPPED : this.#judged(this.apply(signed, block))))
-        : { refused: flaw === TOO_DEEP ? refusalFor('bodyDepth') : 'malformed' };
+        ? this.#runOrRefuse(block, traced, () => (isSkipped ? SKIPPED : this.#encodeEffect(this.apply(signed, block))))
+        : { refused: flaw === TOO_DEEP ? refusalCodeForLimit('bodyDepth') : 'malformed' };
 
     // The id is used now, so the transaction gets an outcome, whether it was applied or refused.
     const hash = transactionHashHex(transaction);
     const fields = { height, time, transaction: hash, signer, id, keptUntil, bodyHash };
-    outcomes.push({ line: this.#settle(fields, effect, 0, traced), position, hash });
+    outcomes.push({ line: this.#finalizeOutcome(fields, effect, 0, traced), position, hash });
     return typeof effect === 'string' ? 'applied' : effect;
   }
 
   /** Records that the block's next outcome uses this id. Returns false, and writes nothing, if the id is in use. */
   #tryUseId(signed: Signed, { block: { time }, outcomes, first, keptUntil }: Execution): boolean {
     const { map } = this.#store.parts;
-    const name = idName(signed);
-    const bucket = withoutDue(bucketOf(map, name), time);
-    if (findUse(bucket, name) !== undefined) return false;
+    const name = hashSignerAndId(signed);
+    const bucket = withoutExpiredIds(loadIdBucket(map, name), time);
+    if (findIdUse(bucket, name) !== undefined) return false;
 
-    const record = recordOf(name, { time, keptUntil, number: first + outcomes.length });
+    const record = encodeIdUse(name, { time, keptUntil, number: first + outcomes.length });
     storeBucket(map, { ...bucket, records: [...bucket.records, record] });
     return true;
   }
 
-  #readOwn({ transaction, isSkipped }: Entry, block: OrderedBlock, traced: TracedStep): Signed | Refusal {
+  #runCustomRead({ transaction, isSkipped }: Entry, block: OrderedBlock, traced: TracedStep): Signed | Refusal {
     // A skipped transaction must not reach the ledger's own `read`, which may be the code that fails [APP-48].
     if (isSkipped) return readSigned(transaction, this.state.chainId);
 
-    const signed = this.#guarded(block, traced, () => this.read(transaction));
-    this.#store.undo(0);
-    return 'refused' in signed || this.#isWellRead(transaction, signed) ? signed : { refused: 'malformed' };
+    const signed = this.#runOrRefuse(block, traced, () => this.read(transaction));
+    this.#store.undoWritesAfter(0);
+    return 'refused' in signed || this.#isValidReadResult(transaction, signed) ? signed : { refused: 'malformed' };
   }
 
   /**
    * [FATE-3] False if the ledger's own `read` has returned no envelope, or another one than a `UserKey` has signed.
    * A verifier reads such bytes with `readSigned`, so it would look for their fate under the wrong id.
    */
-  #isWellRead(transaction: Bytes, signed: Signed): boolean {
+  #isValidReadResult(transaction: Bytes, signed: Signed): boolean {
     const { signer, id } = signed;
     if (typeof signer !== 'string' || !isWellFormed(signer) || signer.length > LEDGER_LIMITS.keyChars) return false;
-    if (!isId(id) || !isSpan(signed)) return false;
+    if (!isValidTransactionId(id) || !hasValidLifetime(signed)) return false;
 
-    const usual = envelopeIn(transaction);
+    const usual = parseUserEnvelope(transaction);
     if (usual === null || isSameEnvelope(usual, signed)) return true;
     return 'refused' in readSigned(transaction, this.state.chainId);
   }
 
   /** Returns the outcome as JSON, given its first fields. For a refusal, undoes all but the first few writes. */
-  #settle(fields: object, effect: Judged, writesKept: number, traced: TracedStep): string {
+  #finalizeOutcome(fields: object, effect: EncodedEffect, writesKept: number, traced: TracedStep): string {
     const unclosedFields = JSON.stringify(fields).slice(0, -1);
     const isRefused = typeof effect !== 'string';
-    if (isRefused) this.#store.undo(writesKept);
+    if (isRefused) this.#store.undoWritesAfter(writesKept);
 
     // The effect is JSON already, so the two objects are merged as text.
     const effectJson = isRefused ? JSON.stringify(effect) : effect;
@@ -359,17 +372,17 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
    * Rethrows an error that another host might not have.
    * The message of an error may differ between versions of Node, so every other error has the same code.
    */
-  #guarded<Value>(block: OrderedBlock, traced: TracedStep, work: () => Value): Value | Refusal {
+  #runOrRefuse<Value>(block: OrderedBlock, traced: TracedStep, work: () => Value): Value | Refusal {
     try {
       const value = work();
-      this.#store.throwCaught();
+      this.#store.rethrowCaughtError();
       return value;
     } catch (error) {
       if (isLocalFault(error) || this.#store.fault !== undefined) throw this.#store.fault ?? error;
 
-      const { passed } = this.#store;
-      this.#store.passed = undefined;
-      if (passed !== undefined) return { refused: passed.refused };
+      const { exceededLimit } = this.#store;
+      this.#store.exceededLimit = undefined;
+      if (exceededLimit !== undefined) return { refused: exceededLimit.refused };
 
       traced.error = error instanceof Error ? String(error.stack) : 'a value that is not an Error';
       // Only the first exception of a block is logged, because strangers choose how often this happens.
@@ -381,18 +394,18 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   }
 
   /** Returns a copy of a method's result, which later steps cannot change. Throws if the result has another form. */
-  #judged(effect: Effect): Judged {
+  #encodeEffect(effect: Effect): EncodedEffect {
     if (effect === undefined || effect === 'applied') return '{}';
-    if (effect instanceof Promise) this.#store.fault ??= misused('no method of a Ledger may be async');
+    if (effect instanceof Promise) this.#store.fault ??= misuseError('no method of a Ledger may be async');
 
     const { refused, value, events } = Object(effect);
     if (typeof refused === 'string' && refused.length > LEDGER_LIMITS.refusalChars)
-      throw this.#store.pass('refusalChars');
+      throw this.#store.recordExceededLimit('refusalChars');
     if (typeof refused === 'string' && /^[ -~]+$/.test(refused)) return { refused };
 
     const isKnown =
       typeof effect === 'object' && Object.keys(effect ?? [0]).every((name) => name === 'value' || name === 'events');
-    if (!isKnown || !Array.isArray(events ?? [])) throw misused('return nothing, { refused } or { value, events }');
-    return checkedText(this.#store, { value, events }, 'outcomeChars');
+    if (!isKnown || !Array.isArray(events ?? [])) throw misuseError('return nothing, { refused } or { value, events }');
+    return stringifyWithinLimit(this.#store, { value, events }, 'outcomeChars');
   }
 }

@@ -14,7 +14,7 @@
 // Example: a snapshot has 1,000 outcomes, so `oldest` is 1,000. A peer sends the row of the outcomes 990 to 999. They
 // lead from that row's frontier to the state's, so the row is stored. Its frontier then checks the row below.
 
-import { frontierIn, headOf, type LedgerOutcome, outcomeLeaf } from '../../client/ledger/outcome-log.ts';
+import { encodeLogHead, type LedgerOutcome, outcomeLeafHash, parseLogHead } from '../../client/ledger/outcome-log.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { native } from '../../crypto/native.ts';
@@ -22,7 +22,7 @@ import { type SparseTree, sparseRangeProof } from '../../crypto/sparse-tree.ts';
 import type { Lack, Refusal } from '../../daemon/app/contract/application.ts';
 import { NOT_NOW } from '../../daemon/app/contract/values.ts';
 import { CheckedTable } from './checked-table.ts';
-import { type Database, demandSound } from './sqlite.ts';
+import { assertUndamaged, type Database } from './sqlite.ts';
 
 const ROW_OUTCOMES = 32;
 /** A batch is larger only if it has a single row, which always fits into a message. */
@@ -38,14 +38,14 @@ export class OutcomeRows {
   extent = { oldest: 0, lackedHeight: 0 };
   readonly #table: CheckedTable;
   /** The numbers of outcomes whose rows were found damaged. */
-  readonly #holes = new Set<number>();
+  readonly #damagedOutcomes = new Set<number>();
   /** True if no source has had the lacking outcomes. */
   #isExhausted = false;
   readonly #tree: SparseTree = {
     sha256: native.sha256,
     roots: new BoundedCache(4_096),
-    frontier: async (size) => frontierIn(this.#row(size)?.head).state(),
-    leaves: async (start, end) => this.#lines(start, end).map(outcomeLeaf),
+    frontier: async (size) => parseLogHead(this.#readRow(size)?.head).state(),
+    leaves: async (start, end) => this.#readOutcomeLines(start, end).map(outcomeLeafHash),
   };
 
   constructor(database: Database) {
@@ -59,20 +59,20 @@ export class OutcomeRows {
 
   /** Adds a block's outcomes to the log with this head, and returns the new head. */
   append(head: string | undefined, outcomes: readonly { readonly line: string }[]): string {
-    const log = frontierIn(head);
+    const log = parseLogHead(head);
 
     // Each row begins with the frontier before it, so that a proof can start at any row.
     for (let at = 0; at < outcomes.length; at += ROW_OUTCOMES) {
       const lines = outcomes.slice(at, at + ROW_OUTCOMES).map(({ line }) => line);
-      this.#table.put(log.size, [headOf(log.state()), ...lines].join('\n'));
-      for (const line of lines) log.append(outcomeLeaf(line));
+      this.#table.put(log.size, [encodeLogHead(log.state()), ...lines].join('\n'));
+      for (const line of lines) log.append(outcomeLeafHash(line));
     }
-    return headOf(log.state());
+    return encodeLogHead(log.state());
   }
 
   dropBelow(oldest: number): void {
-    this.#table.drop(0, oldest);
-    this.#closeHoles(0, oldest);
+    this.#table.deleteRange(0, oldest);
+    this.#markRepaired(0, oldest);
     this.extent = { oldest, lackedHeight: 0 };
   }
 
@@ -87,20 +87,20 @@ export class OutcomeRows {
     if (first >= size) return { lines: [], range: [] };
     if (first < oldest) return this.isFilling ? NOT_NOW : { refused: `pruned: the oldest is ${oldest}` };
 
-    const lines = this.#lines(first, Math.min(size, first + count), charsMax);
+    const lines = this.#readOutcomeLines(first, Math.min(size, first + count), charsMax);
     const range =
       lines.length > 0 && (await sparseRangeProof(this.#tree, { start: first, end: first + lines.length }, size));
     return range ? { lines, range } : NOT_NOW;
   }
 
   /**
-   * Returns a batch for `fill`: the number of its oldest outcome, and then the rows below `end`, the newest first.
+   * Returns a batch for `backfill`: the number of its oldest outcome, and then the rows below `end`, the newest first.
    * Returns undefined if the first of these rows is damaged, and may still be healed.
    */
-  batch(end: number): string | undefined {
+  encodeBatchBelow(end: number): string | undefined {
     const texts: string[] = [];
     for (let chars = 0; end > this.extent.oldest && texts.length < BATCH.rows; ) {
-      const row = this.#row(end - 1);
+      const row = this.#readRow(end - 1);
       if (row === undefined && chars === 0 && !this.#isExhausted) return undefined;
       if (row === undefined || (chars > 0 && chars + row.text.length > BATCH.chars)) break;
       texts.push(row.text);
@@ -111,34 +111,35 @@ export class OutcomeRows {
   }
 
   /** Returns the outcomes to fill in next, given the head of the log. Null if none are lacking. */
-  lack(head: string): Lack | null {
+  nextMissingRange(head: string): Lack | null {
     const { oldest, lackedHeight } = this.extent;
-    if (this.#holes.size === 0 && (oldest === 0 || lackedHeight === 0)) return null;
-    return { end: frontierIn(this.#anchor(head)).size, isDamaged: this.#holes.size > 0 };
+    if (this.#damagedOutcomes.size === 0 && (oldest === 0 || lackedHeight === 0)) return null;
+    return { end: parseLogHead(this.#frontierAboveGap(head)).size, isDamaged: this.#damagedOutcomes.size > 0 };
   }
 
   /**
    * Stores the true rows of an untrusted batch, and returns the outcomes that this node did not have before.
    * A null batch says that no source has the lacking outcomes. Nothing below the block `lowest` is wanted.
    */
-  fill(batch: string | null, head: string, lowest: number): (LedgerOutcome & { number: number })[] {
+  backfill(batch: string | null, head: string, lowest: number): (LedgerOutcome & { number: number })[] {
     const { extent } = this;
     const added = [];
     this.#isExhausted ||= batch === null;
     if (extent.lackedHeight < lowest) extent.lackedHeight = 0;
 
     for (const text of batch?.split('\n\n', 1 + BATCH.rows).slice(1) ?? []) {
-      if (this.lack(head) === null) break;
-      const row = rowLeadingTo(this.#anchor(head), text);
+      if (this.nextMissingRange(head) === null) break;
+      const row = verifyRowAgainst(this.#frontierAboveGap(head), text);
       if (row === undefined) continue;
 
       const { first, outcomes, height } = row;
       const end = first + outcomes.length;
-      this.#table.drop(first, end);
+      this.#table.deleteRange(first, end);
       this.#table.put(first, row.text);
       // If the table itself is out of order, new rows cannot heal it.
-      for (const number of [first, end - 1]) demandSound(this.#row(number)?.first === first, 'the table of outcomes');
-      this.#closeHoles(first, end);
+      for (const number of [first, end - 1])
+        assertUndamaged(this.#readRow(number)?.first === first, 'the table of outcomes');
+      this.#markRepaired(first, end);
       this.#isExhausted = false;
 
       if (first >= extent.oldest) continue;
@@ -153,52 +154,53 @@ export class OutcomeRows {
   scrub(view: CheckedTable, start: number, rows: number, size: number): number | undefined {
     let next = Math.max(start, this.extent.oldest);
     for (let left = rows; left > 0 && next < size; left--) {
-      const row = this.#row(next, view);
+      const row = this.#readRow(next, view);
       next =
-        row === undefined ? Math.max(next + 1, view.atOrAbove(next + 1)?.id ?? size) : row.first + row.lines.length;
+        row === undefined ? Math.max(next + 1, view.rowAtOrAbove(next + 1)?.id ?? size) : row.first + row.lines.length;
     }
     return next < size ? next : undefined;
   }
 
   /** Returns the first sound frontier above the highest outcome that is lacking. */
-  #anchor(head: string): string {
-    for (let above = Math.max(this.extent.oldest - 1, ...this.#holes); ; ) {
-      const row = this.#table.atOrAbove(above + 1);
+  #frontierAboveGap(head: string): string {
+    for (let above = Math.max(this.extent.oldest - 1, ...this.#damagedOutcomes); ; ) {
+      const row = this.#table.rowAtOrAbove(above + 1);
       if (row === undefined) return head;
-      demandSound(row.id > above, 'the table of outcomes');
+      assertUndamaged(row.id > above, 'the table of outcomes');
       if (row.text !== undefined) return row.text.slice(0, row.text.indexOf('\n'));
       above = row.id;
     }
   }
 
-  #closeHoles(start: number, end: number): void {
-    for (const number of this.#holes) if (number >= start && number < end) this.#holes.delete(number);
+  #markRepaired(start: number, end: number): void {
+    for (const number of this.#damagedOutcomes)
+      if (number >= start && number < end) this.#damagedOutcomes.delete(number);
   }
 
   /** Returns the row of an outcome that is kept. If the row is damaged, notes the hole and returns undefined. */
-  #row(number: number, table = this.#table) {
-    const { id: first = 0, text = '' } = table.atOrBelow(number) ?? {};
+  #readRow(number: number, table = this.#table) {
+    const { id: first = 0, text = '' } = table.rowAtOrBelow(number) ?? {};
     const [head, ...lines] = text.split('\n');
     if (lines[number - first] !== undefined) return { first, text, head, lines };
 
-    if (this.#holes.size === 0) this.#isExhausted = false;
-    if (this.#holes.size < HOLES_MAX) this.#holes.add(number);
+    if (this.#damagedOutcomes.size === 0) this.#isExhausted = false;
+    if (this.#damagedOutcomes.size < HOLES_MAX) this.#damagedOutcomes.add(number);
     return undefined;
   }
 
   /** Returns fewer lines if one is damaged, or after `charsMax`. */
-  #lines(start: number, end: number, charsMax = Number.POSITIVE_INFINITY): string[] {
-    const found: string[] = [];
-    for (let chars = 0; start + found.length < end && chars < charsMax; ) {
-      const next = start + found.length;
-      const row = next < this.extent.oldest ? undefined : this.#row(next);
+  #readOutcomeLines(start: number, end: number, charsMax = Number.POSITIVE_INFINITY): string[] {
+    const collected: string[] = [];
+    for (let chars = 0; start + collected.length < end && chars < charsMax; ) {
+      const next = start + collected.length;
+      const row = next < this.extent.oldest ? undefined : this.#readRow(next);
       if (row === undefined) break;
       for (const line of row.lines.slice(next - row.first, end - row.first)) {
-        if (chars < charsMax) found.push(line);
+        if (chars < charsMax) collected.push(line);
         chars += line.length;
       }
     }
-    return found;
+    return collected;
   }
 }
 
@@ -206,20 +208,20 @@ export class OutcomeRows {
  * Returns the part of an untrusted row that leads to this frontier, or undefined if there is none.
  * A liar may have cut true outcomes into other rows before, so an honest row may reach beyond the frontier.
  */
-function rowLeadingTo(anchor: string, text: string) {
+function verifyRowAgainst(anchor: string, text: string) {
   try {
     const [head, ...all] = text.split('\n', 1 + ROW_OUTCOMES);
-    const log = frontierIn(head);
+    const log = parseLogHead(head);
     const before = log.state();
-    const lines = all.slice(0, Math.max(0, frontierIn(anchor).size - log.size));
-    for (const line of lines) log.append(outcomeLeaf(line));
-    if (lines.length === 0 || headOf(log.state()) !== anchor) return undefined;
+    const lines = all.slice(0, Math.max(0, parseLogHead(anchor).size - log.size));
+    for (const line of lines) log.append(outcomeLeafHash(line));
+    if (lines.length === 0 || encodeLogHead(log.state()) !== anchor) return undefined;
 
     const outcomes = lines.map((line): LedgerOutcome => JSON.parse(line));
     const { height } = outcomes[0]!;
     // Pruning drops whole rows at the start of a block.
     if (outcomes.at(-1)!.height !== height) return undefined;
-    return { first: before.size, height, outcomes, text: [headOf(before), ...lines].join('\n') };
+    return { first: before.size, height, outcomes, text: [encodeLogHead(before), ...lines].join('\n') };
   } catch {
     return undefined; // the frontier is malformed
   }

@@ -31,10 +31,10 @@ interface Checks {
 export const threads = new Set<Worker>();
 
 /** [MAP-3] Begins the checks, and returns a function that says whether the signature at a position is valid. */
-export function checkSignatures(transactions: readonly Bytes[], chainId: Bytes, threadsMax = THREADS_MAX) {
-  const checkHere = (position: number) => hasValidSignature(transactions[position]!, chainId);
+export function startSignatureChecks(transactions: readonly Bytes[], chainId: Bytes, threadsMax = THREADS_MAX) {
+  const verifyOnThisThread = (position: number) => hasValidSignature(transactions[position]!, chainId);
   const wanted = Math.min(threadsMax, Math.floor(transactions.length / TRANSACTIONS_PER_THREAD));
-  if (wanted === 0) return checkHere;
+  if (wanted === 0) return verifyOnThisThread;
   if (threads.size < wanted) startThread();
 
   const offsets = [0];
@@ -45,13 +45,14 @@ export function checkSignatures(transactions: readonly Bytes[], chainId: Bytes, 
   for (const thread of threads) thread.postMessage(checks);
 
   return (position: number): boolean => {
-    while (Atomics.load(checks.verdicts, position) === VERDICT.open) if (!checkNext(checks)) return checkHere(position);
+    while (Atomics.load(checks.verdicts, position) === VERDICT.open)
+      if (!verifyNextSignature(checks)) return verifyOnThisThread(position);
     return Atomics.load(checks.verdicts, position) === VERDICT.valid;
   };
 }
 
 /** Checks the next transaction that no thread has taken. Returns false if there is none. */
-function checkNext({ chainId, bytes, offsets, verdicts }: Checks): boolean {
+function verifyNextSignature({ chainId, bytes, offsets, verdicts }: Checks): boolean {
   const count = offsets.length - 1;
   const position = Atomics.add(verdicts, count, 1);
   if (position >= count) return false;
@@ -73,5 +74,5 @@ function startThread(): void {
 
 if (workerData === ROLE)
   parentPort?.on('message', (checks: Checks) => {
-    while (checkNext(checks));
+    while (verifyNextSignature(checks));
   });

@@ -20,17 +20,17 @@ export interface SqlStatement {
 }
 
 /** Returns the bytes of a BLOB, and none for anything else. libsql returns an ArrayBuffer. */
-export const bytesIn = (column: unknown): Bytes =>
+export const columnToBytes = (column: unknown): Bytes =>
   column instanceof Uint8Array ? column : new Uint8Array(column instanceof ArrayBuffer ? column : new ArrayBuffer(0));
 
 /** Returns a text that was selected as a BLOB. libsql aborts the process if a TEXT is not valid UTF-8. */
-export function textIn(column: unknown): string {
-  const text = decodeUtf8(bytesIn(column));
-  demandSound(text !== undefined, 'a text');
+export function columnToText(column: unknown): string {
+  const text = decodeUtf8(columnToBytes(column));
+  assertUndamaged(text !== undefined, 'a text');
   return text;
 }
 
-export const statementsOf = <Name extends string>(database: Database, queries: Record<Name, string>) =>
+export const prepareStatements = <Name extends string>(database: Database, queries: Record<Name, string>) =>
   Object.fromEntries(Object.entries<string>(queries).map(([name, sql]) => [name, database.prepare(sql)])) as Record<
     Name,
     SqlStatement
@@ -43,11 +43,11 @@ export const statementsOf = <Name extends string>(database: Database, queries: R
  * @throws the driver's error if the file cannot be opened.
  */
 export function openSqlite(path: string): Database {
-  return new (driver())(path);
+  return new (loadSqliteDriver())(path);
 }
 
 /** Throws `state-damaged`, which names the damaged data, unless the condition holds. */
-export function demandSound(isSound: boolean, what: string): asserts isSound {
+export function assertUndamaged(isSound: boolean, what: string): asserts isSound {
   if (!isSound) throw new ClientError('state-damaged', { what });
 }
 
@@ -55,16 +55,16 @@ export function demandSound(isSound: boolean, what: string): asserts isSound {
  * [HEAL-1] Opens a database of synod's own, whose errors are `state-damaged` if the file's content has caused them.
  * The statements are fixed, so even "no such column" is damage. A full disk, a lock or a failed write is none.
  */
-export function openChecked(path: string): Database {
-  const database = blamingFile(() => openSqlite(path));
+export function openCheckedDatabase(path: string): Database {
+  const database = withDamageDetection(() => openSqlite(path));
   return {
-    exec: (sql) => blamingFile(() => database.exec(sql)),
+    exec: (sql) => withDamageDetection(() => database.exec(sql)),
     close: () => database.close(),
     prepare(sql) {
-      const statement = blamingFile(() => database.prepare(sql));
+      const statement = withDamageDetection(() => database.prepare(sql));
       return {
-        run: (...parameters) => blamingFile(() => statement.run(...parameters)),
-        all: (...parameters) => blamingFile(() => statement.all(...parameters)),
+        run: (...parameters) => withDamageDetection(() => statement.run(...parameters)),
+        all: (...parameters) => withDamageDetection(() => statement.all(...parameters)),
       };
     },
   };
@@ -75,7 +75,7 @@ const DAMAGE_CODES = [1, 8, 11, 18, 19, 20, 26];
 /** SQLite's IOERR_READ, IOERR_SHORT_READ and IOERR_CORRUPTFS. */
 const READ_CODES = [266, 522, 8_458];
 
-function blamingFile<Value>(work: () => Value): Value {
+function withDamageDetection<Value>(work: () => Value): Value {
   try {
     return work();
   } catch (error) {
@@ -83,12 +83,12 @@ function blamingFile<Value>(work: () => Value): Value {
     const { rawCode, errcode = rawCode, code, message } = Object(error);
     const isDamage =
       DAMAGE_CODES.includes(errcode & 255) || READ_CODES.includes(errcode) || code === 'ERR_OUT_OF_RANGE';
-    demandSound(!isDamage, message);
+    assertUndamaged(!isDamage, message);
     throw error;
   }
 }
 
-function driver(): new (path: string) => Database {
+function loadSqliteDriver(): new (path: string) => Database {
   const require = createRequire(import.meta.url);
   try {
     return require('node:sqlite').DatabaseSync;

@@ -5,15 +5,15 @@
 // error. A passed limit is recorded too, so that the transaction is refused.
 
 import { ClientError } from '../../client/errors.ts';
-import { IDS } from '../../client/ledger/id-bucket.ts';
+import { ID_KEY_PREFIX } from '../../client/ledger/id-bucket.ts';
 import type { ValueAt } from '../../client/ledger/ledger-types.ts';
-import { flawIn, type KeyRange } from '../../client/ledger/list-page.ts';
+import { findInvalidRangeOption, type KeyRange } from '../../client/ledger/list-page.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LEDGER_LIMITS } from '../../daemon/app/contract/values.ts';
-import { misused, type Store } from './store.ts';
-import { flawOf, isLocalFault, TOO_DEEP, TOO_LARGE } from './values.ts';
+import { misuseError, type Store } from './store.ts';
+import { findJsonProblem, isLocalFault, TOO_DEEP, TOO_LARGE } from './values.ts';
 
-export const TIMERS = 'timer/';
+export const TIMER_KEY_PREFIX = 'timer/';
 
 export interface ScanRange extends KeyRange {
   /** Only the first 1 to 1,000 entries. Default: all entries, of which there must be no more than 1,000. */
@@ -58,7 +58,7 @@ export class State<Value = unknown> {
    */
   get<Key extends string>(key: Key): ValueAt<Value, Key> | undefined {
     try {
-      this.#store.trim();
+      this.#store.maybeFreeCache();
       const text = typeof key === 'string' ? this.#store.parts.map.get(key) : undefined;
       return text === undefined ? undefined : JSON.parse(text);
     } catch (error) {
@@ -78,7 +78,7 @@ export class State<Value = unknown> {
    */
   set<Key extends string>(key: Key, value: ValueAt<Value, Key>): void {
     this.#checkKey(key);
-    this.#store.write(key, checkedText(this.#store, value, 'valueChars'));
+    this.#store.write(key, stringifyWithinLimit(this.#store, value, 'valueChars'));
   }
 
   /**
@@ -103,18 +103,18 @@ export class State<Value = unknown> {
   ): [key: string, value: ValueAt<Value, `${Prefix}${string}`>][] {
     const { scanEntries } = LEDGER_LIMITS;
     const { limit } = range;
-    if (typeof limit === 'number' && limit > scanEntries) throw this.#store.pass('scanEntries');
-    const flaw = flawIn(range, scanEntries);
-    if (flaw !== null) throw misused(`in a scan, ${flaw.option} needs ${flaw.need}`);
+    if (typeof limit === 'number' && limit > scanEntries) throw this.#store.recordExceededLimit('scanEntries');
+    const flaw = findInvalidRangeOption(range, scanEntries);
+    if (flaw !== null) throw misuseError(`in a scan, ${flaw.option} needs ${flaw.need}`);
 
-    const entries = this.#entries(range, limit ?? scanEntries + 1);
-    if (entries.length > scanEntries) throw this.#store.pass('scanEntries');
+    const entries = this.#scanEntries(range, limit ?? scanEntries + 1);
+    if (entries.length > scanEntries) throw this.#store.recordExceededLimit('scanEntries');
     return entries;
   }
 
-  #entries(range: KeyRange, limit: number): [key: string, value: never][] {
+  #scanEntries(range: KeyRange, limit: number): [key: string, value: never][] {
     try {
-      this.#store.trim();
+      this.#store.maybeFreeCache();
       return this.#store.parts.map.scan(range, limit).map(([key, text]) => [key, JSON.parse(text) as never]);
     } catch (error) {
       this.#store.fault ??= error;
@@ -123,26 +123,29 @@ export class State<Value = unknown> {
   }
 
   #checkKey(key: string): void {
-    if (typeof key !== 'string') throw misused('write only string keys');
-    if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.pass('keyChars');
+    if (typeof key !== 'string') throw misuseError('write only string keys');
+    if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.recordExceededLimit('keyChars');
     // [FATE-2] An id that comes or goes in another way would make a proved fate false.
-    if (key.startsWith(IDS)) throw new ClientError('value-invalid', { problem: `only synod may write ${IDS}` });
-    if (key.startsWith(TIMERS) && this.#store.hook === null)
-      throw new ClientError('value-invalid', { problem: `only init and begin may write ${TIMERS}` });
+    if (key.startsWith(ID_KEY_PREFIX))
+      throw new ClientError('value-invalid', { problem: `only synod may write ${ID_KEY_PREFIX}` });
+    if (key.startsWith(TIMER_KEY_PREFIX) && this.#store.hook === null)
+      throw new ClientError('value-invalid', { problem: `only init and begin may write ${TIMER_KEY_PREFIX}` });
   }
 }
 
 /** [MAP-6] Returns the value as JSON. @throws ClientError value-invalid, limit-passed */
-export function checkedText(store: Store, value: unknown, limit: 'valueChars' | 'outcomeChars'): string {
+export function stringifyWithinLimit(store: Store, value: unknown, limit: 'valueChars' | 'outcomeChars'): string {
   const charsMax = LEDGER_LIMITS[limit];
   if (Number.isSafeInteger(value)) return String(value);
 
   try {
-    const problem = flawOf(value, LEDGER_LIMITS.valueDepth, charsMax);
+    const problem = findJsonProblem(value, LEDGER_LIMITS.valueDepth, charsMax);
     const text = problem === null ? JSON.stringify(value) : '';
     if (problem === null && text.length <= charsMax) return text;
-    if (problem === null || problem === TOO_LARGE) throw store.pass(limit);
-    throw problem === TOO_DEEP ? store.pass('valueDepth') : new ClientError('value-invalid', { problem });
+    if (problem === null || problem === TOO_LARGE) throw store.recordExceededLimit(limit);
+    throw problem === TOO_DEEP
+      ? store.recordExceededLimit('valueDepth')
+      : new ClientError('value-invalid', { problem });
   } catch (error) {
     // If the stack is full, even the call below throws, and the fault stays.
     const before = store.fault;

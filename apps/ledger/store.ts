@@ -17,9 +17,9 @@
 
 import { join } from 'node:path';
 import { ClientError } from '../../client/errors.ts';
-import { findUse, IDS, settles } from '../../client/ledger/id-bucket.ts';
-import { rangeIn } from '../../client/ledger/list-page.ts';
-import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { findIdUse, ID_KEY_PREFIX, isIdKeptAt } from '../../client/ledger/id-bucket.ts';
+import { parseListRange } from '../../client/ledger/list-page.ts';
+import { encodeRangeProof, LOG_KEY, OWN_PATHS, parseLogHead } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import type {
@@ -38,15 +38,15 @@ import type {
   Snapshots,
   TracedStep,
 } from '../../daemon/app/contract/application.ts';
-import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalFor } from '../../daemon/app/contract/values.ts';
+import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalCodeForLimit } from '../../daemon/app/contract/values.ts';
 import { LIFETIME_MS } from '../../keys/user-key.ts';
 import { Archive, type OutcomeLine } from './archive.ts';
 import { CheckedTable } from './checked-table.ts';
 import { verifyChunk } from './chunk.ts';
-import { StateCopy } from './copy.ts';
-import { type Database, demandSound, openChecked } from './sqlite.ts';
+import { SnapshotWriter } from './copy.ts';
+import { assertUndamaged, type Database, openCheckedDatabase } from './sqlite.ts';
 import { StoredMap } from './stored-map.ts';
-import { bucketOf } from './used-ids.ts';
+import { loadIdBucket } from './used-ids.ts';
 
 export type StateContext = ChainFacts & Partial<AppContext>;
 
@@ -75,7 +75,7 @@ const schema = `
   PRAGMA journal_size_limit = ${64 << 20};
   PRAGMA wal_checkpoint;`;
 
-export const misused = (remedy: string) => new ClientError('state-misused', { remedy });
+export const misuseError = (remedy: string) => new ClientError('state-misused', { remedy });
 const encoder = new TextEncoder();
 
 export class Store {
@@ -87,51 +87,51 @@ export class Store {
    */
   fault: unknown;
   /** [MAP-6] The first limit that the current step has passed. It decides the step, even if the ledger catches it. */
-  passed: { readonly refused: string; readonly error: ClientError } | undefined;
+  exceededLimit: { readonly refused: string; readonly error: ClientError } | undefined;
   height = 0;
-  #opened: ReturnType<typeof openParts> | undefined;
+  #opened: ReturnType<typeof openTables> | undefined;
   #hash: Bytes = new Uint8Array(32);
   #durable = { height: 0, at: Number.NEGATIVE_INFINITY };
   /** The previous values of the keys that the current step has changed. Null outside a step. */
-  #undo: [key: string, text: string | undefined][] | null = null;
+  #undoLog: [key: string, text: string | undefined][] | null = null;
   #isInTransaction = false;
   #traced: TracedStep[] | undefined;
   /** The snapshots, by height. */
-  readonly #copies = new Map<number, StateCopy>();
+  readonly #snapshotWriters = new Map<number, SnapshotWriter>();
   /** The chain and the last block, in hex. Empty after a restore. */
   #binding: string[] = [];
   /** The scrub's own connection. Each pass opens the file again, and so sees what the next start would see. */
-  #view: { readonly database: Database; readonly map: StoredMap } | undefined;
+  #scrubView: { readonly database: Database; readonly map: StoredMap } | undefined;
 
   readonly healing: Required<Healing> = {
     scrub: (cursor) => this.#scrub(cursor),
-    fill: (batch, lowest) => this.#fill(batch, lowest),
+    fill: (batch, lowest) => this.#backfillOutcomes(batch, lowest),
   };
 
   readonly snapshots: Snapshots = {
-    take: (kept) => this.#take(kept),
-    isReady: (snapshot, index) => this.#copyOf(snapshot).isReady(index),
-    chunk: (snapshot, index) => this.#copyOf(snapshot).chunk(index),
+    take: (kept) => this.#takeSnapshot(kept),
+    isReady: (snapshot, index) => this.#snapshotWriterOf(snapshot).isChunkReady(index),
+    chunk: (snapshot, index) => this.#snapshotWriterOf(snapshot).readChunk(index),
     verify: ({ hash }, chunk, previous) => verifyChunk(hash, chunk, previous),
-    restore: (snapshot, chunks) => this.#restore(snapshot, chunks),
+    restore: (snapshot, chunks) => this.#restoreSnapshot(snapshot, chunks),
   };
 
   get parts() {
-    if (this.#opened === undefined) throw misused('call open first');
+    if (this.#opened === undefined) throw misuseError('call open first');
     return this.#opened;
   }
 
   /** @param init makes the state of height 0. It runs at every start until a block is stored. */
   open(chain: StateContext, init: () => void): OpenedState {
-    this.#opened = openParts(chain);
+    this.#opened = openTables(chain);
     const { map, archive, heads } = this.#opened;
-    const [row] = heads.read();
+    const [row] = heads.readRows();
 
     if (row === undefined) {
-      demandSound(archive.index.rows === 0, 'the head');
-      this.#atomically(() => {
+      assertUndamaged(archive.index.rows === 0, 'the head');
+      this.#inTransaction(() => {
         map.clear();
-        map.create();
+        map.addSentinel();
         init();
         this.#hash = map.commit();
       });
@@ -139,19 +139,19 @@ export class Store {
     }
 
     const head = JSON.parse(row.text);
-    this.#hash = map.reopen(head.weight);
+    this.#hash = map.replayJournal(head.weight);
     this.height = head.height;
     this.#binding = head.binding;
     archive.blocks = head.blocks;
     archive.outcomes.extent = head.extent;
-    demandSound(this.#head() === row.text, 'the journal or the index');
+    assertUndamaged(this.#encodeHead() === row.text, 'the journal or the index');
 
     const [chainId, blockHash] = this.#binding.map(fromHex);
     return { height: this.height, hash: this.#hash, ...(chainId && { chainId, blockHash }) };
   }
 
   /** Returns the text of the row `head` for the state in memory. */
-  #head(): string {
+  #encodeHead(): string {
     const { map, archive } = this.parts;
     const kept = { blocks: archive.blocks, extent: archive.outcomes.extent, indexRows: archive.index.rows };
     const position = { height: this.height, hash: toHex(this.#hash), binding: this.#binding };
@@ -161,15 +161,15 @@ export class Store {
   /**
    * Frees memory, unless a block is under way. Reads fill it too, and a quiet chain has no block that would free it.
    */
-  trim(): void {
-    if (!this.#isInTransaction && this.parts.map.isFull) this.#atomically(() => this.parts.map.flush());
+  maybeFreeCache(): void {
+    if (!this.#isInTransaction && this.parts.map.isFull) this.#inTransaction(() => this.parts.map.flush());
   }
 
   /** Without a text, removes the key. */
   write(key: string, text: string | undefined): void {
-    if (this.#undo === null) throw misused('write only inside execute');
+    if (this.#undoLog === null) throw misuseError('write only inside execute');
     try {
-      this.#undo.push([key, this.parts.map.set(key, text)]);
+      this.#undoLog.push([key, this.parts.map.set(key, text)]);
     } catch (error) {
       this.fault ??= error;
       throw error;
@@ -177,45 +177,45 @@ export class Store {
   }
 
   /** Notes that the step has passed the limit, and returns the error to throw. */
-  pass(limit: Limit): ClientError {
+  recordExceededLimit(limit: Limit): ClientError {
     const error = new ClientError('limit-passed', { limit, max: LEDGER_LIMITS[limit] });
-    this.passed ??= { refused: refusalFor(limit), error };
+    this.exceededLimit ??= { refused: refusalCodeForLimit(limit), error };
     return error;
   }
 
   /** Runs one transaction, named by its position, or one hook or timer. */
-  step<Value>(name: number | string, work: (traced: TracedStep) => Value): Value {
+  runStep<Value>(name: number | string, work: (traced: TracedStep) => Value): Value {
     const { chain, map } = this.parts;
     chain.executing?.(typeof name === 'number' ? name : null);
     const traced: TracedStep = { name };
-    this.#undo = [];
+    this.#undoLog = [];
     this.fault = undefined;
-    this.passed = undefined;
+    this.exceededLimit = undefined;
 
     const value = work(traced);
-    this.throwCaught();
+    this.rethrowCaughtError();
 
-    this.#traced?.push({ ...traced, writes: this.#undo.map(([key]) => [key, map.get(key) ?? null]) });
-    this.#undo = null;
+    this.#traced?.push({ ...traced, writes: this.#undoLog.map(([key]) => [key, map.get(key) ?? null]) });
+    this.#undoLog = null;
     return value;
   }
 
   /** Throws the fault or the passed limit that the ledger has caught, if there is one. */
-  throwCaught(): void {
+  rethrowCaughtError(): void {
     if (this.fault !== undefined) throw this.fault;
-    if (this.passed !== undefined) throw this.passed.error;
+    if (this.exceededLimit !== undefined) throw this.exceededLimit.error;
   }
 
   /** Takes back the writes of this step, except the first few. */
-  undo(kept: number): void {
-    for (const [key, text] of this.#undo?.splice(kept).reverse() ?? []) this.parts.map.set(key, text);
+  undoWritesAfter(kept: number): void {
+    for (const [key, text] of this.#undoLog?.splice(kept).reverse() ?? []) this.parts.map.set(key, text);
   }
 
   /**
    * Runs the steps of a block, and stores their writes and outcomes with the height.
    * After an exception, open a new store.
    */
-  execute(block: OrderedBlock, runSteps: RunSteps): Executed {
+  executeBlock(block: OrderedBlock, runSteps: RunSteps): Executed {
     const { database } = this.parts;
     const { height } = block;
     const now = performance.now();
@@ -224,7 +224,7 @@ export class Store {
     const isSyncDue = now - this.#durable.at >= SYNC.ms || height - this.#durable.height >= SYNC.blocks;
     if (isSyncDue) database.exec('PRAGMA synchronous = FULL');
 
-    const results = this.#atomically(() => this.#runAndStoreBlock(block, runSteps));
+    const results = this.#inTransaction(() => this.#runAndStoreBlock(block, runSteps));
 
     if (isSyncDue) {
       database.exec('PRAGMA synchronous = NORMAL');
@@ -240,7 +240,7 @@ export class Store {
     const outcomes: OutcomeLine[] = [];
     this.#traced = chain.trace && [];
     const logHead = map.get(LOG_KEY);
-    const firstOutcome = frontierIn(logHead).size;
+    const firstOutcome = parseLogHead(logHead).size;
 
     const results = runSteps(outcomes, firstOutcome);
     chain.executing?.(null);
@@ -250,67 +250,71 @@ export class Store {
     if (outcomes.length > 0) map.set(LOG_KEY, archive.outcomes.append(logHead, outcomes));
 
     // A copy without a node answers no user, so it needs neither the results nor the index.
-    if (chain.node) archive.note(block, results, outcomes, firstOutcome, chain.node.lowest?.());
+    if (chain.node) archive.recordBlock(block, results, outcomes, firstOutcome, chain.node.lowest?.());
 
     this.#hash = map.commit();
     this.height = height;
     this.#binding = [toHex(chain.chainId), toHex(block.hash)];
-    heads.put(1, this.#head());
+    heads.put(1, this.#encodeHead());
     return results;
   }
 
   query(path: string, data: Bytes): Answer | Refusal | Promise<Answer | Refusal> {
     const { map, archive } = this.parts;
-    this.trim();
+    this.maybeFreeCache();
 
     // [EXACT-1] A hash is the only data that is no text.
     const isHash = path === OWN_PATHS.position || path === OWN_PATHS.outcome;
     const text = isHash ? '' : decodeUtf8(data);
     if (text === undefined) return { refused: 'malformed' };
 
-    const answer = (value: string | undefined) => ({ value: value === undefined ? null : encoder.encode(value) });
-    const found = isHash ? archive.find(toHex(data)) : undefined;
+    const textAnswer = (value: string | undefined) => ({ value: value === undefined ? null : encoder.encode(value) });
+    const found = isHash ? archive.findTransaction(toHex(data)) : undefined;
 
     switch (path) {
       case 'state':
-        return { ...answer(map.get(text)), proof: map.prove(text) };
+        return { ...textAnswer(map.get(text)), proof: map.prove(text) };
       case OWN_PATHS.list: {
-        const range = rangeIn(data);
+        const range = parseListRange(data);
         return range === null ? { refused: 'malformed' } : map.list(range);
       }
       case OWN_PATHS.time:
-        return answer(undefined);
+        return textAnswer(undefined);
       case OWN_PATHS.fate:
-        return this.#fate(text);
+        return this.#answerFateQuery(text);
       case OWN_PATHS.results:
-        return answer(archive.results(Number(text) || 0));
+        return textAnswer(archive.resultCodesAt(Number(text) || 0));
       case OWN_PATHS.position:
-        return answer(found && found.position >= 0 ? JSON.stringify([found.height, found.position]) : undefined);
+        return textAnswer(found && found.position >= 0 ? JSON.stringify([found.height, found.position]) : undefined);
       case OWN_PATHS.batch: {
         if (!/^\d{1,15}$/.test(text)) return { refused: 'malformed' };
-        const { size } = frontierIn(map.get(LOG_KEY));
-        const batch = archive.outcomes.batch(Math.min(Number(text) || size, size));
-        return batch === undefined ? NOT_NOW : answer(batch);
+        const { size } = parseLogHead(map.get(LOG_KEY));
+        const batch = archive.outcomes.encodeBatchBelow(Math.min(Number(text) || size, size));
+        return batch === undefined ? NOT_NOW : textAnswer(batch);
       }
       case OWN_PATHS.outcomes:
-        return /^\d{1,15}$/.test(text) ? this.#outcomes(Number(text), PAGE.outcomes) : { refused: 'malformed' };
+        return /^\d{1,15}$/.test(text)
+          ? this.#answerWithOutcomes(Number(text), PAGE.outcomes)
+          : { refused: 'malformed' };
       case OWN_PATHS.blockOutcomes: {
-        const first = archive.before(Number(text) || 0);
-        return first === undefined ? { refused: 'unknown' } : this.#outcomes(first, PAGE.outcomes);
+        const first = archive.lastOutcomeBefore(Number(text) || 0);
+        return first === undefined ? { refused: 'unknown' } : this.#answerWithOutcomes(first, PAGE.outcomes);
       }
       case OWN_PATHS.wholeBlock: {
         const [, height, skipped] = /^(\d{1,15}) (\d{1,9})$/.exec(text)?.map(Number) ?? [];
-        const first = archive.firstOf(height ?? -1);
+        const first = archive.firstOutcomeOf(height ?? -1);
         if (first === undefined) return { refused: 'unknown' };
         // One outcome of a later block shows that this block has no more.
-        const count = (archive.firstOf(height! + 1) ?? Number.POSITIVE_INFINITY) + 1 - first - skipped!;
-        return this.#outcomes(first + skipped!, count, BLOCK_PAGE_CHARS);
+        const count = (archive.firstOutcomeOf(height! + 1) ?? Number.POSITIVE_INFINITY) + 1 - first - skipped!;
+        return this.#answerWithOutcomes(first + skipped!, count, BLOCK_PAGE_CHARS);
       }
       case OWN_PATHS.outcome: {
-        if (found?.number !== undefined) return this.#outcomes(found.number, 1);
+        if (found?.number !== undefined) return this.#answerWithOutcomes(found.number, 1);
         if (archive.outcomes.isFilling) return NOT_NOW;
         if (found === undefined) return { refused: 'unknown' };
-        return { refused: `uncertified: ${JSON.parse(archive.results(found.height)!)[found.position] || 'applied'}` };
+        return {
+          refused: `uncertified: ${JSON.parse(archive.resultCodesAt(found.height)!)[found.position] || 'applied'}`,
+        };
       }
       default:
         return { refused: 'unknown-path' };
@@ -318,29 +322,30 @@ export class Store {
   }
 
   /** [FATE-4] Answers with the outcome that settles a transaction, or else with the bucket of its id. */
-  async #fate(question: string): Promise<Answer | Refusal> {
+  async #answerFateQuery(question: string): Promise<Answer | Refusal> {
     const [, expires, name, hash] = /^(\d{1,16}) ([0-9a-f]{32}) ([0-9a-f]{64})$/.exec(question) ?? [];
     if (name === undefined) return { refused: 'malformed' };
 
-    const bucket = bucketOf(this.parts.map, name);
-    const use = findUse(bucket, name);
+    const bucket = loadIdBucket(this.parts.map, name);
+    const use = findIdUse(bucket, name);
     // The node may keep an outcome for longer than the state keeps its id.
-    const number = use && settles(use, Number(expires)) ? use.number : this.parts.archive.find(hash!)?.number;
-    const outcome = number === undefined ? undefined : await this.#outcomes(number, 1);
+    const number =
+      use && isIdKeptAt(use, Number(expires)) ? use.number : this.parts.archive.findTransaction(hash!)?.number;
+    const outcome = number === undefined ? undefined : await this.#answerWithOutcomes(number, 1);
     if (outcome && ('value' in outcome || outcome === NOT_NOW)) return outcome;
 
     // The bucket would give the fate `pruned`, although the outcome may still arrive. The expiry 0 asks for the bucket.
     const mayLackUse = Number(expires) > 0 && bucket.since > Math.max(0, Number(expires) - LIFETIME_MS.max);
     if (mayLackUse && this.parts.archive.outcomes.isFilling) return NOT_NOW;
-    return this.query('state', encoder.encode(IDS + bucket.prefix));
+    return this.query('state', encoder.encode(ID_KEY_PREFIX + bucket.prefix));
   }
 
-  async #outcomes(first: number, count: number, charsMax = PAGE.chars): Promise<Answer | Refusal> {
+  async #answerWithOutcomes(first: number, count: number, charsMax = PAGE.chars): Promise<Answer | Refusal> {
     const { map, archive } = this.parts;
     const head = map.get(LOG_KEY) ?? '';
     const mapProof = map.prove(LOG_KEY);
 
-    const found = await archive.outcomes.readRangeWithProof(first, count, frontierIn(head).size, charsMax);
+    const found = await archive.outcomes.readRangeWithProof(first, count, parseLogHead(head).size, charsMax);
     if ('refused' in found) return found;
     return {
       value: encoder.encode(found.lines.join('\n')),
@@ -348,36 +353,39 @@ export class Store {
     };
   }
 
-  #fill(batch: Bytes | null, lowest: number): Lack | null {
+  #backfillOutcomes(batch: Bytes | null, lowest: number): Lack | null {
     const { map, archive, heads } = this.parts;
     const log = map.get(LOG_KEY) ?? '';
-    if (archive.outcomes.lack(log) === null) return null;
+    if (archive.outcomes.nextMissingRange(log) === null) return null;
 
-    this.#atomically(() => {
-      const before = this.#head();
-      archive.fill(batch && (decodeUtf8(batch) ?? ''), log, this.height, lowest);
-      if (this.#head() !== before) heads.put(1, this.#head());
+    this.#inTransaction(() => {
+      const before = this.#encodeHead();
+      archive.backfillOutcomes(batch && (decodeUtf8(batch) ?? ''), log, this.height, lowest);
+      if (this.#encodeHead() !== before) heads.put(1, this.#encodeHead());
     });
-    return archive.outcomes.lack(log);
+    return archive.outcomes.nextMissingRange(log);
   }
 
   /** A cursor has the index of a table in `SCRUBBED`, and a position in that table. */
   #scrub(cursor: string): string | null {
     const { file, map, archive } = this.parts;
-    if (cursor === '' || this.#view === undefined) {
-      this.#view?.database.close();
-      this.#view = undefined;
-      const database = openChecked(file);
+    if (cursor === '' || this.#scrubView === undefined) {
+      this.#scrubView?.database.close();
+      this.#scrubView = undefined;
+      const database = openCheckedDatabase(file);
       database.exec('PRAGMA busy_timeout = 5000; PRAGMA cell_size_check = ON');
 
-      demandSound(
-        formatsOf(database).every((each) => each === FORMAT),
+      assertUndamaged(
+        readFormatVersions(database).every((each) => each === FORMAT),
         'the header',
       );
-      demandSound(this.height === 0 || new CheckedTable(database, 'head').get(1) === this.#head(), 'the head');
+      assertUndamaged(
+        this.height === 0 || new CheckedTable(database, 'head').get(1) === this.#encodeHead(),
+        'the head',
+      );
       const { start, end } = archive.blocks;
       if (start < end) for (const height of [start, end - 1]) new CheckedTable(database, 'results').get(height);
-      this.#view = { database, map: new StoredMap(database) };
+      this.#scrubView = { database, map: new StoredMap(database) };
     }
 
     const [index, position] = JSON.parse(cursor || '[0]');
@@ -386,20 +394,20 @@ export class Store {
 
     let next: string | number | undefined;
     if (name === 'items') {
-      this.#atomically(() => map.flush());
-      next = this.#view.map.scrub(this.#hash, position, SCRUB_ROWS);
+      this.#inTransaction(() => map.flush());
+      next = this.#scrubView.map.scrub(this.#hash, position, SCRUB_ROWS);
     } else {
-      const table = new CheckedTable(this.#view.database, name);
-      const { size } = frontierIn(map.get(LOG_KEY));
+      const table = new CheckedTable(this.#scrubView.database, name);
+      const { size } = parseLogHead(map.get(LOG_KEY));
       if (name === 'outcomes') next = archive.outcomes.scrub(table, position ?? 0, SCRUB_ROWS, size);
       // Two steps share a row, so that no row can be missing between them.
-      else next = table.read(position, SCRUB_ROWS + 1)[SCRUB_ROWS]?.id;
+      else next = table.readRows(position, SCRUB_ROWS + 1)[SCRUB_ROWS]?.id;
     }
 
     return JSON.stringify(next === undefined ? [index + 1] : [index, next]);
   }
 
-  #atomically<Value>(work: () => Value): Value {
+  #inTransaction<Value>(work: () => Value): Value {
     const { database } = this.parts;
     database.exec('BEGIN');
     this.#isInTransaction = true;
@@ -417,72 +425,72 @@ export class Store {
     }
   }
 
-  #copyOf({ height }: Snapshot): StateCopy {
-    const copy = this.#copies.get(height);
-    if (copy === undefined) throw misused('take the snapshot first');
+  #snapshotWriterOf({ height }: Snapshot): SnapshotWriter {
+    const copy = this.#snapshotWriters.get(height);
+    if (copy === undefined) throw misuseError('take the snapshot first');
     return copy;
   }
 
-  #take(kept: readonly number[] = []): Snapshot {
+  #takeSnapshot(kept: readonly number[] = []): Snapshot {
     const { map, file } = this.parts;
-    this.#atomically(() => map.flush());
+    this.#inTransaction(() => map.flush());
 
-    for (const [height, copy] of this.#copies) {
+    for (const [height, copy] of this.#snapshotWriters) {
       if (kept.includes(height)) continue;
       copy.close();
-      this.#copies.delete(height);
+      this.#snapshotWriters.delete(height);
     }
 
-    const copy = this.#copies.get(this.height) ?? new StateCopy(file, this.#hash, map.weight);
-    this.#copies.set(this.height, copy);
+    const copy = this.#snapshotWriters.get(this.height) ?? new SnapshotWriter(file, this.#hash, map.weight);
+    this.#snapshotWriters.set(this.height, copy);
     return { height: this.height, hash: this.#hash, chunks: copy.chunks };
   }
 
   /** The state stays new unless the content has the snapshot's hash. */
-  async #restore(expected: Snapshot, chunks: AsyncIterable<Bytes>): Promise<Position> {
-    if (this.height !== 0) throw misused('restore only into a new state');
+  async #restoreSnapshot(expected: Snapshot, chunks: AsyncIterable<Bytes>): Promise<Position> {
+    if (this.height !== 0) throw misuseError('restore only into a new state');
     const { chain, database, map, archive, heads } = this.parts;
-    this.#atomically(() => map.clear());
+    this.#inTransaction(() => map.clear());
     database.exec(`PRAGMA cache_size = -${RESTORE.cacheKiB}`);
 
     let hash: Bytes = new Uint8Array(32);
     const waiting: Bytes[] = [];
-    const load = () => {
+    const loadWaitingChunks = () => {
       for (const chunk of waiting.splice(0)) {
-        hash = map.load(chunk);
+        hash = map.loadChunk(chunk);
         chain.progress?.();
       }
     };
 
     for await (const chunk of chunks)
-      if (chunk.length > 0 && waiting.push(chunk) === RESTORE.chunksAtOnce) this.#atomically(load);
-    this.#atomically(load);
+      if (chunk.length > 0 && waiting.push(chunk) === RESTORE.chunksAtOnce) this.#inTransaction(loadWaitingChunks);
+    this.#inTransaction(loadWaitingChunks);
     if (!equalBytes(hash, expected.hash)) return { height: expected.height, hash };
 
     this.height = expected.height;
     this.#hash = hash;
-    archive.outcomes.extent = { oldest: frontierIn(map.get(LOG_KEY)).size, lackedHeight: this.height };
+    archive.outcomes.extent = { oldest: parseLogHead(map.get(LOG_KEY)).size, lackedHeight: this.height };
     database.exec('PRAGMA synchronous = FULL');
-    heads.put(1, this.#head());
+    heads.put(1, this.#encodeHead());
     database.exec('PRAGMA synchronous = NORMAL');
     return { height: this.height, hash };
   }
 }
 
 /** The header has the format twice, so that damage does not look like another release. */
-const formatsOf = (database: Database): number[] =>
+const readFormatVersions = (database: Database): number[] =>
   ['user_version', 'application_id'].map((name) => Number(database.prepare(`PRAGMA ${name}`).all()[0]?.[name]));
 
 /**
  * Marks an empty database with this build's format.
  * Refuses a database of another format before anything is written.
  */
-function claimFormat(database: Database, path: string): void {
+function checkOrSetFormat(database: Database, path: string): void {
   // SQLite gives a row that is larger than a quarter of a page a second page. A full bucket of ids must not need one.
   database.exec('PRAGMA busy_timeout = 5000; PRAGMA page_size = 8192');
 
-  const [found = 0, copy] = formatsOf(database);
-  demandSound((found === FORMAT) === (copy === FORMAT), 'the header');
+  const [found = 0, copy] = readFormatVersions(database);
+  assertUndamaged((found === FORMAT) === (copy === FORMAT), 'the header');
   if (found === FORMAT) return;
 
   if (database.prepare('SELECT name FROM sqlite_schema').all().length > 0) {
@@ -492,10 +500,10 @@ function claimFormat(database: Database, path: string): void {
   database.exec(`BEGIN; PRAGMA user_version = ${FORMAT}; PRAGMA application_id = ${FORMAT}; COMMIT`);
 }
 
-function openParts(chain: StateContext) {
+function openTables(chain: StateContext) {
   const file = join(chain.directory, 'state.sqlite');
-  const database = openChecked(file);
-  claimFormat(database, file);
+  const database = openCheckedDatabase(file);
+  checkOrSetFormat(database, file);
   database.exec(schema);
   const heads = new CheckedTable(database, 'head');
   return { chain, file, database, heads, map: new StoredMap(database), archive: new Archive(database) };

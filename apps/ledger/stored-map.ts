@@ -9,11 +9,11 @@
 // If the journal or the cache is too large, a flush writes `items` and `pages`, and empties the journal.
 //
 // In a crash: the caller (store.ts) wraps each block and each flush in one SQLite transaction, so each is stored whole
-// or not at all. `reopen` applies the journal to the stored tree, and gets the hash of the last stored block.
+// or not at all. `replayJournal` applies the journal to the stored tree, and gets the hash of the last stored block.
 // A journal row has whole values, so applying it over an item that was written early is harmless.
 //
 // Each leaf names the next key (merkle-map.ts), and `items` is the index that finds a key's neighbours. A write only
-// notes that its key is new or removed. `#link` repairs the chain later, before a scan and before the block's hash.
+// notes that its key is new or removed. `#relinkKeys` repairs the chain later, before a scan and before the block's hash.
 // So a write that was undone costs nothing, and a change of a value needs no neighbour.
 //
 // An entry that is read from `items` is compared with its leaf in the tree, and so is each pair of neighbours.
@@ -22,32 +22,32 @@
 
 import {
   encodeListProof,
-  isInside,
+  isBeforeRangeEnd,
   type KeyRange,
   LIST_LIMITS,
   type ListRange,
-  startOf,
+  rangeLowerBound,
 } from '../../client/ledger/list-page.ts';
 import {
-  isPageSound,
-  leafAt,
-  leafOf,
+  encodeLeaf,
+  findLeaf,
+  isPageIntact,
   type MapKey,
   NO_HASH,
-  nextIn,
-  pathOf,
+  nextKeyPathOf,
   proveLeaves,
   provePath,
   SENTINEL,
   SENTINEL_TEXT,
   type TreePages,
+  treePathOf,
   updateTree,
 } from '../../client/ledger/merkle-map.ts';
 import { LOG_KEY } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { CheckedTable } from './checked-table.ts';
-import { decodeChunk, weightOf } from './chunk.ts';
-import { bytesIn, type Database, demandSound, statementsOf, textIn } from './sqlite.ts';
+import { decodeChunk, entryWeight } from './chunk.ts';
+import { assertUndamaged, columnToBytes, columnToText, type Database, prepareStatements } from './sqlite.ts';
 
 /** These bound the work of a start, and of one write of the tables. */
 const JOURNAL = { rows: 1_024, chars: 4 << 20, entriesAndPages: 16_384 };
@@ -62,7 +62,7 @@ const schema = `
   CREATE TABLE IF NOT EXISTS items (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
   CREATE TABLE IF NOT EXISTS pages (id INTEGER PRIMARY KEY, page BLOB NOT NULL);`;
 
-/** The columns of `items`, for `textIn`. */
+/** The columns of `items`, for `columnToText`. */
 export const ITEM = 'CAST(key AS BLOB) AS name, CAST(value AS BLOB) AS text';
 
 export const queries = {
@@ -95,22 +95,23 @@ interface Entry {
 const ESCAPED = /[\0\x01\ud7ff-\udfff]/gu;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: as above
 const ESCAPES = /[\x01\ud7ff](.{4})/g;
-const escaped = (char: string) => (char < ' ' ? '\x01' : '\ud7ff') + char.charCodeAt(0).toString(16).padStart(4, '0');
+const escapeChar = (char: string) =>
+  (char < ' ' ? '\x01' : '\ud7ff') + char.charCodeAt(0).toString(16).padStart(4, '0');
 /** The columns of synod's own keys. They sort before those of strings, and the sentinel's is the last of them. */
 const OWN_COLUMNS = new Map<MapKey, string>([
   [LOG_KEY, 'log'],
   [SENTINEL, 'root'],
 ]);
-export const columnOf = (key: MapKey): string =>
-  typeof key === 'string' ? `s${key.replace(ESCAPED, escaped)}` : OWN_COLUMNS.get(key)!;
+export const keyToColumn = (key: MapKey): string =>
+  typeof key === 'string' ? `s${key.replace(ESCAPED, escapeChar)}` : OWN_COLUMNS.get(key)!;
 
-export function keyIn(column: string): MapKey {
+export function columnToKey(column: string): MapKey {
   if (!column.startsWith('s')) return column === OWN_COLUMNS.get(SENTINEL) ? SENTINEL : LOG_KEY;
   return column.slice(1).replace(ESCAPES, (_, hex) => String.fromCharCode(Number(`0x${hex}`)));
 }
 
 /** A line of the journal: the key as JSON, a tab, and the value. A removed key has no value. */
-export function parseLine(line: string): [key: MapKey, text: string] {
+export function parseJournalLine(line: string): [key: MapKey, text: string] {
   const [name = '', text = ''] = line.split('\t', 2);
   if (!name.startsWith('[')) return [String(JSON.parse(name)), text];
   return [name === JSON.stringify(SENTINEL) ? SENTINEL : LOG_KEY, text];
@@ -130,7 +131,7 @@ export class StoredMap {
   readonly #pages = new Map<number, Bytes>();
   /** Since the last `commit`. */
   readonly #changed = new Set<Entry>();
-  /** The keys that were added or removed since the last `#link`. */
+  /** The keys that were added or removed since the last `#relinkKeys`. */
   readonly #unlinked = new Set<Entry>();
   /** The entries whose `next` has changed since the last `commit`. */
   readonly #relinked = new Set<Entry>();
@@ -151,19 +152,19 @@ export class StoredMap {
     database.exec(schema);
     this.#database = database;
     this.#journalTable = new CheckedTable(database, 'journal');
-    this.#sql = statementsOf(database, queries);
+    this.#sql = prepareStatements(database, queries);
   }
 
   /** Applies the journal, and returns the hash. */
-  reopen(weight: number): Bytes {
-    for (const { text: lines } of this.#journalTable.read()) {
-      this.#count(lines);
-      for (const [key, text] of lines.split('\n').map(parseLine))
-        this.#change(this.#entries.get(key) ?? this.#cache(key, undefined, null), text || undefined);
+  replayJournal(weight: number): Bytes {
+    for (const { text: lines } of this.#journalTable.readRows()) {
+      this.#countJournalRow(lines);
+      for (const [key, text] of lines.split('\n').map(parseJournalLine))
+        this.#updateEntry(this.#entries.get(key) ?? this.#cacheEntry(key, undefined, null), text || undefined);
     }
 
-    this.#link({ isWritten: true });
-    const hash = this.#hash();
+    this.#relinkKeys({ isWritten: true });
+    const hash = this.#updateRootHash();
     this.weight = weight;
     return hash;
   }
@@ -174,44 +175,48 @@ export class StoredMap {
    */
   scrub(hash: Bytes, after: string | undefined, limit: number): string | undefined {
     this.#pages.clear();
-    this.#forget();
+    this.#evictCaches();
 
-    demandSound(equalBytes(this.#hash(), hash), 'the root of the tree');
+    assertUndamaged(equalBytes(this.#updateRootHash(), hash), 'the root of the tree');
     // The chain begins at the sentinel, so it exposes no stray row before that.
     const own = this.get(LOG_KEY) === undefined ? 0 : 1;
-    demandSound(this.#sql.below.all(columnOf(SENTINEL)).length === own, 'the first entries');
+    assertUndamaged(this.#sql.below.all(keyToColumn(SENTINEL)).length === own, 'the first entries');
 
-    const { entries, following } = this.#walk({ after }, limit, SCRUB_BYTES_MAX);
+    const { entries, following } = this.#walkRange({ after }, limit, SCRUB_BYTES_MAX);
     return following === undefined ? undefined : String(entries.at(-1)!.key);
   }
 
   get(key: MapKey): string | undefined {
-    return this.#entry(key).text;
+    return this.#loadEntry(key).text;
   }
 
   /** Without a text, removes the key. Returns the previous text. */
   set(key: MapKey, text: string | undefined): string | undefined {
-    const entry = this.#entry(key);
+    const entry = this.#loadEntry(key);
     const before = entry.text;
-    this.#change(entry, text);
+    this.#updateEntry(entry, text);
     return before;
   }
 
   /** Returns the last entry before this string. The entry is true, but after damage it may not be the last. */
   entryBefore(start: string): Pick<Entry, 'key' | 'text'> {
-    this.#link();
-    return this.#before(start);
+    this.#relinkKeys();
+    return this.#loadEntryBefore(start);
   }
 
   /** Returns the first entries of the range, with the writes since the last `commit`. */
   scan(range: KeyRange, limit: number): [key: string, text: string][] {
-    const [, ...entries] = this.#walk(range, limit, Number.POSITIVE_INFINITY).entries;
+    const [, ...entries] = this.#walkRange(range, limit, Number.POSITIVE_INFINITY).entries;
     return entries.map(({ key, text }) => [String(key), text!]);
   }
 
   /** [MAP-9] Returns a page of the range with its proof (list-page.ts), as of the last `commit`. */
   list(range: ListRange): { readonly value: Bytes; readonly proof: Bytes } {
-    const { entries, following } = this.#walk(range, range.limit ?? LIST_LIMITS.entriesByDefault, LIST_LIMITS.bytes);
+    const { entries, following } = this.#walkRange(
+      range,
+      range.limit ?? LIST_LIMITS.entriesByDefault,
+      LIST_LIMITS.bytes,
+    );
     const lines = entries.map(({ name, text }, at) => (at === 0 ? name : `${name}\t${text}`));
     const paths = entries.map(({ path }) => path);
     return {
@@ -222,14 +227,14 @@ export class StoredMap {
 
   /** Proves the key's value as of the last `commit`. */
   prove(key: MapKey): Bytes {
-    return provePath(this.#tree, pathOf(key));
+    return provePath(this.#tree, treePathOf(key));
   }
 
   /** Stores the changes, and returns the hash. */
   commit(): Bytes {
     const lines = Array.from(this.#changed, ({ name, text = '' }) => `${name}\t${text}`).join('\n');
-    const hash = this.#hash();
-    if (lines !== '') this.#count(lines);
+    const hash = this.#updateRootHash();
+    if (lines !== '') this.#countJournalRow(lines);
 
     const { rows, chars, links } = this.#journal;
     const unwritten = this.#unwritten.size + links + this.#unwrittenPages.size;
@@ -246,7 +251,7 @@ export class StoredMap {
 
   /** Brings the tables up to the last `commit`, and empties the journal. */
   flush(): void {
-    for (const entry of this.#unwritten) this.#write(entry);
+    for (const entry of this.#unwritten) this.#writeEntry(entry);
 
     // In this order, SQLite reads and writes each of its own pages once.
     for (const id of Float64Array.from(this.#unwrittenPages).sort()) {
@@ -258,34 +263,34 @@ export class StoredMap {
 
     this.#database.exec('DELETE FROM journal');
     this.#journal = { rows: 0, chars: 0, links: 0 };
-    if (this.isFull) this.#forget();
+    if (this.isFull) this.#evictCaches();
   }
 
-  /** Deletes all entries, including the sentinel. Call `create` or `load` next. */
+  /** Deletes all entries, including the sentinel. Call `addSentinel` or `loadChunk` next. */
   clear(): void {
     this.#database.exec('DELETE FROM items; DELETE FROM pages; DELETE FROM journal');
     for (const set of [this.#changed, this.#unlinked, this.#relinked, this.#unwritten, this.#unwrittenPages])
       set.clear();
     this.#pages.clear();
-    this.#forget();
+    this.#evictCaches();
     this.weight = 0;
   }
 
   /** Adds the sentinel to a cleared map, which makes it a valid map without keys. */
-  create(): void {
-    const sentinel = this.#cache(SENTINEL, undefined, undefined);
+  addSentinel(): void {
+    const sentinel = this.#cacheEntry(SENTINEL, undefined, undefined);
     sentinel.next = NO_HASH;
-    this.#change(sentinel, SENTINEL_TEXT);
-    this.#hash();
+    this.#updateEntry(sentinel, SENTINEL_TEXT);
+    this.#updateRootHash();
     this.flush();
   }
 
   /** Adds a snapshot's chunk to a cleared map, and returns the hash so far. Throws if a key repeats. */
-  load(chunk: Bytes): Bytes {
+  loadChunk(chunk: Bytes): Bytes {
     const { entries, leaves } = decodeChunk(chunk);
     for (const [name, , text] of entries) {
-      this.#sql.add.run(columnOf(parseLine(name)[0]), text);
-      this.weight += weightOf(name, text);
+      this.#sql.add.run(keyToColumn(parseJournalLine(name)[0]), text);
+      this.weight += entryWeight(name, text);
     }
 
     const hash = updateTree(this.#tree, leaves);
@@ -293,53 +298,54 @@ export class StoredMap {
     return hash;
   }
 
-  #entry(key: MapKey): Entry {
+  #loadEntry(key: MapKey): Entry {
     return (
-      this.#entries.get(key) ?? this.#checked(key, this.#sql.get.all(columnOf(key)).map(({ text }) => textIn(text))[0])
+      this.#entries.get(key) ??
+      this.#verifyAndCacheEntry(key, this.#sql.get.all(keyToColumn(key)).map(({ text }) => columnToText(text))[0])
     );
   }
 
   /** Returns the entry for a stored text. Throws `state-damaged` if the text does not match its leaf. */
-  #checked(key: MapKey, text: string | undefined): Entry {
-    const path = pathOf(key);
-    const leaf = leafAt(this.#tree, path);
-    demandSound(equalBytes(leafOf(path, text, nextIn(leaf)), leaf), 'an entry');
-    return this.#cache(key, text, text, path, leaf);
+  #verifyAndCacheEntry(key: MapKey, text: string | undefined): Entry {
+    const path = treePathOf(key);
+    const leaf = findLeaf(this.#tree, path);
+    assertUndamaged(equalBytes(encodeLeaf(path, text, nextKeyPathOf(leaf)), leaf), 'an entry');
+    return this.#cacheEntry(key, text, text, path, leaf);
   }
 
   #readPage(id: number): Bytes {
-    const page = bytesIn(this.#sql.getPage.all(id)[0]?.page);
-    demandSound(isPageSound(this.#tree, id, page), `page ${id} of the tree`);
+    const page = columnToBytes(this.#sql.getPage.all(id)[0]?.page);
+    assertUndamaged(isPageIntact(this.#tree, id, page), `page ${id} of the tree`);
     return this.#cachePage(id, page);
   }
 
   /** Returns the last entry of `items` before this string, which may be the sentinel. */
-  #before(start: string): Entry {
-    const [row] = this.#sql.before.all(columnOf(start));
-    const key = keyIn(textIn(row?.name));
-    demandSound(row !== undefined && key !== LOG_KEY, 'the chain of keys');
-    return this.#entries.get(key) ?? this.#checked(key, textIn(row.text));
+  #loadEntryBefore(start: string): Entry {
+    const [row] = this.#sql.before.all(keyToColumn(start));
+    const key = columnToKey(columnToText(row?.name));
+    assertUndamaged(row !== undefined && key !== LOG_KEY, 'the chain of keys');
+    return this.#entries.get(key) ?? this.#verifyAndCacheEntry(key, columnToText(row.text));
   }
 
   /** Returns the first key of `items` after this one, and its path. */
-  #after(key: MapKey): [key: string | undefined, path: Bytes] {
-    const [row] = this.#sql.after.all(columnOf(key));
-    const next = row && String(keyIn(textIn(row.name)));
-    return [next, next === undefined ? NO_HASH : pathOf(next)];
+  #keyAfter(key: MapKey): [key: string | undefined, path: Bytes] {
+    const [row] = this.#sql.after.all(keyToColumn(key));
+    const next = row && String(columnToKey(columnToText(row.name)));
+    return [next, next === undefined ? NO_HASH : treePathOf(next)];
   }
 
   /** Returns the entry before the range and the first ones inside it, and the key that follows them. */
-  #walk(range: KeyRange, limit: number, bytesMax: number) {
-    this.#link();
-    const entries = [this.#before(startOf(range))];
+  #walkRange(range: KeyRange, limit: number, bytesMax: number) {
+    this.#relinkKeys();
+    const entries = [this.#loadEntryBefore(rangeLowerBound(range))];
     for (let bytes = 0; ; ) {
       const last = entries.at(-1)!;
-      const [following, path] = this.#after(last.key);
-      demandSound(last.next !== undefined && equalBytes(last.next, path), 'the chain of keys');
-      if (following === undefined || entries.length > limit || !isInside(range, following))
+      const [following, path] = this.#keyAfter(last.key);
+      assertUndamaged(last.next !== undefined && equalBytes(last.next, path), 'the chain of keys');
+      if (following === undefined || entries.length > limit || !isBeforeRangeEnd(range, following))
         return { entries, following };
 
-      const entry = this.#entry(following);
+      const entry = this.#loadEntry(following);
       bytes += lineBytes(entry.name, entry.text);
       if (bytes > bytesMax && entries.length > 1) return { entries, following };
       entries.push(entry);
@@ -352,43 +358,43 @@ export class StoredMap {
    * The chain names each key exactly once. So the names that the leaves gain and lose must be those of the new
    * and the removed keys, and `balance`, the XOR of all of them, must be zero. A lost or a stray row upsets it.
    */
-  #link({ isWritten = false } = {}): void {
+  #relinkKeys({ isWritten = false } = {}): void {
     if (this.#unlinked.size === 0) return;
     const moved = [...this.#unlinked].filter(({ text, next }) => (text === undefined) !== (next === undefined));
     this.#unlinked.clear();
 
     const balance = NO_HASH.slice();
-    const count = (path = NO_HASH) => {
+    const xorIntoBalance = (path = NO_HASH) => {
       for (let at = 0; at < path.length; at++) balance[at]! ^= path[at]!;
     };
-    const point = (entry: Entry, next: Bytes | undefined) => {
-      count(entry.next);
-      count(next);
+    const setNext = (entry: Entry, next: Bytes | undefined) => {
+      xorIntoBalance(entry.next);
+      xorIntoBalance(next);
       entry.next = next;
       this.#relinked.add(entry);
     };
 
     this.#journal.links += moved.length;
-    if (!isWritten) for (const entry of moved) this.#write(entry);
+    if (!isWritten) for (const entry of moved) this.#writeEntry(entry);
     for (const entry of moved) {
-      const [, following] = this.#after(entry.key);
+      const [, following] = this.#keyAfter(entry.key);
       const isPresent = entry.text !== undefined;
-      point(this.#before(String(entry.key)), isPresent ? entry.path : following);
-      point(entry, isPresent ? following : undefined);
-      count(entry.path);
+      setNext(this.#loadEntryBefore(String(entry.key)), isPresent ? entry.path : following);
+      setNext(entry, isPresent ? following : undefined);
+      xorIntoBalance(entry.path);
     }
 
-    demandSound(equalBytes(balance, NO_HASH), 'the chain of keys');
+    assertUndamaged(equalBytes(balance, NO_HASH), 'the chain of keys');
   }
 
-  #cache(
+  #cacheEntry(
     key: MapKey,
     text: string | undefined,
     hashed: Entry['hashed'],
-    path = pathOf(key),
-    leaf = leafAt(this.#tree, path),
+    path = treePathOf(key),
+    leaf = findLeaf(this.#tree, path),
   ): Entry {
-    const entry = { key, name: JSON.stringify(key), path, text, hashed, next: nextIn(leaf) };
+    const entry = { key, name: JSON.stringify(key), path, text, hashed, next: nextKeyPathOf(leaf) };
     this.#entries.set(key, entry);
     this.#cacheBytes += OVERHEAD_BYTES + 2 * entry.name.length + (text?.length ?? 0);
     return entry;
@@ -400,7 +406,7 @@ export class StoredMap {
     return page;
   }
 
-  #forget(): void {
+  #evictCaches(): void {
     this.#entries.clear();
     this.#cacheBytes = 0;
 
@@ -409,7 +415,7 @@ export class StoredMap {
     this.#pageBytes = 0;
   }
 
-  #change(entry: Entry, text: string | undefined): void {
+  #updateEntry(entry: Entry, text: string | undefined): void {
     this.#cacheBytes += (text?.length ?? 0) - (entry.text?.length ?? 0);
     entry.text = text;
     if (typeof entry.key === 'string' && (text === undefined) !== (entry.next === undefined)) this.#unlinked.add(entry);
@@ -417,30 +423,30 @@ export class StoredMap {
     this.#unwritten.add(entry);
   }
 
-  #write(entry: Entry): void {
-    if (entry.text === undefined) this.#sql.remove.run(columnOf(entry.key));
-    else this.#sql.put.run(columnOf(entry.key), entry.text);
+  #writeEntry(entry: Entry): void {
+    if (entry.text === undefined) this.#sql.remove.run(keyToColumn(entry.key));
+    else this.#sql.put.run(keyToColumn(entry.key), entry.text);
     this.#unwritten.delete(entry);
   }
 
-  #count(lines: string): void {
+  #countJournalRow(lines: string): void {
     this.#journal.rows += 1;
     this.#journal.chars += lines.length;
   }
 
-  #hash(): Bytes {
-    this.#link();
+  #updateRootHash(): Bytes {
+    this.#relinkKeys();
 
     const dirty = this.#relinked;
     for (const entry of this.#changed) {
       const { name, text, hashed } = entry;
       if (text === hashed) continue;
       dirty.add(entry);
-      this.weight += weightOf(name, text) - weightOf(name, hashed);
+      this.weight += entryWeight(name, text) - entryWeight(name, hashed);
       entry.hashed = text;
     }
 
-    const changes = Array.from(dirty, ({ path, text, next }) => leafOf(path, text, next));
+    const changes = Array.from(dirty, ({ path, text, next }) => encodeLeaf(path, text, next));
     this.#changed.clear();
     dirty.clear();
     return updateTree(this.#tree, changes);

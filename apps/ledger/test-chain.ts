@@ -6,12 +6,20 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type ExecutedFate, type Fate, fateOf, readTransaction } from '../../client/ledger/fate.ts';
-import { bitsOf, bucketIn, findUse, IDS, type IdBucket, idName, settles } from '../../client/ledger/id-bucket.ts';
+import { deriveFate, type ExecutedFate, type Fate, readTransaction } from '../../client/ledger/fate.ts';
+import {
+  findIdUse,
+  hashSignerAndId,
+  ID_KEY_PREFIX,
+  type IdBucket,
+  isIdKeptAt,
+  parseIdBucket,
+  toBitString,
+} from '../../client/ledger/id-bucket.ts';
 import type { BodyOf, Typed } from '../../client/ledger/ledger-types.ts';
-import { type LedgerOutcome, type ProvenOutcome, provenOutcome } from '../../client/ledger/outcome-log.ts';
-import { demandSafeAttempt } from '../../client/ledger/safe-repeat.ts';
-import { paymentOf, type SendOptions } from '../../client/ledger/sender.ts';
+import { type LedgerOutcome, type ProvenOutcome, toProvenOutcome } from '../../client/ledger/outcome-log.ts';
+import { requireSafeAttempt } from '../../client/ledger/safe-repeat.ts';
+import { parseSendArguments, type SendOptions } from '../../client/ledger/sender.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { stringifyPortable } from '../../crypto/exact-json.ts';
 import type { TracedStep } from '../../daemon/app/contract/application.ts';
@@ -58,7 +66,7 @@ export class TestChain<L extends Tested = Ledger> {
   #steps: readonly TracedStep[] = [];
   #height = 0;
   /** The time of the last block. */
-  #reached = 0;
+  #lastBlockTime = 0;
   /** They last as long as the test. */
   readonly #outcomes: LedgerOutcome[] = [];
 
@@ -84,11 +92,11 @@ export class TestChain<L extends Tested = Ledger> {
    */
   as(user: Pick<UserKey, 'id' | 'sign'>) {
     const send = (given: BodyOf<L>, options?: SendOptions) => {
-      const { id, body, firstAttemptAt, lifetimeMs } = paymentOf(given, options);
+      const { id, body, firstAttemptAt, lifetimeMs } = parseSendArguments(given, options);
       const envelope = { id, start: this.time, expires: this.time + lifetimeMs };
       if (firstAttemptAt !== undefined) {
         const attempt = { ...envelope, signer: user.id, firstAttemptAt };
-        demandSafeAttempt(attempt, this.#bucketOf(idName(attempt)));
+        requireSafeAttempt(attempt, this.#findIdBucket(hashSignerAndId(attempt)));
       }
 
       const fate = this.submit(user.sign(this.chainId, body, envelope)) as Fate;
@@ -115,27 +123,27 @@ export class TestChain<L extends Tested = Ledger> {
    */
   fate(transaction: Bytes): Typed<Fate, L, 'apply'> {
     const sent = readTransaction(transaction, this.chainId, (bytes) => this.#ledger.read(bytes));
-    const name = idName(sent);
-    const bucket = this.#bucketOf(name);
-    const use = findUse(bucket, name);
+    const name = hashSignerAndId(sent);
+    const bucket = this.#findIdBucket(name);
+    const use = findIdUse(bucket, name);
 
     const own = this.#outcomes.findLastIndex((each) => each.transaction === sent.transaction);
-    const number = use && settles(use, sent.expires) ? use.number : own;
-    return fateOf(sent, number < 0 ? bucket : this.#proven(number), this.#provedAt, () => '') as never;
+    const number = use && isIdKeptAt(use, sent.expires) ? use.number : own;
+    return deriveFate(sent, number < 0 ? bucket : this.#provenOutcomeAt(number), this.#provedAt, () => '') as never;
   }
 
-  #bucketOf(name: string): IdBucket {
-    let key = IDS;
-    while (this.#ledger.state.get(key) === undefined) key += bitsOf(name)[key.length - IDS.length];
-    return bucketIn(JSON.stringify(this.#ledger.state.get(key)));
+  #findIdBucket(name: string): IdBucket {
+    let key = ID_KEY_PREFIX;
+    while (this.#ledger.state.get(key) === undefined) key += toBitString(name)[key.length - ID_KEY_PREFIX.length];
+    return parseIdBucket(JSON.stringify(this.#ledger.state.get(key)));
   }
 
   get #provedAt() {
-    return { height: this.#height, time: this.#reached, epoch: 0, trust: 'byzantine' } as const;
+    return { height: this.#height, time: this.#lastBlockTime, epoch: 0, trust: 'byzantine' } as const;
   }
 
-  #proven(number: number): ProvenOutcome {
-    return provenOutcome(this.#outcomes[number]!, number, this.#provedAt);
+  #provenOutcomeAt(number: number): ProvenOutcome {
+    return toProvenOutcome(this.#outcomes[number]!, number, this.#provedAt);
   }
 
   /**
@@ -145,8 +153,8 @@ export class TestChain<L extends Tested = Ledger> {
    */
   block(transactions: readonly Bytes[] = []): Typed<ProvenOutcome, L>[] {
     const { chainId, time, version } = this;
-    if (time < this.#reached) throw new Error('the time of a chain never goes back');
-    this.#reached = time;
+    if (time < this.#lastBlockTime) throw new Error('the time of a chain never goes back');
+    this.#lastBlockTime = time;
 
     const facts = { height: ++this.#height, hash: chainId, time, version, settings: this.#settings };
     this.#ledger.execute({ ...facts, transactions, submitters: transactions.map(() => chainId) });
@@ -154,6 +162,6 @@ export class TestChain<L extends Tested = Ledger> {
     const error = this.#steps.find((step) => step.error !== undefined)?.error;
     if (error !== undefined) throw new Error(`the ledger has thrown: ${error}`);
     const outcomes: LedgerOutcome[] = this.#steps.flatMap(({ outcome }) => (outcome ? JSON.parse(outcome) : []));
-    return outcomes.map((outcome) => this.#proven(this.#outcomes.push(outcome) - 1)) as never;
+    return outcomes.map((outcome) => this.#provenOutcomeAt(this.#outcomes.push(outcome) - 1)) as never;
   }
 }

@@ -37,14 +37,19 @@ export interface Occurrence {
   readonly number: number | undefined;
 }
 
-const markOf = (hash: string, hadEffect: boolean): string => hash.slice(0, MARK_CHARS) + (hadEffect ? '+' : '-');
-const bucketOf = (entry: string): number => Number.parseInt(entry.slice(0, 3), 16) % BUCKETS;
+const entryPrefix = (hash: string, hadEffect: boolean): string => hash.slice(0, MARK_CHARS) + (hadEffect ? '+' : '-');
+const bucketIndexOf = (entry: string): number => Number.parseInt(entry.slice(0, 3), 16) % BUCKETS;
 
-export const entryOf = (hash: string, hadEffect: boolean, height: number, position: number, number?: number): string =>
-  `${markOf(hash, hadEffect)}${height} ${position} ${number ?? ''}`;
+export const encodeIndexEntry = (
+  hash: string,
+  hadEffect: boolean,
+  height: number,
+  position: number,
+  number?: number,
+): string => `${entryPrefix(hash, hadEffect)}${height} ${position} ${number ?? ''}`;
 
 export class TransactionIndex {
-  readonly #new: CheckedTable;
+  readonly #waitingTable: CheckedTable;
   readonly #places: CheckedTable;
   /** The text of a run is the height of its last block. */
   readonly #runTable: CheckedTable;
@@ -53,11 +58,11 @@ export class TransactionIndex {
   #waiting = { rows: 0, entries: 0 };
 
   constructor(database: Database) {
-    this.#new = new CheckedTable(database, 'new_positions');
+    this.#waitingTable = new CheckedTable(database, 'new_positions');
     this.#places = new CheckedTable(database, 'places');
     this.#runTable = new CheckedTable(database, 'runs');
-    this.#runs = this.#runTable.read();
-    for (const { text } of this.#new.read()) this.#remember(text);
+    this.#runs = this.#runTable.readRows();
+    for (const { text } of this.#waitingTable.readRows()) this.#addToBuckets(text);
   }
 
   /** The store keeps this number with its head, so that a start notices a lost row. */
@@ -69,33 +74,33 @@ export class TransactionIndex {
   add(height: number, entries: readonly string[], lowest: number): void {
     if (entries.length === 0) return;
     const text = entries.join('\n');
-    this.#remember(text);
-    if (this.#waiting.entries < RUN_ENTRIES) return this.#new.put(this.#waiting.rows, text);
+    this.#addToBuckets(text);
+    if (this.#waiting.entries < RUN_ENTRIES) return this.#waitingTable.put(this.#waiting.rows, text);
 
     const run = { id: (this.#runs.at(-1)?.id ?? 0) + 1, text: String(height) };
     for (const [index, bucket] of this.#buckets.entries())
       this.#places.put(run.id * BUCKETS + index, bucket.splice(0).join('\n'));
     this.#runTable.put(run.id, run.text);
-    this.#new.drop();
+    this.#waitingTable.deleteRange();
     this.#waiting = { rows: 0, entries: 0 };
 
     this.#runs = [...this.#runs.filter((each) => Number(each.text) >= lowest), run];
-    this.#runTable.drop(0, this.#runs[0]!.id);
-    this.#places.drop(0, this.#runs[0]!.id * BUCKETS);
+    this.#runTable.deleteRange(0, this.#runs[0]!.id);
+    this.#places.deleteRange(0, this.#runs[0]!.id * BUCKETS);
   }
 
   /** Returns the latest occurrence that had an effect, or else the latest of all. */
   find(hash: string): Occurrence | undefined {
-    const bucket = bucketOf(hash);
-    const effective = markOf(hash, true);
-    const futile = markOf(hash, false);
+    const bucket = bucketIndexOf(hash);
+    const effective = entryPrefix(hash, true);
+    const futile = entryPrefix(hash, false);
 
     let entry: string | undefined;
     for (let age = 0; age <= this.#runs.length && !entry?.startsWith(effective); age++) {
       const text =
         age === 0 ? this.#buckets[bucket]!.join('\n') : this.#places.get(this.#runs.at(-age)!.id * BUCKETS + bucket);
-      const latest = (mark: string) => (text.includes(mark) ? text.slice(text.lastIndexOf(mark)) : undefined);
-      entry = latest(effective) ?? entry ?? latest(futile);
+      const lastEntryWith = (mark: string) => (text.includes(mark) ? text.slice(text.lastIndexOf(mark)) : undefined);
+      entry = lastEntryWith(effective) ?? entry ?? lastEntryWith(futile);
     }
 
     if (entry === undefined) return undefined;
@@ -104,9 +109,9 @@ export class TransactionIndex {
   }
 
   /** Parts of one flat text take less memory than the entries as they were built. */
-  #remember(text: string): void {
+  #addToBuckets(text: string): void {
     for (const entry of text.split('\n')) {
-      this.#buckets[bucketOf(entry)]!.push(entry);
+      this.#buckets[bucketIndexOf(entry)]!.push(entry);
       this.#waiting.entries += 1;
     }
     this.#waiting.rows += 1;

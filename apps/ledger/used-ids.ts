@@ -15,54 +15,66 @@
 // Example: the bucket 01 gets its 33rd name, and becomes the buckets 010 and 011. Two days later, a block visits them.
 // Nearly all their ids are due, so the two become the bucket 01 again.
 
-import { bitsOf, bucketIn, bucketText, IDS, type IdBucket, idName, useIn } from '../../client/ledger/id-bucket.ts';
+import {
+  encodeIdBucket,
+  hashSignerAndId,
+  ID_KEY_PREFIX,
+  type IdBucket,
+  parseIdBucket,
+  parseIdUse,
+  toBitString,
+} from '../../client/ledger/id-bucket.ts';
 import type { OrderedBlock } from '../../daemon/app/contract/application.ts';
-import { demandSound } from './sqlite.ts';
+import { assertUndamaged } from './sqlite.ts';
 import type { StoredMap } from './stored-map.ts';
 
 const BUCKET_IDS_MAX = 32;
 
 /** Returns the bucket of a name, as it is stored. */
-export function bucketOf(map: StoredMap, name: string): IdBucket {
-  const bits = bitsOf(name);
-  const { key, text } = map.entryBefore(IDS + bits);
-  const bucket = bucketIn(text ?? '');
-  demandSound(key === IDS + bucket.prefix && bits.startsWith(bucket.prefix), 'the used ids');
+export function loadIdBucket(map: StoredMap, name: string): IdBucket {
+  const bits = toBitString(name);
+  const { key, text } = map.entryBefore(ID_KEY_PREFIX + bits);
+  const bucket = parseIdBucket(text ?? '');
+  assertUndamaged(key === ID_KEY_PREFIX + bucket.prefix && bits.startsWith(bucket.prefix), 'the used ids');
   return bucket;
 }
 
 /** [FATE-2] Returns the bucket without its oldest ids, as far as a block of this time need not keep them. */
-export function withoutDue(bucket: IdBucket, time: number): IdBucket {
+export function withoutExpiredIds(bucket: IdBucket, time: number): IdBucket {
   const { prefix, records } = bucket;
-  const kept = records.findIndex((record) => useIn(record).keptUntil >= time);
+  const kept = records.findIndex((record) => parseIdUse(record).keptUntil >= time);
   const due = kept < 0 ? records.length : kept;
   if (due === 0) return bucket;
-  return { prefix, since: Math.max(bucket.since, useIn(records[due - 1]!).time + 1), records: records.slice(due) };
+  return { prefix, since: Math.max(bucket.since, parseIdUse(records[due - 1]!).time + 1), records: records.slice(due) };
 }
 
 /** Stores a bucket, or its halves if it is too full. No refusal undoes this. */
 export function storeBucket(map: StoredMap, bucket: IdBucket): void {
   const fits = bucket.records.length <= BUCKET_IDS_MAX;
-  map.set(IDS + bucket.prefix, fits ? bucketText(bucket) : undefined);
+  map.set(ID_KEY_PREFIX + bucket.prefix, fits ? encodeIdBucket(bucket) : undefined);
   if (fits) return;
   for (const prefix of [`${bucket.prefix}0`, `${bucket.prefix}1`])
-    storeBucket(map, { ...bucket, prefix, records: bucket.records.filter((each) => bitsOf(each).startsWith(prefix)) });
+    storeBucket(map, {
+      ...bucket,
+      prefix,
+      records: bucket.records.filter((each) => toBitString(each).startsWith(prefix)),
+    });
 }
 
 /** [FATE-2] Visits the bucket that the height draws, so that the state also shrinks where no new id arrives. */
-export function sweepIds(map: StoredMap, { height, time }: OrderedBlock): void {
-  const stored = bucketOf(map, idName({ signer: '', id: `${height}` }));
-  const bucket = withoutDue(stored, time);
+export function sweepExpiredIds(map: StoredMap, { height, time }: OrderedBlock): void {
+  const stored = loadIdBucket(map, hashSignerAndId({ signer: '', id: `${height}` }));
+  const bucket = withoutExpiredIds(stored, time);
   if (bucket !== stored) storeBucket(map, bucket);
 
   if (bucket.prefix === '' || bucket.records.length > BUCKET_IDS_MAX / 4) return;
   const prefix = bucket.prefix.slice(0, -1);
-  const siblingText = map.get(IDS + prefix + (bucket.prefix.endsWith('0') ? '1' : '0'));
+  const siblingText = map.get(ID_KEY_PREFIX + prefix + (bucket.prefix.endsWith('0') ? '1' : '0'));
   if (siblingText === undefined) return;
-  const sibling = withoutDue(bucketIn(siblingText), time);
+  const sibling = withoutExpiredIds(parseIdBucket(siblingText), time);
   if (sibling.records.length > BUCKET_IDS_MAX / 4) return;
 
-  for (const half of [bucket, sibling]) map.set(IDS + half.prefix, undefined);
-  const records = [...bucket.records, ...sibling.records].sort((a, b) => useIn(a).number - useIn(b).number);
+  for (const half of [bucket, sibling]) map.set(ID_KEY_PREFIX + half.prefix, undefined);
+  const records = [...bucket.records, ...sibling.records].sort((a, b) => parseIdUse(a).number - parseIdUse(b).number);
   storeBucket(map, { prefix, since: Math.max(bucket.since, sibling.since), records });
 }

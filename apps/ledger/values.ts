@@ -3,7 +3,7 @@
 // would overflow the stack at a depth that differs between hosts. So each check here has a fixed limit, far below any
 // stack. `isLocalFault` recognises the errors that still depend on the host, which must never become a refusal.
 
-import { isPlain } from '../../crypto/exact-json.ts';
+import { isPlainObjectOrArray } from '../../crypto/exact-json.ts';
 
 export const TOO_LARGE = 'too large';
 export const TOO_DEEP = 'too deep';
@@ -12,7 +12,7 @@ export const TOO_DEEP = 'too deep';
  * Returns why JSON would change the value, or `TOO_LARGE` or `TOO_DEEP`. Null if it is valid.
  * A field that is undefined counts as absent.
  */
-export function flawOf(value: unknown, depthMax: number, charsMax: number): string | null {
+export function findJsonProblem(value: unknown, depthMax: number, charsMax: number): string | null {
   // Shared parts can make a small object stand for a huge text.
   let chars = 0;
   const visit = (part: unknown, depth: number): string | null => {
@@ -21,7 +21,7 @@ export function flawOf(value: unknown, depthMax: number, charsMax: number): stri
 
     if (part === null || typeof part === 'string' || typeof part === 'boolean') return null;
     if (typeof part === 'number') return Number.isFinite(part) ? null : `${part} is not JSON`;
-    if (typeof part !== 'object' || !isPlain(part))
+    if (typeof part !== 'object' || !isPlainObjectOrArray(part))
       return `${Object.prototype.toString.call(part).slice(8, -1)} is not JSON`;
     if (depth === depthMax) return TOO_DEEP;
 

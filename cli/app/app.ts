@@ -26,22 +26,22 @@ import { z } from 'zod';
 import { native } from '../../crypto/native.ts';
 import { CERTIFIED_FILE, type Certified, certifiedSchema, isCertified } from '../../daemon/app/certified.ts';
 import type { OrderedBlock, SampleContext } from '../../daemon/app/contract/application.ts';
-import { orderedBlock } from '../../daemon/app/executor.ts';
-import { factsOf } from '../../daemon/app/host.ts';
-import { offerOwnPackage } from '../../daemon/app/own-package.ts';
-import { appModule, driverOf } from '../../daemon/own-files.ts';
+import { toOrderedBlock } from '../../daemon/app/executor.ts';
+import { chainFactsOf } from '../../daemon/app/host.ts';
+import { registerSynodImportHook } from '../../daemon/app/own-package.ts';
+import { driverNameOf, resolveAppModule } from '../../daemon/own-files.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { codeOf, readSettings } from '../genesis/app-option.ts';
-import { checkHistory } from '../node/backup-check.ts';
-import { openHistory } from '../node/backup-folder.ts';
+import { probeAppCode, readAppSettings } from '../genesis/app-option.ts';
+import { checkBackupData } from '../node/backup-check.ts';
+import { openBackupData } from '../node/backup-folder.ts';
 import { readChainFile } from '../shared/chain-file.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
 import { findGenesis, offlineCommand } from '../shared/network.ts';
-import { type OptionsOf, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { blocksOf, sampleContext, seeded } from './blocks.ts';
+import { integerParser, type OptionsOf } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import { createSampleContext, generateTestBlocks, seededRandom } from './blocks.ts';
 import { serveCommand } from './serve.ts';
 import { setAsideCommand } from './set-aside.ts';
 import { Twins } from './twins.ts';
@@ -61,12 +61,12 @@ const define = () =>
     )
     .argument('<module>', "the path of the application's JavaScript module")
     .argument('[options...]', 'arguments for the application, written after `--`')
-    .option('--blocks <n>', 'the number of test blocks to generate', wholeNumber(1, 10_000_000), 200)
-    .option('--kill-every <n>', 'kill and restart one copy once in this many blocks', wholeNumber(1, 10_000_000), 10)
+    .option('--blocks <n>', 'the number of test blocks to generate', integerParser(1, 10_000_000), 200)
+    .option('--kill-every <n>', 'kill and restart one copy once in this many blocks', integerParser(1, 10_000_000), 10)
     .option(
       '--seed <n>',
       'the seed of the generated blocks; give the seed of a failed check to repeat it (default: random)',
-      wholeNumber(0, 2 ** 32),
+      integerParser(0, 2 ** 32),
     )
     .option(
       '--replay <file>',
@@ -106,12 +106,12 @@ export function appCommand() {
         'versions, and each block says which version applies.',
     )
     .addHelpText('after', examples)
-    .addCommand(define().action(check))
+    .addCommand(define().action(checkApplication))
     .addCommand(setAsideCommand())
     .addCommand(serveCommand());
 }
 
-async function check(file: string, local: string[], options: OptionsOf<typeof define>): Promise<void> {
+async function checkApplication(file: string, local: string[], options: OptionsOf<typeof define>): Promise<void> {
   const { blocks: count, killEvery, replay, backup, seed = randomInt(2 ** 32) } = options;
 
   // Generated blocks need no network.
@@ -119,28 +119,30 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
   if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
   if (options.patch && options.certified === undefined) throw usageError('--patch needs --certified');
 
-  const certified = options.certified === undefined ? null : readState(options.certified);
-  const given = options.settings === undefined ? {} : { settings: readSettings(options.settings) };
-  const facts = genesis ? factsOf(genesis) : { chainId: new Uint8Array(32).fill(1), name: 'check', ...given };
-  const module = appModule(file);
-  if (driverOf(module) !== undefined)
+  const certified = options.certified === undefined ? null : readCertifiedStateFile(options.certified);
+  const given = options.settings === undefined ? {} : { settings: readAppSettings(options.settings) };
+  const facts = genesis ? chainFactsOf(genesis) : { chainId: new Uint8Array(32).fill(1), name: 'check', ...given };
+  const module = resolveAppModule(file);
+  if (driverNameOf(module) !== undefined)
     throw usageError(`${file} is a driver`, 'To try another version of its program, run `synod backup --check`.');
 
   const clock = { time: Date.UTC(2030, 0) };
-  const samples = await samplesOf(module, sampleContext(facts.chainId, seeded(`samples ${seed}`), clock));
-  const code = await codeOf(module, facts.settings, local);
+  const samples = await loadSamples(module, createSampleContext(facts.chainId, seededRandom(`samples ${seed}`), clock));
+  const code = await probeAppCode(module, facts.settings, local);
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
 
   if (backup !== undefined && genesis !== null) {
-    const dataDir = await openHistory(backup, genesis);
-    await writeLine(`this code restores ${await checkHistory({ genesis, dataDir, app: module, appOptions: local })}`);
+    const dataDir = await openBackupData(backup, genesis);
+    await writeLine(
+      `this code restores ${await checkBackupData({ genesis, dataDir, app: module, appOptions: local })}`,
+    );
   }
 
   const next = { version: Math.max(...code.versions), ...given };
   const recorded =
     replay === undefined || genesis === null
       ? []
-      : recordedBlocks(replay, genesis, certified, options.patch ? next : {});
+      : readRecordedBlocks(replay, genesis, certified, options.patch ? next : {});
 
   const directory = mkdtempSync(join(tmpdir(), 'synod-check-'));
   try {
@@ -154,7 +156,15 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
       certified,
     });
     await twins.run(
-      blocksOf({ clock, recorded, next, samples, chainId: facts.chainId, count, random: seeded(`blocks ${seed}`) }),
+      generateTestBlocks({
+        clock,
+        recorded,
+        next,
+        samples,
+        chainId: facts.chainId,
+        count,
+        random: seededRandom(`blocks ${seed}`),
+      }),
     );
 
     const { blocks, transactions, changes, kills, snapshots } = twins.counts;
@@ -163,16 +173,16 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
       `transactions: ${transactions}, blocks that changed the hash: ${changes}, kills: ${kills}, snapshots restored: ${snapshots}`,
     );
     if (certified !== null) await writeLine(`the replay has reached the certified state at height ${certified.height}`);
-    else if (replay !== undefined) note('The replay was not compared with the real states. Give --certified.');
+    else if (replay !== undefined) printNotice('The replay was not compared with the real states. Give --certified.');
     if (changes === 0)
-      note('The state never changed, so this shows little. Export `samples` from the module, or give --replay.');
+      printNotice('The state never changed, so this shows little. Export `samples` from the module, or give --replay.');
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
 }
 
-async function samplesOf(module: string, context: SampleContext): Promise<Iterator<Uint8Array> | undefined> {
-  offerOwnPackage();
+async function loadSamples(module: string, context: SampleContext): Promise<Iterator<Uint8Array> | undefined> {
+  registerSynodImportHook();
   try {
     return (await import(pathToFileURL(module).href)).samples?.(context);
   } catch (error) {
@@ -183,7 +193,7 @@ async function samplesOf(module: string, context: SampleContext): Promise<Iterat
   }
 }
 
-const readState = (file: string): Certified =>
+const readCertifiedStateFile = (file: string): Certified =>
   readJsonFile(file, z.object({ certified: certifiedSchema }), 1 << 20, (problem) =>
     usageError(
       `--certified ${file}: ${problem}`,
@@ -192,7 +202,7 @@ const readState = (file: string): Certified =>
   ).certified;
 
 /** A patch also applies to earlier blocks, so a first pass reads all epochs. */
-async function* recordedBlocks(
+async function* readRecordedBlocks(
   file: string,
   genesis: Genesis,
   certified: Certified | null,
@@ -200,7 +210,7 @@ async function* recordedBlocks(
 ) {
   const epochs = new EpochChain({ genesis, crypto: native });
   let last = 0;
-  for await (const { header } of provenBlocks(file, genesis, epochs)) last = header.height;
+  for await (const { header } of readVerifiedBlocks(file, genesis, epochs)) last = header.height;
 
   if (certified !== null && (certified.height > last || !isCertified(certified, epochs)))
     throw usageError(
@@ -208,17 +218,17 @@ async function* recordedBlocks(
       'Copy that file first, and then export the same chain.',
     );
 
-  for await (const { header, hash, bundles } of provenBlocks(file, genesis)) {
-    const block = orderedBlock({ header, hash, bundles: bundles ?? [] }, epochs.documents);
+  for await (const { header, hash, bundles } of readVerifiedBlocks(file, genesis)) {
+    const block = toOrderedBlock({ header, hash, bundles: bundles ?? [] }, epochs.documents);
     yield header.height > (certified?.height ?? last) ? { ...block, ...above } : block;
   }
 }
 
-async function* provenBlocks(file: string, genesis: Genesis, epochs?: EpochChain) {
+async function* readVerifiedBlocks(file: string, genesis: Genesis, epochs?: EpochChain) {
   let next = 1;
   for await (const block of readChainFile(file, genesis, epochs)) {
     if ('refused' in block)
-      throw new Complaint({
+      throw new CommandError({
         refused: block.refused,
         sentence: block.problem,
         remedy: 'Export the chain again.',

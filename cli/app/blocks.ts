@@ -11,14 +11,14 @@ import { InexactJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
 import type { OrderedBlock, SampleContext } from '../../daemon/app/contract/application.ts';
 import { LIFETIME_MS, UserKey } from '../../keys/user-key.ts';
-import { UNNAMED } from '../../protocol/chain/app.ts';
+import { DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
 
-export type DrawBelow = (below: number) => number;
+export type RandomBelow = (below: number) => number;
 
 /** `samples` has the indexes of the samples in a generated block. A recorded block lacks it. */
 export type CheckedBlock = OrderedBlock & { readonly samples?: readonly number[] };
 
-export function seeded(seed: string): DrawBelow {
+export function seededRandom(seed: string): RandomBelow {
   let count = 0;
   return (below) => Buffer.from(native.sha256(Buffer.from(`${seed}/${count++}`))).readUIntBE(0, 6) % below;
 }
@@ -27,7 +27,7 @@ export function seeded(seed: string): DrawBelow {
 type Clock = { time: number };
 
 /** Returns the argument of a module's `samples`. The ids are counted, so that a seed repeats the same bytes. */
-export function sampleContext(chainId: Bytes, random: DrawBelow, clock: Clock): SampleContext {
+export function createSampleContext(chainId: Bytes, random: RandomBelow, clock: Clock): SampleContext {
   let count = 0;
   const sign: SampleContext['sign'] = (user, body) =>
     user.sign(chainId, body, { id: `sample-${count++}`, expires: clock.time + LIFETIME_MS.max });
@@ -41,7 +41,7 @@ const SEEN_MAX = 256;
 const ODD_VALUES = ['null', '{}', '[]', '""', '-1', '0.5', '1e999', 'true', '"__proto__"', '"\\ud800"', '"\\u0000"'];
 
 /** Yields the recorded blocks unchanged, then `count` generated ones. */
-export async function* blocksOf(source: {
+export async function* generateTestBlocks(source: {
   readonly recorded: AsyncIterable<OrderedBlock> | Iterable<OrderedBlock>;
   /** For the generated blocks. */
   readonly next: { readonly version: number; readonly settings?: string };
@@ -49,38 +49,38 @@ export async function* blocksOf(source: {
   readonly chainId: Bytes;
   readonly clock: Clock;
   readonly count: number;
-  readonly random: DrawBelow;
+  readonly random: RandomBelow;
 }): AsyncGenerator<CheckedBlock> {
   const { recorded, samples, count, random, clock } = source;
   const seen: Bytes[] = [];
-  const remember = (transaction: Bytes) => {
+  const rememberTransaction = (transaction: Bytes) => {
     seen[seen.length < SEEN_MAX ? seen.length : random(SEEN_MAX)] = transaction;
     return transaction;
   };
 
-  const nextTransaction = async (isSample: () => void): Promise<Bytes> => {
+  const nextTransaction = async (onSample: () => void): Promise<Bytes> => {
     const sample = random(2) === 0 ? await samples?.next() : undefined;
     if (sample !== undefined && !sample.done) {
-      isSample();
-      return remember(sample.value);
+      onSample();
+      return rememberTransaction(sample.value);
     }
 
-    if (seen.length === 0 || random(3) === 0) return garbage(random);
+    if (seen.length === 0 || random(3) === 0) return randomGarbage(random);
     const earlier = seen[random(seen.length)]!;
     if (random(3) === 0) return earlier;
     return (
-      (random(2) === 0 && signedNonsense(earlier, sampleContext(source.chainId, random, clock))) ||
-      mutated(earlier, random)
+      (random(2) === 0 && signMutatedBody(earlier, createSampleContext(source.chainId, random, clock))) ||
+      mutateBytes(earlier, random)
     );
   };
 
   let height = 0;
-  let settings: string = UNNAMED.settings;
+  let settings: string = DEFAULT_APP_VERSION.settings;
   // A repeat of a skipped transaction must stay skipped.
   let skipped: OrderedBlock['skipped'];
   for await (const block of recorded) {
     ({ height, time: clock.time, settings, skipped } = block);
-    block.transactions.forEach(remember);
+    block.transactions.forEach(rememberTransaction);
     yield block;
   }
 
@@ -97,7 +97,7 @@ export async function* blocksOf(source: {
     const submitters = transactions.map(([first = 0]) => new Uint8Array(32).fill(first % 3));
     yield {
       height: ++height,
-      hash: noise(32, random),
+      hash: randomBytes(32, random),
       time,
       settings,
       ...source.next,
@@ -109,24 +109,24 @@ export async function* blocksOf(source: {
   }
 }
 
-const noise = (length: number, random: DrawBelow): Bytes => Uint8Array.from({ length }, () => random(256));
-const oddValue = (random: DrawBelow): string => ODD_VALUES[random(ODD_VALUES.length)]!;
-const garbage = (random: DrawBelow): Bytes =>
-  random(2) === 0 ? Buffer.from(oddValue(random)) : noise(1 + random(200), random);
+const randomBytes = (length: number, random: RandomBelow): Bytes => Uint8Array.from({ length }, () => random(256));
+const randomOddValue = (random: RandomBelow): string => ODD_VALUES[random(ODD_VALUES.length)]!;
+const randomGarbage = (random: RandomBelow): Bytes =>
+  random(2) === 0 ? Buffer.from(randomOddValue(random)) : randomBytes(1 + random(200), random);
 
 /**
  * A mutation breaks a signature. So a stranger signs the body with one field odd or missing.
  * Null if the transaction has no signed body.
  */
-function signedNonsense(transaction: Bytes, { chainId, random, sign }: SampleContext): Bytes | null {
+function signMutatedBody(transaction: Bytes, { chainId, random, sign }: SampleContext): Bytes | null {
   const signed = readSigned(transaction, chainId);
   // A recorded body may be too deep to write again.
   if ('refused' in signed || transaction.length > 2_000) return null;
 
   const names = Object.keys(signed.body);
-  const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(oddValue(random)) };
+  const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(randomOddValue(random)) };
   try {
-    return sign(new UserKey(noise(32, random)), { ...signed.body, ...odd });
+    return sign(new UserKey(randomBytes(32, random)), { ...signed.body, ...odd });
   } catch (error) {
     // No ledger would get this body (EXACT-1).
     if (error instanceof InexactJson) return null;
@@ -134,20 +134,20 @@ function signedNonsense(transaction: Bytes, { chainId, random, sign }: SampleCon
   }
 }
 
-function mutated(bytes: Bytes, random: DrawBelow): Bytes {
+function mutateBytes(bytes: Bytes, random: RandomBelow): Bytes {
   const at = random(bytes.length);
   switch (random(4)) {
     case 0:
       return bytes.subarray(0, at + 1);
     case 1:
-      return concat(bytes, garbage(random));
+      return concat(bytes, randomGarbage(random));
     case 2:
       return bytes.map((byte, index) => (index === at ? byte ^ (1 << random(8)) : byte));
     default: {
       // Replaces values of JSON fields, and keeps the syntax.
       const text = Buffer.from(bytes).toString('latin1');
       return Buffer.from(
-        text.replace(/(?<=":)("[^"]*"|\d+)/g, (value) => (random(2) ? value : oddValue(random))),
+        text.replace(/(?<=":)("[^"]*"|\d+)/g, (value) => (random(2) ? value : randomOddValue(random))),
         'latin1',
       );
     }

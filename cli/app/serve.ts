@@ -13,13 +13,13 @@ import { Command } from 'commander';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { Supervisor } from '../../daemon/app/supervisor.ts';
 import { exitNow } from '../../daemon/exit.ts';
-import { appModule } from '../../daemon/own-files.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { resolveAppModule } from '../../daemon/own-files.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { makeDirectory } from '../../storage/files.ts';
 import { checkDriver } from '../shared/drivers.ts';
-import { appMissing, usageError } from '../shared/errors.ts';
-import { leaveError } from '../shared/last-error.ts';
-import { becomeOwnerOf } from '../shared/owner.ts';
+import { appMissingError, usageError } from '../shared/errors.ts';
+import { saveLastError } from '../shared/last-error.ts';
+import { dropRootToOwnerOf } from '../shared/owner.ts';
 
 /** Some versions of Node silently cut a longer path. */
 const SOCKET_PATH_BYTES_MAX = 103;
@@ -47,44 +47,44 @@ export const serveCommand = () =>
       '\nExamples:\n  $ synod app serve ledger.js --state /var/lib/synod-app --socket /run/synod-app/app.sock\n  $ synod app serve evm --state evm --socket app.sock -- --rpc 10.0.0.1:8545 geth --cache 4096',
     )
     .action((module, words, options) =>
-      serve(module, words, options).catch((error) => {
-        leaveError(options.socket, error);
+      serveApplication(module, words, options).catch((error) => {
+        saveLastError(options.socket, error);
         throw error;
       }),
     );
 
-async function serve(
+async function serveApplication(
   module: string,
   options: string[],
   { state, socket }: { state: string; socket: string },
 ): Promise<void> {
-  const host = new ChildHost(appModule(module), resolve(state), options);
+  const host = new ChildHost(resolveAppModule(module), resolve(state), options);
   const supervisor = new Supervisor(host, (text) => process.stdout.write(text));
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
 
-  becomeOwnerOf([state]);
-  if (!existsSync(host.module)) throw appMissing(host.module);
-  await orRefuse('the module', 'Give a file that this user can read; the unit takes it from SYNOD_APP.', () =>
+  dropRootToOwnerOf([state]);
+  if (!existsSync(host.module)) throw appMissingError(host.module);
+  await wrapAsUsageError('the module', 'Give a file that this user can read; the unit takes it from SYNOD_APP.', () =>
     accessSync(host.module, constants.R_OK),
   );
   await checkDriver(host.module, options);
 
-  await orRefuse('--state', 'the folder in which the application stores its state', () =>
+  await wrapAsUsageError('--state', 'the folder in which the application stores its state', () =>
     makeDirectory(state).then(() => accessSync(state, constants.W_OK)),
   );
-  await orRefuse(
+  await wrapAsUsageError(
     '--socket',
     "listen on this Unix socket, which the node's config names as `appSocket`; only this user and the socket's " +
       'group may connect',
     async () => {
       if (Buffer.byteLength(socket) > SOCKET_PATH_BYTES_MAX) throw new Error('the path is too long');
-      await removeIfStale(socket);
+      await removeStaleSocket(socket);
       await once(supervisor.server.listen({ path: socket }), 'listening');
       chmodSync(socket, 0o660);
     },
   );
 
-  leaveError(socket, null);
+  saveLastError(socket, null);
   process.stdout.write(`serving ${host.module} at ${socket}\n`);
 
   await stopped;
@@ -93,17 +93,17 @@ async function serve(
   exitNow(0);
 }
 
-async function removeIfStale(path: string): Promise<void> {
+async function removeStaleSocket(path: string): Promise<void> {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSocket() !== true) return;
   const probe = createConnection(path);
   await once(probe, 'connect').catch(({ code }) => code === 'ECONNREFUSED' && rmSync(path));
   probe.destroy();
 }
 
-async function orRefuse(what: string, remedy: string, work: () => unknown): Promise<void> {
+async function wrapAsUsageError(what: string, remedy: string, work: () => unknown): Promise<void> {
   try {
     await work();
   } catch (error) {
-    throw usageError(`${what} cannot be used: ${reasonOf(error)}`, remedy);
+    throw usageError(`${what} cannot be used: ${errorMessageOf(error)}`, remedy);
   }
 }

@@ -5,14 +5,14 @@
 import type { CommandUnknownOpts } from 'commander';
 import { asHeight } from '../../protocol/base/types.ts';
 import { HASH_PATTERN } from '../../protocol/chain/app.ts';
-import { patchHeight } from '../reconfigure/app-plan.ts';
-import { epochAtHand } from '../reconfigure/control.ts';
-import { changing, write } from '../reconfigure/member.ts';
+import { lowestPatchHeight } from '../reconfigure/app-plan.ts';
+import { surveyCurrentEpoch } from '../reconfigure/control.ts';
+import { addDraftCommand, draftChange } from '../reconfigure/member.ts';
 import { usageError } from '../shared/errors.ts';
 
 /** [APP-47] Adds `synod change app skip` to its parent command. */
 export function addSkipCommand(parent: CommandUnknownOpts): void {
-  changing(parent, 'skip')
+  addDraftCommand(parent, 'skip')
     .summary('draft a patch that skips a transaction which stops the application')
     .description(
       'Draft a patch that keeps one transaction from the application, in the block at which the applications have ' +
@@ -25,9 +25,9 @@ export function addSkipCommand(parent: CommandUnknownOpts): void {
       if (!HASH_PATTERN.test(transaction))
         throw usageError('the hash must have 64 hex digits', 'Copy the hash from `synod why`.');
 
-      const { epoch, reported } = await epochAtHand(options);
-      // If there is no such height, `write` says why.
-      const from = asHeight(patchHeight(epoch, reported ?? []) ?? 1);
-      return write(options, [{ change: 'skip-transaction', transaction, from, isUndo: false }]);
+      const { epoch, reported } = await surveyCurrentEpoch(options);
+      // If there is no such height, `draftChange` says why.
+      const from = asHeight(lowestPatchHeight(epoch, reported ?? []) ?? 1);
+      return draftChange(options, [{ change: 'skip-transaction', transaction, from, isUndo: false }]);
     });
 }

@@ -7,17 +7,17 @@
 
 import type { CommandUnknownOpts } from 'commander';
 import { asHeight } from '../../protocol/base/types.ts';
-import { isSameApp, UNNAMED } from '../../protocol/chain/app.ts';
+import { DEFAULT_APP_VERSION, isSameApp } from '../../protocol/chain/app.ts';
 import type { Change } from '../../protocol/verify/verify.ts';
-import { readSettings } from '../genesis/app-option.ts';
-import { patchHeight } from '../reconfigure/app-plan.ts';
-import { type EpochAtHand, epochAtHand } from '../reconfigure/control.ts';
-import { changing, nameOf, write } from '../reconfigure/member.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { type OptionsOf, wholeNumber } from '../shared/options.ts';
+import { readAppSettings } from '../genesis/app-option.ts';
+import { lowestPatchHeight } from '../reconfigure/app-plan.ts';
+import { type EpochSurvey, surveyCurrentEpoch } from '../reconfigure/control.ts';
+import { addDraftCommand, draftChange, parseName } from '../reconfigure/member.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { integerParser, type OptionsOf } from '../shared/options.ts';
 
 const define = (parent: CommandUnknownOpts) =>
-  changing(parent, 'switch')
+  addDraftCommand(parent, 'switch')
     .summary('draft an upgrade of the application to a new version')
     .description(
       'Draft a reconfiguration that activates new code, another version or new settings of the application. First ' +
@@ -29,7 +29,7 @@ const define = (parent: CommandUnknownOpts) =>
       '[version]',
       'the version that executes the next blocks, one of the `versions` that the module exports (1 for `abci`, and ' +
         'for `evm` 2 if the settings schedule Amsterdam); to change only code or settings, give the current version; required unless you give --undo',
-      wholeNumber(1),
+      integerParser(1),
     )
     .option(
       '--settings <file>',
@@ -57,8 +57,11 @@ type Options = OptionsOf<typeof define>;
 export function addSwitchCommand(parent: CommandUnknownOpts): void {
   define(parent).action(async (version, options) => {
     if ((version === undefined) !== (options.undo === true)) throw usageError('give either a version or --undo');
-    const atHand = await epochAtHand(options);
-    return write(options, version === undefined ? undoing(atHand) : [switching(version, atHand, options)]);
+    const current = await surveyCurrentEpoch(options);
+    return draftChange(
+      options,
+      version === undefined ? buildUndoChanges(current) : [buildSwitchChange(version, current, options)],
+    );
   });
 }
 
@@ -66,8 +69,8 @@ export function addSwitchCommand(parent: CommandUnknownOpts): void {
  * Returns the change to this version. Throws unless all members, except those left behind, report the same
  * code with that version.
  */
-function switching(version: number, { epoch, reported }: EpochAtHand, options: Options): Change {
-  const behind = (options.leaveBehind ?? []).map(nameOf);
+function buildSwitchChange(version: number, { epoch, reported }: EpochSurvey, options: Options): Change {
+  const behind = (options.leaveBehind ?? []).map(parseName);
   const members = epoch.members.map(({ name }) => ({
     name,
     code: reported?.find((each) => each.name === name)?.app?.code,
@@ -84,7 +87,7 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
         ? `${name} reports no code`
         : `${name} has versions ${code.versions.join(', ')} in code ${code.hash.slice(0, 16)}`,
     );
-    throw new Complaint({
+    throw new CommandError({
       code: 'app-code-unconfirmed',
       sentence: `the members do not report one code with version ${version}: ${words.join('; ')}`,
       remedy:
@@ -93,19 +96,20 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
     });
   }
 
-  const settings = options.settings === undefined ? (epoch.app ?? UNNAMED).settings : readSettings(options.settings);
-  // If there is no such height, `write` says why.
-  const from = options.patch === true ? asHeight(patchHeight(epoch, reported ?? []) ?? 1) : null;
+  const settings =
+    options.settings === undefined ? (epoch.app ?? DEFAULT_APP_VERSION).settings : readAppSettings(options.settings);
+  // If there is no such height, `draftChange` says why.
+  const from = options.patch === true ? asHeight(lowestPatchHeight(epoch, reported ?? []) ?? 1) : null;
   return { change: 'set-app', app: { name: first.name, version, code: first.hash, settings }, from };
 }
 
 /** Returns the patch that cancels the last skip or switch, whichever is later. */
-function undoing({ epoch: { app }, documents }: EpochAtHand): Change[] {
+function buildUndoChanges({ epoch: { app }, documents }: EpochSurvey): Change[] {
   const before = app && documents.findLast((each) => !isSameApp(each.app, app));
   const skips = documents.slice((before?.epoch ?? 0) + 1).findLast((each) => each.skips)?.skips;
   if (skips !== undefined) return skips.map((skip) => ({ change: 'skip-transaction', ...skip, isUndo: !skip.isUndo }));
 
   if (app === undefined || before === undefined) throw usageError('there is no switch or skip to undo');
-  const { from, ...earlier } = before.app ?? { ...app, ...UNNAMED, from: 1 };
+  const { from, ...earlier } = before.app ?? { ...app, ...DEFAULT_APP_VERSION, from: 1 };
   return [{ change: 'set-app', app: earlier, from: asHeight(from) }];
 }

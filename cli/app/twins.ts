@@ -22,19 +22,19 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
-import { bytesOf } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/ledger/state-statement.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import type { OpenFacts } from '../../daemon/app/calls.ts';
 import type { Executed, OrderedBlock, Position } from '../../daemon/app/contract/application.ts';
 import { launchChild } from '../../daemon/app/launch.ts';
-import { words } from '../../daemon/app/returns.ts';
+import { printableText } from '../../daemon/app/returns.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import { Complaint } from '../shared/errors.ts';
-import { type CheckedBlock, type DrawBelow, seeded } from './blocks.ts';
+import { CommandError } from '../shared/errors.ts';
+import { type CheckedBlock, type RandomBelow, seededRandom } from './blocks.ts';
 import { describeDivergence, describeStep } from './divergence.ts';
-import { traceIn } from './watched.ts';
+import { readTrace } from './watched.ts';
 
 const remedies = {
   'app-check-differs':
@@ -79,63 +79,63 @@ export interface TwinPlan {
 export class Twins {
   readonly counts = { blocks: 0, transactions: 0, changes: 0, kills: 0, snapshots: 0 };
   readonly #plan: TwinPlan;
-  readonly #random: DrawBelow;
+  readonly #random: RandomBelow;
   readonly #referenceChain: OpenFacts;
   /** The number of samples with each result. */
-  readonly #samples = new Map<string, number>();
+  readonly #sampleCounts = new Map<string, number>();
   readonly #running = new Set<AppProcess>();
   #twinChain: OpenFacts;
   #block: CheckedBlock | undefined;
 
   constructor(plan: TwinPlan) {
     this.#plan = plan;
-    this.#random = seeded(`kills ${plan.seed}`);
-    this.#twinChain = this.#newChain();
-    this.#referenceChain = this.#newChain();
+    this.#random = seededRandom(`kills ${plan.seed}`);
+    this.#twinChain = this.#createChainDirectory();
+    this.#referenceChain = this.#createChainDirectory();
 
     const head = `import { setClock, watched } from "${moduleUrl('cli/app/watched.ts')}";\n`;
     const load = `(await import("${pathToFileURL(plan.module)}")).default`;
     for (const [name, { setup, frames }] of Object.entries(copies))
-      writeFileSync(this.#fileOf(name), `${head}${setup};\nexport default watched(${load}, ${frames});\n`);
+      writeFileSync(this.#wrapperPathOf(name), `${head}${setup};\nexport default watched(${load}, ${frames});\n`);
   }
 
-  /** Rejects with a Complaint that names the first block at which the application breaks its contract. */
+  /** Rejects with a CommandError that names the first block at which the application breaks its contract. */
   async run(blocks: AsyncIterable<CheckedBlock>): Promise<void> {
     try {
-      const reference = await this.#start('reference', this.#referenceChain);
-      let twin = await this.#start();
-      this.#expect(twin.position, reference.position, 'app-check-differs', 'two new states differ');
+      const reference = await this.#startCopy('reference', this.#referenceChain);
+      let twin = await this.#startCopy();
+      this.#expectSamePosition(twin.position, reference.position, 'app-check-differs', 'two new states differ');
 
       for await (const checked of blocks) {
         const { samples, ...block } = checked;
         this.#block = checked;
-        twin = await this.#step(reference, twin, block);
+        twin = await this.#executeOnBothCopies(reference, twin, block);
         if (block.height === this.#plan.snapshotAt && reference.has.snapshots) {
-          await this.#kill(twin);
-          twin = await this.#restored(reference);
+          await this.#killCopy(twin);
+          twin = await this.#restoreTwinFromSnapshot(reference);
         }
       }
 
-      if (this.#samples.size > 0 && !this.#samples.has('applied')) {
-        const counts = [...this.#samples].slice(0, 5).map(([code, count]) => `${count} as ${printable(code)}`);
-        throw this.#finding('app-check-refused', `every sample was refused: ${counts.join(', ')}`);
+      if (this.#sampleCounts.size > 0 && !this.#sampleCounts.has('applied')) {
+        const counts = [...this.#sampleCounts].slice(0, 5).map(([code, count]) => `${count} as ${printable(code)}`);
+        throw this.#checkError('app-check-refused', `every sample was refused: ${counts.join(', ')}`);
       }
     } catch (error) {
-      if (error instanceof Complaint) throw error;
-      throw this.#finding('app-check-fails', error instanceof Error ? error.message : String(error));
+      if (error instanceof CommandError) throw error;
+      throw this.#checkError('app-check-fails', error instanceof Error ? error.message : String(error));
     } finally {
-      for (const copy of this.#running) await this.#kill(copy);
+      for (const copy of this.#running) await this.#killCopy(copy);
     }
   }
 
   /** Returns the twin, which may be a new process. */
-  async #step(reference: AppProcess, twin: AppProcess, block: OrderedBlock): Promise<AppProcess> {
+  async #executeOnBothCopies(reference: AppProcess, twin: AppProcess, block: OrderedBlock): Promise<AppProcess> {
     const before = reference.position;
     const started = performance.now();
     const expected = await reference.execute(block);
     const ms = performance.now() - started;
 
-    this.#look(expected);
+    this.#inspectReferenceResults(expected);
     this.counts.blocks += 1;
     this.counts.transactions += block.transactions.length;
     if (!equalBytes(before.hash, expected.hash)) this.counts.changes += 1;
@@ -148,104 +148,118 @@ export class Twins {
 
     const { certified, killEvery } = this.#plan;
     if (block.height === certified?.height)
-      this.#expect(
+      this.#expectSamePosition(
         expected,
-        { ...certified, hash: bytesOf(certified.hash) },
+        { ...certified, hash: hexToBytes(certified.hash) },
         'app-check-history',
         'the state is not the certified one',
       );
 
     const isKillDue = block.height % killEvery === 0 && block.height > (certified?.height ?? 0);
-    if (!isKillDue) return this.#execute(twin, block, expected);
+    if (!isKillDue) return this.#executeAndCompare(twin, block, expected);
 
     // One kill in four comes between two blocks, and the others during a block.
     if (this.counts.kills++ % 4 === 0)
-      return this.#reopened(await this.#execute(twin, block, expected), 'app-check-forgets');
+      return this.#restartAndCompare(await this.#executeAndCompare(twin, block, expected), 'app-check-forgets');
 
     twin.execute(block).catch(() => undefined);
     await setImmediate();
     // A timer is too coarse for a block that takes less than a millisecond.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, (ms * this.#random(100)) / 100);
-    await this.#kill(twin);
+    await this.#killCopy(twin);
 
-    const next = await this.#start();
+    const next = await this.#startCopy();
     const isDone = next.position.height === block.height;
     if (isDone)
-      this.#expectSame(
+      this.#expectSameExecution(
         next.position,
         expected,
         'app-check-not-atomic',
         'a block that was killed left a wrong state, or is not deterministic',
       );
-    else this.#expect(next.position, before, 'app-check-not-atomic', 'a kill left a part of the block');
-    return isDone ? next : this.#execute(next, block, expected);
+    else this.#expectSamePosition(next.position, before, 'app-check-not-atomic', 'a kill left a part of the block');
+    return isDone ? next : this.#executeAndCompare(next, block, expected);
   }
 
   /**
    * Counts the results of the samples, and fails if the application has thrown. Skips recorded blocks, because a real
    * history may contain exceptions, and cannot be changed.
    */
-  #look({ results }: Executed): void {
+  #inspectReferenceResults({ results }: Executed): void {
     const block = this.#block!; // one has been executed
     if (block.samples === undefined) return;
 
     for (const result of block.samples.flatMap((position) => results?.[position] ?? [])) {
       const code = result === 'applied' ? result : `"${result.refused}"`;
-      this.#samples.set(code, (this.#samples.get(code) ?? 0) + 1);
+      this.#sampleCounts.set(code, (this.#sampleCounts.get(code) ?? 0) + 1);
     }
 
-    const step = traceIn(this.#referenceChain.directory).find(({ error }) => error !== undefined);
+    const step = readTrace(this.#referenceChain.directory).find(({ error }) => error !== undefined);
     if (step !== undefined)
-      throw this.#finding(
+      throw this.#checkError(
         'app-check-fails',
-        `${describeStep(step.name, block)} has thrown: ${words.parse(step.error)}`,
+        `${describeStep(step.name, block)} has thrown: ${printableText.parse(step.error)}`,
       );
   }
 
-  /** Like `#expect`, after both copies have executed the block. */
-  #expectSame(found: Position, expected: Position, code: keyof typeof remedies, sentence: string): void {
-    const traces = () => [traceIn(this.#referenceChain.directory), traceIn(this.#twinChain.directory)] as const;
-    const divergence = equalBytes(found.hash, expected.hash) ? null : describeDivergence(this.#block!, ...traces());
-    if (divergence !== null) throw this.#finding('app-check-differs', `the two copies differ: ${divergence}`);
-    this.#expect(found, expected, code, sentence);
+  /** Like `#expectSamePosition`, after both copies have executed the block. */
+  #expectSameExecution(actual: Position, expected: Position, code: keyof typeof remedies, sentence: string): void {
+    const readTraces = () => [readTrace(this.#referenceChain.directory), readTrace(this.#twinChain.directory)] as const;
+    const divergence = equalBytes(actual.hash, expected.hash)
+      ? null
+      : describeDivergence(this.#block!, ...readTraces());
+    if (divergence !== null) throw this.#checkError('app-check-differs', `the two copies differ: ${divergence}`);
+    this.#expectSamePosition(actual, expected, code, sentence);
   }
 
-  async #execute(twin: AppProcess, block: OrderedBlock, expected: Executed): Promise<AppProcess> {
-    const found = await twin.execute(block);
-    this.#expectSame(found, expected, 'app-check-differs', 'the two copies differ');
-    const index = block.transactions.findIndex((_, i) => !isDeepStrictEqual(found.results?.[i], expected.results?.[i]));
-    if (index >= 0) throw this.#finding('app-check-differs', `the results of ${describeStep(index, block)} differ`);
+  async #executeAndCompare(twin: AppProcess, block: OrderedBlock, expected: Executed): Promise<AppProcess> {
+    const actual = await twin.execute(block);
+    this.#expectSameExecution(actual, expected, 'app-check-differs', 'the two copies differ');
+    const index = block.transactions.findIndex(
+      (_, i) => !isDeepStrictEqual(actual.results?.[i], expected.results?.[i]),
+    );
+    if (index >= 0) throw this.#checkError('app-check-differs', `the results of ${describeStep(index, block)} differ`);
     return twin;
   }
 
-  async #reopened(twin: AppProcess, code: keyof typeof remedies): Promise<AppProcess> {
-    await this.#kill(twin);
-    const next = await this.#start();
-    this.#expect(next.position, twin.position, code, 'a restart changed the state');
+  async #restartAndCompare(twin: AppProcess, code: keyof typeof remedies): Promise<AppProcess> {
+    await this.#killCopy(twin);
+    const next = await this.#startCopy();
+    this.#expectSamePosition(next.position, twin.position, code, 'a restart changed the state');
     return next;
   }
 
-  async #restored(reference: AppProcess): Promise<AppProcess> {
-    const snapshot = await reference.take();
-    this.#expect(snapshot, reference.position, 'app-check-snapshot', 'the snapshot is not of the current state');
+  async #restoreTwinFromSnapshot(reference: AppProcess): Promise<AppProcess> {
+    const snapshot = await reference.takeSnapshot();
+    this.#expectSamePosition(
+      snapshot,
+      reference.position,
+      'app-check-snapshot',
+      'the snapshot is not of the current state',
+    );
 
-    async function* chunks() {
-      for (let index = 0; index < snapshot.chunks; index++) yield await reference.chunk(snapshot, index);
+    async function* readChunks() {
+      for (let index = 0; index < snapshot.chunks; index++) yield await reference.readChunk(snapshot, index);
     }
 
-    this.#twinChain = this.#newChain();
-    const twin = await this.#start();
-    this.#expect(await twin.restore(snapshot, chunks()), snapshot, 'app-check-snapshot', 'the restored state differs');
+    this.#twinChain = this.#createChainDirectory();
+    const twin = await this.#startCopy();
+    this.#expectSamePosition(
+      await twin.restore(snapshot, readChunks()),
+      snapshot,
+      'app-check-snapshot',
+      'the restored state differs',
+    );
     this.counts.snapshots += 1;
-    return this.#reopened(twin, 'app-check-snapshot');
+    return this.#restartAndCompare(twin, 'app-check-snapshot');
   }
 
-  #fileOf(name: string): string {
+  #wrapperPathOf(name: string): string {
     return join(this.#plan.chain.directory, `${name}.mjs`);
   }
 
-  async #start(name: keyof typeof copies = 'twin', chain = this.#twinChain): Promise<AppProcess> {
-    const options = { module: this.#fileOf(name), options: this.#plan.options, chain };
+  async #startCopy(name: keyof typeof copies = 'twin', chain = this.#twinChain): Promise<AppProcess> {
+    const options = { module: this.#wrapperPathOf(name), options: this.#plan.options, chain };
     const copy = await AppProcess.start(options, (listener) =>
       launchChild(listener, { variables: copies[name].variables }),
     );
@@ -253,29 +267,29 @@ export class Twins {
     return copy;
   }
 
-  async #kill(copy: AppProcess): Promise<void> {
+  async #killCopy(copy: AppProcess): Promise<void> {
     this.#running.delete(copy);
     await copy.kill();
   }
 
-  #newChain(): OpenFacts {
+  #createChainDirectory(): OpenFacts {
     const { chain } = this.#plan;
     return { ...chain, directory: mkdtempSync(join(chain.directory, 'copy-')) };
   }
 
-  #expect(found: Position, expected: Position, code: keyof typeof remedies, sentence: string): void {
-    if (found.height === expected.height && equalBytes(found.hash, expected.hash)) return;
-    const show = ({ height, hash }: Position) => `${toHex(hash).slice(0, 16)} at height ${height}`;
-    throw this.#finding(code, `${sentence}: ${show(found)} instead of ${show(expected)}`);
+  #expectSamePosition(actual: Position, expected: Position, code: keyof typeof remedies, sentence: string): void {
+    if (actual.height === expected.height && equalBytes(actual.hash, expected.hash)) return;
+    const formatPosition = ({ height, hash }: Position) => `${toHex(hash).slice(0, 16)} at height ${height}`;
+    throw this.#checkError(code, `${sentence}: ${formatPosition(actual)} instead of ${formatPosition(expected)}`);
   }
 
   #expectNoThrow(method: string, answer: string | object): void {
     if (typeof answer === 'object' && 'refused' in answer && answer.refused === 'app-threw')
-      throw this.#finding('app-check-fails', `${method} has thrown`);
+      throw this.#checkError('app-check-fails', `${method} has thrown`);
   }
 
-  #finding(code: keyof typeof remedies, sentence: string): Complaint {
+  #checkError(code: keyof typeof remedies, sentence: string): CommandError {
     const remedy = `${remedies[code]}\n  Repeat the same blocks with --seed ${this.#plan.seed}.`;
-    return new Complaint({ code, sentence: `block ${this.#block?.height ?? 0}: ${sentence}`, remedy });
+    return new CommandError({ code, sentence: `block ${this.#block?.height ?? 0}: ${sentence}`, remedy });
   }
 }

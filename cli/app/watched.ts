@@ -25,13 +25,14 @@ export function setClock(time: number): void {
  * @param frames the number of stack frames to use up before each block
  */
 export function watched(App: new () => Application, frames: number) {
-  const deep = <Value>(left: number, work: () => Value): Value => (left === 0 ? work() : deep(left - 1, work));
+  const callAtStackDepth = <Value>(left: number, work: () => Value): Value =>
+    left === 0 ? work() : callAtStackDepth(left - 1, work);
   return class {
     constructor() {
       const app = new App();
       const open = app.open.bind(app);
       const execute = app.execute.bind(app);
-      app.execute = (block) => deep(frames, () => execute(block));
+      app.execute = (block) => callAtStackDepth(frames, () => execute(block));
       app.open = (chain: AppContext) => {
         const trace = (steps: readonly TracedStep[]) =>
           writeFileSync(join(chain.directory, TRACE_FILE), JSON.stringify(steps));
@@ -44,7 +45,7 @@ export function watched(App: new () => Application, frames: number) {
 }
 
 /** Returns the steps of the last block in this state's directory. None if the application does not call `trace`. */
-export function traceIn(directory: string): TracedStep[] {
+export function readTrace(directory: string): TracedStep[] {
   const file = join(directory, TRACE_FILE);
   return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : [];
 }

@@ -40,19 +40,19 @@ import { Audit, type AuditReport, type Branch, type Fork, type Need } from '../.
 import { decodeEpochProof, EpochChain, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { isChainFile } from '../shared/chain-file.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, usageError } from '../shared/errors.ts';
-import { firstBytes, refuseExisting } from '../shared/input-files.ts';
+import { CommandError, EXIT, usageError } from '../shared/errors.ts';
+import { readMagicBytes, requireNewFile } from '../shared/input-files.ts';
 import { findTrustedGenesis, offlineCommand } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
 import {
-  continuationsIn,
-  forkAfterEnd,
-  forkOfEpochs,
-  gapsBelowEnds,
+  type ComparedChains,
+  compareChainFiles,
+  findForkAboveEpochEnd,
+  findForkInEpochProofs,
+  findGapsBelowEpochEnds,
+  findRunsPastEpochEnds,
   type MissingBlocks,
-  type ReadChains,
-  readChains,
   type Source,
 } from './forks.ts';
 
@@ -97,73 +97,76 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const forksCommand = () => define().action(audit);
+export const forksCommand = () => define().action(auditForks);
 
-async function audit(files: readonly string[], options: Options): Promise<void> {
+async function auditForks(files: readonly string[], options: Options): Promise<void> {
   const genesis = findTrustedGenesis(options);
   if (!isByzantine(genesis.initial.protocol))
     throw usageError(
       `${genesis.name}: the members of a ${genesis.initial.protocol} chain are trusted`,
       'There are no signed votes to check: audit is for pbft chains.',
     );
-  refuseExisting(options.out);
+  requireNewFile(options.out);
 
   const chains: string[] = [];
   const evidenceFiles: string[] = [];
   for (const file of files) {
-    const start = firstBytes(file);
+    const start = readMagicBytes(file);
     if (isChainFile(start)) chains.push(file);
     else if (isEvidenceFile(start)) evidenceFiles.push(file);
-    else throw notHeld(file, 'audit-file-unknown', 'neither a chain file nor an evidence file');
+    else throw invalidInputError(file, 'audit-file-unknown', 'neither a chain file nor an evidence file');
   }
 
   const opened = evidenceFiles.map((file) => openEvidenceFile(file, genesis));
   const others: Source[] = [...opened];
   if (options.epochs !== undefined) others.push({ file: options.epochs, epochs: loadEpochs(genesis, options.epochs) });
-  const read = await readChains(chains, genesis, others);
-  if ('refused' in read) throw notHeld(read.file, read.refused, read.problem);
+  const read = await compareChainFiles(chains, genesis, others);
+  if ('refused' in read) throw invalidInputError(read.file, read.refused, read.problem);
 
   const sources: Source[] = [...read.epochs, ...others];
-  const held = opened.map((evidence) => heldBy(evidence, genesis, sources));
+  const verifiedFiles = opened.map((evidence) => verifyAgainstAnySource(evidence, genesis, sources));
 
-  const auditing = new Audit({ genesis, crypto: native, epochs: longest(genesis, sources) });
-  for (const { epochs } of sources) for (const certificate of endsOf(epochs)) auditing.certificate(certificate, epochs);
-  for (const { pieces, statements, epochs } of held) {
-    for (const { bytes, proven } of pieces) auditing.evidence(bytes, proven, epochs);
-    for (const { signed } of statements) auditing.statement(signed, epochs);
+  const auditor = new Audit({ genesis, crypto: native, epochs: longestEpochsAmong(genesis, sources) });
+  for (const { epochs } of sources)
+    for (const certificate of epochEndCertificates(epochs)) auditor.addCertificate(certificate, epochs);
+  for (const { pieces, statements, epochs } of verifiedFiles) {
+    for (const { bytes, proven } of pieces) auditor.addEvidence(bytes, proven, epochs);
+    for (const { signed } of statements) auditor.addStatement(signed, epochs);
   }
-  for (const { certificate, epochs } of read.certificates) auditing.certificate(certificate, epochs);
+  for (const { certificate, epochs } of read.certificates) auditor.addCertificate(certificate, epochs);
   for (const { epochs, runs } of read.epochs)
     for (const { certificates } of runs.all)
-      for (const certificate of certificates) auditing.certificate(certificate, epochs);
-  for (const { continuation, epochs } of continuationsIn(sources, read.epochs))
-    auditing.continuation(continuation, epochs);
+      for (const certificate of certificates) auditor.addCertificate(certificate, epochs);
+  for (const { continuation, epochs } of findRunsPastEpochEnds(sources, read.epochs))
+    auditor.addContinuation(continuation, epochs);
 
-  const fork = lowest(read.fork ?? forkOfEpochs(sources), forkAfterEnd(sources, read.epochs));
-  const report = auditing.report(fork);
-  const found = { ...read, fork, gaps: fork === null ? gapsBelowEnds(sources, read.epochs) : [] };
+  const fork = lowerFork(read.fork ?? findForkInEpochProofs(sources), findForkAboveEpochEnd(sources, read.epochs));
+  const report = auditor.report(fork);
+  const comparison = { ...read, fork, gaps: fork === null ? findGapsBelowEpochEnds(sources, read.epochs) : [] };
 
   if (options.out !== undefined) writeProofs(options.out, genesis, report);
-  await writeLine(options.json === true ? JSON.stringify(jsonOf(found, report)) : describeAudit(found, report));
+  await writeLine(
+    options.json === true ? JSON.stringify(auditToJson(comparison, report)) : describeAudit(comparison, report),
+  );
   process.exitCode = { clean: EXIT.ok, guilty: EXIT.guilty, 'too-few': EXIT.tooFew }[report.verdict];
 }
 
 /** Returns the longest epoch chain among the sources. */
-const longest = (genesis: Genesis, sources: readonly Source[]): EpochChain =>
+const longestEpochsAmong = (genesis: Genesis, sources: readonly Source[]): EpochChain =>
   sources.reduce(
     (best, { epochs }) => (epochs.last.epoch > best.last.epoch ? epochs : best),
     new EpochChain({ genesis, crypto: native }),
   );
 
 /** The commit certificates of the last blocks of all epochs that have ended. */
-function endsOf({ proofs }: EpochChain): Certificate[] {
+function epochEndCertificates({ proofs }: EpochChain): Certificate[] {
   return proofs.flatMap((bytes) => {
     const proof = decodeEpochProof(native.sha256, bytes);
     return 'refused' in proof ? [] : [proof.certificate]; // verified proofs always decode
   });
 }
 
-const lowest = (a: Fork | null, b: Fork | null): Fork | null =>
+const lowerFork = (a: Fork | null, b: Fork | null): Fork | null =>
   a === null || (b !== null && b.height < a.height) ? b : a;
 
 interface OpenedEvidenceFile extends Source {
@@ -174,7 +177,7 @@ interface OpenedEvidenceFile extends Source {
 /** Verifies a file against its own epoch proofs. */
 function openEvidenceFile(file: string, genesis: Genesis): OpenedEvidenceFile {
   if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX)
-    throw notHeld(file, 'witness-file-malformed', 'larger than any evidence file');
+    throw invalidInputError(file, 'witness-file-malformed', 'larger than any evidence file');
   const bytes = readFileSync(file);
   const epochs = new EpochChain({ genesis, crypto: native });
   return { file, bytes, epochs, evidence: readEvidenceFile(bytes, genesis, native, epochs) };
@@ -183,7 +186,7 @@ function openEvidenceFile(file: string, genesis: Genesis): OpenedEvidenceFile {
 /**
  * The files in a node's data/evidence have no epoch proofs. Such a file is valid if another source proves its epochs.
  */
-function heldBy(
+function verifyAgainstAnySource(
   { file, bytes, epochs, evidence }: OpenedEvidenceFile,
   genesis: Genesis,
   sources: readonly Source[],
@@ -195,7 +198,7 @@ function heldBy(
       const again = readEvidenceFile(bytes, genesis, native, other.epochs);
       if (!('refused' in again)) return { ...again, epochs: other.epochs };
     }
-  throw notHeld(file, evidence.refused, evidence.problem);
+  throw invalidInputError(file, evidence.refused, evidence.problem);
 }
 
 /**
@@ -203,16 +206,16 @@ function heldBy(
  */
 function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): void {
   const all = culprits.flatMap(({ proofs }) => proofs.map(({ piece }) => piece));
-  if (all.length === 0) return note(`${out}: not written, because nothing is proved`);
+  if (all.length === 0) return printNotice(`${out}: not written, because nothing is proved`);
 
-  const held = (epochs: EpochChain | undefined) =>
+  const piecesValidIn = (epochs: EpochChain | undefined) =>
     all.filter((piece) => !('refused' in verifyEvidence(piece, { genesis, crypto: native, epochs })));
   const chains = [...new Set(culprits.map(({ epochs }) => epochs))];
   const [{ epochs, pieces } = { epochs: undefined, pieces: all }] = chains
-    .map((each) => ({ epochs: each, pieces: held(each) }))
+    .map((each) => ({ epochs: each, pieces: piecesValidIn(each) }))
     .sort((a, b) => b.pieces.length - a.pieces.length);
   if (pieces.length < all.length)
-    note(
+    printNotice(
       `${out}: without ${all.length - pieces.length} proofs against members of another history: audit its files alone`,
     );
 
@@ -221,8 +224,8 @@ function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): 
   writeFileSync(out, encodeProvenEvidenceFile(genesis, records, proof), { flag: 'wx' });
 }
 
-function notHeld(file: string, code: string, detail: string): Complaint {
-  return new Complaint({
+function invalidInputError(file: string, code: string, detail: string): CommandError {
+  return new CommandError({
     refused: code,
     sentence: `not proved: ${file}: ${detail}`,
     remedy: 'Leave this file out, or fetch it again. Is this the genesis document of the right network?',
@@ -237,9 +240,12 @@ function signersOf({ certificates, epochs }: Branch): string[] {
   return signatures.map(({ replica }) => members[replica]?.name ?? `#${replica}`);
 }
 
-type Found = Pick<ReadChains, 'files' | 'fork'> & { readonly gaps: readonly MissingBlocks[] };
+type ChainComparison = Pick<ComparedChains, 'files' | 'fork'> & { readonly gaps: readonly MissingBlocks[] };
 
-function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f, needs }: AuditReport): string {
+function describeAudit(
+  { files, fork, gaps }: ChainComparison,
+  { epoch, n, culprits, verdict, f, needs }: AuditReport,
+): string {
   const lines: string[] = files.map(({ file, from, to }) => `${file}: blocks ${from} to ${to} hold`);
 
   if (fork !== null) {
@@ -274,7 +280,7 @@ function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdi
     );
   }
 
-  for (const need of needs) lines.push(`  ${describeNeed(need)}`);
+  for (const need of needs) lines.push(`  ${describeMissingInput(need)}`);
   for (const { file, epoch: ended, from, to } of gaps)
     lines.push(
       `${file} may be of another history than the one that ended epoch ${ended}: to compare them, give a chain file that holds the blocks ${from} to ${to}`,
@@ -282,7 +288,7 @@ function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdi
   return lines.join('\n');
 }
 
-function describeNeed(need: Need): string {
+function describeMissingInput(need: Need): string {
   const { from, to } = need;
   if (need.what === 'blocks')
     return `only certificates show where the histories diverge: give chain files that hold the blocks ${from} to ${to}, of both`;
@@ -295,7 +301,7 @@ function describeNeed(need: Need): string {
   return `${why}; at hand: ${given.join(', ')}${isAll ? ', which do not lead to the later block: ask replicas that hold it for theirs' : ''}`;
 }
 
-function jsonOf({ files, fork, gaps }: Found, { epoch, culprits, verdict, f, needs }: AuditReport) {
+function auditToJson({ files, fork, gaps }: ChainComparison, { epoch, culprits, verdict, f, needs }: AuditReport) {
   return {
     verdict,
     epoch,

@@ -27,12 +27,12 @@ import { REPORTED_EVIDENCE_BYTES_MAX } from '../../daemon/inspect/reports/self-r
 import { collectEvidenceFile, EVIDENCE_LIMITS } from '../../daemon/replica/evidence-book.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
-import { latestEpochs } from '../shared/clients.ts';
-import { Complaint } from '../shared/errors.ts';
-import { refuseExisting } from '../shared/input-files.ts';
-import { findNetwork, networkCommand, readNetwork, readNode } from '../shared/network.ts';
+import { fetchLatestEpochs } from '../shared/clients.ts';
+import { CommandError } from '../shared/errors.ts';
+import { requireNewFile } from '../shared/input-files.ts';
+import { findNetwork, networkCommand, readNetwork, readNodeConfig } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { note, paletteFor, table, writeLine } from '../shared/output.ts';
+import { formatTable, paletteFor, printNotice, writeLine } from '../shared/output.ts';
 import { evidenceBytesMax, fetchEvidenceIds, fetchRaw, fetchStatus } from '../shared/replica-http.ts';
 
 const define = () =>
@@ -73,24 +73,24 @@ type Options = OptionsOf<typeof define>;
 export const evidenceCommand = () => define().action(listEvidence);
 
 /** The verified records from one source. */
-interface Given {
+interface SourceRecords {
   readonly from: string;
   readonly records: readonly { readonly record: EvidenceRecord; readonly evidence: EvidenceFile }[];
 }
 
-interface Found {
+interface MergedPiece {
   readonly id: string;
   readonly proven: ProvenEvidence;
   readonly keptBy: string[];
 }
 
 async function listEvidence(options: Options): Promise<void> {
-  refuseExisting(options.out);
-  const { genesis, epochs, given } = await (options.offline ? ofNode : ofNetwork)(options);
-  const { records, found, views } = gather(given);
+  requireNewFile(options.out);
+  const { genesis, epochs, sources } = await (options.offline ? readNodeEvidence : fetchNetworkEvidence)(options);
+  const { records, found, views } = mergeEvidence(sources);
 
   if (options.out !== undefined) {
-    if (records.length === 0) note(`${options.out}: not written, because nothing is kept`);
+    if (records.length === 0) printNotice(`${options.out}: not written, because nothing is kept`);
     else
       writeFileSync(options.out, encodeProvenEvidenceFile(genesis, records, { epochs, crypto: native }), {
         flag: 'wx',
@@ -105,12 +105,12 @@ async function listEvidence(options: Options): Promise<void> {
       words: describeOffence(conflict),
       keptBy,
     }));
-    return writeLine(JSON.stringify({ evidence: pieces, newViews: views, asked: given.map(({ from }) => from) }));
+    return writeLine(JSON.stringify({ evidence: pieces, newViews: views, asked: sources.map(({ from }) => from) }));
   }
 
   const { red, dim } = paletteFor(process.stdout);
   if (found.length === 0)
-    await writeLine(`no evidence against anybody, says ${given.map(({ from }) => from).join(', ')}`);
+    await writeLine(`no evidence against anybody, says ${sources.map(({ from }) => from).join(', ')}`);
   else {
     const rows = found.map(({ id, proven: { culprit, conflict }, keptBy }) => [
       culprit.name,
@@ -118,7 +118,7 @@ async function listEvidence(options: Options): Promise<void> {
       keptBy.join(','),
       id,
     ]);
-    for (const [index, line] of table([['culprit', 'what it did', 'kept by', 'piece'], ...rows]).entries())
+    for (const [index, line] of formatTable([['culprit', 'what it did', 'kept by', 'piece'], ...rows]).entries())
       await writeLine(index === 0 ? dim(line) : red(line));
   }
 
@@ -126,46 +126,46 @@ async function listEvidence(options: Options): Promise<void> {
     await writeLine(`${options.out}: ${found.length} pieces of evidence, ${views.length} new-views`);
 }
 
-interface Source {
+interface CollectedEvidence {
   readonly genesis: Genesis;
   /** The known epochs, including those that the sources prove. */
   readonly epochs: EpochChain;
-  readonly given: Given[];
+  readonly sources: SourceRecords[];
 }
 
-type History = Omit<Source, 'given'>;
+type History = Omit<CollectedEvidence, 'sources'>;
 
-async function ofNode(options: Options): Promise<Source> {
-  const config = readNode(options);
+async function readNodeEvidence(options: Options): Promise<CollectedEvidence> {
+  const config = readNodeConfig(options);
   const { genesis, epochs } = readNetwork(options);
   const bytes = await collectEvidenceFile(config.evidenceDir, genesis, epochs);
-  const records = bytes === null ? [] : verifyFile(config.member, { genesis, epochs }, bytes).records;
-  return { genesis, epochs, given: [{ from: config.member, records }] };
+  const records = bytes === null ? [] : verifyEvidenceRecords(config.member, { genesis, epochs }, bytes).records;
+  return { genesis, epochs, sources: [{ from: config.member, records }] };
 }
 
-async function ofNetwork(options: Options): Promise<Source> {
+async function fetchNetworkEvidence(options: Options): Promise<CollectedEvidence> {
   const network = findNetwork(options);
   const { genesis, replicas, endpoints } = network;
-  const epochs = await latestEpochs(network);
+  const epochs = await fetchLatestEpochs(network);
 
-  const given: Given[] = [];
+  const sources: SourceRecords[] = [];
   const unknown = replicas.filter(({ name }) => !endpoints.some((endpoint) => endpoint.name === name));
   for (const { name: known, http } of [...endpoints, ...unknown]) {
     const name = known ?? `${http}`;
     const answering = http === null || known === null ? undefined : await fetchStatus(http, options.timeout);
     if (answering && answering.node.name !== known) {
-      note(`${name}: another replica answers at ${http}; run this with --offline on its host`);
+      printNotice(`${name}: another replica answers at ${http}; run this with --offline on its host`);
       continue;
     }
 
     const theirs = http === null ? null : await fetchEvidence(name, http, { genesis, epochs }, options.timeout);
-    if (http === null) note(`${name}: its HTTP API is not known; run this with --offline on its host`);
-    else if (theirs === null) note(`${name}: no answer from ${http}`);
-    if (theirs !== null) given.push(theirs);
+    if (http === null) printNotice(`${name}: its HTTP API is not known; run this with --offline on its host`);
+    else if (theirs === null) printNotice(`${name}: no answer from ${http}`);
+    if (theirs !== null) sources.push(theirs);
   }
 
-  if (given.length > 0) return { genesis, epochs, given };
-  throw new Complaint({
+  if (sources.length > 0) return { genesis, epochs, sources };
+  throw new CommandError({
     code: 'no-replica-answers',
     sentence: `none of ${replicas.length} replicas answered`,
     remedy: 'Are they running? If a replica is down or on another host, use --offline on its host.',
@@ -173,29 +173,34 @@ async function ofNetwork(options: Options): Promise<Source> {
 }
 
 /** Returns the verified records of one replica. Null if its list of files is missing, late or malformed. */
-async function fetchEvidence(from: string, http: string, history: History, timeoutMs: number): Promise<Given | null> {
+async function fetchEvidence(
+  from: string,
+  http: string,
+  history: History,
+  timeoutMs: number,
+): Promise<SourceRecords | null> {
   const ids = await fetchEvidenceIds(http, timeoutMs);
   if (ids === null) return null;
 
-  const records: Given['records'][number][] = [];
+  const records: SourceRecords['records'][number][] = [];
   let bytes = 0;
   for (const [index, id] of ids.entries()) {
-    const { filesMax, bytesMax } = limitsOfReplica(history.epochs);
+    const { filesMax, bytesMax } = evidenceLimitsPerReplica(history.epochs);
     if (index >= filesMax || bytes > bytesMax) {
-      note(`${from}: left out ${ids.length - index} files: it sends more than a replica keeps`);
+      printNotice(`${from}: left out ${ids.length - index} files: it sends more than a replica keeps`);
       break;
     }
 
     const fileBytesMax = evidenceBytesMax(history.epochs);
     const answer = await fetchRaw(`${http}/v1/evidence/${encodeURIComponent(id)}`, timeoutMs, fileBytesMax);
     if (answer === null) {
-      note(`${from}: left out a file: it is late or too large`);
+      printNotice(`${from}: left out a file: it is late or too large`);
       continue;
     }
     // A new-view that was dropped since the list was made is no reason to lose the rest.
     if (answer.status >= 400) continue;
 
-    const file = verifyFile(from, history, answer.body);
+    const file = verifyEvidenceRecords(from, history, answer.body);
     for (const record of file.records) records.push(record);
     bytes += answer.body.length - file.proofBytes;
   }
@@ -203,7 +208,7 @@ async function fetchEvidence(from: string, http: string, history: History, timeo
 }
 
 /** [ACC-2] Returns the most files that an honest replica keeps, and their bytes without epoch proofs. */
-function limitsOfReplica({ documents }: EpochChain) {
+function evidenceLimitsPerReplica({ documents }: EpochChain) {
   const { piecesPerMemberMax, bytesPerMemberMax, newViewsMax, newViewBytesMax } = EVIDENCE_LIMITS;
   const everMembers = documents.flatMap(({ members }) => members.map(({ name, publicKey }) => name + toHex(publicKey)));
   const members = new Set(everMembers).size;
@@ -218,11 +223,11 @@ function limitsOfReplica({ documents }: EpochChain) {
  * Returns the valid records of a file, and the bytes that its valid epoch proofs take.
  * Reports and skips invalid records: a replica may lie, and a file may be damaged.
  */
-function verifyFile(from: string, { genesis, epochs }: History, file: Bytes) {
-  const records: Given['records'][number][] = [];
+function verifyEvidenceRecords(from: string, { genesis, epochs }: History, file: Bytes) {
+  const records: SourceRecords['records'][number][] = [];
   const inside = decodeEvidenceFile(file, genesis.chainId);
   if ('refused' in inside) {
-    note(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
+    printNotice(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
     return { records, proofBytes: 0 };
   }
 
@@ -232,9 +237,9 @@ function verifyFile(from: string, { genesis, epochs }: History, file: Bytes) {
     // A view would keep the whole file in memory, and every file repeats the epoch proofs.
     const record = { sort, bytes: new Uint8Array(bytes) };
     if (sort === 'proof') {
-      const problem = proofs.take(record.bytes);
+      const problem = proofs.verifyNext(record.bytes);
       if (problem !== null) {
-        note(`${from}: left out a file: ${problem.problem} [${problem.refused}]`);
+        printNotice(`${from}: left out a file: ${problem.problem} [${problem.refused}]`);
         break;
       }
       proofBytes += proofRecordsBytes([bytes]);
@@ -242,34 +247,35 @@ function verifyFile(from: string, { genesis, epochs }: History, file: Bytes) {
     }
 
     const evidence = readEvidenceFile(encodeEvidenceFile(genesis.chainId, [record]), genesis, native, epochs);
-    if ('refused' in evidence) note(`${from}: skipped an invalid record: ${evidence.problem} [${evidence.refused}]`);
+    if ('refused' in evidence)
+      printNotice(`${from}: skipped an invalid record: ${evidence.problem} [${evidence.refused}]`);
     else records.push({ record, evidence });
   }
   return { records, proofBytes };
 }
 
 /** Merges the pieces and new-views of all sources, without duplicates. */
-function gather(given: readonly Given[]) {
+function mergeEvidence(sources: readonly SourceRecords[]) {
   const records = new Map<string, EvidenceRecord>();
-  const found = new Map<string, Found>();
+  const piecesById = new Map<string, MergedPiece>();
   const views = new Set<number>();
 
-  for (const { from, records: theirs } of given)
+  for (const { from, records: theirs } of sources)
     for (const { record, evidence } of theirs) {
       const id = toHex(native.sha256(record.bytes).subarray(0, 16));
       records.set(id, record);
       for (const { signed } of evidence.statements)
         if (signed.message.kind === 'new-view') views.add(signed.message.view);
       for (const { proven } of evidence.pieces) {
-        const piece = found.get(id) ?? { id, proven, keptBy: [] };
+        const piece = piecesById.get(id) ?? { id, proven, keptBy: [] };
         piece.keptBy.push(from);
-        found.set(id, piece);
+        piecesById.set(id, piece);
       }
     }
 
   return {
     records: [...records.values()],
-    found: [...found.values()].sort((a, b) => a.proven.culprit.id - b.proven.culprit.id),
+    found: [...piecesById.values()].sort((a, b) => a.proven.culprit.id - b.proven.culprit.id),
     views: [...views].sort((a, b) => a - b),
   };
 }

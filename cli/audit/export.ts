@@ -8,24 +8,24 @@
 // So the file may end a few blocks above `--to`. If a block in the range is missing, no file is written.
 
 import { existsSync } from 'node:fs';
-import { proofsTo } from '../../client/proofs/file-proofs.ts';
+import { epochProofsUpTo } from '../../client/proofs/file-proofs.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
-import { describeLack, lacks } from '../../protocol/chain/gaps.ts';
+import { describeMissingBlock, isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { ChainFileWriter } from '../shared/chain-file.ts';
-import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { findNetwork, findNode, readNetwork } from '../shared/network.ts';
-import { type OptionsOf, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { withOwnLog } from '../shared/own-keys.ts';
+import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { findNetwork, loadNodeConfigAsOwner, readNetwork } from '../shared/network.ts';
+import { integerParser, type OptionsOf } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import { withNodeLog } from '../shared/own-keys.ts';
 
 const progressMs = 1_000;
 /** The limit for one read from the log. */
@@ -47,9 +47,9 @@ const define = () =>
     .option(
       '--from <height>',
       'the height of the first block (default: the oldest block that is still stored)',
-      wholeNumber(1),
+      integerParser(1),
     )
-    .option('--to <height>', 'the height of the last block (default: the newest decided block)', wholeNumber(1))
+    .option('--to <height>', 'the height of the last block (default: the newest decided block)', integerParser(1))
     .addHelpText(
       'after',
       `
@@ -73,8 +73,8 @@ export const exportCommand = () => define().action(exportChain);
 async function exportChain(options: Options): Promise<void> {
   if (options.offline) return exportLog(options);
   const network = findNetwork(options);
-  await withClient({ network, key: await readerKey(options, network) }, async (client) => {
-    const to = lastBlock(options, client.head().height);
+  await withClient({ network, key: await loadReaderKey(options, network) }, async (client) => {
+    const to = chooseLastHeight(options, client.head().height);
     const blocks = client.follow({ from: options.from ?? 'oldest' });
     await writeChain(options.out, { genesis: network.genesis, epochs: () => client.epochs, to, blocks });
   });
@@ -82,55 +82,56 @@ async function exportChain(options: Options): Promise<void> {
 
 /** Exports the log of a stopped replica. Its chain may differ from that of the others. */
 async function exportLog(options: Options): Promise<void> {
-  const config = findNode(options);
+  const config = loadNodeConfigAsOwner(options);
   const { logDir, member } = config;
   const { genesis, epochs } = readNetwork(options);
-  if (!existsSync(logDir)) throw new Complaint({ code: 'chain-empty', sentence: `${member} has no log at ${logDir}` });
+  if (!existsSync(logDir))
+    throw new CommandError({ code: 'chain-empty', sentence: `${member} has no log at ${logDir}` });
 
   // An export does not vote, so it needs no sign-state.
-  await withOwnLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log }) => {
+  await withNodeLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log }) => {
     const reader = new LogReader({ log, sha256: native.sha256, epochs });
-    const to = lastBlock(options, log.head);
+    const to = chooseLastHeight(options, log.head);
     const from = options.from ?? Math.min(log.lowest, to);
 
-    const missing = lacks(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;
+    const missing = isBlockMissing(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;
     if (missing !== undefined && missing <= to)
-      throw notKept(`${member} lacks block ${missing}: ${describeLack(log, missing)}`);
-    if (to > log.head) throw notKept(`${member} has blocks up to ${log.head} only`);
+      throw blocksMissingError(`${member} lacks block ${missing}: ${describeMissingBlock(log, missing)}`);
+    if (to > log.head) throw blocksMissingError(`${member} has blocks up to ${log.head} only`);
 
-    await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: certifiedBlocks(reader, from) });
+    await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: readCertifiedBlocks(reader, from) });
   });
 }
 
 /** Yields the blocks from a height up to the head or a gap. The last one has a certificate (LOG-22). */
-async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator<StreamedBlock> {
+async function* readCertifiedBlocks(reader: LogReader, from: number): AsyncGenerator<StreamedBlock> {
   for (let next = from; ; ) {
     const range = {
       from: asHeight(next),
-      to: reader.head(),
+      to: reader.durableHeight(),
       bytesMax: readBytesMax,
       blocksMax: 256,
       headersOnly: false,
       toCertificate: true,
     };
-    const blocks = await reader.followed(range);
+    const blocks = await reader.readForStream(range);
     if (blocks.length === 0) return;
 
     next += blocks.length;
-    yield* await reader.inclusions.put(blocks);
+    yield* await reader.inclusions.attachProofs(blocks);
   }
 }
 
-const notKept = (sentence: string): Complaint =>
-  new Complaint({
+const blocksMissingError = (sentence: string): CommandError =>
+  new CommandError({
     code: 'blocks-missing',
     sentence,
     remedy: 'Choose other heights with --from and --to, or export from a node that has kept these blocks.',
   });
 
-function lastBlock(options: Options, head: number): number {
+function chooseLastHeight(options: Options, head: number): number {
   const to = options.to ?? head;
-  if (to === 0) throw new Complaint({ code: 'chain-empty', sentence: 'no block has been decided yet' });
+  if (to === 0) throw new CommandError({ code: 'chain-empty', sentence: 'no block has been decided yet' });
   if (options.from !== undefined && options.from > to)
     throw usageError(`--from ${options.from} lies above ${options.to === undefined ? 'the head,' : '--to'} ${to}`);
   return to;
@@ -148,7 +149,7 @@ interface ExportedChain {
 async function writeChain(out: string, { genesis, epochs, to, blocks }: ExportedChain): Promise<void> {
   const file = await ChainFileWriter.create(out, genesis);
   try {
-    let noted = performance.now();
+    let progressPrintedAt = performance.now();
     let first: number | undefined;
     let last = 0;
     let transactions = 0;
@@ -157,32 +158,34 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
       const header = decodeHeader(block.headerBytes);
       if (header === undefined) throw new Error('export: a block whose header does not decode');
       if (first === undefined && header.height > to)
-        throw notKept(`the oldest block that is kept is ${header.height}, which lies above ${to}`);
+        throw blocksMissingError(`the oldest block that is kept is ${header.height}, which lies above ${to}`);
 
-      if (first === undefined) for (const proof of proofsFor(header, epochs())) await file.proof(proof);
-      await file.append(block);
+      if (first === undefined)
+        for (const proof of leadingEpochProofsFor(header, epochs())) await file.appendEpochProof(proof);
+      await file.appendBlock(block);
 
       first ??= header.height;
       last = header.height;
       transactions += header.transactionCount;
-      if (performance.now() - noted > progressMs) {
-        noted = performance.now();
-        note(`block ${last} of ${to}`);
+      if (performance.now() - progressPrintedAt > progressMs) {
+        progressPrintedAt = performance.now();
+        printNotice(`block ${last} of ${to}`);
       }
 
       // A log without the end of the epoch has no inclusion proofs. So after LINKS_MAX further blocks, any certificate
       // ends the file.
       const isComplete =
-        last >= to && (endsWell(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX));
+        last >= to &&
+        (canEndChainFile(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX));
       if (isComplete) break;
     }
 
     if (first === undefined)
-      throw new Complaint({ code: 'chain-empty', sentence: 'no block with a certificate is kept' });
+      throw new CommandError({ code: 'chain-empty', sentence: 'no block with a certificate is kept' });
     await file.commit();
     await writeLine(`${out}: blocks ${first} to ${last}, ${transactions} transactions, ${file.bytes} bytes`);
   } catch (error) {
-    await file.abandon();
+    await file.discard();
     throw error;
   }
 }
@@ -191,12 +194,12 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
  * [WIRE-41] True if a file may end with this block. The block needs a certificate, and also an inclusion proof if its
  * epoch has ended.
  */
-function endsWell(
+function canEndChainFile(
   { certificate, inclusion }: StreamedBlock,
   { epoch, height }: BlockHeader,
   epochs: EpochChain,
 ): boolean {
-  const end = epochs.endOf(epoch);
+  const end = epochs.endBlockOf(epoch);
   return certificate !== null && (end === undefined || end.height === height || inclusion != null);
 }
 
@@ -204,10 +207,10 @@ function endsWell(
  * [WIRE-37] Returns the proofs up to the first block's epoch.
  * The blocks prove later epochs, except those that a recovery started.
  */
-function proofsFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
-  const proofs = proofsTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
+function leadingEpochProofsFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
+  const proofs = epochProofsUpTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
   if (proofs !== null) return proofs;
-  throw new Complaint({
+  throw new CommandError({
     code: 'epochs-unknown',
     sentence: `block ${height} is of epoch ${epoch}, and epoch proofs are known up to epoch ${epochs.last.epoch} only`,
     remedy: 'Give --epochs FILE: GET /v1/epochs at the HTTP API of a replica that runs.',

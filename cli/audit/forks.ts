@@ -8,19 +8,19 @@
 // files of two histories may both be valid.
 //
 // A fork can show in three ways:
-//   1. Two certified blocks have the same height and different hashes (`readChains`). The block in an epoch proof
+//   1. Two certified blocks have the same height and different hashes (`compareChainFiles`). The block in an epoch proof
 //      counts too.
-//   2. Two valid epoch proofs end the same epoch differently (`forkOfEpochs`).
-//   3. A certified block of an epoch lies above the certified end of that epoch (`forkAfterEnd`).
+//   2. Two valid epoch proofs end the same epoch differently (`findForkInEpochProofs`).
+//   3. A certified block of an epoch lies above the certified end of that epoch (`findForkAboveEpochEnd`).
 // The last two need no common height. If a file stops below the end of its epoch, it cannot be compared with that end,
-// and `gapsBelowEnds` names the missing blocks.
+// and `findGapsBelowEpochEnds` names the missing blocks.
 //
 // Example: one file has the blocks 1 to 100, and another 60 to 150. The first cursor reads alone up to block 59, then
 // both read together. If their hashes differ at 80, both read on for a bounded number of blocks, to collect the
 // certificates that cover block 80.
 
 import type { EvidenceFileProblem } from '../../client/proofs/evidence-file.ts';
-import { Runs, Testimony } from '../../client/proofs/testimony.ts';
+import { AuditBlockRuns, AuditChainReader } from '../../client/proofs/testimony.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -34,7 +34,7 @@ import { readChainFile } from '../shared/chain-file.ts';
 /** Blocks above a fork whose certificates are looked at. */
 const ABOVE_FORK_MAX = 256;
 
-export interface ReadChains {
+export interface ComparedChains {
   /** The range read from each file: to its end, or to just above the fork. */
   readonly files: readonly { readonly file: string; readonly from: number; readonly to: number }[];
   readonly fork: Fork | null;
@@ -50,16 +50,16 @@ export interface Source {
 }
 
 export interface ChainSource extends Source {
-  readonly runs: Runs;
+  readonly runs: AuditBlockRuns;
   /** Heights of its first and its last block, as far as it was read. */
   readonly from: number;
   readonly to: number;
 }
 
-const testimony = (...of: ConstructorParameters<typeof Testimony>) => new Testimony(...of);
+const openTestimonyVerifier = (...of: ConstructorParameters<typeof AuditChainReader>) => new AuditChainReader(...of);
 
 /** One chain file, block by block. */
-class Cursor {
+class ChainCursor {
   readonly file: string;
   readonly #blocks: ReturnType<typeof readChainFile>;
   readonly epochs: EpochChain;
@@ -67,12 +67,12 @@ class Cursor {
   problem: EvidenceFileProblem | null = null;
   from = 0;
   to = 0;
-  readonly runs = new Runs();
+  readonly runs = new AuditBlockRuns();
 
   constructor(file: string, genesis: Genesis) {
     this.file = file;
     this.epochs = new EpochChain({ genesis, crypto: native });
-    this.#blocks = readChainFile(file, genesis, this.epochs, testimony);
+    this.#blocks = readChainFile(file, genesis, this.epochs, openTestimonyVerifier);
   }
 
   async advance(): Promise<void> {
@@ -101,15 +101,15 @@ class Cursor {
 }
 
 /** If a chain is invalid, the returned problem names its file. `others` are further proofs of epochs. */
-export async function readChains(
+export async function compareChainFiles(
   files: readonly string[],
   genesis: Genesis,
   others: readonly Source[],
-): Promise<ReadChains | (EvidenceFileProblem & { readonly file: string })> {
-  const cursors = files.map((file) => new Cursor(file, genesis));
+): Promise<ComparedChains | (EvidenceFileProblem & { readonly file: string })> {
+  const cursors = files.map((file) => new ChainCursor(file, genesis));
   try {
     for (const cursor of cursors) await cursor.advance();
-    const ends = endsOf([...cursors, ...others]);
+    const ends = epochEndsByHeight([...cursors, ...others]);
 
     for (;;) {
       const bad = cursors.find(({ problem }) => problem !== null);
@@ -118,11 +118,16 @@ export async function readChains(
       const height = Math.min(...cursors.map((cursor) => cursor.height));
       const here = cursors.filter((cursor) => cursor.height === height);
       if (!Number.isFinite(height))
-        return { files: cursors.map(spanOf), fork: forkOfEpochs(cursors), certificates: [], epochs: cursors };
+        return {
+          files: cursors.map(heightRangeOf),
+          fork: findForkInEpochProofs(cursors),
+          certificates: [],
+          epochs: cursors,
+        };
 
       const hashes = new Set(here.map(({ current }) => toHex(current!.hash))); // it is at this height
       for (const end of ends.get(height) ?? []) hashes.add(toHex(end.hash));
-      if (hashes.size > 1) return await aboveFork(height, cursors, ends.get(height) ?? []);
+      if (hashes.size > 1) return await collectForkBranches(height, cursors, ends.get(height) ?? []);
 
       for (const cursor of here) await cursor.advance();
     }
@@ -135,28 +140,28 @@ export async function readChains(
  * The last blocks of the epochs whose ends are known before any block is read, by height.
  * They are blocks of the chain like any other.
  */
-function endsOf(sources: readonly Source[]): ReadonlyMap<number, readonly Branch[]> {
+function epochEndsByHeight(sources: readonly Source[]): ReadonlyMap<number, readonly Branch[]> {
   const ends = new Map<number, Branch[]>();
   for (const source of sources)
     for (let epoch = 0; epoch < source.epochs.proofs.length; epoch++) {
-      const end = endOf(source, epoch);
+      const end = lastBlockOfEpoch(source, epoch);
       const height = end?.certificates[0]?.height;
       if (end !== null && height !== undefined) ends.set(height, [...(ends.get(height) ?? []), end]);
     }
   return ends;
 }
 
-async function aboveFork(
+async function collectForkBranches(
   height: number,
-  cursors: readonly Cursor[],
+  cursors: readonly ChainCursor[],
   ends: readonly Branch[],
-): ReturnType<typeof readChains> {
-  const isMetBelow = cursors.filter((cursor) => cursor.height === height && cursor.from < height).length > 1;
+): ReturnType<typeof compareChainFiles> {
+  const overlapsBelowFork = cursors.filter((cursor) => cursor.height === height && cursor.from < height).length > 1;
   const branches = new Map<
     string,
     { sources: string[]; hash: Bytes; certificates: Certificate[]; headers: Bytes[]; epochs: EpochChain }
   >();
-  const others: ReadChains['certificates'][number][] = [];
+  const others: ComparedChains['certificates'][number][] = [];
 
   for (const cursor of cursors) {
     const start = cursor.height === height ? cursor.current : null;
@@ -184,7 +189,7 @@ async function aboveFork(
     };
     branch.sources.push(cursor.file);
     for (const certificate of certificates)
-      if (!branch.certificates.some((known) => isSame(known, certificate))) branch.certificates.push(certificate);
+      if (!branch.certificates.some((known) => hasSameVotes(known, certificate))) branch.certificates.push(certificate);
     // Files of one branch may diverge later. Keep the headers of the longest.
     if (headers.length > branch.headers.length) branch.headers = headers;
     branches.set(toHex(start.hash), branch);
@@ -211,10 +216,10 @@ async function aboveFork(
   );
 
   // If the files overlap only above the fork, their epoch proofs may locate it.
-  const below = isMetBelow ? null : forkOfEpochs(cursors);
-  const fork = { height: asHeight(height), branches: inOneEpoch(sorted) };
+  const below = overlapsBelowFork ? null : findForkInEpochProofs(cursors);
+  const fork = { height: asHeight(height), branches: alignToEarliestEpoch(sorted) };
   return {
-    files: cursors.map(spanOf),
+    files: cursors.map(heightRangeOf),
     fork: below !== null && below.height < height ? below : fork,
     certificates: others,
     epochs: cursors,
@@ -222,12 +227,12 @@ async function aboveFork(
 }
 
 /** If a branch is already in a later epoch, represents it by its proof of the earlier epoch's end. */
-function inOneEpoch(branches: readonly Branch[]): readonly Branch[] {
+function alignToEarliestEpoch(branches: readonly Branch[]): readonly Branch[] {
   const epoch = Math.min(...branches.map(({ certificates }) => certificates[0]?.epoch ?? 0)); // never empty
   return branches.map((branch) => {
     if (branch.certificates[0]?.epoch === epoch) return branch;
     const { sources, epochs } = branch;
-    const end = epochs === undefined ? null : endOf({ file: sources[0] ?? '', epochs }, epoch);
+    const end = epochs === undefined ? null : lastBlockOfEpoch({ file: sources[0] ?? '', epochs }, epoch);
     return end === null
       ? branch
       : { ...branch, headers: [], certificates: [...end.certificates, ...branch.certificates] };
@@ -235,12 +240,12 @@ function inOneEpoch(branches: readonly Branch[]): readonly Branch[] {
 }
 
 /** [EPO-11] Returns a fork if two valid proofs end one epoch differently, even if no two files share a height. */
-export function forkOfEpochs(sources: readonly Source[]): Fork | null {
+export function findForkInEpochProofs(sources: readonly Source[]): Fork | null {
   const last = Math.max(0, ...sources.map(({ epochs }) => epochs.last.epoch));
   for (let epoch = 0; epoch < last; epoch++) {
     const ends = new Map<string, Branch>();
     for (const source of sources) {
-      const end = endOf(source, epoch);
+      const end = lastBlockOfEpoch(source, epoch);
       if (end === null) continue;
       const known = ends.get(toHex(end.hash));
       ends.set(toHex(end.hash), known === undefined ? end : { ...known, sources: [...known.sources, source.file] });
@@ -262,8 +267,8 @@ export function forkOfEpochs(sources: readonly Source[]): Fork | null {
  * Returns the fork made by a certified block above the certified end of its epoch. The files need not share a height.
  * The audit checks whether the block builds on that end.
  */
-export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSource[]): Fork | null {
-  for (const end of [...endsOf(sources).values()].flat())
+export function findForkAboveEpochEnd(sources: readonly Source[], files: readonly ChainSource[]): Fork | null {
+  for (const end of [...epochEndsByHeight(sources).values()].flat())
     for (const { file, epochs, runs } of files)
       for (const { headers, certificates } of runs.all) {
         const { epoch, height: ended } = end.certificates[0]!; // one of each end
@@ -282,10 +287,10 @@ export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSo
  * Returns the missing ranges between a file's last block and the end of its epoch.
  * Without them, the two cannot be compared.
  */
-export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainSource[]): MissingBlocks[] {
-  const ends = [...endsOf(sources).values()].flat().map(({ certificates }) => certificates[0]!); // one of each end
+export function findGapsBelowEpochEnds(sources: readonly Source[], files: readonly ChainSource[]): MissingBlocks[] {
+  const ends = [...epochEndsByHeight(sources).values()].flat().map(({ certificates }) => certificates[0]!); // one of each end
   return files.flatMap(({ file, runs, to: last }) => {
-    const reached = reachedFrom(last, files);
+    const reached = highestReachableHeight(last, files);
     const end = ends.find(({ epoch, height }) => epoch === runs.epoch && height > reached);
     if (end === undefined) return [];
     return [{ file, what: 'blocks', epoch: end.epoch, from: asHeight(reached), to: end.height } as const];
@@ -293,9 +298,9 @@ export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainS
 }
 
 /** Returns the highest block reachable from this height through overlapping files. */
-function reachedFrom(height: number, files: readonly ChainSource[]): number {
+function highestReachableHeight(height: number, files: readonly ChainSource[]): number {
   const farther = files.find(({ from, to }) => from <= height && to > height);
-  return farther === undefined ? height : reachedFrom(farther.to, files);
+  return farther === undefined ? height : highestReachableHeight(farther.to, files);
 }
 
 export type MissingBlocks = Extract<Need, { readonly what: 'blocks' }> & { readonly file: string };
@@ -304,7 +309,7 @@ export type MissingBlocks = Extract<Need, { readonly what: 'blocks' }> & { reado
  * Yields the runs that build on a block with a control transaction but stay in its epoch.
  * The end may come from another file.
  */
-export function* continuationsIn(sources: readonly Source[], files: readonly ChainSource[]) {
+export function* findRunsPastEpochEnds(sources: readonly Source[], files: readonly ChainSource[]) {
   const ends = new Map<string, Continuation['end'] & Pick<Source, 'epochs'>>();
   for (const { epochs } of sources)
     for (const bytes of epochs.proofs) {
@@ -325,7 +330,7 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
 }
 
 /** Returns an epoch's last block, from the epoch proof. Null if the end is unknown. */
-function endOf({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number): Branch | null {
+function lastBlockOfEpoch({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number): Branch | null {
   const bytes = epochs.proofs[epoch];
   const proof = bytes === undefined ? null : decodeEpochProof(native.sha256, bytes);
   if (proof === null || 'refused' in proof) return null; // verified proofs always decode
@@ -333,10 +338,10 @@ function endOf({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number)
   return { sources: [file], hash: certificate.hash, certificates: [certificate], headers: [headerBytes], epochs };
 }
 
-const spanOf = ({ file, from, to }: Cursor) => ({ file, from, to });
+const heightRangeOf = ({ file, from, to }: ChainCursor) => ({ file, from, to });
 
 /** True if both certificates hold the same votes. Signers differ between files, and each signer matters. */
-function isSame(a: Certificate, b: Certificate): boolean {
+function hasSameVotes(a: Certificate, b: Certificate): boolean {
   return (
     a.view === b.view &&
     a.height === b.height &&

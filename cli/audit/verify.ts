@@ -11,24 +11,24 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { z } from 'zod';
 import { ClientError } from '../../client/errors.ts';
-import { accepting } from '../../client/genesis.ts';
+import { withAcceptedRecoveries } from '../../client/genesis.ts';
 import { NO_CLAIM } from '../../client/ledger/answer-forms.ts';
-import { parseAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
 import { sharedProofSchema, splitSharedProof } from '../../client/proofs/shared-proof.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
-import { visibleJson } from '../../crypto/exact-text.ts';
+import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
-import { replaceText } from '../../storage/files.ts';
-import { chunksOf } from '../shared/chain-file.ts';
-import { readerCommand, readerKey, urlOf, withClient } from '../shared/clients.ts';
+import { replaceTextFile } from '../../storage/files.ts';
+import { readFileChunks } from '../shared/chain-file.ts';
+import { loadReaderKey, readerCommand, resolveMemberUrl, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { firstBytes, refuseExisting } from '../shared/input-files.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { readMagicBytes, requireNewFile } from '../shared/input-files.ts';
 import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
-import { collected, type OptionsOf } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
+import { collectValues, type OptionsOf } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
 
 const define = () =>
   readerCommand('verify')
@@ -58,7 +58,7 @@ const define = () =>
       "for this call, trust the disaster recovery with this hash, which the network's operators publish; a proof " +
         'from after a recovery is refused unless you give this option or have run `synod recover accept`; repeat ' +
         'for several',
-      collected,
+      collectValues,
     )
     .option('--json', 'print JSON')
     .addHelpText(
@@ -80,33 +80,38 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const verifyCommand = () => define().action(verify);
+export const verifyCommand = () => define().action(verifyProofFile);
 
-async function verify(file: string, options: Options): Promise<void> {
-  const genesis = accepting(findTrustedGenesis(options), options.recovery);
+async function verifyProofFile(file: string, options: Options): Promise<void> {
+  const genesis = withAcceptedRecoveries(findTrustedGenesis(options), options.recovery);
   const { extract, transaction: given } = options;
-  refuseExisting(extract, '--extract');
+  requireNewFile(extract, '--extract');
 
-  let proof = extract === undefined ? undefined : proofIn(jsonOf(file));
-  const renewal = options.renew && (await renew(proof ?? jsonOf(file), options));
+  let proof = extract === undefined ? undefined : extractProof(readJsonProofText(file));
+  const renewal = options.renew && (await fetchRenewedProof(proof ?? readJsonProofText(file), options));
   proof = renewal?.proof ?? proof;
 
   const epochs = renewal?.epochs ?? loadEpochs(genesis, options.epochs);
   const transaction = given === undefined || /^[0-9a-f]{64}$/i.test(given) ? given : readFileSync(given);
   const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [], transaction };
-  const { text, ...fields } = await verified(file, proof ?? chunksOf(file), findGenesis(options).document, known);
+  const { text, ...fields } = await verifyOrThrow(
+    file,
+    proof ?? readFileChunks(file),
+    findGenesis(options).document,
+    known,
+  );
 
   // Nothing is written before every check has passed.
   if (extract !== undefined) writeFileSync(extract, `${proof}\n`, { flag: 'wx' });
-  else if (renewal) await replaceText(file, `${proof}\n`);
-  if (extract !== undefined) note(`Believe only ${extract}: the rest of ${file} is not checked.`);
-  await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
+  else if (renewal) await replaceTextFile(file, `${proof}\n`);
+  if (extract !== undefined) printNotice(`Believe only ${extract}: the rest of ${file} is not checked.`);
+  await writeLine(options.json === true ? jsonForDisplay({ valid: true, ...fields }) : text);
 }
 
 /** Returns the text of a file that may be JSON. */
-function jsonOf(file: string): string {
+function readJsonProofText(file: string): string {
   const mayBeJson =
-    statSync(file).size <= JSON_CHARS_MAX && !/^synod[-/]/.test(Buffer.from(firstBytes(file)).toString());
+    statSync(file).size <= JSON_CHARS_MAX && !/^synod[-/]/.test(Buffer.from(readMagicBytes(file)).toString());
   const text = mayBeJson ? readTextFile(file) : null;
   if (text === null || isProofTooLarge(text))
     throw usageError('--renew and --extract are for receipts and answers', 'Export or fetch this file again.');
@@ -114,38 +119,38 @@ function jsonOf(file: string): string {
 }
 
 /** Returns the proof in a node's answer, without the claims that nothing proves. Returns any other text unchanged. */
-function proofIn(answer: string): string {
-  const shared = parseAs(z.object({ sharedProof: sharedProofSchema }), answer);
+function extractProof(answer: string): string {
+  const shared = tryParseJsonAs(z.object({ sharedProof: sharedProofSchema }), answer);
   if (shared !== null) {
     const { receipts, outcomes } = splitSharedProof(shared.sharedProof);
-    return visibleJson(JSON.parse(`{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`));
+    return jsonForDisplay(JSON.parse(`{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`));
   }
 
   const named = z.looseObject({ kind: z.string() });
-  const proof = parseAs(z.object({ proof: named }), answer)?.proof ?? parseAs(named, answer);
-  return proof ? visibleJson({ ...proof, fresh: undefined, ...(proof.kind === 'state' && NO_CLAIM) }) : answer;
+  const proof = tryParseJsonAs(z.object({ proof: named }), answer)?.proof ?? tryParseJsonAs(named, answer);
+  return proof ? jsonForDisplay({ ...proof, fresh: undefined, ...(proof.kind === 'state' && NO_CLAIM) }) : answer;
 }
 
 /** Returns a renewed proof of the same fact, and the epochs in which that proof must be valid. */
-async function renew(text: string, options: Options) {
-  const found = findNetwork(options);
-  const network = { ...found, genesis: accepting(found.genesis, options.recovery) };
-  const key = await readerKey(options, network);
+async function fetchRenewedProof(text: string, options: Options) {
+  const localNetwork = findNetwork(options);
+  const network = { ...localNetwork, genesis: withAcceptedRecoveries(localNetwork.genesis, options.recovery) };
+  const key = await loadReaderKey(options, network);
   return withClient({ network, key }, async (client) => {
     const { epochs } = client;
     const known = { epochs: epochs.proofs, recoveries: network.genesis.recoveries ?? [] };
     const urls = epochs.last.members
-      .flatMap((member) => urlOf(member, network.replicas, epochs) ?? [])
+      .flatMap((member) => resolveMemberUrl(member, network.replicas, epochs) ?? [])
       .map((url) => ({ url, key }));
     return { epochs, proof: await renewProof(text, { genesis: network.document, urls, client, ...known }) };
   });
 }
 
-/** Returns what the content of the file proves. Throws a `Complaint` if it proves nothing. */
-const verified = (file: string, ...args: Parameters<typeof verifyProof>) =>
+/** Returns what the content of the file proves. Throws a `CommandError` if it proves nothing. */
+const verifyOrThrow = (file: string, ...args: Parameters<typeof verifyProof>) =>
   verifyProof(...args).catch((error) => {
     if (!(error instanceof ClientError) || error.code !== 'proof-invalid') throw error;
     const { reason, at, remedy } = error.details;
     const sentence = `not proved: ${file}${at === '' ? '' : `: ${at}`}`;
-    throw new Complaint({ refused: String(reason), sentence, remedy: String(remedy) });
+    throw new CommandError({ refused: String(reason), sentence, remedy: String(remedy) });
   });

@@ -4,7 +4,7 @@
 // That folder is imported only when the command runs, so that `synod --help` stays fast.
 
 import { Command, Option } from 'commander';
-import { duration, protocolOption, replicasOf, wholeNumber } from '../shared/options.ts';
+import { integerParser, parseDuration, protocolOption, replicaCountOf } from '../shared/options.ts';
 
 const define = () =>
   new Command('demo')
@@ -18,7 +18,7 @@ const define = () =>
       '--replicas <n>',
       'the number of replicas: at most 31, and at least 4 for pbft or 3 for the other protocols (default: that ' +
         'minimum)',
-      wholeNumber(3, 31),
+      integerParser(3, 31),
     )
     .option(
       '--input <file>',
@@ -28,10 +28,15 @@ const define = () =>
     .option('--dir <dir>', "put the network's files into this new directory (default: data/demo, if that is free)")
     .option('--once', 'exit after the checks, instead of leaving the network running until Ctrl-C')
     .option('--keep', "keep the network's directory, with the replicas' logs, when the demo ends")
-    .option('--bundle <n>', 'the number of transactions that the client sends in one bundle', wholeNumber(1, 1024), 12)
+    .option(
+      '--bundle <n>',
+      'the number of transactions that the client sends in one bundle',
+      integerParser(1, 1024),
+      12,
+    )
     .addOption(
       new Option('--pace <time>', 'the time between two bundles; 0ms sends them as fast as possible')
-        .argParser(duration)
+        .argParser(parseDuration)
         .default(40, '40ms'),
     )
     .option('--json', 'print the result as JSON, and the progress on standard error')
@@ -54,7 +59,7 @@ Examples:
 
 export const demoCommand = () =>
   define().action(async (given) => {
-    const options = { ...given, replicas: replicasOf(given) };
+    const options = { ...given, replicas: replicaCountOf(given) };
     // Loaded only here: nothing else needs it.
     const { runDemo } = await import('./demo/run.ts');
     process.exitCode = await runDemo(options);

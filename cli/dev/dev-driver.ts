@@ -7,43 +7,43 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type DriverSetup, readGenesisFile, readOptions, sha256 } from '../../daemon/app/contract/driver.ts';
-import { orDriverUnusable } from '../shared/drivers.ts';
+import { wrapDriverErrors } from '../shared/drivers.ts';
 import { usageError } from '../shared/errors.ts';
 import type { KnownReplica } from '../shared/network.ts';
-import { urlHost } from '../shared/options.ts';
-import { areFree, freePortRange, portsOf } from '../shared/ports.ts';
+import { formatUrlHost } from '../shared/options.ts';
+import { arePortsFree, findFreePortRange, portsOf } from '../shared/ports.ts';
 
 const HOST = '127.0.0.1';
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
-const urlsOf = (setup: DriverSetup, all: readonly string[][]): string[] =>
-  all.map((args) => readOptions(args, setup.rpcPort)).map(({ host, port }) => `http://${urlHost(host)}:${port}`);
+const rpcUrlsOf = (setup: DriverSetup, all: readonly string[][]): string[] =>
+  all.map((args) => readOptions(args, setup.rpcPort)).map(({ host, port }) => `http://${formatUrlHost(host)}:${port}`);
 
 /** Returns the settings of a new network. They name the file of `--genesis`, if there is one. */
 export const devSettingsOf = (setup: DriverSetup, args: readonly string[]) =>
-  orDriverUnusable(() => {
+  wrapDriverErrors(() => {
     const { genesis } = readOptions(args, setup.rpcPort);
     return { ...setup.devSettings, genesisSha256: genesis && sha256(readFileSync(genesis)).toString('hex') };
   });
 
 /** Gives each replica its own port for the RPC: the usual one and those above it, if they are free. */
-export async function withPorts(
+export async function assignRpcPorts(
   setup: DriverSetup,
   settings: string,
   all: readonly string[][],
   replicas: readonly KnownReplica[],
 ) {
-  await orDriverUnusable(() => {
+  await wrapDriverErrors(() => {
     setup.checkSettings(settings);
     const { genesis } = readOptions(all[0] ?? [], setup.rpcPort);
     return readGenesisFile(JSON.parse(settings).genesisSha256, genesis);
   });
 
-  const isUsual = process.env.SYNOD_PORTS === undefined && (await areFree(HOST, setup.rpcPort, all.length));
-  const first = isUsual ? setup.rpcPort : await freePortRange(HOST, all.length, portsOf(replicas));
+  const isUsual = process.env.SYNOD_PORTS === undefined && (await arePortsFree(HOST, setup.rpcPort, all.length));
+  const first = isUsual ? setup.rpcPort : await findFreePortRange(HOST, all.length, portsOf(replicas));
   const local = all.map((args, index) => ['--rpc', `${HOST}:${first + index}`, ...args]);
 
-  if (new Set(urlsOf(setup, local)).size === all.length) return local;
+  if (new Set(rpcUrlsOf(setup, local)).size === all.length) return local;
   throw usageError(
     '--rpc gives several replicas one address',
     'Write {replica} in it, as in --rpc 0.0.0.0:854{replica}.',
@@ -51,9 +51,13 @@ export async function withPorts(
 }
 
 /** Returns the lines for the user, once every RPC shows a block. */
-export async function welcome(setup: DriverSetup, settings: string, all: readonly string[][]): Promise<string[]> {
-  const urls = urlsOf(setup, all);
+export async function awaitRpcWelcomeLines(
+  setup: DriverSetup,
+  settings: string,
+  all: readonly string[][],
+): Promise<string[]> {
+  const urls = rpcUrlsOf(setup, all);
   for (const url of urls)
-    while ((await setup.heightAt(url).catch(() => 0)) === 0) await pause(LOOK_MS, null, { ref: false });
+    while ((await setup.heightAt(url).catch(() => 0)) === 0) await pause(POLL_MS, null, { ref: false });
   return ['', `RPC: ${urls.join('  ')}`, ...setup.welcome(settings, urls[0]!), 'ready'];
 }

@@ -3,8 +3,8 @@
 
 import { applicationDebuggerPort, DEBUGGER_HOST } from '../../daemon/debugger.ts';
 import { usageError } from '../shared/errors.ts';
-import { note } from '../shared/output.ts';
-import { areFree } from '../shared/ports.ts';
+import { printNotice } from '../shared/output.ts';
+import { arePortsFree } from '../shared/ports.ts';
 
 /** Node's own default, where editors and Chromium look first. */
 export const DEFAULT_INSPECT_PORT = 9229;
@@ -40,14 +40,14 @@ export async function chooseDebugTarget(
   const port = inspectPort ?? DEFAULT_INSPECT_PORT;
   const hasApplication = executing.includes(replica);
   for (const each of hasApplication ? [port, applicationDebuggerPort(port)] : [port])
-    if (!(await areFree(DEBUGGER_HOST, each, 1)))
+    if (!(await arePortsFree(DEBUGGER_HOST, each, 1)))
       throw usageError(`--inspect: port ${each} is in use`, 'Choose another port with --inspect-port.');
 
   return { replica, port, hasApplication };
 }
 
 export function printDebuggerAddresses({ replica, port, hasApplication }: DebugTarget): void {
-  note(`debugger of ${replica}: ${DEBUGGER_HOST}:${port}`);
-  if (hasApplication) note(`debugger of its application: ${DEBUGGER_HOST}:${applicationDebuggerPort(port)}`);
-  note('every user of this host can attach to a debugger, and can then read your keys');
+  printNotice(`debugger of ${replica}: ${DEBUGGER_HOST}:${port}`);
+  if (hasApplication) printNotice(`debugger of its application: ${DEBUGGER_HOST}:${applicationDebuggerPort(port)}`);
+  printNotice('every user of this host can attach to a debugger, and can then read your keys');
 }

@@ -12,12 +12,12 @@ import { CERTIFIED_FILE, WITNESS_FILE } from '../../daemon/app/certified.ts';
 import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { loadConfig } from '../../daemon/config.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import type { LocalCluster } from '../shared/cluster.ts';
-import { orComplain } from '../shared/errors.ts';
-import { note } from '../shared/output.ts';
+import { unwrapOrThrow } from '../shared/errors.ts';
+import { printNotice } from '../shared/output.ts';
 
-const LOOK_MS = 300;
+const POLL_MS = 300;
 
 /**
  * Runs until `signal` aborts, and then leaves the replicas alone.
@@ -30,20 +30,20 @@ export async function replayOnEdits(
   signal: AbortSignal,
 ): Promise<void> {
   // An editor may have removed a file for a moment.
-  const look = async () => Promise.resolve(module).then(codeHashOf).catch(reasonOf);
+  const readCodeHash = async () => Promise.resolve(module).then(codeHashOf).catch(errorMessageOf);
 
-  for (let seen = await look(); await pause(LOOK_MS, true, { signal }).catch(() => false); ) {
-    const before = seen;
-    seen = await look();
-    if (seen === before) continue;
+  for (let codeHash = await readCodeHash(); await pause(POLL_MS, true, { signal }).catch(() => false); ) {
+    const before = codeHash;
+    codeHash = await readCodeHash();
+    if (codeHash === before) continue;
 
-    const problem = await checkCodeOpens().then(() => null, reasonOf);
-    note(problem === null ? 'the code has changed: replaying the chain' : `not replayed: ${problem}`);
+    const problem = await checkCodeOpens().then(() => null, errorMessageOf);
+    printNotice(problem === null ? 'the code has changed: replaying the chain' : `not replayed: ${problem}`);
     if (problem !== null) continue;
 
     await cluster.stopAll();
     for (const { config } of cluster.members) {
-      const { dataDir } = orComplain(loadConfig(config));
+      const { dataDir } = unwrapOrThrow(loadConfig(config));
       // Without that record the replicas sign other hashes for old heights, which is fine only in development.
       for (const name of [WITNESS_FILE, CERTIFIED_FILE, DURABLE_FILE, 'app'])
         rmSync(join(dataDir, name), { recursive: true, force: true });

@@ -23,19 +23,19 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Command } from 'commander';
-import { factsOf } from '../../daemon/app/host.ts';
+import { chainFactsOf } from '../../daemon/app/host.ts';
 import { deferred } from '../../daemon/deferred.ts';
-import { appModule, modulePath } from '../../daemon/own-files.ts';
+import { modulePath, resolveAppModule } from '../../daemon/own-files.ts';
 import { mainMembers } from '../../protocol/base/modes.ts';
-import { appSettingsOption, codeOf, foundedApp, parametersFor } from '../genesis/app-option.ts';
-import { describeExit, END_SIGNALS, LocalCluster, readableEntry } from '../shared/cluster.ts';
-import { checkDriver, setupOf } from '../shared/drivers.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
+import { appSettingsOption, loadDriverParameters, probeAppCode, resolveGenesisApp } from '../genesis/app-option.ts';
+import { describeExit, END_SIGNALS, formatLogEntry, LocalCluster } from '../shared/cluster.ts';
+import { checkDriver, loadDriverSetup } from '../shared/drivers.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
 import { findGenesis, findNetwork, type KnownReplica } from '../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network-files.ts';
-import { type OptionsOf, protocolOption, replicasHelp, replicasOf, wholeNumber } from '../shared/options.ts';
-import { note, paletteFor, ReaderGone, writeLine } from '../shared/output.ts';
-import { devSettingsOf, welcome, withPorts } from './dev-driver.ts';
+import { integerParser, type OptionsOf, protocolOption, replicaCountOf, replicasHelp } from '../shared/options.ts';
+import { paletteFor, printNotice, ReaderGone, writeLine } from '../shared/output.ts';
+import { assignRpcPorts, awaitRpcWelcomeLines, devSettingsOf } from './dev-driver.ts';
 import { chooseDebugTarget, DEFAULT_INSPECT_PORT, printDebuggerAddresses } from './dev-inspect.ts';
 import { replayOnEdits } from './dev-watch.ts';
 
@@ -52,7 +52,7 @@ const define = () =>
         'number, from 0',
     )
     .addOption(protocolOption())
-    .option('--replicas <n>', replicasHelp('of a new network'), wholeNumber(3, 128))
+    .option('--replicas <n>', replicasHelp('of a new network'), integerParser(3, 128))
     .option(
       '--network <path>',
       'run the network in this directory, as `synod init` writes it, or create one there (default: a temporary ' +
@@ -61,7 +61,7 @@ const define = () =>
     .option(
       '--base-port <port>',
       'a new network uses consecutive ports from this one on, two for each replica (default: any free ports)',
-      wholeNumber(1, 65_000),
+      integerParser(1, 65_000),
     )
     .option(
       '--app <module>',
@@ -80,7 +80,7 @@ const define = () =>
     .option(
       '--inspect-port <port>',
       `the port of the replica's debugger; the application uses the next port (default: ${DEFAULT_INSPECT_PORT})`,
-      wholeNumber(1024, 65_534),
+      integerParser(1024, 65_534),
     )
     .addHelpText(
       'after',
@@ -99,14 +99,14 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const devCommand = () => define().action(dev);
+export const devCommand = () => define().action(runDevNetwork);
 
-async function dev(args: string[], options: Options): Promise<void> {
+async function runDevNetwork(args: string[], options: Options): Promise<void> {
   if (options.app === undefined && args.length > 0) throw usageError(`${args[0]} is unknown without --app`);
-  const module = options.app && appModule(options.app);
-  if (options.watch && (module === undefined || (await setupOf(module)) !== undefined))
+  const module = options.app && resolveAppModule(options.app);
+  if (options.watch && (module === undefined || (await loadDriverSetup(module)) !== undefined))
     throw usageError('--watch needs --app with a module of your own');
-  await checkDriver(module, argumentsFor(0, args));
+  await checkDriver(module, appArgumentsFor(0, args));
 
   // No default: the keys in the current folder may already run on other hosts.
   const given = options.network;
@@ -115,11 +115,11 @@ async function dev(args: string[], options: Options): Promise<void> {
 
   try {
     if (!existsSync(join(directory, GENESIS_FILE))) {
-      const setup = await setupOf(module);
-      const local = { settings: setup && (await devSettingsOf(setup, args)), options: argumentsFor(0, args) };
-      const parameters = { ...(await parametersFor(options)) };
-      const plan = { directory, name: 'dev', protocol, parameters, app: await foundedApp(options, local) };
-      await createLocalNetwork(plan, replicasOf(options), basePort);
+      const setup = await loadDriverSetup(module);
+      const local = { settings: setup && (await devSettingsOf(setup, args)), options: appArgumentsFor(0, args) };
+      const parameters = { ...(await loadDriverParameters(options)) };
+      const plan = { directory, name: 'dev', protocol, parameters, app: await resolveGenesisApp(options, local) };
+      await createLocalNetwork(plan, replicaCountOf(options), basePort);
     }
     await runReplicas(directory, module, args, options);
   } finally {
@@ -127,7 +127,7 @@ async function dev(args: string[], options: Options): Promise<void> {
   }
 }
 
-const argumentsFor = (replica: number, args: readonly string[]): string[] =>
+const appArgumentsFor = (replica: number, args: readonly string[]): string[] =>
   args.map((arg) => arg.replaceAll('{replica}', String(replica)));
 
 async function runReplicas(
@@ -137,89 +137,89 @@ async function runReplicas(
   options: Options,
 ): Promise<void> {
   const { replicas } = findNetwork({ network: directory });
-  const configOf = (name: string) => join(directory, name, CONFIG_FILE);
-  const names = replicas.map(({ name }) => name).filter((name) => existsSync(configOf(name)));
+  const configPathOf = (name: string) => join(directory, name, CONFIG_FILE);
+  const names = replicas.map(({ name }) => name).filter((name) => existsSync(configPathOf(name)));
   if (names.length === 0)
     throw usageError(`${directory} holds no replica's directory`, 'Give the directory that `synod init` wrote.');
 
-  const setup = await setupOf(module);
+  const setup = await loadDriverSetup(module);
   const { genesis } = findGenesis({ network: directory });
-  const { settings = '{}' } = factsOf(genesis);
+  const { settings = '{}' } = chainFactsOf(genesis);
   // An auxiliary has no blocks to execute (CHP-1).
   const auxiliaries = genesis.initial.members.filter((each) => !mainMembers(genesis.initial).includes(each));
   const executing = module === undefined ? [] : names.filter((name) => auxiliaries.every((each) => each.name !== name));
-  const given = executing.map((_, index) => argumentsFor(index, args));
-  const local = setup === undefined ? given : await withPorts(setup, settings, given, replicas);
+  const given = executing.map((_, index) => appArgumentsFor(index, args));
+  const local = setup === undefined ? given : await assignRpcPorts(setup, settings, given, replicas);
   const debugTarget = await chooseDebugTarget(options, names, executing);
 
   const members = names.map((name) => {
     const own = local[executing.indexOf(name)]?.map((arg) => `--app-option=${arg}`);
     const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(own ? [`--app=${module}`, ...own] : [])];
     const debuggerPort = name === debugTarget?.replica ? debugTarget.port : undefined;
-    return { name, program, config: configOf(name), debuggerPort, logFile: null };
+    return { name, program, config: configPathOf(name), debuggerPort, logFile: null };
   });
 
-  const paint = prefixes(names);
-  const { promise: ended, resolve: end } = deferred<Complaint | null>();
+  const formatPrefix = createPrefixFormatter(names);
+  const { promise: ended, resolve: end } = deferred<CommandError | null>();
   const print = (text: string) => {
     writeLine(text).catch((error) => end(error instanceof ReaderGone ? null : outputFailure(error)));
   };
-  const show = (name: string, text: string) => print(`${paint(name)} ${text}`);
+  const printReplicaLine = (name: string, text: string) => print(`${formatPrefix(name)} ${text}`);
 
   const cluster = new LocalCluster(members, {
-    line: (name, entry, text) => show(name, entry === null ? text : readableEntry(entry)),
+    line: (name, entry, text) => printReplicaLine(name, entry === null ? text : formatLogEntry(entry)),
     exit: (name, exit) => {
-      if (!exit.asked) show(name, `ended: ${describeExit(exit)}`);
-      if (!members.some((member) => cluster.isRunning(member.name)) && !exit.asked) end(allEnded);
+      if (!exit.wasRequested) printReplicaLine(name, `ended: ${describeExit(exit)}`);
+      if (!members.some((member) => cluster.isRunning(member.name)) && !exit.wasRequested) end(allEndedError);
     },
   });
   for (const signal of END_SIGNALS) process.on(signal, () => end(null));
 
-  announce(directory, replicas);
-  if (module !== undefined && setup === undefined) announceLedger(directory);
+  printAddresses(directory, replicas);
+  if (module !== undefined && setup === undefined) printLedgerHints(directory);
   if (debugTarget !== null) printDebuggerAddresses(debugTarget);
   cluster.startAll();
-  if (setup !== undefined) void welcome(setup, settings, local).then((lines) => print(lines.join('\n')));
+  if (setup !== undefined) void awaitRpcWelcomeLines(setup, settings, local).then((lines) => print(lines.join('\n')));
 
   const stopping = new AbortController();
-  const opens = () => codeOf(module!, settings, argumentsFor(0, args));
+  const checkCodeOpens = () => probeAppCode(module!, settings, appArgumentsFor(0, args));
   const watching =
     options.watch &&
-    replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(outputFailure(error)));
+    replayOnEdits(module!, cluster, checkCodeOpens, stopping.signal).catch((error) => end(outputFailure(error)));
 
-  const complaint = await ended;
+  const failure = await ended;
   stopping.abort();
   await watching;
-  note('stopping all replicas');
+  printNotice('stopping all replicas');
   await cluster.stopAll();
-  if (complaint !== null) throw complaint;
+  if (failure !== null) throw failure;
 }
 
-const allEnded = new Complaint({
+const allEndedError = new CommandError({
   code: 'all-replicas-ended',
   sentence: 'every replica has ended',
   remedy: 'Their last lines above say why.',
 });
 
-const outputFailure = (error: unknown): Complaint =>
-  new Complaint({ code: 'output', sentence: error instanceof Error ? error.message : 'standard output failed' });
+const outputFailure = (error: unknown): CommandError =>
+  new CommandError({ code: 'output', sentence: error instanceof Error ? error.message : 'standard output failed' });
 
-function announce(directory: string, replicas: readonly KnownReplica[]): void {
-  for (const { name, url, http } of replicas) note(`${name}  ${url}  ${http ?? 'no HTTP API'}`);
+function printAddresses(directory: string, replicas: readonly KnownReplica[]): void {
+  for (const { name, url, http } of replicas) printNotice(`${name}  ${url}  ${http ?? 'no HTTP API'}`);
   const served = replicas.find(({ http }) => http !== null);
-  if (served !== undefined) note(`console: ${served.http}/`);
-  note(`try: synod status --network ${directory}    end with Ctrl-C`);
+  if (served !== undefined) printNotice(`console: ${served.http}/`);
+  printNotice(`try: synod status --network ${directory}    end with Ctrl-C`);
 }
 
-function announceLedger(directory: string): void {
-  note('if the application is a Ledger, use it from another terminal:');
-  note('  synod keys generate user.key --unencrypted');
+function printLedgerHints(directory: string): void {
+  printNotice('if the application is a Ledger, use it from another terminal:');
+  printNotice('  synod keys generate user.key --unencrypted');
   for (const words of [`send '{"your":"body"}' --key user.key`, 'list', 'get KEY'])
-    note(`  synod ledger ${words} --network ${directory}`);
+    printNotice(`  synod ledger ${words} --network ${directory}`);
 }
 
 /** Each name padded, in a colour of its own. */
-function prefixes(names: readonly string[]): (name: string) => string {
+function createPrefixFormatter(names: readonly string[]): (name: string) => string {
   const { cyan, green, yellow, dim } = paletteFor(process.stdout);
   const colours = [cyan, green, yellow, dim];
   const width = Math.max(...names.map((name) => name.length));

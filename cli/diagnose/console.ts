@@ -7,26 +7,26 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';
-import { Events } from '../../daemon/http/events.ts';
-import { json, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
-import { type Problem, problem } from '../../daemon/http/problem.ts';
+import { EventStreams } from '../../daemon/http/events.ts';
+import { jsonReply, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
+import { httpProblem, type Problem } from '../../daemon/http/problem.ts';
 import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
-import { incidentListSchema, tellIncidents } from '../../daemon/inspect/reports/incidents.ts';
-import { changeOf } from '../../daemon/inspect/reports/network-overview.ts';
+import { incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
+import { summarizePendingChange } from '../../daemon/inspect/reports/network-overview.ts';
 import { POLL_MS } from '../../daemon/telemetry/poller.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Control } from '../../protocol/verify/verify.ts';
-import { watchOf } from '../shared/check-health.ts';
-import { latestEpochs, type ReaderOptions, readerCommand, readerKey } from '../shared/clients.ts';
+import { createNetworkWatch } from '../shared/check-health.ts';
+import { fetchLatestEpochs, loadReaderKey, type ReaderOptions, readerCommand } from '../shared/clients.ts';
 import { readControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { findNetwork, type Network } from '../shared/network.ts';
-import { note, writeLine } from '../shared/output.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 import { evidenceBytesMax, fetchRaw } from '../shared/replica-http.ts';
-import { agreedProgress, askMembers, progressSchema } from './details.ts';
+import { agreedProgress, progressSchema, queryMembers } from './details.ts';
 
 const RELAY_MS = 5_000;
 
@@ -47,32 +47,34 @@ export function consoleCommand() {
       'after',
       '\nExamples:\n  $ synod console --network net\n  $ synod console --network net --change add.control',
     )
-    .action(serve);
+    .action(serveConsole);
 }
 
-async function serve(options: ReaderOptions & { readonly port: number; readonly change?: string }): Promise<void> {
-  const found = findNetwork(options);
-  const change = options.change === undefined ? null : changeReader(options.change, found);
-  const network = { ...found, epochs: await latestEpochs(found) };
+async function serveConsole(
+  options: ReaderOptions & { readonly port: number; readonly change?: string },
+): Promise<void> {
+  const localNetwork = findNetwork(options);
+  const change = options.change === undefined ? null : createChangeFileReader(options.change, localNetwork);
+  const network = { ...localNetwork, epochs: await fetchLatestEpochs(localNetwork) };
   const { epochs, document } = network;
-  const key = await readerKey(options, network);
+  const key = await loadReaderKey(options, network);
 
-  const watch = watchOf(network, key);
-  let latest = watch.look(null);
+  const watch = createNetworkWatch(network, key);
+  let latest = watch.refreshOverview(null);
   const overview = (): NetworkOverview => {
-    const planned = change && changeOf('file', change(), epochs.last);
+    const planned = change && summarizePendingChange('file', change(), epochs.last);
     return planned ? { ...latest, changes: [...latest.changes, planned] } : latest;
   };
 
-  const events = new Events({ ring: watch.overview.ring, overview }, (error) => note(String(error)));
+  const events = new EventStreams({ ring: watch.overview.ring, overview }, (error) => printNotice(String(error)));
   const url = await servePage(options.port, [
-    publicRoute('/v1/events', (exchange) => events.answer(exchange)),
-    publicRoute('/v1/explain/{subject}', ({ path }) => explain(path.get('subject') ?? '', network, key)),
+    publicRoute('/v1/events', (exchange) => events.openStream(exchange)),
+    publicRoute('/v1/explain/{subject}', ({ path }) => serveExplanation(path.get('subject') ?? '', network, key)),
     publicRoute('/v1/incidents', async () => {
-      const lists = await askMembers(network, key, 'incidents', incidentListSchema);
-      return json(200, tellIncidents(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
+      const lists = await queryMembers(network, key, 'incidents', incidentListSchema);
+      return jsonReply(200, mergeIncidentLists(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
     }),
-    ...EXPLORED.map((path) => publicRoute(path, ({ request }) => relay(request.url ?? '', network))),
+    ...EXPLORER_ROUTES.map((path) => publicRoute(path, ({ request }) => relayToAnyNode(request.url ?? '', network))),
     publicRoute('/v1/genesis', () => genesisReply(document)),
     publicRoute('/v1/epochs', () => epochsReply(epochs)),
   ]);
@@ -80,26 +82,31 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
 
   for (;;) {
     const before = latest.causes[0]?.code;
-    latest = watch.look();
+    latest = watch.refreshOverview();
     // A new cause does not wait for the next regular update.
-    if (latest.causes[0]?.code !== before) events.tick();
+    if (latest.causes[0]?.code !== before) events.sendUpdates();
     await sleep(POLL_MS / 2);
   }
 }
 
 /** The explorer verifies these answers, or marks them as claims. So any node may give them. */
-const EXPLORED = ['blocks', 'blocks/{height}', 'results/{height}', 'proofs/{path}', 'evidence', 'evidence/{id}'].map(
-  (path) => `/v1/${path}`,
-);
+const EXPLORER_ROUTES = [
+  'blocks',
+  'blocks/{height}',
+  'results/{height}',
+  'proofs/{path}',
+  'evidence',
+  'evidence/{id}',
+].map((path) => `/v1/${path}`);
 
 /** Returns the first success of the nodes' HTTP APIs, or else the last refusal. */
-async function relay(path: string, { endpoints, epochs }: Network) {
-  let last: Reply | Problem = problem(
+async function relayToAnyNode(path: string, { endpoints, epochs }: Network) {
+  let last: Reply | Problem = httpProblem(
     'not-found',
     "no node's HTTP API answers: see --replica, and `synod node token --help`",
   );
   // A path with dots could lead the operator's token to another route.
-  if (/(^|\/)(\.|%2e){1,2}([/?#]|$)|\\/i.test(path)) return problem('path-invalid');
+  if (/(^|\/)(\.|%2e){1,2}([/?#]|$)|\\/i.test(path)) return httpProblem('path-invalid');
 
   // The explorer asks for other proofs with its last epoch, so only an evidence file carries the whole history.
   const bytesMax = path.startsWith('/v1/evidence/') ? evidenceBytesMax(epochs) : undefined;
@@ -111,7 +118,7 @@ async function relay(path: string, { endpoints, epochs }: Network) {
   return last;
 }
 
-function changeReader(file: string, { genesis }: Network): () => Control {
+function createChangeFileReader(file: string, { genesis }: Network): () => Control {
   let control = readControlFile(file);
   if (!equalBytes(control.body.chainId, genesis.chainId))
     throw usageError(`${file} changes another network`, 'Give a change for this genesis document.');
@@ -126,10 +133,10 @@ function changeReader(file: string, { genesis }: Network): () => Control {
   };
 }
 
-async function explain(subject: string, network: Network, key: SecretKey) {
+async function serveExplanation(subject: string, network: Network, key: SecretKey) {
   if (!/^[0-9a-fA-F]{1,64}$/.test(subject))
-    return problem('path-invalid', 'give a height or a digest', { field: 'subject' });
-  const answers = await askMembers(network, key, subject, progressSchema);
+    return httpProblem('path-invalid', 'give a height or a digest', { field: 'subject' });
+  const answers = await queryMembers(network, key, subject, progressSchema);
   const agreed = agreedProgress(answers, quorumsOf(network.epochs.last).oneHonest);
-  return agreed ? json(200, agreed) : problem('not-found', 'no member gives a signed answer');
+  return agreed ? jsonReply(200, agreed) : httpProblem('not-found', 'no member gives a signed answer');
 }

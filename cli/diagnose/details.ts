@@ -6,7 +6,7 @@
 // honest: f+1 under PBFT.
 
 import { z } from 'zod';
-import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';
+import { QueryConnection, type QueryConnectionOptions } from '../../client/net/conversation.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { randomBytes } from '../../client/runtime.ts';
@@ -17,14 +17,14 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
-import { urlOf } from '../shared/clients.ts';
+import { resolveMemberUrl } from '../shared/clients.ts';
 import type { Network } from '../shared/network.ts';
 
 /** For the handshake, and again for the answer. A silent member delays the others' answers by no more. */
 const STEP_MS = FIRST_ANSWER_MS;
 
 /** Returns the valid answers by the name of their signer. */
-export async function askMembers<Detail>(
+export async function queryMembers<Detail>(
   { epochs, replicas }: Pick<Network, 'epochs' | 'replicas'>,
   key: SecretKey,
   topic: string,
@@ -37,8 +37,9 @@ export async function askMembers<Detail>(
   const answerSchema = z.object({ topic: z.literal(topic), detail: schema });
 
   const answers = members.map(async (member): Promise<[string, Detail][]> => {
-    const url = urlOf(member, replicas, epochs) ?? member.address;
-    const json = url === undefined ? null : await signedAnswer({ ...request, url, expected: member.publicKey }, topic);
+    const url = resolveMemberUrl(member, replicas, epochs) ?? member.address;
+    const json =
+      url === undefined ? null : await fetchSignedAnswer({ ...request, url, expected: member.publicKey }, topic);
     try {
       return json === null ? [] : [[member.name, answerSchema.parse(JSON.parse(Buffer.from(json).toString())).detail]];
     } catch {
@@ -49,11 +50,14 @@ export async function askMembers<Detail>(
 }
 
 /** Returns null unless the expected key has signed an answer to this query. */
-async function signedAnswer(request: ConversationRequest & { expected: Bytes }, topic: string): Promise<Bytes | null> {
+async function fetchSignedAnswer(
+  request: QueryConnectionOptions & { expected: Bytes },
+  topic: string,
+): Promise<Bytes | null> {
   const nonce = randomBytes(32);
-  const talk = new Conversation(request);
-  const answer = await talk.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }, 'explain-here');
-  talk.end();
+  const session = new QueryConnection(request);
+  const answer = await session.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }, 'explain-here');
+  session.end();
   if (answer === null || !equalBytes(answer.message.nonce, nonce)) return null;
 
   const { kind, payload, signature } = answer.frame;
@@ -99,14 +103,14 @@ export const progressSchema = z.object({
  */
 export function agreedProgress(answers: ReadonlyMap<string, z.output<typeof progressSchema>>, oneHonest: number) {
   const all = [...answers].map(([name, answer]) => ({ ...answer, replica: { name } }));
-  const rank = ({ stage }: (typeof all)[number]) => stages.indexOf(stage);
-  const echoes = ({ words }: (typeof all)[number]) => all.filter((other) => other.words === words).length;
-  const signers = ({ stage, height }: (typeof all)[number]) =>
+  const stageRankOf = ({ stage }: (typeof all)[number]) => stages.indexOf(stage);
+  const countSameWording = ({ words }: (typeof all)[number]) => all.filter((other) => other.words === words).length;
+  const signersOf = ({ stage, height }: (typeof all)[number]) =>
     all.filter((other) => other.stage === stage && other.height === height).map(({ replica }) => replica.name);
 
-  const sorted = all.toSorted((a, b) => rank(b) - rank(a) || echoes(b) - echoes(a));
-  const agreed = sorted.find((answer) => signers(answer).length >= oneHonest);
+  const sorted = all.toSorted((a, b) => stageRankOf(b) - stageRankOf(a) || countSameWording(b) - countSameWording(a));
+  const agreed = sorted.find((answer) => signersOf(answer).length >= oneHonest);
   const shown = agreed ?? sorted.at(-1);
-  const claims = sorted.filter((answer) => shown && rank(answer) > rank(shown));
-  return shown && { ...shown, confirmedBy: agreed ? signers(agreed) : [], claims };
+  const claims = sorted.filter((answer) => shown && stageRankOf(answer) > stageRankOf(shown));
+  return shown && { ...shown, confirmedBy: agreed ? signersOf(agreed) : [], claims };
 }

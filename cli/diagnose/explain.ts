@@ -10,12 +10,12 @@
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
-import { latestEpochs, nodeReaderKey, type ReaderOptions, readerKey } from '../shared/clients.ts';
-import { Complaint } from '../shared/errors.ts';
-import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from '../shared/network.ts';
+import { fetchLatestEpochs, loadNodeReaderKey, loadReaderKey, type ReaderOptions } from '../shared/clients.ts';
+import { CommandError } from '../shared/errors.ts';
+import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from '../shared/network.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
-import { describeProblem, fetchAnswer } from '../shared/replica-http.ts';
-import { askMembers, stages } from './details.ts';
+import { describeHttpProblem, fetchJsonOrProblem } from '../shared/replica-http.ts';
+import { queryMembers, stages } from './details.ts';
 
 type Options = ReaderOptions & { readonly timeout: number; readonly json?: boolean };
 
@@ -35,42 +35,42 @@ const answerSchema = z.looseObject({
   words: z.string().max(1 << 16),
 });
 
-interface Told {
+interface ReplicaReply {
   readonly http: string | null;
   readonly name: string;
   readonly answer: z.output<typeof answerSchema> | null;
   readonly problem: string | null;
 }
 
-export async function explain(subject: string, options: Options): Promise<void> {
-  const told = (await askSigned(subject, options)) ?? (await askHttpApis(subject, options));
-  const answered = told.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
+export async function explainSubject(subject: string, options: Options): Promise<void> {
+  const replies = (await fetchSignedExplanations(subject, options)) ?? (await fetchHttpExplanations(subject, options));
+  const answered = replies.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
 
   if (options.json === true) {
-    const replicas = told.map(({ name, http, answer, problem }) => ({ name, http, problem, answer }));
+    const replicas = replies.map(({ name, http, answer, problem }) => ({ name, http, problem, answer }));
     await writeLine(JSON.stringify({ subject, stage: best?.answer.stage ?? null, replicas }));
   }
 
   if (best === undefined)
-    throw new Complaint({
+    throw new CommandError({
       code: 'no-replica-answers',
-      sentence: told.map(({ name, problem }) => `${name}: ${describeProblem(problem ?? '')}`).join('; '),
+      sentence: replies.map(({ name, problem }) => `${name}: ${describeHttpProblem(problem ?? '')}`).join('; '),
       remedy: '`synod why` says which members run.',
     });
-  if (options.json !== true) await print(best, answered, told);
+  if (options.json !== true) await printExplanations(best, answered, replies);
 }
 
 /** Returns the signed answers of the current members. Null if none answers, as when reading is closed. */
-async function askSigned(subject: string, options: Options): Promise<Told[] | null> {
+async function fetchSignedExplanations(subject: string, options: Options): Promise<ReplicaReply[] | null> {
   // A diagnosis must work even if the epoch proofs are damaged, or of later rules. The HTTP APIs need none.
-  const network = isByAddress(options) ? null : await currentNetwork(options).catch(() => null);
+  const network = hasOnlyHttpAddresses(options) ? null : await loadCurrentNetwork(options).catch(() => null);
   if (network === null) return null;
 
-  const answers = await askMembers(
+  const answers = await queryMembers(
     network,
-    await (options.key === undefined ? nodeReaderKey(network) : readerKey(options, network)),
+    await (options.key === undefined ? loadNodeReaderKey(network) : loadReaderKey(options, network)),
     subject,
     answerSchema,
     {
@@ -86,19 +86,23 @@ async function askSigned(subject: string, options: Options): Promise<Told[] | nu
   });
 }
 
-async function currentNetwork(options: Options): Promise<Network> {
+async function loadCurrentNetwork(options: Options): Promise<Network> {
   const network = findNetwork(options);
-  return { ...network, epochs: await latestEpochs(network) };
+  return { ...network, epochs: await fetchLatestEpochs(network) };
 }
 
-const askHttpApis = (subject: string, options: Options): Promise<Told[]> =>
-  Promise.all(findEndpoints(options).endpoints.map((endpoint) => ask(endpoint, subject, options.timeout)));
+const fetchHttpExplanations = (subject: string, options: Options): Promise<ReplicaReply[]> =>
+  Promise.all(findEndpoints(options).endpoints.map((endpoint) => fetchExplanation(endpoint, subject, options.timeout)));
 
-async function ask({ name: known, http }: Endpoint, subject: string, timeout: number): Promise<Told> {
+async function fetchExplanation(
+  { name: known, http }: Endpoint,
+  subject: string,
+  timeout: number,
+): Promise<ReplicaReply> {
   const name = printable(known ?? http ?? 'replica');
   if (http === null) return { http, name, answer: null, problem: 'no-http-api' };
 
-  const answer = await fetchAnswer(`${http}/v1/explain/${subject}`, timeout);
+  const answer = await fetchJsonOrProblem(`${http}/v1/explain/${subject}`, timeout);
   if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
   if (!parsed.success) return { http, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };
@@ -109,23 +113,29 @@ async function ask({ name: known, http }: Endpoint, subject: string, timeout: nu
   return { http, name: known ?? printable(parsed.data.replica.name), answer: parsed.data, problem: null };
 }
 
-interface Answered {
+interface ReplicaAnswer {
   readonly name: string;
   readonly answer: z.output<typeof answerSchema>;
 }
 
-async function print(best: Answered, answered: readonly Answered[], told: readonly Told[]): Promise<void> {
+async function printExplanations(
+  best: ReplicaAnswer,
+  answered: readonly ReplicaAnswer[],
+  replies: readonly ReplicaReply[],
+): Promise<void> {
   const { dim } = paletteFor(process.stdout);
   const same = answered.filter(({ answer }) => answer.stage === best.answer.stage);
-  const all = same.length === told.length || told.length === 1;
-  await writeLine(`${wordsOf(best)}${all ? '' : ` (${same.length === 1 ? 'says' : 'say'} ${names(same)})`}`);
+  const all = same.length === replies.length || replies.length === 1;
+  await writeLine(
+    `${printableAnswer(best)}${all ? '' : ` (${same.length === 1 ? 'says' : 'say'} ${joinNames(same)})`}`,
+  );
 
   for (const each of answered.filter((other) => !same.includes(other)))
-    await writeLine(`  ${each.name}: ${wordsOf(each)}`);
-  for (const { name, problem } of told)
-    if (problem !== null) await writeLine(dim(`  ${name}: ${describeProblem(problem)} [${problem}]`));
+    await writeLine(`  ${each.name}: ${printableAnswer(each)}`);
+  for (const { name, problem } of replies)
+    if (problem !== null) await writeLine(dim(`  ${name}: ${describeHttpProblem(problem)} [${problem}]`));
 }
 
-const wordsOf = ({ answer }: Answered): string => printableUpTo(textCharsMax)(answer.words);
+const printableAnswer = ({ answer }: ReplicaAnswer): string => printableUpTo(textCharsMax)(answer.words);
 
-const names = (all: readonly Answered[]): string => all.map(({ name }) => name).join(', ');
+const joinNames = (all: readonly ReplicaAnswer[]): string => all.map(({ name }) => name).join(', ');

@@ -6,17 +6,17 @@
 // one node answers.
 
 import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
-import { counted } from '../../daemon/inspect/why/words.ts';
+import { pluralize } from '../../daemon/inspect/why/words.ts';
 import { describeBuild } from '../../daemon/version.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
-import { Complaint } from '../shared/errors.ts';
+import { CommandError } from '../shared/errors.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { paletteFor, table, writeLine } from '../shared/output.ts';
+import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
 import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
-import { healthStatusLines } from './why.ts';
+import { formatHealthStatus } from './why.ts';
 
 const define = () =>
   readerCommand('status')
@@ -41,16 +41,18 @@ Examples:
   $ synod status --network genesis.json --replica node-0=ws://10.0.0.1:7000 --replica node-1=ws://10.0.0.2:7000`,
     );
 
-export const statusCommand = () => define().action(status);
+export const statusCommand = () => define().action(printStatus);
 
-async function status(options: OptionsOf<typeof define>): Promise<void> {
-  const checked = await checkHealth(options);
-  if (typeof checked === 'string') throw unanswered(checked);
+async function printStatus(options: OptionsOf<typeof define>): Promise<void> {
+  const health = await checkHealth(options);
+  if (typeof health === 'string') throw noAnswerError(health);
 
-  const { members, level, headline, service, chain } = checked.overview;
-  const others = checked.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
-  const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
-  const observers = told.flatMap((each, index) => {
+  const { members, level, headline, service, chain } = health.overview;
+  const others = health.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
+  const statuses = await Promise.all(
+    others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))),
+  );
+  const observers = statuses.flatMap((each, index) => {
     if (!each?.node.observer || each.chain.chainId !== chain.chainId) return [];
     const hasExpectedName = (others[index]!.name ?? each.node.name) === each.node.name;
     return hasExpectedName ? storageStatusOf(each) : [];
@@ -59,7 +61,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
   if (options.json === true) {
     const replicas = members.map(({ own, ...status }) => ({
       ...status,
-      address: checked.answers.get(status.name)?.url ?? null,
+      address: health.answers.get(status.name)?.url ?? null,
       answers: own !== null,
       ...own,
       height: own ? status.height : undefined,
@@ -67,22 +69,22 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
     await writeLine(JSON.stringify({ healthy: level === 'well', words: headline, service, replicas, observers }));
   } else {
     const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
-    for (const line of [...statusLines(checked, observers), ...watching]) await writeLine(line);
+    for (const line of [...formatStatus(health, observers), ...watching]) await writeLine(line);
   }
 
   if (observers.length === 0 && members.every(({ own }) => own === null))
-    throw unanswered(`none of ${members.length} members gave a report`);
+    throw noAnswerError(`none of ${members.length} members gave a report`);
 }
 
-const unanswered = (sentence: string) =>
-  new Complaint({
+const noAnswerError = (sentence: string) =>
+  new CommandError({
     code: 'no-replica-answers',
     sentence,
     remedy: 'Check that the replicas run, and that this is the right network.',
   });
 
 /** Returns one line for each distinct code of the application, with the members that have loaded it. */
-function codeLines(members: readonly MemberStatus[]): string[] {
+function formatAppCodes(members: readonly MemberStatus[]): string[] {
   const groups = new Map<string, string[]>();
   for (const { name, own } of members) {
     const code = own?.app?.code;
@@ -105,7 +107,7 @@ function storageStatusOf({ node, height, lowest, sealingBacklog, diskDaysToFull 
 function describeOldestBlock({ height, lowest, sealingBacklog = 0 }: StorageStatus): string {
   if (lowest === undefined) return '-';
   if (lowest > (height ?? 0)) return 'none';
-  return sealingBacklog > 0 ? `${lowest} (migrating, ${counted(sealingBacklog, 'block')} left)` : String(lowest);
+  return sealingBacklog > 0 ? `${lowest} (migrating, ${pluralize(sealingBacklog, 'block')} left)` : String(lowest);
 }
 
 /** Returns the lines of the table with each node's oldest block, and the days until its disk is full. */
@@ -114,13 +116,13 @@ export function formatStorageTable(nodes: readonly StorageStatus[]): string[] {
 
   const rows = nodes.map((node) => {
     const days = node.diskDaysToFull ?? null;
-    return [node.name, describeOldestBlock(node), days === null ? '-' : counted(days, 'day')];
+    return [node.name, describeOldestBlock(node), days === null ? '-' : pluralize(days, 'day')];
   });
-  const [head = '', ...lines] = table([['node', 'oldest block', 'disk full in'], ...rows]);
+  const [head = '', ...lines] = formatTable([['node', 'oldest block', 'disk full in'], ...rows]);
   return ['', paletteFor(process.stdout).dim(head), ...lines, ''];
 }
 
-function statusLines({ overview, answers }: HealthCheck, observers: readonly StorageStatus[]): string[] {
+function formatStatus({ overview, answers }: HealthCheck, observers: readonly StorageStatus[]): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const { members, chain } = overview;
 
@@ -137,7 +139,7 @@ function statusLines({ overview, answers }: HealthCheck, observers: readonly Sto
     return own.ready ? green : yellow;
   };
 
-  const [head = '', ...rows] = table([
+  const [head = '', ...rows] = formatTable([
     ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'mempool', 'peers', 'votes', 'address', 'version'],
     ...members.map(rowOf),
   ]);
@@ -147,8 +149,8 @@ function statusLines({ overview, answers }: HealthCheck, observers: readonly Sto
     dim(head),
     ...members.map((member, index) => colourOf(member)(rows[index]!)),
     ...formatStorageTable([...reporting, ...observers]),
-    ...codeLines(members).map(dim),
-    ...healthStatusLines(overview),
+    ...formatAppCodes(members).map(dim),
+    ...formatHealthStatus(overview),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>
       own?.gaps.length ? `${name}: ${describeGaps(own.gaps)}; the node asks the others for them` : [],

@@ -20,29 +20,29 @@
 // follows one block or transaction.
 
 import type { Finding, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
-import { type IncidentList, incidentListSchema, tellIncidents } from '../../daemon/inspect/reports/incidents.ts';
+import { type IncidentList, incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
 import { hasRecentSuccess } from '../../daemon/inspect/why/activity.ts';
-import { diagnosisForm } from '../../daemon/inspect/why/form.ts';
+import { diagnosisToJson } from '../../daemon/inspect/why/form.ts';
 import {
-  age,
-  counted,
+  createFormatter,
   describeActivity,
   describePeer,
   describePosition,
   describeWait,
-  formatterOf,
+  formatDuration,
+  pluralize,
 } from '../../daemon/inspect/why/words.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
-import { isInstalled, unitAdvice } from '../shared/installed.ts';
-import { duration, type OptionsOf, timeoutOption } from '../shared/options.ts';
+import { isSystemdNodeConfig, unitAdvice } from '../shared/installed.ts';
+import { type OptionsOf, parseDuration, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
-import { fetchAnswer } from '../shared/replica-http.ts';
-import { askMembers } from './details.ts';
-import { explain, parseSubject } from './explain.ts';
+import { fetchJsonOrProblem } from '../shared/replica-http.ts';
+import { queryMembers } from './details.ts';
+import { explainSubject, parseSubject } from './explain.ts';
 
 const define = () =>
   readerCommand('why')
@@ -62,7 +62,7 @@ const define = () =>
     .option(
       '--since <time>',
       'also list the incidents of the recent past, going back this far, such as 8h or 3d',
-      duration,
+      parseDuration,
     )
     .option('--json', 'print JSON')
     .addHelpText(
@@ -86,29 +86,29 @@ Examples:
   $ synod why --replica http://10.0.0.1:8000 --json`,
     );
 
-export const whyCommand = () => define().action(why);
+export const whyCommand = () => define().action(printDiagnosis);
 
 /** Prints the health status. Sets exit code 1 if there is a fault. */
-async function why(subject: string | undefined, options: OptionsOf<typeof define>): Promise<void> {
+async function printDiagnosis(subject: string | undefined, options: OptionsOf<typeof define>): Promise<void> {
   if (subject !== undefined && options.since !== undefined) throw usageError('--since takes no subject');
-  if (subject !== undefined) return explain(subject, options);
+  if (subject !== undefined) return explainSubject(subject, options);
 
-  const checked = await checkHealth(options);
-  if (typeof checked === 'string' || checked.overview.level !== 'well') process.exitCode = EXIT.failure;
-  if (typeof checked === 'string') {
-    const words = `the health of the network is unknown: ${checked}`;
+  const health = await checkHealth(options);
+  if (typeof health === 'string' || health.overview.level !== 'well') process.exitCode = EXIT.failure;
+  if (typeof health === 'string') {
+    const words = `the health of the network is unknown: ${health}`;
     return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
   }
 
-  const past = options.since === undefined ? null : await pastOf(checked, options.since, options.timeout);
-  if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(checked), ...past }));
+  const past = options.since === undefined ? null : await fetchRecentIncidents(health, options.since, options.timeout);
+  if (options.json === true) return writeLine(JSON.stringify({ ...healthToJson(health), ...past }));
   for (const line of [
-    ...healthStatusLines(checked.overview),
-    ...refusalLines(checked),
-    ...hostLines(checked),
-    ...memberLines(checked),
-    ...checked.overview.warnings.flatMap(warningLines),
-    ...(past ? pastLines(past) : []),
+    ...formatHealthStatus(health.overview),
+    ...formatLocalRefusals(health),
+    ...formatSystemdAdvice(health),
+    ...formatMemberDetails(health),
+    ...health.overview.warnings.flatMap(formatWarning),
+    ...(past ? formatIncidents(past) : []),
   ])
     await writeLine(line);
 }
@@ -116,36 +116,36 @@ async function why(subject: string | undefined, options: OptionsOf<typeof define
 /**
  * Returns the incidents of the last `sinceMs`, oldest first. An HTTP API signs nothing, so its list confirms nothing.
  */
-async function pastOf({ reader, endpoints }: HealthCheck, sinceMs: number, timeoutMs: number) {
+async function fetchRecentIncidents({ reader, endpoints }: HealthCheck, sinceMs: number, timeoutMs: number) {
   const signed =
-    reader && (await askMembers(reader.network, reader.key, 'incidents', incidentListSchema, { timeoutMs }));
+    reader && (await queryMembers(reader.network, reader.key, 'incidents', incidentListSchema, { timeoutMs }));
   const lists = signed ?? new Map<string, IncidentList>();
   const oneHonest = reader && lists.size > 0 ? quorumsOf(reader.network.epochs.last).oneHonest : Infinity;
 
   const unsigned = (lists.size > 0 ? [] : endpoints).map(async ({ name, http }) => {
-    const answer = http === null ? {} : await fetchAnswer(`${http}/v1/incidents`, timeoutMs);
+    const answer = http === null ? {} : await fetchJsonOrProblem(`${http}/v1/incidents`, timeoutMs);
     const list = 'json' in answer && incidentListSchema.safeParse(answer.json).data;
     if (list) lists.set(name ?? http!, list);
   });
   await Promise.all(unsigned);
 
-  const { at, incidents } = tellIncidents(lists, oneHonest, Date.now());
+  const { at, incidents } = mergeIncidentLists(lists, oneHonest, Date.now());
   const recent = incidents.filter(({ ended }) => at - ended <= sinceMs);
   return { incidentsFrom: [...lists.keys()], incidents: recent.sort((a, b) => a.began - b.began) };
 }
 
-function pastLines({ incidentsFrom, incidents }: Awaited<ReturnType<typeof pastOf>>): string[] {
+function formatIncidents({ incidentsFrom, incidents }: Awaited<ReturnType<typeof fetchRecentIncidents>>): string[] {
   if (incidentsFrom.length === 0) return ['the incident history is unknown: no member reports its incidents'];
   const lines = incidents.map(({ began, ended, isOpen, felt, words, code, accordingTo }) => {
-    const when = `${new Date(began).toISOString().slice(0, 19)}Z, ${age(ended - began)}${isOpen ? ' so far' : ''}`;
+    const when = `${new Date(began).toISOString().slice(0, 19)}Z, ${formatDuration(ended - began)}${isOpen ? ' so far' : ''}`;
     const source = accordingTo.length > 0 ? `, according to ${accordingTo.join(', ')}` : '';
     return `  ${when}${source}: ${felt}; ${words} [${code}]`;
   });
-  return [`${counted(incidents.length, 'incident')}, from the lists of ${incidentsFrom.join(', ')}`, ...lines];
+  return [`${pluralize(incidents.length, 'incident')}, from the lists of ${incidentsFrom.join(', ')}`, ...lines];
 }
 
 /** Returns the headline, the other causes and the remedy. */
-export function healthStatusLines({ level, headline, causes, action, source }: NetworkOverview): string[] {
+export function formatHealthStatus({ level, headline, causes, action, source }: NetworkOverview): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const paint = { well: green, warning: yellow, stopped: red }[level];
   const first = causes.find(({ words }) => headline.includes(words));
@@ -160,7 +160,7 @@ export function healthStatusLines({ level, headline, causes, action, source }: N
 }
 
 /** Returns the line for a warning that never becomes a cause. The console shows the other warnings. */
-function warningLines({ code, words }: Finding): string[] {
+function formatWarning({ code, words }: Finding): string[] {
   if (code === 'healed') return [`  earlier: ${words}`];
 
   const isOfLoneOperator = code === 'proofs-swell' || code === 'own-changes-limit';
@@ -168,7 +168,7 @@ function warningLines({ code, words }: Finding): string[] {
 }
 
 /** Returns a line if the user's own node only refuses requests, which the successes at other nodes would hide. */
-function refusalLines({ overview, answers, localNode = '' }: HealthCheck): string[] {
+function formatLocalRefusals({ overview, answers, localNode = '' }: HealthCheck): string[] {
   const activity = answers.get(localNode)?.report?.service?.activity;
   if (activity === undefined || overview.headline.startsWith('idle')) return [];
 
@@ -177,15 +177,15 @@ function refusalLines({ overview, answers, localNode = '' }: HealthCheck): strin
 }
 
 /** Returns the command for the first action that concerns the node of this host's unit. */
-function hostLines({ overview, localNode = '', reader }: HealthCheck): string[] {
+function formatSystemdAdvice({ overview, localNode = '', reader }: HealthCheck): string[] {
   const own = overview.causes.flatMap(
     ({ action }) => (action?.who.includes(localNode) && unitAdvice[action.code]) || [],
   );
-  return own.length > 0 && isInstalled(reader?.network.config?.file ?? '') ? [`  on this host: ${own[0]}`] : [];
+  return own.length > 0 && isSystemdNodeConfig(reader?.network.config?.file ?? '') ? [`  on this host: ${own[0]}`] : [];
 }
 
 /** Returns the members without a report, and what the user's own node waits for. */
-function memberLines({ overview: { level, members }, answers, localNode }: HealthCheck): string[] {
+function formatMemberDetails({ overview: { level, members }, answers, localNode }: HealthCheck): string[] {
   if (level === 'well') return [];
 
   const silent = members.flatMap(({ name, problem }) =>
@@ -197,11 +197,11 @@ function memberLines({ overview: { level, members }, answers, localNode }: Healt
 
   const { explanation } = report;
   const { self, mempool, inFlight, waits, peers } = explanation;
-  const formatter = formatterOf(
+  const formatter = createFormatter(
     explanation,
     members.map(({ name }) => name),
   );
-  const work = `${counted(mempool.bundles, 'bundle')} in the mempool, ${counted(inFlight, 'block')} in flight`;
+  const work = `${pluralize(mempool.bundles, 'bundle')} in the mempool, ${pluralize(inFlight, 'block')} in flight`;
   return [
     ...silent,
     `  ${formatter.nameOf(self)} stands ${describePosition(explanation, formatter)}, ${work}`,
@@ -211,10 +211,10 @@ function memberLines({ overview: { level, members }, answers, localNode }: Healt
 }
 
 /** Returns the output of `--json`. Scripts depend on this form, which docs/reference/causes.md describes. */
-function whyForm({ overview, answers }: HealthCheck) {
+function healthToJson({ overview, answers }: HealthCheck) {
   const { level, service, state, phase, headline, causes, members, mayFail, source, warnings } = overview;
   const names = members.map(({ name }) => name);
-  const ownForm = (report: SelfReport) => diagnosisForm(report, names, (id) => names[id]);
+  const reportToJson = (report: SelfReport) => diagnosisToJson(report, names, (id) => names[id]);
 
   return {
     healthy: level === 'well',
@@ -234,7 +234,7 @@ function whyForm({ overview, answers }: HealthCheck) {
     warnings,
     replicas: members.map(({ name, words, problem }) => {
       const report = answers.get(name)?.report;
-      return { replica: name, reached: problem === null, problem, words, ...(report && ownForm(report)) };
+      return { replica: name, reached: problem === null, problem, words, ...(report && reportToJson(report)) };
     }),
   };
 }

@@ -13,10 +13,10 @@ import { z } from 'zod';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
 import type { AppCode } from '../../daemon/inspect/why/schema.ts';
-import { appModule, driverOf } from '../../daemon/own-files.ts';
+import { driverNameOf, resolveAppModule } from '../../daemon/own-files.ts';
 import { type AppVersion, SETTINGS_PATTERN } from '../../protocol/chain/app.ts';
-import { reasonOf } from '../../storage/errors.ts';
-import { orDriverUnusable, setupOf } from '../shared/drivers.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
+import { loadDriverSetup, wrapDriverErrors } from '../shared/drivers.ts';
 import { usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
 
@@ -35,17 +35,20 @@ export const appSettingsOption = () =>
   );
 
 /** Returns the file's JSON as one line of ASCII. */
-export function readSettings(file: string): string {
-  const wrong = (problem: string) =>
+export function readAppSettings(file: string): string {
+  const invalidSettingsError = (problem: string) =>
     usageError(`${file}: ${problem}`, 'Give settings as JSON of at most 4,096 characters.');
-  const escaped = (char: string) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`;
-  const text = JSON.stringify(readJsonFile(file, z.unknown(), 1 << 16, wrong)).replace(/[^ -~]/g, escaped);
-  if (!SETTINGS_PATTERN.test(text)) throw wrong(`${text.length} characters`);
+  const escapeUnicode = (char: string) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  const text = JSON.stringify(readJsonFile(file, z.unknown(), 1 << 16, invalidSettingsError)).replace(
+    /[^ -~]/g,
+    escapeUnicode,
+  );
+  if (!SETTINGS_PATTERN.test(text)) throw invalidSettingsError(`${text.length} characters`);
   return text;
 }
 
 /** Opens the application on an empty state, in a child process. */
-export async function codeOf(module: string, settings = '{}', options?: readonly string[]): Promise<AppCode> {
+export async function probeAppCode(module: string, settings = '{}', options?: readonly string[]): Promise<AppCode> {
   const directory = mkdtempSync(join(tmpdir(), 'synod-code-'));
   try {
     const chain = { chainId: new Uint8Array(32), name: 'new', directory, settings };
@@ -54,7 +57,7 @@ export async function codeOf(module: string, settings = '{}', options?: readonly
     return app.code;
   } catch (error) {
     throw usageError(
-      `${module} does not open: ${reasonOf(error)}`,
+      `${module} does not open: ${errorMessageOf(error)}`,
       'Give a JavaScript module whose default export is the application.',
     );
   } finally {
@@ -71,34 +74,35 @@ interface AppChoice {
  * [APP-28] A new network begins with the highest version.
  * @param local for a network on this machine: a driver's default settings, and the local options
  */
-export async function foundedApp(
+export async function resolveGenesisApp(
   { app, appSettings }: AppChoice,
   local?: { readonly settings: object | undefined; readonly options?: readonly string[] },
 ): Promise<AppVersion | undefined> {
   if (app === undefined && appSettings !== undefined) throw usageError('--app-settings needs --app');
   if (app === undefined) return undefined;
 
-  const module = appModule(app);
-  const settings = appSettings === undefined ? JSON.stringify(local?.settings ?? {}) : readSettings(appSettings);
-  const setup = await setupOf(module);
+  const module = resolveAppModule(app);
+  const settings = appSettings === undefined ? JSON.stringify(local?.settings ?? {}) : readAppSettings(appSettings);
+  const setup = await loadDriverSetup(module);
   if (setup !== undefined) {
-    await orDriverUnusable(() => setup.checkSettings(settings));
-    return { name: driverOf(module)!, version: setup.versionOf(settings), code: codeHashOf(module), settings };
+    await wrapDriverErrors(() => setup.checkSettings(settings));
+    return { name: driverNameOf(module)!, version: setup.versionOf(settings), code: codeHashOf(module), settings };
   }
 
-  const { name, versions, hash } = await codeOf(module, settings, local?.options);
+  const { name, versions, hash } = await probeAppCode(module, settings, local?.options);
   return { name, version: Math.max(...versions), code: hash, settings };
 }
 
 /** Returns the protocol parameters that a driver prefers. */
-export const parametersFor = async ({ app }: AppChoice) => (await setupOf(app && appModule(app)))?.parameters;
+export const loadDriverParameters = async ({ app }: AppChoice) =>
+  (await loadDriverSetup(app && resolveAppModule(app)))?.parameters;
 
 /**
  * Throws if a driver is chosen for a chain without issuers. A driver limits the work for each client key,
  * which is useless if anybody can make keys.
  */
-export function demandIssuer({ app }: AppChoice, issuers: readonly string[] | undefined): void {
-  if (app === undefined || driverOf(appModule(app)) === undefined || issuers !== undefined) return;
+export function requireIssuerForDriver({ app }: AppChoice, issuers: readonly string[] | undefined): void {
+  if (app === undefined || driverNameOf(resolveAppModule(app)) === undefined || issuers !== undefined) return;
   throw usageError(
     `--app ${app} needs a permissioned chain, or anybody could crowd out the users' transactions`,
     'Make a key with `synod keys generate issuer.key`, and give it as --issuer.',

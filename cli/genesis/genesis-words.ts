@@ -11,7 +11,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { type Genesis, parameterDefaults, parameterNames } from '../../protocol/chain/genesis.ts';
 import { isDriver } from '../shared/drivers.ts';
-import { table } from '../shared/output.ts';
+import { formatTable } from '../shared/output.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
 
 const WORDS_PER_LINE = 4;
@@ -34,8 +34,8 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
     ...settingWarnings(initial),
   ].filter((warning) => warning !== false);
 
-  const words = chainWords(chainId);
-  const indented = (rows: readonly string[][]) => table(rows).map((line) => `  ${line}`);
+  const words = chainIdToWords(chainId);
+  const formatIndentedTable = (rows: readonly string[][]) => formatTable(rows).map((line) => `  ${line}`);
   return [
     `network ${name}, dated ${new Date(createdAt).toJSON() ?? createdAt}`,
     `${protocol}: ${n} members, quorum ${quorum}, tolerates ${f} ${isByzantine(protocol) ? 'faulty in any way' : 'silent'}`,
@@ -58,7 +58,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
     // A field that is added to the document must never be hidden from the parties.
     ...Object.entries({ ...restOfGenesis, ...rest }).map(([field, value]) => `${field}: ${JSON.stringify(value)}`),
     'parameters:',
-    ...indented(
+    ...formatIndentedTable(
       parameterNames.map((each) => [
         each,
         String(parameters[each]),
@@ -66,7 +66,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
       ]),
     ),
     `chain id ${toHex(chainId)}`,
-    ...indented(
+    ...formatIndentedTable(
       Array.from({ length: words.length / WORDS_PER_LINE }, (_, line) => [
         `${line + 1}.`,
         ...words.slice(line * WORDS_PER_LINE, (line + 1) * WORDS_PER_LINE),
@@ -102,4 +102,4 @@ yacht yellow yoga zebra zigzag zipper`.split(/\s/);
  * Returns a word for every byte.
  * An assembler could find two documents that share a prefix of b bits in 2^(b/2) tries.
  */
-export const chainWords = (chainId: Bytes): string[] => Array.from(chainId, (byte) => wordList[byte]!);
+export const chainIdToWords = (chainId: Bytes): string[] => Array.from(chainId, (byte) => wordList[byte]!);

@@ -48,54 +48,67 @@ import { Command, Option } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
-import { Tokens } from '../../daemon/access/tokens.ts';
+import { TokenStore } from '../../daemon/access/tokens.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfigDocument } from '../../daemon/config.ts';
 import { GuardError } from '../../keys/errors.ts';
 import { syncDirectory } from '../../keys/first-file.ts';
-import { isBound } from '../../keys/guard/sign-state.ts';
+import { isBoundToChain } from '../../keys/guard/sign-state.ts';
 import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Party } from '../../keys/party.ts';
 import { mainMembers, membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { fillFolder } from '../../storage/files.ts';
-import { applySetting, checkSettings, setOption } from '../shared/config-edits.ts';
-import { trialOption, tryFounding } from '../shared/driver-trial.ts';
+import { fillFolderAtomically } from '../../storage/files.ts';
+import { applySetting, configSettingOption, validateConfigDocument } from '../shared/config-edits.ts';
+import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { isDriver } from '../shared/drivers.ts';
-import { Complaint, orComplain, usageError } from '../shared/errors.ts';
-import { bytesOf } from '../shared/input-files.ts';
-import { keyOf, openSigningKey, signWithOption, writeKeyFile } from '../shared/key-files.ts';
+import { CommandError, unwrapOrThrow, usageError } from '../shared/errors.ts';
+import { fromCheckedHex } from '../shared/input-files.ts';
+import { openSigningKey, resolvePublicKey, signWithOption, writeKeyFile } from '../shared/key-files.ts';
 import {
   CONFIG_FILE,
   createSignState,
   DATA_DIRECTORY,
-  everyInterface,
+  encodePrettyJson,
   GENESIS_FILE,
   HTTP_PORT_OFFSET,
-  json,
   newGenesis,
   REPLICA_KEY_FILE,
-  refuseToOverwrite,
+  requireEmptyDirectory,
   SCHEMA_FILE,
-  writeSchema,
+  wildcardHostFor,
+  writeConfigSchema,
 } from '../shared/network-files.ts';
 import {
-  hostAndPort,
+  integerParser,
   issuerOption,
   type OptionsOf,
   paramOption,
+  parseHostAndPort,
   passphraseFileOption,
   protocolOption,
-  wholeNumber,
 } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { becomeOwnerOf } from '../shared/owner.ts';
-import { newPassphrase } from '../shared/passphrase.ts';
-import { appOption, appSettingsOption, demandIssuer, foundedApp, parametersFor } from './app-option.ts';
+import { dropRootToOwnerOf } from '../shared/owner.ts';
+import { readNewKeyPassphrase } from '../shared/passphrase.ts';
+import {
+  appOption,
+  appSettingsOption,
+  loadDriverParameters,
+  requireIssuerForDriver,
+  resolveGenesisApp,
+} from './app-option.ts';
 import { describeGenesis } from './genesis-words.ts';
-import { parametersOf } from './init.ts';
-import { checkNameAndAddress, isAddress, ownPartyIn, readParty, signPartyFile, signStateIn } from './party-files.ts';
+import { parseParameters } from './init.ts';
+import {
+  checkNameAndAddress,
+  isAddress,
+  readParty,
+  requireOwnPartyUnchanged,
+  signPartyFile,
+  signStatePathIn,
+} from './party-files.ts';
 
 /** The application listens here under deploy/synod-app.service, and in the Helm chart. */
 const APP_SOCKET = '/run/synod-app/app.sock';
@@ -132,7 +145,7 @@ Examples:
       await writeLine(`next: send ${file} to the assembler`);
     });
 
-  genesis.addCommand(defineAssemble().action(assemble));
+  genesis.addCommand(defineAssemble().action(assembleGenesis));
   genesis
     .command('show')
     .summary('review a genesis file before you accept it')
@@ -146,9 +159,9 @@ Examples:
       'the directory that `synod keys generate --party` made for you; the exit code is 3 unless the genesis file ' +
         'has your name, keys and address unchanged',
     )
-    .action(show);
+    .action(showGenesis);
 
-  genesis.addCommand(defineAccept().action(accept));
+  genesis.addCommand(defineAccept().action(acceptGenesis));
   genesis.addCommand(defineJoin().action(joinNetwork));
   return genesis;
 }
@@ -171,15 +184,15 @@ const defineAssemble = () =>
     .addOption(issuerOption())
     .addOption(appOption())
     .addOption(appSettingsOption())
-    .addOption(trialOption())
+    .addOption(driverArgumentOption())
     .option(
       '--policy <n>',
       'the number of operators who must sign a later reconfiguration (default: the size of a quorum at that time, ' +
         'such as 3 of 4)',
-      wholeNumber(1, 128),
+      integerParser(1, 128),
     );
 
-async function assemble(files: readonly string[], options: OptionsOf<typeof defineAssemble>): Promise<void> {
+async function assembleGenesis(files: readonly string[], options: OptionsOf<typeof defineAssemble>): Promise<void> {
   const { name, out, protocol, param = [], issuer, policy } = options;
   const members = files.map(readParty);
   if (members.length < membersMin(protocol))
@@ -194,33 +207,39 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
       );
   }
 
-  demandIssuer(options, issuer);
-  const issuers = issuer?.map((key) => toHex(keyOf(key)));
+  requireIssuerForDriver(options, issuer);
+  const issuers = issuer?.map((key) => toHex(resolvePublicKey(key)));
   const rest = {
     ...(policy === undefined ? {} : { policy: { signatures: policy } }),
     issuers,
-    app: await foundedApp(options),
+    app: await resolveGenesisApp(options),
   };
   const { document } = newGenesis(
-    { name, protocol, members, parameters: { ...(await parametersFor(options)), ...parametersOf(param) }, ...rest },
+    {
+      name,
+      protocol,
+      members,
+      parameters: { ...(await loadDriverParameters(options)), ...parseParameters(param) },
+      ...rest,
+    },
     () => 'Correct that option or party. Members count from 0, in the order of the files.',
   );
 
-  await tryFounding(rest.app, options.appOption);
+  await testGenesisDriverSettings(rest.app, options.appOption);
   writeFileSync(out, document, { flag: 'wx' });
   await writeLine(`next: send ${out} to all ${members.length} parties, for \`synod genesis show FILE --party DIR\``);
 }
 
 /** Loads the assembler's file. A parser's message may quote the file, which must not control the terminal. */
-function loadUntrusted(file: string): LoadedGenesis {
+function loadUntrustedGenesis(file: string): LoadedGenesis {
   const loaded = loadGenesis(native, file);
-  return 'refused' in loaded ? orComplain<LoadedGenesis>({ ...loaded, problem: printable(loaded.problem) }) : loaded;
+  return 'refused' in loaded ? unwrapOrThrow<LoadedGenesis>({ ...loaded, problem: printable(loaded.problem) }) : loaded;
 }
 
-async function show(file: string, { party }: { readonly party?: string }): Promise<void> {
-  const { genesis } = loadUntrusted(file);
+async function showGenesis(file: string, { party }: { readonly party?: string }): Promise<void> {
+  const { genesis } = loadUntrustedGenesis(file);
   // Check before printing, so that a party whose entry was changed gets no chain id to confirm.
-  const own = party === undefined ? null : ownPartyIn(genesis, party);
+  const own = party === undefined ? null : requireOwnPartyUnchanged(genesis, party);
   for (const line of describeGenesis(genesis, Date.now())) await writeLine(line);
 
   if (own === null) return writeLine('no party was checked: if you are a founder, add --party DIR');
@@ -237,22 +256,22 @@ const configuringCommand = (name: string) =>
     .option(
       '--listen <host:port>',
       'listen here for other replicas and for clients (default: all interfaces, on the port of your address)',
-      hostAndPort,
+      parseHostAndPort,
     )
     .option(
       '--http <host:port>',
       `serve the HTTP API here (default: 127.0.0.1, on the port of --listen plus ${HTTP_PORT_OFFSET})`,
-      hostAndPort,
+      parseHostAndPort,
     )
-    .addOption(setOption());
+    .addOption(configSettingOption());
 
 type ConfigOptions = OptionsOf<typeof configuringCommand>;
 
-/** [FND-2] Returns the genesis document, if it has the chain id that the party has compared. @throws Complaint */
-function loadCompared(file: string, chain: string): LoadedGenesis {
-  const loaded = loadUntrusted(file);
+/** [FND-2] Returns the genesis document, if it has the chain id that the party has compared. @throws CommandError */
+function loadGenesisWithChainId(file: string, chain: string): LoadedGenesis {
+  const loaded = loadUntrustedGenesis(file);
   if (toHex(loaded.genesis.chainId) === chain) return loaded;
-  throw new Complaint({
+  throw new CommandError({
     code: 'genesis-differs',
     sentence: `${file} does not have the chain id ${chain}`,
     remedy:
@@ -265,39 +284,39 @@ const defineAccept = () =>
     .summary('install a reviewed genesis file, and write your config')
     .description("Copy a reviewed genesis file into your party's directory, and write your replica's config there.")
     .requiredOption('--party <dir>', 'the directory that `synod keys generate --party` made for you')
-    .addOption(trialOption());
+    .addOption(driverArgumentOption());
 
 /**
  * [FND-2] Writes the genesis document and a config into the party's directory, if the document has the compared chain
  * id and the party's own entry unchanged.
  */
-async function accept(file: string, options: OptionsOf<typeof defineAccept>): Promise<void> {
-  const { genesis, document } = loadCompared(file, options.chain);
+async function acceptGenesis(file: string, options: OptionsOf<typeof defineAccept>): Promise<void> {
+  const { genesis, document } = loadGenesisWithChainId(file, options.chain);
   const { chainId } = genesis;
   const { party: directory } = options;
-  const party = ownPartyIn(genesis, directory);
+  const party = requireOwnPartyUnchanged(genesis, directory);
 
-  becomeOwnerOf([join(directory, REPLICA_KEY_FILE)]);
-  const config = configOf(genesis, party, options);
-  await tryFounding(genesis.initial.app, options.appOption);
+  dropRootToOwnerOf([join(directory, REPLICA_KEY_FILE)]);
+  const config = encodePartyConfig(genesis, party, options);
+  await testGenesisDriverSettings(genesis.initial.app, options.appOption);
 
   const configFile = join(directory, CONFIG_FILE);
-  const path = signStateIn(directory);
-  const opened = await openSignState(path, { publicKey: bytesOf(party.publicKey), chainId });
+  const path = signStatePathIn(directory);
+  const opened = await openSignState(path, { publicKey: fromCheckedHex(party.publicKey), chainId });
   if (opened === undefined) throw new GuardError('guard-missing', { path });
   try {
-    if (isBound(opened.state))
+    if (isBoundToChain(opened.state))
       throw usageError(`${party.name} has already started on this chain`, `To change a setting, edit ${configFile}.`);
 
     // The config comes last, so that an interrupted call leaves nothing that could start.
     rmSync(configFile, { force: true });
-    writeDocuments(directory, document, config);
+    writeGenesisAndConfig(directory, document, config);
     await syncDirectory(directory);
   } finally {
     await opened.file.close();
   }
 
-  await adviseStart(genesis, directory, '');
+  await printStartAdvice(genesis, directory, '');
 }
 
 const defineJoin = () =>
@@ -314,41 +333,41 @@ const defineJoin = () =>
 
 /** Fills an empty directory, completely or not at all. The key is new, so its empty sign-state is safe. */
 async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>): Promise<void> {
-  const { genesis, document } = loadCompared(file, options.chain);
+  const { genesis, document } = loadGenesisWithChainId(file, options.chain);
   checkNameAndAddress(options.name, options.address);
-  const config = configOf(genesis, options, options);
-  await refuseToOverwrite(options.to);
+  const config = encodePartyConfig(genesis, options, options);
+  await requireEmptyDirectory(options.to);
 
-  const passphrase = await newPassphrase(options);
+  const passphrase = await readNewKeyPassphrase(options);
   const secret = SecretKey.generate();
-  await fillFolder(resolve(options.to), async (draft) => {
+  await fillFolderAtomically(resolve(options.to), async (draft) => {
     mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
-    await createSignState(signStateIn(draft), secret, genesis);
-    writeDocuments(draft, document, config);
+    await createSignState(signStatePathIn(draft), secret, genesis);
+    writeGenesisAndConfig(draft, document, config);
     // If this node replaces a lost host, a load balancer may still send users here. So mark their tokens as lost.
     if (hasIssuers(genesis.initial) && genesis.initial.members.some(({ name }) => name === options.name))
-      await new Tokens(join(draft, DATA_DIRECTORY)).markLost();
+      await new TokenStore(join(draft, DATA_DIRECTORY)).markLost();
   });
 
   await writeLine(toHex(secret.publicKey));
-  await adviseStart(genesis, options.to, ' --observe');
+  await printStartAdvice(genesis, options.to, ' --observe');
 }
 
-function writeDocuments(directory: string, genesis: Bytes, config: Bytes): void {
+function writeGenesisAndConfig(directory: string, genesis: Bytes, config: Bytes): void {
   writeFileSync(join(directory, GENESIS_FILE), genesis, { flush: true });
-  writeSchema(directory);
+  writeConfigSchema(directory);
   writeFileSync(join(directory, CONFIG_FILE), config, { flush: true });
 }
 
-async function adviseStart({ initial: { app } }: Genesis, directory: string, flags: string): Promise<void> {
+async function printStartAdvice({ initial: { app } }: Genesis, directory: string, flags: string): Promise<void> {
   if (app && isDriver(app)) await writeLine(`first: set up ${app.name}, as docs/how-to/run-a-stock-ledger.md says`);
   const enable = `sh /opt/synod/enable.sh${flags}${app && !isDriver(app) ? ' APPLICATION' : ''}`;
   await writeLine(`next: ${enable}, or without systemd: synod start ${directory}${flags}`);
 }
 
-/** Returns the content of a node's config file. @throws Complaint if the config is invalid */
-function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, options: ConfigOptions): Bytes {
+/** Returns the content of a node's config file. @throws CommandError if the config is invalid */
+function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, options: ConfigOptions): Bytes {
   const { members, app } = initial;
   const url = new URL(own.address);
   const behindProxy = url.protocol === 'wss:';
@@ -356,7 +375,7 @@ function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, op
     throw usageError(`${own.address} is a TLS proxy`, 'Give --listen HOST:PORT, to which the proxy forwards.');
 
   // A URL leaves out the default port.
-  const listen = options.listen ?? { host: everyInterface(url.hostname), port: Number(url.port || 80) };
+  const listen = options.listen ?? { host: wildcardHostFor(url.hostname), port: Number(url.port || 80) };
   const http = options.http ?? { host: '127.0.0.1', port: listen.port + HTTP_PORT_OFFSET };
   if (http.port > 65_535) throw usageError(`there is no port ${http.port} for the HTTP API`, 'Give --http HOST:PORT.');
 
@@ -382,6 +401,6 @@ function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, op
   };
 
   for (const setting of options.set ?? []) applySetting(config, setting);
-  checkSettings(CONFIG_FILE, config);
-  return json(config);
+  validateConfigDocument(CONFIG_FILE, config);
+  return encodePrettyJson(config);
 }

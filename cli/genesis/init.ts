@@ -8,25 +8,31 @@ import { relative } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine, membersMin, quorumsOf } from '../../protocol/base/modes.ts';
-import { trialOption, tryFounding } from '../shared/driver-trial.ts';
+import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { usageError } from '../shared/errors.ts';
-import { keyOf } from '../shared/key-files.ts';
-import { createNetwork, localReplicas, remoteReplicas } from '../shared/network-files.ts';
+import { resolvePublicKey } from '../shared/key-files.ts';
+import { createNetwork, planLocalReplicas, planRemoteReplicas } from '../shared/network-files.ts';
 import {
-  hostList,
+  formatUrlHost,
+  integerParser,
   issuerOption,
   type OptionsOf,
   paramOption,
+  parseHostList,
   protocolOption,
+  replicaCountOf,
   replicasHelp,
-  replicasOf,
-  urlHost,
-  wholeNumber,
 } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { findPassphrase } from '../shared/passphrase.ts';
-import { freePortRange } from '../shared/ports.ts';
-import { appOption, appSettingsOption, demandIssuer, foundedApp, parametersFor } from './app-option.ts';
+import { readOrPromptPassphrase } from '../shared/passphrase.ts';
+import { findFreePortRange } from '../shared/ports.ts';
+import {
+  appOption,
+  appSettingsOption,
+  loadDriverParameters,
+  requireIssuerForDriver,
+  resolveGenesisApp,
+} from './app-option.ts';
 
 const define = () =>
   new Command('init')
@@ -38,13 +44,13 @@ const define = () =>
     )
     .argument('<dir>', 'write the files into this new or empty directory')
     .addOption(protocolOption())
-    .option('--replicas <n>', replicasHelp('if all are to run on this machine'), wholeNumber(3, 128))
+    .option('--replicas <n>', replicasHelp('if all are to run on this machine'), integerParser(3, 128))
     .option('--name <name>', 'the name of the network', 'local')
     .option('--host <host>', 'the address on which the replicas listen, if all run on this machine', '127.0.0.1')
     .option(
       '--base-port <port>',
       'the replicas use consecutive ports from this one on, two for each replica (default: any free ports)',
-      wholeNumber(1, 65_000),
+      integerParser(1, 65_000),
     )
     .addOption(
       new Option(
@@ -53,7 +59,7 @@ const define = () =>
           'separated by commas; peers and clients connect to that port, and the HTTP API is on 127.0.0.1, 1000 ports ' +
           'higher',
       )
-        .argParser(hostList)
+        .argParser(parseHostList)
         .conflicts(['replicas', 'host', 'basePort']),
     )
     .option(
@@ -66,7 +72,7 @@ const define = () =>
     .addOption(issuerOption())
     .addOption(appOption())
     .addOption(appSettingsOption())
-    .addOption(trialOption())
+    .addOption(driverArgumentOption())
     .addHelpText(
       'after',
       `
@@ -79,30 +85,30 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const initCommand = () => define().action(init);
+export const initCommand = () => define().action(initNetwork);
 
-async function init(directory: string, options: Options): Promise<void> {
+async function initNetwork(directory: string, options: Options): Promise<void> {
   const { hosts, host, protocol } = options;
-  const count = replicasOf(options);
+  const count = replicaCountOf(options);
   if (hosts !== undefined && hosts.length < membersMin(protocol))
     throw usageError(`--hosts names ${hosts.length} replicas, ${protocol} needs at least ${membersMin(protocol)}`);
-  if (hosts !== undefined) demandIssuer(options, options.issuer);
+  if (hosts !== undefined) requireIssuerForDriver(options, options.issuer);
 
-  const app = await foundedApp(options);
-  await tryFounding(app, options.appOption);
+  const app = await resolveGenesisApp(options);
+  await testGenesisDriverSettings(app, options.appOption);
 
-  const passphrase = await passphraseOf(options);
+  const passphrase = await readInitPassphrase(options);
   const replicas =
     hosts !== undefined
-      ? remoteReplicas(hosts)
-      : localReplicas(count, host, options.basePort ?? (await freePortRange(host, 2 * count)));
+      ? planRemoteReplicas(hosts)
+      : planLocalReplicas(count, host, options.basePort ?? (await findFreePortRange(host, 2 * count)));
   const { genesis, configs, clientKey, operators } = await createNetwork({
     directory,
     name: options.name,
     protocol,
     replicas,
-    parameters: { ...(await parametersFor(options)), ...parametersOf(options.param ?? []) },
-    issuers: options.issuer?.map((key) => toHex(keyOf(key))),
+    parameters: { ...(await loadDriverParameters(options)), ...parseParameters(options.param ?? []) },
+    issuers: options.issuer?.map((key) => toHex(resolvePublicKey(key))),
     app,
     passphrase,
     // On other hosts the path differs, so their operators add it to the config.
@@ -121,7 +127,7 @@ async function init(directory: string, options: Options): Promise<void> {
     const replica = replicas[index];
     if (replica === undefined) continue;
     await writeLine(
-      `  ${relative('.', config)}  ${replica.url}  http://${urlHost(replica.http.host)}:${replica.http.port}`,
+      `  ${relative('.', config)}  ${replica.url}  http://${formatUrlHost(replica.http.host)}:${replica.http.port}`,
     );
   }
   await writeLine(`  ${relative('.', clientKey)}  the key of a first client`);
@@ -139,9 +145,9 @@ async function init(directory: string, options: Options): Promise<void> {
   );
 }
 
-async function passphraseOf({ unencrypted, passphraseFile }: Options): Promise<string | null> {
+async function readInitPassphrase({ unencrypted, passphraseFile }: Options): Promise<string | null> {
   if (unencrypted === true) return null;
-  const passphrase = await findPassphrase({ file: passphraseFile, purpose: 'the new keys', isNew: true });
+  const passphrase = await readOrPromptPassphrase({ file: passphraseFile, purpose: 'the new keys', isNew: true });
   if (passphrase !== undefined) return passphrase;
   throw usageError(
     'the new keys need a passphrase',
@@ -150,7 +156,7 @@ async function passphraseOf({ unencrypted, passphraseFile }: Options): Promise<s
 }
 
 /** Parses the values of `--param`. The genesis schema checks their names and ranges later. */
-export function parametersOf(params: readonly string[]): Record<string, number> {
+export function parseParameters(params: readonly string[]): Record<string, number> {
   return Object.fromEntries(
     params.map((param) => {
       const [, name, value] = /^([A-Za-z]+)=(\d+)$/.exec(param) ?? [];

@@ -9,14 +9,14 @@ import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { usageError } from '../shared/errors.ts';
-import { inspectKeyFile, keyOf, openKeyFile, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
+import { inspectKeyFile, openKeyFile, resolvePublicKey, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import { announceDefaultTarget, findGenesis, offlineCommand } from '../shared/network.ts';
 import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { passphraseFileOption } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { becomeOwnerOf } from '../shared/owner.ts';
-import { needPassphrase, newPassphrase } from '../shared/passphrase.ts';
+import { dropRootToOwnerOf } from '../shared/owner.ts';
+import { readNewKeyPassphrase, requirePassphrase } from '../shared/passphrase.ts';
 import { createParty } from './party-files.ts';
 
 export function keysCommand() {
@@ -36,8 +36,8 @@ Examples:
   $ synod keys encrypt net/client.key --passphrase-file passphrase.txt`,
     );
 
-  keys.addCommand(defineGenerate().action(generate));
-  keys.addCommand(defineShow().action(show));
+  keys.addCommand(defineGenerate().action(generateKey));
+  keys.addCommand(defineShow().action(showKey));
 
   keys
     .command('encrypt')
@@ -45,7 +45,7 @@ Examples:
     .description('Encrypt a key file that has no passphrase yet. The file is replaced, and the key stays the same.')
     .argument('<file>', 'the key file')
     .addOption(passphraseFileOption())
-    .action(encryptFile);
+    .action(encryptKeyFile);
 
   keys
     .command('decrypt')
@@ -53,7 +53,7 @@ Examples:
     .description('Remove the passphrase from a key file. The file is replaced by an unencrypted one with the same key.')
     .argument('<file>', 'the key file')
     .addOption(passphraseFileOption())
-    .action(decryptFile);
+    .action(decryptKeyFile);
   return keys;
 }
 
@@ -99,11 +99,16 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
       'a founder needs --party, --address and --operator',
       "Give all three. `synod keys generate FILE` makes the operator's key.",
     );
-  const file = await createParty(directory, { name, address }, keyOf(operator), await newPassphrase(options));
+  const file = await createParty(
+    directory,
+    { name, address },
+    resolvePublicKey(operator),
+    await readNewKeyPassphrase(options),
+  );
   await writeLine(`next: take ${file}, which holds no secret, to the operator's machine, for \`synod genesis sign\``);
 }
 
-async function generate(file: string, options: GenerateOptions): Promise<void> {
+async function generateKey(file: string, options: GenerateOptions): Promise<void> {
   const { signState, party, address, operator } = options;
   if ((party ?? address ?? operator) !== undefined) return generateParty(file, options);
 
@@ -114,13 +119,13 @@ async function generate(file: string, options: GenerateOptions): Promise<void> {
     );
 
   const where = typeof signState === 'string' ? { network: signState } : options;
-  if (signState !== undefined) announceDefault(where);
+  if (signState !== undefined) announceDefaultTarget(where);
   const genesis = signState === undefined ? null : findGenesis(where).genesis;
-  const passphrase = await newPassphrase(options);
+  const passphrase = await readNewKeyPassphrase(options);
 
   const folder = dirname(file);
   const ofNode = [join(folder, REPLICA_KEY_FILE), join(folder, DATA_DIRECTORY, 'sign-state')];
-  becomeOwnerOf([...ofNode, ...(genesis === null ? [] : [folder])]);
+  dropRootToOwnerOf([...ofNode, ...(genesis === null ? [] : [folder])]);
 
   const secret = SecretKey.generate();
   await writeKeyFile(file, secret, passphrase);
@@ -140,7 +145,7 @@ const defineShow = () =>
     .option('--json', 'print JSON')
     .addOption(passphraseFileOption());
 
-async function show(file: string, { json, check, passphraseFile }: OptionsOf<typeof defineShow>): Promise<void> {
+async function showKey(file: string, { json, check, passphraseFile }: OptionsOf<typeof defineShow>): Promise<void> {
   const { publicKey, encrypted } = inspectKeyFile(file);
   if (check === true) await openKeyFile(file, passphraseFile);
   if (json === true)
@@ -150,22 +155,22 @@ async function show(file: string, { json, check, passphraseFile }: OptionsOf<typ
   );
 }
 
-async function encryptFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
+async function encryptKeyFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
   if (inspectKeyFile(file).encrypted)
     throw usageError(
       `${file} is encrypted already`,
       'To change the passphrase: `synod keys decrypt`, then encrypt again.',
     );
 
-  const passphrase = await needPassphrase({ file: passphraseFile, purpose: file, isNew: true });
-  becomeOwnerOf([file]);
+  const passphrase = await requirePassphrase({ file: passphraseFile, purpose: file, isNew: true });
+  dropRootToOwnerOf([file]);
   await rewriteKeyFile(file, await openKeyFile(file, undefined), passphrase);
   await writeLine(`${file} is encrypted now; a copy of the old file elsewhere is not`);
 }
 
-async function decryptFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
+async function decryptKeyFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
   if (!inspectKeyFile(file).encrypted) throw usageError(`${file} is not encrypted`, 'There is nothing to do.');
-  becomeOwnerOf([file]);
+  dropRootToOwnerOf([file]);
   await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
   await writeLine(`${file} is not encrypted any more: anyone who reads it can sign with it`);
 }

@@ -16,17 +16,23 @@ import { native } from '../../crypto/native.ts';
 import { dataPaths } from '../../daemon/config.ts';
 import { Authority } from '../../keys/authority.ts';
 import type { Device } from '../../keys/device.ts';
-import { createUnbound } from '../../keys/guard/sign-state-file.ts';
+import { createUnboundSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Party, partySigningBytes, signParty } from '../../keys/party.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { ADDRESS_PATTERN, type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
-import { fillFolder, writeWhole } from '../../storage/files.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { bytesOf, readJsonFile } from '../shared/input-files.ts';
+import { fillFolderAtomically, writeFileAtomically } from '../../storage/files.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import { CLIENT_KEY_FILE, DATA_DIRECTORY, json, REPLICA_KEY_FILE, refuseToOverwrite } from '../shared/network-files.ts';
-import { note } from '../shared/output.ts';
+import {
+  CLIENT_KEY_FILE,
+  DATA_DIRECTORY,
+  encodePrettyJson,
+  REPLICA_KEY_FILE,
+  requireEmptyDirectory,
+} from '../shared/network-files.ts';
+import { printNotice } from '../shared/output.ts';
 
 const PARTY_FILE = 'party.json';
 const fileBytesMax = 4096;
@@ -46,9 +52,9 @@ const schema = z.strictObject({
   signatures: z.strictObject({ publicKey: signature, operatorKey: signature.optional() }),
 });
 
-export const signStateIn = (directory: string): string => dataPaths(join(directory, DATA_DIRECTORY)).signState;
+export const signStatePathIn = (directory: string): string => dataPaths(join(directory, DATA_DIRECTORY)).signState;
 
-/** @throws Complaint if no member may have this name or this address */
+/** @throws CommandError if no member may have this name or this address */
 export function checkNameAndAddress(name: string, address: string): void {
   if (!NAME_PATTERN.test(name)) throw usageError(`${name}: not a name`, 'Use 1 to 32 of a-z, 0-9 and -.');
   if (!isAddress(address))
@@ -66,72 +72,72 @@ export async function createParty(
   passphrase: string | null,
 ): Promise<string> {
   checkNameAndAddress(name, address);
-  await refuseToOverwrite(directory);
+  await requireEmptyDirectory(directory);
 
   const secret = SecretKey.generate();
   const party = { name, publicKey: toHex(secret.publicKey), operatorKey: toHex(operatorKey), address };
   const signatures = { publicKey: signParty(secret, party) };
 
-  await fillFolder(resolve(directory), async (draft) => {
+  await fillFolderAtomically(resolve(directory), async (draft) => {
     mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
-    writeFileSync(join(draft, PARTY_FILE), json({ 'synod-party': 1, party, signatures }));
+    writeFileSync(join(draft, PARTY_FILE), encodePrettyJson({ 'synod-party': 1, party, signatures }));
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), passphrase);
-    await createUnbound(signStateIn(draft), secret.publicKey);
+    await createUnboundSignState(signStatePathIn(draft), secret.publicKey);
   });
   return join(directory, PARTY_FILE);
 }
 
-const invalid = (file: string, problem: string): Complaint =>
-  new Complaint({
+const invalidPartyError = (file: string, problem: string): CommandError =>
+  new CommandError({
     code: 'party-invalid',
     sentence: `${file}: ${printable(problem)}`,
     remedy: 'Use the party.json of `synod keys generate --party`, after its operator has run `synod genesis sign`.',
   });
 
-/** [FND-1] Returns the party, if both of its keys have signed it. @throws Complaint */
-export const readParty = (file: string): Party => readSigned(file, ['publicKey', 'operatorKey']).party;
+/** [FND-1] Returns the party, if both of its keys have signed it. @throws CommandError */
+export const readParty = (file: string): Party => readSignedPartyFile(file, ['publicKey', 'operatorKey']).party;
 
-/** [FND-1] Shows the party, and adds the operator's signature to its file. @throws Complaint, KeyError */
+/** [FND-1] Shows the party, and adds the operator's signature to its file. @throws CommandError, KeyError */
 export async function signPartyFile(file: string, key: SecretKey | Device): Promise<void> {
-  const content = readSigned(file, ['publicKey']);
+  const content = readSignedPartyFile(file, ['publicKey']);
   const { party } = content;
   if (party.operatorKey !== toHex(key.publicKey))
-    throw invalid(file, `it names the operator key ${party.operatorKey}, which is not yours`);
+    throw invalidPartyError(file, `it names the operator key ${party.operatorKey}, which is not yours`);
 
-  note(`to be signed: the member ${party.name} at ${party.address}, with the replica key ${party.publicKey}`);
+  printNotice(`to be signed: the member ${party.name} at ${party.address}, with the replica key ${party.publicKey}`);
   content.signatures.operatorKey = await new Authority(key).signParty(party);
-  await writeWhole(file, json(content), undefined, 0o644);
+  await writeFileAtomically(file, encodePrettyJson(content), undefined, 0o644);
 }
 
-function readSigned(file: string, signers: readonly ('publicKey' | 'operatorKey')[]) {
-  const content = readJsonFile(file, schema, fileBytesMax, (problem) => invalid(file, problem));
+function readSignedPartyFile(file: string, signers: readonly ('publicKey' | 'operatorKey')[]) {
+  const content = readJsonFile(file, schema, fileBytesMax, (problem) => invalidPartyError(file, problem));
   const { party, signatures } = content;
   for (const field of signers) {
-    const signer = bytesOf(party[field]);
+    const signer = fromCheckedHex(party[field]);
     const hasSigned =
       native.admitKey(signer) === 'ok' &&
-      native.verify(signer, partySigningBytes(party), bytesOf(signatures[field] ?? ''));
-    if (!hasSigned) throw invalid(file, `its ${field} has not signed it`);
+      native.verify(signer, partySigningBytes(party), fromCheckedHex(signatures[field] ?? ''));
+    if (!hasSigned) throw invalidPartyError(file, `its ${field} has not signed it`);
   }
   return content;
 }
 
-/** [FND-2] Returns the party of this directory, if the genesis document holds it unchanged. @throws Complaint */
-export function ownPartyIn({ initial }: Genesis, directory: string): Party {
+/** [FND-2] Returns the party of this directory, if the genesis document holds it unchanged. @throws CommandError */
+export function requireOwnPartyUnchanged({ initial }: Genesis, directory: string): Party {
   const file = join(directory, PARTY_FILE);
-  const { party } = readSigned(file, ['publicKey']);
+  const { party } = readSignedPartyFile(file, ['publicKey']);
   if (inspectKeyFile(join(directory, REPLICA_KEY_FILE)).publicKey !== party.publicKey)
-    throw invalid(file, `it does not belong to the ${REPLICA_KEY_FILE} beside it`);
+    throw invalidPartyError(file, `it does not belong to the ${REPLICA_KEY_FILE} beside it`);
 
-  const changed = (problem: string) =>
-    new Complaint({
+  const partyChangedError = (problem: string) =>
+    new CommandError({
       code: 'party-changed',
       sentence: `the genesis document has ${problem}`,
       remedy: 'Do not start. Tell the other parties, and have the document assembled again.',
     });
   const member = initial.members.find(({ name }) => name === party.name);
-  if (member === undefined) throw changed(`no member ${party.name}`);
+  if (member === undefined) throw partyChangedError(`no member ${party.name}`);
 
   const listed = {
     publicKey: toHex(member.publicKey),
@@ -139,6 +145,7 @@ export function ownPartyIn({ initial }: Genesis, directory: string): Party {
     address: member.address,
   };
   for (const field of ['publicKey', 'operatorKey', 'address'] as const)
-    if (listed[field] !== party[field]) throw changed(`another ${field} for ${party.name}: ${listed[field] ?? 'none'}`);
+    if (listed[field] !== party[field])
+      throw partyChangedError(`another ${field} for ${party.name}: ${listed[field] ?? 'none'}`);
   return party;
 }

@@ -8,16 +8,16 @@ import { createReadStream, fstatSync } from 'node:fs';
 import { text as wholeText } from 'node:stream/consumers';
 import { InvalidArgumentError, Option } from 'commander';
 import type { Client, FollowedBlock } from '../../client/index.ts';
-import { systemIndexes } from '../../client/system.ts';
+import { systemTransactionIndexes } from '../../client/system.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { visibleBytes } from '../../crypto/exact-text.ts';
+import { bytesForDisplay } from '../../crypto/exact-text.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
+import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
+import { CommandError, EXIT } from '../shared/errors.ts';
 import { findNetwork } from '../shared/network.ts';
-import { type OptionsOf, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
+import { integerParser, type OptionsOf } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
 
 type From = 'oldest' | 'newest' | number;
 
@@ -36,7 +36,7 @@ const define = () =>
         'newest)',
       parseFrom,
     )
-    .option('--to <height>', 'exit after the block at this height (default: never exit)', wholeNumber(1))
+    .option('--to <height>', 'exit after the block at this height (default: never exit)', integerParser(1))
     .option('--headers-only', "print only the blocks' headers, without their transactions")
     .option('--json', 'print JSON, one line for each block or transaction, with the bytes in base64')
     .addOption(
@@ -58,7 +58,7 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const followCommand = () => define().action(follow);
+export const followCommand = () => define().action(followChain);
 
 function parseFrom(text: string): From {
   if (text === 'oldest' || text === 'newest') return text;
@@ -67,43 +67,43 @@ function parseFrom(text: string): From {
   throw new InvalidArgumentError('oldest, newest or a height from 1.');
 }
 
-async function follow(options: Options): Promise<void> {
+async function followChain(options: Options): Promise<void> {
   const network = findNetwork(options);
   const { from = 'newest', to } = options;
   if (to !== undefined && typeof from === 'number' && from > to) return;
 
-  await endHalfLine();
+  await terminatePartialLine();
   try {
-    await withClient({ network, key: await readerKey(options, network) }, (client) => print(client, options));
+    await withClient({ network, key: await loadReaderKey(options, network) }, (client) => printStream(client, options));
   } catch (error) {
     // Ctrl-C is the usual end of an endless stream.
-    const isInterrupted = error instanceof Complaint && error.exit === EXIT.interrupted;
+    const isInterrupted = error instanceof CommandError && error.exit === EXIT.interrupted;
     if (!isInterrupted || to !== undefined) throw error;
   }
 }
 
-async function print(client: Client, { after, from = 'newest', to, json, headersOnly }: Options): Promise<void> {
+async function printStream(client: Client, { after, from = 'newest', to, json, headersOnly }: Options): Promise<void> {
   const end = to === undefined ? {} : { to };
   if (after === undefined) {
     for await (const block of client.follow({ from, headersOnly: headersOnly === true, ...end }))
-      await writeLine(json ? jsonOf(block, client.epochs) : textOf(block, client.epochs));
+      await writeLine(json ? formatBlockJson(block, client.epochs) : formatBlockText(block, client.epochs));
     return;
   }
 
   const onStatus = (status: string) =>
-    note(status === 'live' ? 'current: a quorum of the members answers' : 'not current: too few members answer');
+    printNotice(status === 'live' ? 'current: a quorum of the members answers' : 'not current: too few members answer');
   for await (const { data, ...facts } of client.deliver({ after, onStatus, ...end }))
     await writeLine(
       json
         ? JSON.stringify({ ...facts, data: toBase64(data) })
-        : `${facts.position}  ${new Date(facts.time).toISOString()}  ${facts.submitter}  ${visibleBytes(data, previewCharsMax)}`,
+        : `${facts.position}  ${new Date(facts.time).toISOString()}  ${facts.submitter}  ${bytesForDisplay(data, previewCharsMax)}`,
     );
 }
 
 /**
  * Ends the half line that a power loss may have left in the output file. It would spoil the next block's line.
  */
-async function endHalfLine(): Promise<void> {
+async function terminatePartialLine(): Promise<void> {
   const output = fstatSync(1);
   if (!output.isFile() || output.size === 0) return;
   const last = await wholeText(createReadStream('/dev/stdout', { start: output.size - 1 })).catch(() => '\n');
@@ -114,7 +114,7 @@ async function endHalfLine(): Promise<void> {
 const proposerOf = ({ header }: FollowedBlock, epochs: EpochChain): string | undefined =>
   epochs.at(header.epoch)?.members[header.proposer]?.name;
 
-function jsonOf(block: FollowedBlock, epochs: EpochChain): string {
+function formatBlockJson(block: FollowedBlock, epochs: EpochChain): string {
   const { header, hash, bundles } = block;
   return JSON.stringify({
     height: header.height,
@@ -132,18 +132,18 @@ function jsonOf(block: FollowedBlock, epochs: EpochChain): string {
         sequence,
         digest: toHex(digest),
         transactions: transactions.map(toBase64),
-        system: systemIndexes(transactions),
+        system: systemTransactionIndexes(transactions),
       })) ?? null,
   });
 }
 
-function textOf(block: FollowedBlock, epochs: EpochChain): string {
+function formatBlockText(block: FollowedBlock, epochs: EpochChain): string {
   const { header, hash, bundles } = block;
   const proposer = proposerOf(block, epochs) ?? String(header.proposer);
   const head = `${header.height}  ${new Date(header.time).toISOString()}  ${proposer}  ${header.transactionCount} tx  ${toHex(hash)}`;
   const transactions = bundles?.flatMap((bundle) => bundle.transactions) ?? [];
   return [
     head,
-    ...transactions.map((transaction, index) => `  ${index}  ${visibleBytes(transaction, previewCharsMax)}`),
+    ...transactions.map((transaction, index) => `  ${index}  ${bytesForDisplay(transaction, previewCharsMax)}`),
   ].join('\n');
 }

@@ -9,16 +9,16 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { Command, InvalidArgumentError } from 'commander';
 import * as z from 'zod';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
-import { envelopeIn } from '../../client/ledger/user-transaction.ts';
+import { parseUserEnvelope } from '../../client/ledger/user-transaction.ts';
 import { describeOutcome, describeUnusedId } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
-import { visibleJson } from '../../crypto/exact-text.ts';
+import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { EXIT, explainError, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { announceDefault, networkCommand, readNetwork } from '../shared/network.ts';
-import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
-import { note, ReaderGone, writeLine } from '../shared/output.ts';
+import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/network.ts';
+import { integerParser, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
+import { printNotice, ReaderGone, writeLine } from '../shared/output.ts';
 import { authorizationFor, fetchStatus } from '../shared/replica-http.ts';
 
 const EXITS = {
@@ -41,7 +41,7 @@ const subcommand = (name: string, summary: string) =>
     .option('--json', 'print the answer as JSON');
 
 /** Returns milliseconds since 1970. The zone is required, so that all hosts read the same time. */
-function zonedTime(text: string): number {
+function parseZonedTime(text: string): number {
   const time = Date.parse(text);
   if (z.iso.datetime({ offset: true }).safeParse(text).success && time >= 0) return time;
   throw new InvalidArgumentError('a time with its zone, such as 2030-01-31T12:00:00Z from `date -u +%FT%TZ`.');
@@ -57,7 +57,7 @@ const defineSend = () =>
       '--first-attempt <time>',
       'refuse a retry that could be applied twice; give every attempt with this --id the time of the first one, such as ' +
         '2030-01-31T12:00:00Z (default: no check, so a retry after a day may be applied again)',
-      zonedTime,
+      parseZonedTime,
     )
     .option('--save <file>', 'save the signed transaction to this file before it is sent, for `synod ledger fate`');
 
@@ -65,7 +65,7 @@ const defineList = () =>
   subcommand('list', 'print the keys that begin with a prefix, and their values, with a proof that none is missing')
     .argument('[prefix]', 'the beginning of the keys (default: all keys)')
     .option('--after <key>', 'begin after this key')
-    .option('--limit <n>', 'print one page of at most this many keys (default: all pages)', wholeNumber(1, 256));
+    .option('--limit <n>', 'print one page of at most this many keys (default: all pages)', integerParser(1, 256));
 
 type Options = OptionsOf<typeof subcommand>;
 
@@ -76,14 +76,18 @@ export const ledgerCommand = () =>
       'Use an application that extends the `Ledger` class, as one of its users. Every answer is verified, so you need not ' +
         'trust the node. The command asks the HTTP API that you give with --replica, or else the first that answers.',
     )
-    .addCommand(defineSend().action(exiting(send)))
+    .addCommand(defineSend().action(withLedgerExitCodes(sendTransaction)))
     .addCommand(
       subcommand('fate', 'print the status and outcome of a transaction that was sent before')
         .argument('<transaction>', 'the file from `send --save`, or the signed transaction in hex')
-        .action(exiting(fate)),
+        .action(withLedgerExitCodes(queryFate)),
     )
-    .addCommand(subcommand('get', 'print the current value of a key').argument('<key>', 'the key').action(exiting(get)))
-    .addCommand(defineList().action(exiting(list)))
+    .addCommand(
+      subcommand('get', 'print the current value of a key')
+        .argument('<key>', 'the key')
+        .action(withLedgerExitCodes(printValue)),
+    )
+    .addCommand(defineList().action(withLedgerExitCodes(listKeys)))
     .addHelpText(
       'after',
       `
@@ -102,7 +106,7 @@ Examples:
     );
 
 /** Wraps an action, so that no failure exits with 1. Here that code means a proved refusal or a proved absence. */
-const exiting =
+const withLedgerExitCodes =
   <Args extends unknown[]>(action: (...args: Args) => Promise<void>) =>
   (...args: Args) =>
     action(...args).catch((error) => {
@@ -114,7 +118,7 @@ const exiting =
       process.exitCode ??= error.action === 'distrust' ? EXIT.notProved : EXIT.usage;
     });
 
-async function clientOf(options: Options): Promise<LedgerClient> {
+async function createLedgerClient(options: Options): Promise<LedgerClient> {
   const { document, genesis, epochs, endpoints } = readNetwork(options);
   const known = endpoints.flatMap(({ http }) => http ?? []);
   const given = known.filter((http) => options.replica?.some(({ url }) => url === http));
@@ -131,14 +135,14 @@ async function clientOf(options: Options): Promise<LedgerClient> {
   return new LedgerClient({ genesis: document, urls: nodes, timeoutMs: options.timeout, ...history });
 }
 
-async function send(text: string, options: OptionsOf<typeof defineSend>): Promise<void> {
+async function sendTransaction(text: string, options: OptionsOf<typeof defineSend>): Promise<void> {
   const { id, firstAttempt: firstAttemptAt } = options;
   if (firstAttemptAt !== undefined && id === undefined)
     throw usageError('--first-attempt needs --id', 'Give the same --id to every attempt of an order.');
 
-  announceDefault(options);
-  const ledger = await clientOf(options);
-  const body = bodyOf(text);
+  announceDefaultTarget(options);
+  const ledger = await createLedgerClient(options);
+  const body = parseBody(text);
   const user = new UserKey(await openKeyFile(options.key, options.passphraseFile));
 
   let signed: Bytes | undefined;
@@ -151,15 +155,15 @@ async function send(text: string, options: OptionsOf<typeof defineSend>): Promis
 
   for (const signal of ['SIGINT', 'SIGTERM'])
     process.once(signal, () => {
-      if (signed !== undefined) noteOpen(signed, firstAttemptAt);
+      if (signed !== undefined) warnFateUnknown(signed, firstAttemptAt);
       process.exit(EXIT.interrupted);
     });
 
-  await report(await ledger.as({ id: user.id, sign }).send(body, { id, firstAttemptAt }), options);
+  await printFate(await ledger.as({ id: user.id, sign }).send(body, { id, firstAttemptAt }), options);
 }
 
 /** [EXACT-1] Parses a body. Refuses one that parsing would change, because the user would sign another one. */
-function bodyOf(text: string): Record<string, unknown> {
+function parseBody(text: string): Record<string, unknown> {
   const example = `Give a JSON object in single quotes, such as '{"to":"bob","amount":5}'.`;
   if (!text.trimStart().startsWith('{')) throw usageError('the body is not a JSON object', example);
   try {
@@ -169,44 +173,44 @@ function bodyOf(text: string): Record<string, unknown> {
   }
 }
 
-async function fate(given: string, options: Options): Promise<void> {
-  const ledger = await clientOf(options);
+async function queryFate(given: string, options: Options): Promise<void> {
+  const ledger = await createLedgerClient(options);
   const bytes = fromHex(existsSync(given) ? readFileSync(given, 'latin1').trim() : given);
   if (bytes === undefined) throw usageError('the transaction is not in hex', 'Give the file from `send --save`.');
-  await report(await ledger.fate(bytes), options);
+  await printFate(await ledger.fate(bytes), options);
 }
 
 /** Returns the flags with which the order of these bytes may be sent again, in a sentence. */
-function describeRepeat(bytes: Bytes, firstAttemptAt: number | undefined): string {
-  const { id, start } = envelopeIn(bytes)!;
-  const advice = `Send it again only with --id ${visibleJson(id)} and --first-attempt`;
+function describeSafeRetry(bytes: Bytes, firstAttemptAt: number | undefined): string {
+  const { id, start } = parseUserEnvelope(bytes)!;
+  const advice = `Send it again only with --id ${jsonForDisplay(id)} and --first-attempt`;
   if (firstAttemptAt !== undefined) return `${advice} ${new Date(firstAttemptAt).toISOString()}.`;
   return `${advice}, the time of the first attempt with this id. If this was the first, that is ${new Date(start).toISOString()}.`;
 }
 
-const noteOpen = (bytes: Bytes, firstAttemptAt: number | undefined) =>
-  note(
-    `The transaction may have an effect. ${describeRepeat(bytes, firstAttemptAt)} Ask later: synod ledger fate ${toHex(bytes)}`,
+const warnFateUnknown = (bytes: Bytes, firstAttemptAt: number | undefined) =>
+  printNotice(
+    `The transaction may have an effect. ${describeSafeRetry(bytes, firstAttemptAt)} Ask later: synod ledger fate ${toHex(bytes)}`,
   );
 
 /** Prints a fate, and sets the exit code. The fate comes first, so that a failure to save its proof cannot hide it. */
-async function report(fate: Fate, options: Options & { readonly firstAttempt?: number }): Promise<void> {
+async function printFate(fate: Fate, options: Options & { readonly firstAttempt?: number }): Promise<void> {
   const error = fate.status === 'unknown' ? fate.error : undefined;
   const facts = { ...fate, bytes: toHex(fate.bytes), proof: undefined };
   const json = { ...facts, error: error && { code: error.code, action: error.action, message: error.message } };
 
   process.exitCode = EXITS[fate.status];
-  await writeLine(options.json ? visibleJson(json) : describeFate(fate));
-  if (error !== undefined) note(error.message);
-  if (!('proof' in fate)) return noteOpen(fate.bytes, options.firstAttempt);
+  await writeLine(options.json ? jsonForDisplay(json) : describeFate(fate));
+  if (error !== undefined) printNotice(error.message);
+  if (!('proof' in fate)) return warnFateUnknown(fate.bytes, options.firstAttempt);
 
   if (fate.status === 'never')
-    note(`Another attempt may have paid the order. ${describeRepeat(fate.bytes, options.firstAttempt)}`);
+    printNotice(`Another attempt may have paid the order. ${describeSafeRetry(fate.bytes, options.firstAttempt)}`);
   try {
     saveProof(fate, options);
   } catch (failure) {
     // Another exit code would tell a script that the payment has failed.
-    note(`the proof is not saved: ${failure}; get it with: synod ledger fate ${facts.bytes} --proof FILE`);
+    printNotice(`the proof is not saved: ${failure}; get it with: synod ledger fate ${facts.bytes} --proof FILE`);
   }
 }
 
@@ -221,31 +225,31 @@ function describeFate(fate: Fate): string {
 function saveProof({ proof }: { readonly proof: string }, options: Options): void {
   if (options.proof === undefined) return;
   writeFileSync(options.proof, `${proof}\n`);
-  note(`proof in ${options.proof}`);
+  printNotice(`proof in ${options.proof}`);
 }
 
-async function get(key: string, options: Options): Promise<void> {
-  const found = await (await clientOf(options)).value(key);
-  const { value, height, time } = found;
-  saveProof(found, options);
+async function printValue(key: string, options: Options): Promise<void> {
+  const provedValue = await (await createLedgerClient(options)).value(key);
+  const { value, height, time } = provedValue;
+  saveProof(provedValue, options);
   if (options.json || value !== undefined)
-    await writeLine(visibleJson(options.json ? { key, value, height, time } : value));
+    await writeLine(jsonForDisplay(options.json ? { key, value, height, time } : value));
   if (value !== undefined) return;
 
-  note(`${visibleJson(key)} is proved to be absent at height ${height}`);
+  printNotice(`${jsonForDisplay(key)} is proved to be absent at height ${height}`);
   process.exitCode = EXIT.failure;
 }
 
-async function list(prefix: string | undefined, options: OptionsOf<typeof defineList>): Promise<void> {
+async function listKeys(prefix: string | undefined, options: OptionsOf<typeof defineList>): Promise<void> {
   const { after, limit } = options;
-  for await (const page of (await clientOf(options)).pages({ prefix, after, limit })) {
+  for await (const page of (await createLedgerClient(options)).pages({ prefix, after, limit })) {
     const { entries, next, height, time } = page;
-    if (options.json) await writeLine(visibleJson({ entries, next, height, time }));
-    else for (const [key, value] of entries) await writeLine(`${visibleJson(key)} ${visibleJson(value)}`);
+    if (options.json) await writeLine(jsonForDisplay({ entries, next, height, time }));
+    else for (const [key, value] of entries) await writeLine(`${jsonForDisplay(key)} ${jsonForDisplay(value)}`);
     saveProof(page, options);
 
     // A proof covers one page.
     if (next !== null && (limit !== undefined || options.proof !== undefined))
-      return note(`this is one page, and the list goes on: give --after ${visibleJson(next)}`);
+      return printNotice(`this is one page, and the list goes on: give --after ${jsonForDisplay(next)}`);
   }
 }

@@ -25,17 +25,17 @@ import {
 } from '../../client/index.ts';
 import { describeOutcome } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { visibleJson } from '../../crypto/exact-text.ts';
+import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import { textOf } from '../../keys/text-file.ts';
+import { decodeTextFile } from '../../keys/text-file.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
-import { urlOf, withClient, within } from '../shared/clients.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
+import { resolveMemberUrl, withClient, withTimeout } from '../shared/clients.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findNetwork, type Network, networkCommand, readNetwork } from '../shared/network.ts';
-import { collected, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
+import { announceDefaultTarget, findNetwork, type Network, networkCommand, readNetwork } from '../shared/network.ts';
+import { collectValues, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
 
 /** The limit of unanswered transactions, which bounds memory on endless input. */
 const unansweredMax = 8192;
@@ -49,7 +49,11 @@ const define = () =>
         'the block and the SHA-256 of each transaction. Without arguments or --file, it reads standard input.',
     )
     .argument('[transaction...]', 'each argument is submitted as one transaction, as UTF-8 text unless you give --hex')
-    .option('--file <file>', 'submit the whole content of this file as one transaction; repeat for several', collected)
+    .option(
+      '--file <file>',
+      'submit the whole content of this file as one transaction; repeat for several',
+      collectValues,
+    )
     .option(
       '--lines',
       'submit the bytes of each line of the files, or of standard input, as a separate transaction; ' +
@@ -64,7 +68,7 @@ const define = () =>
     .option(
       '--observer <url>',
       'submit through the observer at this ws:// or wss:// address instead of the members; repeat for several',
-      collected,
+      collectValues,
     )
     .option(
       '--receipt <file>',
@@ -107,7 +111,7 @@ type Options = OptionsOf<typeof define>;
 export const submitCommand = () => define().action(submit);
 
 async function submit(args: readonly string[], options: Options): Promise<void> {
-  announceDefault(options);
+  announceDefaultTarget(options);
   const { observer: observers } = options;
   if (observers?.some((url) => !/^wss?:\/\//.test(url) || !URL.canParse(url)))
     throw usageError('--observer needs an address such as ws://10.0.0.9:7000');
@@ -120,21 +124,26 @@ async function submit(args: readonly string[], options: Options): Promise<void> 
 
   const key = await openKeyFile(keyFile, options.passphraseFile);
   await withClient({ network, key, observers, options: { connectTimeoutMs: Math.max(1, options.timeout) } }, (client) =>
-    submitAll(client, transactionsFrom(args, options), options, proverOf(client, network, key, options)),
+    submitAll(client, readTransactions(args, options), options, createOutcomeProver(client, network, key, options)),
   );
 }
 
-type Prover = (receipt: Receipt) => Promise<{ readonly proof: string; readonly outcome: ProvenOutcome }>;
+type OutcomeProver = (receipt: Receipt) => Promise<{ readonly proof: string; readonly outcome: ProvenOutcome }>;
 
 /** Asks the members, or the given observers, at the addresses of their client API, so no HTTP API need be reachable. */
-function proverOf({ epochs }: Client, network: Network, key: SecretKey, { timeout, observer }: Options): Prover {
+function createOutcomeProver(
+  { epochs }: Client,
+  network: Network,
+  key: SecretKey,
+  { timeout, observer }: Options,
+): OutcomeProver {
   return async ({ transaction, height }) => {
     const { document: genesis, replicas } = network;
     for (const until = performance.now() + timeout; ; await pause(RETRY_MS)) {
       const known = { epochs: epochs.proofs, recoveries: network.genesis.recoveries ?? [] };
-      const urls = (observer ?? epochs.last.members.flatMap((member) => urlOf(member, replicas, epochs) ?? [])).map(
-        (url) => ({ url, key }),
-      );
+      const urls = (
+        observer ?? epochs.last.members.flatMap((member) => resolveMemberUrl(member, replicas, epochs) ?? [])
+      ).map((url) => ({ url, key }));
       try {
         const proof = await fetchOutcomeProof({ genesis, urls, transaction, height, ...known });
         return { proof, outcome: verifyOutcomeProof(proof, genesis, transaction, known) };
@@ -147,25 +156,26 @@ function proverOf({ epochs }: Client, network: Network, key: SecretKey, { timeou
   };
 }
 
-type Answered = Receipt | { readonly replica: string };
+type SubmitAnswer = Receipt | { readonly replica: string };
 
-interface Sent {
+interface PendingSubmission {
   readonly transaction: Bytes;
-  readonly outcome: Promise<Answered>;
+  readonly outcome: Promise<SubmitAnswer>;
 }
 
 async function submitAll(
   client: Client,
   transactions: AsyncIterable<Bytes>,
   options: Options,
-  prove: Prover,
+  proveOutcome: OutcomeProver,
 ): Promise<void> {
-  const sent: Sent[] = [];
+  const pending: PendingSubmission[] = [];
   let count = 0;
   let refused = 0;
-  const printFirst = async () => {
-    const first = sent.shift();
-    if (first !== undefined && (await report(first, options, prove))?.status === 'refused') refused += 1;
+  const printOldestPending = async () => {
+    const first = pending.shift();
+    if (first !== undefined && (await awaitAndPrintResult(first, options, proveOutcome))?.status === 'refused')
+      refused += 1;
   };
 
   for await (const transaction of transactions) {
@@ -173,46 +183,54 @@ async function submitAll(
     if (count === 2 && options.receipt !== undefined)
       throw usageError('--receipt is for one transaction, and there are more');
 
-    const outcome = send(client, transaction, options);
+    const outcome = submitWithTimeout(client, transaction, options);
     // The promise is awaited later, in order. Until then, its rejection must not count as unhandled.
     outcome.catch(() => undefined);
-    sent.push({ transaction, outcome });
-    if (sent.length >= unansweredMax) await printFirst();
+    pending.push({ transaction, outcome });
+    if (pending.length >= unansweredMax) await printOldestPending();
     if (!client.writable) await client.drained();
   }
 
   if (count === 0)
     throw usageError('there is nothing to submit', 'Give transactions as arguments, files or standard input.');
 
-  while (sent.length > 0) await printFirst();
+  while (pending.length > 0) await printOldestPending();
   if (refused > 0)
-    throw new Complaint({
+    throw new CommandError({
       code: 'outcome-refused',
       sentence: `the ledger has refused ${refused} of ${count}`,
       remedy: 'Each refusal is proved, and has used up its id. Correct the transaction, and sign it with a new id.',
     });
 }
 
-function send(client: Client, transaction: Bytes, { wait, timeout }: Options): Sent['outcome'] {
-  const late = () =>
-    new Complaint({
+function submitWithTimeout(
+  client: Client,
+  transaction: Bytes,
+  { wait, timeout }: Options,
+): PendingSubmission['outcome'] {
+  const timeoutError = () =>
+    new CommandError({
       code: 'not-in-time',
       sentence: `no answer within ${timeout} ms; the transaction may still be ordered`,
       remedy: '`synod status` shows whether the network makes progress.',
     });
   return wait === 'accepted'
-    ? within<Answered>(timeout, accepted(client, transaction), late)
-    : within<Answered>(timeout, client.submit(transaction), late);
+    ? withTimeout<SubmitAnswer>(timeout, submitUntilAccepted(client, transaction), timeoutError)
+    : withTimeout<SubmitAnswer>(timeout, client.submit(transaction), timeoutError);
 }
 
-async function accepted(client: Client, transaction: Bytes): Promise<Answered> {
+async function submitUntilAccepted(client: Client, transaction: Bytes): Promise<SubmitAnswer> {
   const { replica } = await client.submit(transaction, { wait: 'accepted' });
   // `replica` is null if the receipt arrived before any replica's acknowledgement.
   return { replica: replica ?? 'a quorum' };
 }
 
 /** Returns the ledger's outcome, if that was asked for. */
-async function report({ transaction, outcome: answer }: Sent, options: Options, prove: Prover) {
+async function awaitAndPrintResult(
+  { transaction, outcome: answer }: PendingSubmission,
+  options: Options,
+  proveOutcome: OutcomeProver,
+) {
   const result = await answer;
   const sha256 = toHex(native.sha256(transaction));
   if ('replica' in result) {
@@ -223,39 +241,43 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
 
   const { height, index, position, time } = result;
   const blockHash = toHex(result.blockHash);
-  const { proof, outcome } = options.wait === 'outcome' ? await prove(result) : {};
+  const { proof, outcome } = options.wait === 'outcome' ? await proveOutcome(result) : {};
   if (options.receipt !== undefined) {
     const text = proof ?? JSON.stringify(result);
-    writeFileSync(options.receipt, `${visibleJson(JSON.parse(options.lean ? dropEpochs(text) : text), 2)}\n`);
-    note(`${outcome ? 'proof' : 'receipt'} in ${options.receipt}`);
+    writeFileSync(options.receipt, `${jsonForDisplay(JSON.parse(options.lean ? dropEpochs(text) : text), 2)}\n`);
+    printNotice(`${outcome ? 'proof' : 'receipt'} in ${options.receipt}`);
   }
 
   await writeLine(
     options.json === true
-      ? visibleJson({ height, index, position, time, blockHash, sha256, outcome })
+      ? jsonForDisplay({ height, index, position, time, blockHash, sha256, outcome })
       : `height ${height}  index ${index}  ${sha256}${outcome ? `  in block ${outcome.height} ${describeOutcome(outcome)}` : ''}`,
   );
   return outcome;
 }
 
-async function* transactionsFrom(args: readonly string[], options: Options): AsyncGenerator<Bytes> {
-  for (const arg of args) yield bytesOf(arg, options.hex, 'an argument');
+async function* readTransactions(args: readonly string[], options: Options): AsyncGenerator<Bytes> {
+  for (const arg of args) yield decodeInputText(arg, options.hex, 'an argument');
   for (const file of options.file ?? []) {
-    if (options.lines === true) yield* linesOf(createReadStream(file), options.hex, file);
-    else yield wholeOf(readFileSync(file), options.hex, file);
+    if (options.lines === true) yield* readLineTransactions(createReadStream(file), options.hex, file);
+    else yield decodeWholeInput(readFileSync(file), options.hex, file);
   }
 
   if (args.length > 0 || options.file !== undefined) return;
-  if (process.stdin.isTTY) note('reading standard input; end with Ctrl-D');
-  if (options.lines === true) yield* linesOf(process.stdin, options.hex, 'standard input');
-  else yield wholeOf(await buffer(process.stdin), options.hex, 'standard input');
+  if (process.stdin.isTTY) printNotice('reading standard input; end with Ctrl-D');
+  if (options.lines === true) yield* readLineTransactions(process.stdin, options.hex, 'standard input');
+  else yield decodeWholeInput(await buffer(process.stdin), options.hex, 'standard input');
 }
 
 /**
  * [EXACT-1] Yields the bytes of each line, in whatever encoding they are. Leaves out only the line's ending (LF or
  * CR LF), and a UTF-8 byte order mark at the start of the input.
  */
-async function* linesOf(input: AsyncIterable<Buffer>, hex: true | undefined, where: string): AsyncGenerator<Bytes> {
+async function* readLineTransactions(
+  input: AsyncIterable<Buffer>,
+  hex: true | undefined,
+  where: string,
+): AsyncGenerator<Bytes> {
   let number = 0;
   for await (const read of splitLines(input)) {
     number += 1;
@@ -263,7 +285,7 @@ async function* linesOf(input: AsyncIterable<Buffer>, hex: true | undefined, whe
     if (number === 1 && /^(\xff\xfe|\xfe\xff)/.test(read)) throw usageError(`${where} is UTF-16`, 'Save it as UTF-8.');
     const line = number === 1 ? read.replace(/^\xef\xbb\xbf/, '') : read;
     // Skip empty lines: the chain allows no empty transaction.
-    if (line !== '') yield hex ? bytesOf(line, hex, `line ${number} of ${where}`) : Buffer.from(line, 'latin1');
+    if (line !== '') yield hex ? decodeInputText(line, hex, `line ${number} of ${where}`) : Buffer.from(line, 'latin1');
   }
 }
 
@@ -280,12 +302,12 @@ async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<string>
 }
 
 /** Returns the bytes unchanged, or decodes them from hex, which may have line breaks. */
-function wholeOf(bytes: Bytes, hex: true | undefined, where: string): Bytes {
+function decodeWholeInput(bytes: Bytes, hex: true | undefined, where: string): Bytes {
   if (hex !== true) return bytes;
-  return bytesOf(textOf(bytes).replaceAll(/\s/g, ''), hex, where);
+  return decodeInputText(decodeTextFile(bytes).replaceAll(/\s/g, ''), hex, where);
 }
 
-function bytesOf(text: string, hex: true | undefined, where: string): Bytes {
+function decodeInputText(text: string, hex: true | undefined, where: string): Bytes {
   if (hex !== true) return new TextEncoder().encode(text);
   const bytes = fromHex(text.trim());
   if (bytes === undefined) throw usageError(`${where} is not hex`);

@@ -13,8 +13,8 @@ import { CONFIG_CHECK_MS, listOpenFields } from '../../daemon/access/openness.ts
 import { loadGenesis, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
 import { readConfigDocument, writeConfigDocument } from '../shared/config-edits.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
-import { Complaint, orComplain } from '../shared/errors.ts';
-import { note } from '../shared/output.ts';
+import { CommandError, unwrapOrThrow } from '../shared/errors.ts';
+import { printNotice } from '../shared/output.ts';
 
 export interface AccessChoice {
   readonly close?: true;
@@ -29,8 +29,8 @@ export const leaveOpenOption = () => new Option('--leave-open', 'keep allowing a
 export const describeOpenFields = (fields: readonly string[]): string =>
   `callers without a token can use the chain at this node (open: ${fields.join(', ')})`;
 
-export const openAccessError = (file: string, fields: readonly string[]): Complaint =>
-  new Complaint({
+export const openAccessError = (file: string, fields: readonly string[]): CommandError =>
+  new CommandError({
     code: 'access-open',
     sentence: `${file}: ${describeOpenFields(fields)}`,
     remedy:
@@ -54,20 +54,20 @@ export function requireTokens(document: NodeConfigDocument): void {
 
 /**
  * Carries out the operator's choice, before the node gets a token.
- * @throws Complaint access-open if a permissioned chain is open here, and the operator has not chosen
+ * @throws CommandError access-open if a permissioned chain is open here, and the operator has not chosen
  */
 export async function applyAccessChoice(config: NodeConfig, { close, leaveOpen }: AccessChoice): Promise<void> {
-  if (close) return closeNode(config.file);
+  if (close) return saveConfigRequiringTokens(config.file);
 
   const fields = listOpenFields(config);
   if (fields.length === 0) return;
-  if (leaveOpen) return note(`Still, ${describeOpenFields(fields)}.`);
+  if (leaveOpen) return printNotice(`Still, ${describeOpenFields(fields)}.`);
 
-  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+  const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
   if (hasIssuers(loadEpochs(genesis, ownEpochsFile(config)).last)) throw openAccessError(config.file, fields);
 }
 
-async function closeNode(file: string): Promise<void> {
+async function saveConfigRequiringTokens(file: string): Promise<void> {
   const document = readConfigDocument(file);
   requireTokens(document);
   if (isDeepStrictEqual(document, readConfigDocument(file))) return;
@@ -75,5 +75,5 @@ async function closeNode(file: string): Promise<void> {
   await writeConfigDocument(file, document);
   // When the command ends, a running node must already refuse strangers (AUTH-14).
   await sleep(2 * CONFIG_CHECK_MS);
-  note(`${file} now requires tokens. Make a new backup, because an older one would restore the open config.`);
+  printNotice(`${file} now requires tokens. Make a new backup, because an older one would restore the open config.`);
 }

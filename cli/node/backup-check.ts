@@ -17,32 +17,32 @@ import { dirname, join, resolve } from 'node:path';
 import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
-import { isCertified, readCertified } from '../../daemon/app/certified.ts';
-import { appHostOf } from '../../daemon/app/create-host.ts';
-import { blockHashIn, orderedBlock } from '../../daemon/app/executor.ts';
-import { type AppHost, factsOf, type StartOptions } from '../../daemon/app/host.ts';
-import { readSaved, restoreSaved } from '../../daemon/app/saved-state.ts';
+import { isCertified, readCertifiedState } from '../../daemon/app/certified.ts';
+import { createAppHost } from '../../daemon/app/create-host.ts';
+import { readBlockHash, toOrderedBlock } from '../../daemon/app/executor.ts';
+import { type AppHost, chainFactsOf, type StartOptions } from '../../daemon/app/host.ts';
+import { readSavedState, restoreSavedState } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import { contiguousFrom, withGap, without } from '../../protocol/chain/gaps.ts';
+import { gapsWithout, lowestContiguousHeight, withGap } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { StoredBlock } from '../../protocol/chain/log-records.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { canDecide, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
+import { hasDecidingPhase, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { logFilesIn } from '../../storage/damage/aside.ts';
-import { describeStorageDamage, isDamage, reasonOf } from '../../storage/errors.ts';
+import { describeStorageDamage, errorMessageOf, isDamage } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { fileNameOf, type HeightRange, intersect, overlaps } from '../../storage/segments/names.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint } from '../shared/errors.ts';
+import { CommandError } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
 import { DATA_DIRECTORY } from '../shared/network-files.ts';
-import { type OwnFiles, withCheckedLog } from '../shared/own-keys.ts';
+import { type NodeFiles, withCheckedLog } from '../shared/own-keys.ts';
 import {
   describeBlocks,
   describeOutcomes,
@@ -50,13 +50,13 @@ import {
   openBackup,
   readManifest,
   STATE_FOLDER,
-  verifyFiles,
+  verifyBackupFiles,
 } from './backup-folder.ts';
-import { startOptionsOf } from './backup-state.ts';
-import { provesChainState } from './history-state.ts';
+import { appStartOptionsOf } from './backup-state.ts';
+import { verifyChainState } from './history-state.ts';
 
 /** The engines never change these files, so a link serves as a copy. */
-const unchanging = /\.(ldb|sst)$|^bodies-/;
+const IMMUTABLE_FILE = /\.(ldb|sst)$|^bodies-/;
 const READ_BYTES = 1 << 20;
 
 /** A backup's folder `data`, which holds no secret, and the application that is to restore it. */
@@ -67,17 +67,17 @@ interface History extends Pick<NodeConfig, 'dataDir' | 'app' | 'appOptions' | 'a
   readonly isNew?: boolean;
 }
 
-/** Returns what the backup would restore, in words. @throws Complaint */
+/** Returns what the backup would restore, in words. @throws CommandError */
 export async function checkBackupFolder(
   from: string,
   { appSocket, isNew = false }: Pick<History, 'appSocket' | 'isNew'> = {},
 ): Promise<string> {
   const { config, genesis, keys } = await openBackup(from);
-  if (!isNew) await verifyFiles(config.dataDir);
+  if (!isNew) await verifyBackupFiles(config.dataDir);
   for (const { path } of keys) inspectKeyFile(path);
 
   const callMsMax = config.limits.appCallMsMax;
-  const content = await checkHistory({
+  const content = await checkBackupData({
     ...config,
     genesis,
     callMsMax,
@@ -92,12 +92,12 @@ export async function checkBackupFolder(
  * Like `checkBackupFolder`, without the keys. Without an application, it checks only the log.
  * For another member's log, pass `onUnproved`. It is called if the chain state rests on that member's word.
  */
-export async function checkHistory(history: History, onUnproved?: () => void): Promise<string> {
+export async function checkBackupData(history: History, onUnproved?: () => void): Promise<string> {
   const { genesis, dataDir } = history;
   const { epochsFile, logDir: stored } = dataPaths(dataDir);
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
   const { log: blocks, segments } = readManifest(dataDir) ?? {};
-  if (!blocks) throw unproven('it has no log', 'Make a backup with --with-log.');
+  if (!blocks) throw unrestorableError('it has no log', 'Make a backup with --with-log.');
   const files = segments?.files ?? [];
   const proved = files.filter(({ isProved }) => history.isNew && isProved).reduce<readonly HeightRange[]>(withGap, []);
 
@@ -106,7 +106,7 @@ export async function checkHistory(history: History, onUnproved?: () => void): P
     const logDir = join(scratch, 'log');
     for (const name of logFilesIn(stored)) {
       mkdirSync(dirname(join(logDir, name)), { recursive: true });
-      (unchanging.test(name) ? symlinkSync : copyFileSync)(join(stored, name), join(logDir, name));
+      (IMMUTABLE_FILE.test(name) ? symlinkSync : copyFileSync)(join(stored, name), join(logDir, name));
     }
     symlinkSync(resolve(stored, SEGMENTS_FOLDER), join(logDir, SEGMENTS_FOLDER));
 
@@ -116,50 +116,55 @@ export async function checkHistory(history: History, onUnproved?: () => void): P
       async ({ log, recovered }) => {
         const stored = new Observer({ crypto: native, genesis }, recovered);
         const { epoch } = stored.document;
-        if (epochs.last.epoch < epoch) throw unproven(`it lacks the proof of epoch ${epoch}`);
-        if (log.head !== blocks.to) throw unproven(`its log ends at block ${log.head}, not at ${blocks.to}`);
+        if (epochs.last.epoch < epoch) throw unrestorableError(`it lacks the proof of epoch ${epoch}`);
+        if (log.head !== blocks.to) throw unrestorableError(`its log ends at block ${log.head}, not at ${blocks.to}`);
         const stray = files.find(
           (file) => file.to > log.head || !overlaps(log.sealed, file) || overlaps(log.gaps, file),
         );
-        if (stray !== undefined) throw unproven(`its log does not use the segment ${fileNameOf(stray)}`);
+        if (stray !== undefined) throw unrestorableError(`its log does not use the segment ${fileNameOf(stray)}`);
 
-        const state = await checkState({ ...history, epochs, log, proved }, scratch);
-        if (onUnproved && !(await provesChainState(stored, log, genesis, epochs).catch(() => false))) onUnproved();
+        const state = await checkAppStateRestores({ ...history, epochs, log, proved }, scratch);
+        if (onUnproved && !(await verifyChainState(stored, log, genesis, epochs).catch(() => false))) onUnproved();
         return `${describeBlocks(blocks)}${state}`;
       },
       files.filter((file) => !overlaps(proved, file)),
     );
   } catch (error) {
-    throw isDamage(error) ? unproven(`its log is damaged (${describeStorageDamage(error)})`) : error;
+    throw isDamage(error) ? unrestorableError(`its log is damaged (${describeStorageDamage(error)})`) : error;
   } finally {
     rmSync(scratch, { recursive: true, force: true });
   }
 }
 
-type Opened = History & {
+type OpenedHistory = History & {
   readonly epochs: EpochChain;
   readonly log: LogStore;
   readonly proved: readonly HeightRange[];
 };
 
 /** Restores the snapshot beside any running state, and executes the blocks above it. */
-async function checkState(history: Opened, scratch: string): Promise<string> {
+async function checkAppStateRestores(history: OpenedHistory, scratch: string): Promise<string> {
   const { genesis, log, callMsMax } = history;
-  const host = appHostOf({ ...history, dataDir: scratch });
-  if (host === null) return readBlocks(history, null).then(() => '');
+  const host = createAppHost({ ...history, dataDir: scratch });
+  if (host === null) return verifyAndExecuteBlocks(history, null).then(() => '');
 
-  const saved = readSaved(join(history.dataDir, STATE_FOLDER));
+  const saved = readSavedState(join(history.dataDir, STATE_FOLDER));
   const needed = (saved?.height ?? 0) + 1;
-  const isStateOmitted = saved === null && contiguousFrom(log) > 1 && history.pruneWithoutSnapshots === true;
+  const isStateOmitted = saved === null && lowestContiguousHeight(log) > 1 && history.pruneWithoutSnapshots === true;
   if (isStateOmitted)
-    return readBlocks(history, null).then(() => ", but NOT the application's state (`pruneWithoutSnapshots`)");
-  if (needed < contiguousFrom(log))
-    throw unproven(`the state needs block ${needed}`, 'Give the application snapshots, or `export` and `import`.');
+    return verifyAndExecuteBlocks(history, null).then(
+      () => ", but NOT the application's state (`pruneWithoutSnapshots`)",
+    );
+  if (needed < lowestContiguousHeight(log))
+    throw unrestorableError(
+      `the state needs block ${needed}`,
+      'Give the application snapshots, or `export` and `import`.',
+    );
 
-  const options = { chain: factsOf(genesis), callMsMax };
-  const certified = await inTrial(host, options, history, async () => {
+  const options = { chain: chainFactsOf(genesis), callMsMax };
+  const certified = await withTrialState(host, options, history, async () => {
     const app = await host.start('trial', options);
-    return readBlocks(history, app).finally(() => app.close());
+    return verifyAndExecuteBlocks(history, app).finally(() => app.close());
   });
 
   const words = certified === null ? 'not certified' : `certified at height ${certified}`;
@@ -170,37 +175,37 @@ async function checkState(history: Opened, scratch: string): Promise<string> {
  * Throws unless the snapshot of a new backup restores. Statements certify only a hash, and only the
  * application can tell whether the bytes have that hash.
  */
-export async function checkSnapshot(files: OwnFiles, backup: string): Promise<void> {
+export async function checkSnapshot(files: NodeFiles, backup: string): Promise<void> {
   const dataDir = join(backup, DATA_DIRECTORY);
   const scratch = join(backup, 'trial');
-  const host = appHostOf({ ...files.config, dataDir: scratch });
+  const host = createAppHost({ ...files.config, dataDir: scratch });
   if (host === null || !existsSync(join(dataDir, STATE_FOLDER))) return;
-  await inTrial(host, startOptionsOf(files), { ...files.config, dataDir }, async () => {});
+  await withTrialState(host, appStartOptionsOf(files), { ...files.config, dataDir }, async () => {});
   rmSync(scratch, { recursive: true, force: true });
 }
 
 /** Calls `use` while the slot `trial` has the backup's snapshot, or is empty if the backup has none. */
-async function inTrial<Result>(
+async function withTrialState<Result>(
   host: AppHost,
   options: StartOptions,
   history: Omit<History, 'genesis'>,
   use: () => Promise<Result>,
 ) {
   const folder = join(history.dataDir, STATE_FOLDER);
-  const saved = readSaved(folder);
+  const saved = readSavedState(folder);
 
   try {
     await host.clearDraft('trial');
-    if (saved !== null && !(await restoreSaved(host, 'trial', options, folder, saved)))
-      throw unproven('its outcomes are not those of its state');
+    if (saved !== null && !(await restoreSavedState(host, 'trial', options, folder, saved)))
+      throw unrestorableError('its outcomes are not those of its state');
     const result = await use();
     await host.clearDraft('trial');
     return result;
   } catch (error) {
     await host.clearDraft('trial').catch(() => undefined); // the first error says more
-    if (error instanceof Complaint) throw error;
-    throw unproven(
-      printableUpTo(1_000)(reasonOf(error)),
+    if (error instanceof CommandError) throw error;
+    throw unrestorableError(
+      printableUpTo(1_000)(errorMessageOf(error)),
       `Check that the application (${history.appSocket ?? history.app}) runs on this host, and that it restores its own snapshots (\`synod app check\`).`,
     );
   }
@@ -210,8 +215,11 @@ async function inTrial<Result>(
  * Checks that each block extends the one before, and that every certificate is valid, also below a gap.
  * Returns the last height at which the application has a certified hash.
  */
-async function readBlocks({ dataDir, epochs, log, proved }: Opened, app: AppProcess | null): Promise<number | null> {
-  const known = [readSaved(join(dataDir, STATE_FOLDER)), readCertified(dataDir)].flatMap((each) =>
+async function verifyAndExecuteBlocks(
+  { dataDir, epochs, log, proved }: OpenedHistory,
+  app: AppProcess | null,
+): Promise<number | null> {
+  const known = [readSavedState(join(dataDir, STATE_FOLDER)), readCertifiedState(dataDir)].flatMap((each) =>
     each !== null && isCertified(each, epochs) ? each : [],
   );
 
@@ -222,7 +230,7 @@ async function readBlocks({ dataDir, epochs, log, proved }: Opened, app: AppProc
     // A recovery may have replaced the block of a certified state.
     for (const { hash } of known.filter(({ blockHash }) => blockHash === block)) {
       if (hash !== toHex(app.position.hash))
-        throw unproven(
+        throw unrestorableError(
           `the state at height ${height} is not the certified one`,
           'Run `synod why` and `synod app check`.',
         );
@@ -232,14 +240,16 @@ async function readBlocks({ dataDir, epochs, log, proved }: Opened, app: AppProc
 
   // The snapshot may be of a block that the log lacks.
   const executed = app?.position.height ?? log.head;
-  compareState(executed, await blockHashIn(log, executed));
+  compareState(executed, await readBlockHash(log, executed));
 
   // A block of a proved file may have a newer copy in the engine.
-  const skipped = without(proved, { from: executed + 1, to: log.head }).flatMap((each) => intersect(log.sealed, each));
-  for (const range of [...log.gaps, ...skipped].reduce(without, [{ from: log.lowest, to: log.head }]))
+  const skipped = gapsWithout(proved, { from: executed + 1, to: log.head }).flatMap((each) =>
+    intersect(log.sealed, each),
+  );
+  for (const range of [...log.gaps, ...skipped].reduce(gapsWithout, [{ from: log.lowest, to: log.head }]))
     for await (const block of readVerifiedBlocks(log, range, epochs)) {
       const { height } = block.header;
-      if (app?.position.height === height - 1) await app.executeCompact(orderedBlock(block, epochs.documents));
+      if (app?.position.height === height - 1) await app.executeCompact(toOrderedBlock(block, epochs.documents));
       compareState(height, block.hash);
     }
   return certified;
@@ -250,18 +260,18 @@ async function* readVerifiedBlocks(
   { from, to }: HeightRange,
   epochs: EpochChain,
 ): AsyncGenerator<Block> {
-  let parent = await blockHashIn(log, from - 1);
+  let parent = await readBlockHash(log, from - 1);
   for (let height = from; height <= to; ) {
     const query = { from: asHeight(height), to: asHeight(to), bytesMax: READ_BYTES, toCertificate: true };
     const { blocks } = await log.readDecidedRange(query);
-    if (blocks.length === 0) throw unproven(`block ${height} is damaged`);
+    if (blocks.length === 0) throw unrestorableError(`block ${height} is damaged`);
     const digests = await log.readBundleDigests(blocks);
 
     for (const [i, stored] of blocks.entries()) {
       const block = verifyBlock(stored, parent, epochs);
       // With a false list, a restored node would tell a client that its bundle was never ordered (SEG-4).
       if (!equalBytes(digests[i]!, concat(...block.bundles.map(({ digest }) => digest))))
-        throw unproven(`the index of block ${stored.height} is false`, 'Take the backup of another member.');
+        throw unrestorableError(`the index of block ${stored.height} is false`, 'Take the backup of another member.');
       parent = block.hash;
       yield block;
     }
@@ -277,19 +287,19 @@ function verifyBlock(
   const block = decodeStoredBlock(bytes, { sha256: native.sha256, parameters: storedParameters });
   const extendsParent =
     !isRefusal(block) && block.header.height === height && parent && equalBytes(block.header.parent, parent);
-  if (!extendsParent) throw unproven(`block ${height} is damaged`);
+  if (!extendsParent) throw unrestorableError(`block ${height} is damaged`);
 
-  if (certificate !== null && !decides(certificate, block, epochs))
-    throw unproven(`no quorum has certified block ${height}`, 'Take the backup of another member.');
+  if (certificate !== null && !isValidCertificateFor(certificate, block, epochs))
+    throw unrestorableError(`no quorum has certified block ${height}`, 'Take the backup of another member.');
   return block;
 }
 
-function decides(bytes: Bytes, { header, hash }: Block, epochs: EpochChain): boolean {
+function isValidCertificateFor(bytes: Bytes, { header, hash }: Block, epochs: EpochChain): boolean {
   const certificate = decodeCertificate(bytes);
   const signers = epochs.signersOf(header.epoch);
   if (isRefusal(certificate) || signers === undefined || !equalBytes(certificate.hash, hash)) return false;
-  return canDecide(certificate, signers) && verifyVotes(certificate, signers) === null;
+  return hasDecidingPhase(certificate, signers) && verifyVotes(certificate, signers) === null;
 }
 
-const unproven = (problem: string, remedy = 'Make the backup again.'): Complaint =>
-  new Complaint({ code: 'backup-unproven', sentence: `the backup would not restore: ${problem}`, remedy });
+const unrestorableError = (problem: string, remedy = 'Make the backup again.'): CommandError =>
+  new CommandError({ code: 'backup-unproven', sentence: `the backup would not restore: ${problem}`, remedy });

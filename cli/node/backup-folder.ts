@@ -18,19 +18,19 @@ import {
 } from 'node:fs';
 import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { z } from 'zod';
-import { parseAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import type { SavedState } from '../../daemon/app/saved-state.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
-import { contentOf } from '../../storage/files.ts';
+import { listFolderContent } from '../../storage/files.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
-import { Complaint } from '../shared/errors.ts';
-import { findNode } from '../shared/network.ts';
+import { CommandError } from '../shared/errors.ts';
+import { loadNodeConfigAsOwner } from '../shared/network.ts';
 import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
-import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
+import { loadNodeFiles, type NodeFiles } from '../shared/own-keys.ts';
 import { hashFile, segmentListSchema, segmentPath } from './backup-segments.ts';
 
 /** In a backup's folder `data`, which holds no secret. */
@@ -59,12 +59,12 @@ export type Manifest = z.output<typeof manifestSchema>;
 /** Returns null if the file is missing or damaged. */
 export function readManifest(data: string): Manifest | null {
   const file = join(data, MANIFEST_FILE);
-  return existsSync(file) ? parseAs(manifestSchema, readFileSync(file, 'utf8')) : null;
+  return existsSync(file) ? tryParseJsonAs(manifestSchema, readFileSync(file, 'utf8')) : null;
 }
 
 export async function writeManifest(data: string, manifest: Omit<Manifest, 'sha256'>, paths: readonly string[]) {
   const sha256: Manifest['sha256'] = {};
-  for (const path of paths) if (existsSync(join(data, path))) sha256[path] = await digestOf(join(data, path));
+  for (const path of paths) if (existsSync(join(data, path))) sha256[path] = await hashFileTree(join(data, path));
   saveManifest(data, { ...manifest, sha256 });
 }
 
@@ -78,77 +78,79 @@ export function markSegmentsProved(data: string): void {
   saveManifest(data, manifest);
 }
 
-async function digestOf(root: string): Promise<string> {
-  const add = async (hash: Hash, path: string): Promise<Hash> => {
+async function hashFileTree(root: string): Promise<string> {
+  const addToHash = async (hash: Hash, path: string): Promise<Hash> => {
     if (path === join(root, SEGMENTS_FOLDER)) return hash;
     hash.update(`${relative(root, path)}\n`);
-    if (lstatSync(path).isDirectory()) for (const name of contentOf(path).sort()) await add(hash, join(path, name));
+    if (lstatSync(path).isDirectory())
+      for (const name of listFolderContent(path).sort()) await addToHash(hash, join(path, name));
     else for await (const chunk of createReadStream(path)) hash.update(chunk);
     return hash;
   };
-  return (await add(createHash('sha256'), root)).digest('hex');
+  return (await addToHash(createHash('sha256'), root)).digest('hex');
 }
 
 /**
  * Checks the files of a backup against the hashes in its manifest. `isWanted` selects the files to check.
- * @throws Complaint backup-damaged
+ * @throws CommandError backup-damaged
  */
-export async function verifyFiles(data: string, isWanted = (_path: string) => true): Promise<void> {
+export async function verifyBackupFiles(data: string, isWanted = (_path: string) => true): Promise<void> {
   const manifest = readManifest(data);
-  if (manifest === null) throw damaged(join(data, MANIFEST_FILE));
+  if (manifest === null) throw backupDamagedError(join(data, MANIFEST_FILE));
   for (const [name, digest] of Object.entries(manifest.sha256)) {
     const path = join(data, name);
-    if (isWanted(name) && (!existsSync(path) || (await digestOf(path)) !== digest)) throw damaged(path);
+    if (isWanted(name) && (!existsSync(path) || (await hashFileTree(path)) !== digest)) throw backupDamagedError(path);
   }
   if (!isWanted('log')) return;
 
   const logDir = join(data, 'log');
   const listed = manifest.segments?.files ?? [];
   for (const file of listed)
-    if ((await hashFile(segmentPath(logDir, file))) !== file.sha256) throw damaged(segmentPath(logDir, file));
+    if ((await hashFile(segmentPath(logDir, file))) !== file.sha256)
+      throw backupDamagedError(segmentPath(logDir, file));
 
   // A node may take a file over by its name alone, so the backup must have none that no check has seen.
-  const names = contentOf(join(logDir, SEGMENTS_FOLDER));
+  const names = listFolderContent(join(logDir, SEGMENTS_FOLDER));
   const expected = new Set([
     ...parseFileNames(listed.map((file) => fileNameOf(file))).map((file) => fileNameOf(file)),
     ...parseFileNames(names, 'pruned').map((file) => fileNameOf(file, 'pruned')),
   ]);
   const unexpected = names.find((name) => !expected.has(name));
-  if (unexpected !== undefined) throw damaged(join(logDir, SEGMENTS_FOLDER, unexpected));
+  if (unexpected !== undefined) throw backupDamagedError(join(logDir, SEGMENTS_FOLDER, unexpected));
 }
 
 /**
  * Returns the backups that `--keep` has written into a folder, the oldest first.
  * Numbers order them, since a clock may be wrong.
  */
-export const numberedIn = (folder: string): string[] =>
-  contentOf(folder)
+export const listNumberedBackups = (folder: string): string[] =>
+  listFolderContent(folder)
     .filter((name) => /^backup-\d{6}$/.test(name))
     .sort()
     .map((name) => resolve(folder, name));
 
 /** Returns the newest complete backup in the folder, or the folder itself if it has none. */
-export const newestIn = (folder: string): string =>
-  numberedIn(folder).findLast((each) => existsSync(join(each, CONFIG_FILE))) ?? resolve(folder);
+export const findNewestBackup = (folder: string): string =>
+  listNumberedBackups(folder).findLast((each) => existsSync(join(each, CONFIG_FILE))) ?? resolve(folder);
 
 /**
  * [REC-7] Returns the files of a backup. Throws unless the directory is self-contained, and each key's sign-state is
  * in quarantine.
  */
-export async function openBackup(from: string, find = findNode): Promise<OwnFiles> {
-  const files = await ownFilesOf(join(from, CONFIG_FILE), find);
+export async function openBackup(from: string, loadNodeConfig = loadNodeConfigAsOwner): Promise<NodeFiles> {
+  const files = await loadNodeFiles(join(from, CONFIG_FILE), loadNodeConfig);
   const { config, keys } = files;
   for (const path of [config.genesis, config.key, config.nextKey ?? config.key, config.dataDir])
-    if (!isInside(from, path)) throw refused(`it names ${path}, which is not in it`);
+    if (!isInsideDirectory(from, path)) throw notABackupError(`it names ${path}, which is not in it`);
 
   for (const { signState, owner } of keys) {
-    const found = isInside(from, signState) ? await inspectSignState(signState, owner) : undefined;
-    if (found === undefined) throw refused(`${signState} is missing`);
-    if (!found.quarantined)
-      throw refused(`${signState} is not from a backup: it may be older than what the key has signed`);
+    const summary = isInsideDirectory(from, signState) ? await inspectSignState(signState, owner) : undefined;
+    if (summary === undefined) throw notABackupError(`${signState} is missing`);
+    if (!summary.quarantined)
+      throw notABackupError(`${signState} is not from a backup: it may be older than what the key has signed`);
   }
 
-  for (const folder of [from, config.dataDir]) refuseLinksIn(folder);
+  for (const folder of [from, config.dataDir]) requireNoLinks(folder);
   return files;
 }
 
@@ -156,16 +158,17 @@ export async function openBackup(from: string, find = findNode): Promise<OwnFile
  * Returns the verified folder `data` of any member's backup.
  * `path` is that folder, the backup, or a folder of numbered backups.
  */
-export async function openHistory(path: string, genesis: Genesis): Promise<string> {
-  const inner = join(newestIn(path), DATA_DIRECTORY);
+export async function openBackupData(path: string, genesis: Genesis): Promise<string> {
+  const inner = join(findNewestBackup(path), DATA_DIRECTORY);
   const data = existsSync(inner) ? inner : resolve(path);
-  if (existsSync(join(data, MANIFEST_FILE))) refuseLinksIn(data);
+  if (existsSync(join(data, MANIFEST_FILE))) requireNoLinks(data);
 
   const manifest = readManifest(data);
-  if (!manifest?.log) throw refused(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
+  if (!manifest?.log)
+    throw notABackupError(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
   if (manifest.chainId !== toHex(genesis.chainId))
-    throw refused(`${path} is of another chain`, 'Give a backup of a member of this network.');
-  await verifyFiles(data, (name) => !name.startsWith('../'));
+    throw notABackupError(`${path} is of another chain`, 'Give a backup of a member of this network.');
+  await verifyBackupFiles(data, (name) => !name.startsWith('../'));
   return data;
 }
 
@@ -173,17 +176,17 @@ export async function openHistory(path: string, genesis: Genesis): Promise<strin
  * Throws if the directory has a link, which could lead to any file of this host. A subfolder is copied as a
  * whole, so its hidden entries count too.
  */
-function refuseLinksIn(directory: string, names = contentOf(directory)): void {
+function requireNoLinks(directory: string, names = listFolderContent(directory)): void {
   for (const name of names) {
     const path = join(directory, name);
     const entry = lstatSync(path);
-    if (entry.isDirectory()) refuseLinksIn(path, readdirSync(path));
-    else if (!entry.isFile()) throw refused(`${path} is a link, or not a regular file`);
+    if (entry.isDirectory()) requireNoLinks(path, readdirSync(path));
+    else if (!entry.isFile()) throw notABackupError(`${path} is a link, or not a regular file`);
   }
 }
 
 /** True if the path exists and is inside the directory, after resolving symbolic links. */
-export function isInside(directory: string, path: string): boolean {
+export function isInsideDirectory(directory: string, path: string): boolean {
   if (!existsSync(path)) return false;
   const way = relative(realpathSync(directory), realpathSync(path));
   return !isAbsolute(way) && way.split(sep)[0] !== '..';
@@ -201,16 +204,16 @@ export function describeOutcomes({ outcomes }: SavedState): string {
   return outcomes.oldest === 0 ? ', with all outcomes' : `, with all outcomes but the first ${outcomes.oldest}`;
 }
 
-const damaged = (path: string): Complaint =>
-  new Complaint({
+const backupDamagedError = (path: string): CommandError =>
+  new CommandError({
     code: 'backup-damaged',
     sentence: `${path} is missing, or not as \`synod backup\` wrote it`,
     remedy:
       'Copy the backup again, or take an older one. A command that opens its log changes it too; `restore --force` takes it as it is.',
   });
 
-const refused = (
+const notABackupError = (
   problem: string,
   remedy = 'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod node repair CONFIG --readmit`.',
-): Complaint =>
-  new Complaint({ code: 'not-a-backup', sentence: `this is not what \`synod backup\` wrote: ${problem}`, remedy });
+): CommandError =>
+  new CommandError({ code: 'not-a-backup', sentence: `this is not what \`synod backup\` wrote: ${problem}`, remedy });

@@ -32,7 +32,7 @@ const TRIES_MAX = 200;
 const RETRY_MS = 50;
 
 /** An open file stays readable after its deletion. */
-interface Pinned {
+interface PinnedFile {
   readonly name: string;
   readonly fd: number;
   readonly bytes: number;
@@ -54,12 +54,12 @@ export async function pinLog(directory: string): Promise<PinnedLog> {
   const namesBefore = await segments.list();
 
   for (let tries = 0; tries < TRIES_MAX; tries++) {
-    const files = tryToPin(directory);
+    const files = tryPinFiles(directory);
     if (files !== null)
       return {
         bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
         segmentNames: [...new Set([...namesBefore, ...(await segments.list())])],
-        copyTo: (to) => copy(files, to),
+        copyTo: (to) => copyPinnedFiles(files, to),
         close: () => closeAll(files),
       };
     await pause(RETRY_MS);
@@ -68,21 +68,21 @@ export async function pinLog(directory: string): Promise<PinnedLog> {
 }
 
 /** Returns null if the engine has changed its set of files meanwhile. */
-function tryToPin(directory: string): Pinned[] | null {
-  const markOf = (names: string[]) =>
+function tryPinFiles(directory: string): PinnedFile[] | null {
+  const fingerprintOf = (names: string[]) =>
     names.map((name) => (name.includes('MANIFEST') ? `${name} ${statSync(join(directory, name)).size}` : name)).join();
 
-  const files: Pinned[] = [];
+  const files: PinnedFile[] = [];
   try {
     const names = logFilesIn(directory);
-    const before = markOf(names);
+    const before = fingerprintOf(names);
     // A body is durable before its reference, so the files of bodies are measured last.
     for (const name of names.sort((a, b) => Number(a.startsWith('bodies-')) - Number(b.startsWith('bodies-')))) {
       const fd = openSync(join(directory, name), 'r');
       files.push({ name, fd, bytes: fstatSync(fd).size });
     }
 
-    return markOf(logFilesIn(directory)) === before ? files.splice(0) : null;
+    return fingerprintOf(logFilesIn(directory)) === before ? files.splice(0) : null;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null;
     throw error;
@@ -91,7 +91,7 @@ function tryToPin(directory: string): Pinned[] | null {
   }
 }
 
-async function copy(files: readonly Pinned[], to: string): Promise<void> {
+async function copyPinnedFiles(files: readonly PinnedFile[], to: string): Promise<void> {
   for (const { name, fd, bytes } of files) {
     await mkdir(dirname(join(to, name)), { recursive: true, mode: 0o700 });
     const content = bytes === 0 ? [] : createReadStream('', { fd, autoClose: false, start: 0, end: bytes - 1 });
@@ -99,6 +99,6 @@ async function copy(files: readonly Pinned[], to: string): Promise<void> {
   }
 }
 
-function closeAll(files: readonly Pinned[]): void {
+function closeAll(files: readonly PinnedFile[]): void {
   for (const { fd } of files) closeSync(fd);
 }

@@ -16,11 +16,11 @@ import { copyFile, open, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
-import { writeNote } from '../../storage/segments/catalog.ts';
+import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { SEGMENTS_FOLDER, type SegmentFolder, segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf, type HeightRange, overlaps, parseFileNames } from '../../storage/segments/names.ts';
 import { readFooter } from '../../storage/segments/segment-file.ts';
-import { note } from '../shared/output.ts';
+import { printNotice } from '../shared/output.ts';
 
 /** Each backup hashes this share of the old segments again, within the two limits. */
 const RECHECKED_SHARE = 1 / 32;
@@ -81,7 +81,7 @@ export async function copySegments(options: CopyOptions): Promise<SegmentList & 
   const { nodeLogDir, logDir, names, previous } = options;
   const nodeFolder = segmentFolderOf(nodeLogDir);
   const earlier = new Map(previous?.files.map((file) => [fileNameOf(file), file]));
-  const rechecked = chooseRechecked(previous);
+  const rechecked = chooseSegmentsToRecheck(previous);
   mkdirSync(join(logDir, SEGMENTS_FOLDER), { recursive: true, mode: 0o700 });
 
   let files: BackupSegment[] = [];
@@ -92,7 +92,7 @@ export async function copySegments(options: CopyOptions): Promise<SegmentList & 
     const id = await readSegmentId(nodeFolder, range);
     const old = earlier.get(fileNameOf(range));
     const isReusable = previous !== null && old !== undefined && (id === null || id === old.id);
-    if (isReusable && (await reuseSegment(options, previous, old, rechecked.includes(old)))) {
+    if (isReusable && (await tryReuseSegment(options, previous, old, rechecked.includes(old)))) {
       files.push(old);
       continue;
     }
@@ -112,21 +112,21 @@ export async function copySegments(options: CopyOptions): Promise<SegmentList & 
     } else if (parseFileNames(await nodeFolder.list()).every(({ from }) => from > range.to)) {
       // The node has pruned this segment since the cut, so the backup begins above it.
       pruned = range;
-      files = removeUnused(logDir, files, []);
+      files = removeUnusedSegments(logDir, files, []);
     }
   }
 
-  if (pruned !== undefined) await writeNote(segmentFolderOf(logDir), fileNameOf(pruned, 'pruned'));
+  if (pruned !== undefined) await createMarkerFile(segmentFolderOf(logDir), fileNameOf(pruned, 'pruned'));
   return { files, copied, recheckFrom: (rechecked.at(-1)?.to ?? 0) + 1 };
 }
 
 /** Deletes the backup's files that have none of the `sealed` heights, and returns the others. */
-export function removeUnused(logDir: string, files: readonly BackupSegment[], sealed: readonly HeightRange[]) {
+export function removeUnusedSegments(logDir: string, files: readonly BackupSegment[], sealed: readonly HeightRange[]) {
   for (const file of files) if (!overlaps(sealed, file)) rmSync(segmentPath(logDir, file));
   return files.filter((file) => overlaps(sealed, file));
 }
 
-function chooseRechecked(previous: SegmentList | null): BackupSegment[] {
+function chooseSegmentsToRecheck(previous: SegmentList | null): BackupSegment[] {
   if (previous === null) return [];
   const { files, recheckFrom } = previous;
   const count = Math.min(RECHECKED_MAX, Math.max(RECHECKED_MIN, Math.ceil(files.length * RECHECKED_SHARE)));
@@ -141,7 +141,7 @@ async function readSegmentId(folder: SegmentFolder, range: HeightRange): Promise
 }
 
 /** Returns false if the previous backup's copy is missing or damaged. */
-async function reuseSegment(options: CopyOptions, previous: PreviousBackup, file: BackupSegment, isDue: boolean) {
+async function tryReuseSegment(options: CopyOptions, previous: PreviousBackup, file: BackupSegment, isDue: boolean) {
   const source = segmentPath(previous.logDir, file);
   const target = segmentPath(options.logDir, file);
   const entry = lstatSync(source, { throwIfNoEntry: false });
@@ -154,7 +154,7 @@ async function reuseSegment(options: CopyOptions, previous: PreviousBackup, file
     rmSync(target);
   }
 
-  note(
+  printNotice(
     `${source} is damaged, and older backups may share that file; the new backup gets its own copy [backup-damaged]`,
   );
   return false;

@@ -13,98 +13,112 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { ownReaderKey } from '../../daemon/access/own-reader.ts';
+import { readOwnReaderKey } from '../../daemon/access/own-reader.ts';
 import { DIVERGED_MARK } from '../../daemon/app/agreement.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
-import { isCertified, readCertified } from '../../daemon/app/certified.ts';
+import { isCertified, readCertifiedState } from '../../daemon/app/certified.ts';
 import { checkChainBinding } from '../../daemon/app/chain-binding.ts';
-import { blockHashIn } from '../../daemon/app/executor.ts';
-import { recordFailure, recordLack } from '../../daemon/app/healing/scrub.ts';
-import { type AppHost, factsOf, type StartOptions } from '../../daemon/app/host.ts';
+import { readBlockHash } from '../../daemon/app/executor.ts';
+import { checkMissingOutcomes, maybeRecordStateDamage } from '../../daemon/app/healing/scrub.ts';
+import { type AppHost, chainFactsOf, type StartOptions } from '../../daemon/app/host.ts';
 import { readEpochNote } from '../../daemon/app/pauses.ts';
-import { decodeAs } from '../../daemon/app/peers.ts';
-import { batchesOf, type OwnOffer, ownOfferSchema, type ReadBatch } from '../../daemon/app/saved-state.ts';
-import { chunksOf, download } from '../../daemon/app/snapshots.ts';
+import { decodeJsonAs } from '../../daemon/app/peers.ts';
+import { type OwnOffer, outcomeBatchReader, ownOfferSchema, type ReadBatch } from '../../daemon/app/saved-state.ts';
+import { downloadSnapshot, streamChunks } from '../../daemon/app/snapshots.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
-import { Nodes } from '../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../daemon/nodes/nodes.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import { reasonOf, StorageError } from '../../storage/errors.ts';
+import { errorMessageOf, StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { localUrl } from '../shared/network.ts';
-import { note } from '../shared/output.ts';
-import { type OwnFiles, withOwnLog } from '../shared/own-keys.ts';
-import { epochsOf } from '../shared/votes.ts';
+import { printNotice } from '../shared/output.ts';
+import { type NodeFiles, withNodeLog } from '../shared/own-keys.ts';
+import { loadNodeEpochs } from '../shared/votes.ts';
 
 /** An application that starts, or a quorum that is slow to sign, gets this long. */
-const PATIENCE_MS = 15_000;
+const SNAPSHOT_WAIT_MS = 15_000;
 const RETRY_MS = 1_000;
 /** The node limits the time of an export itself. */
 const ANSWER_MS_MAX = 86_400_000;
 
-/** The chunks and the batches are readable until `use` returns. */
-export type UseState<Result> = (
+/** The chunks and the batches are readable until `consumeSnapshot` returns. */
+export type SnapshotConsumer<Result> = (
   offer: OwnOffer | 'unavailable',
   chunks?: AsyncIterable<Bytes>,
   readBatch?: ReadBatch,
 ) => Promise<Result>;
 
-export const startOptionsOf = ({ config, genesis }: Pick<OwnFiles, 'config' | 'genesis'>): StartOptions => ({
-  chain: factsOf(genesis),
+export const appStartOptionsOf = ({ config, genesis }: Pick<NodeFiles, 'config' | 'genesis'>): StartOptions => ({
+  chain: chainFactsOf(genesis),
   callMsMax: config.limits.appCallMsMax,
 });
 
-/** Calls `use` once. The log keeps the blocks above the snapshot until a little after that call. */
-export async function withState<Result>(files: OwnFiles, host: AppHost, use: UseState<Result>): Promise<Result> {
-  for (const deadline = performance.now() + PATIENCE_MS; ; await pause(RETRY_MS)) {
-    const isLate = () => performance.now() > deadline;
-    const done = (await ofRunning(files, use, isLate)) ?? (await ofStopped(files, host, use));
+/** Calls `consumeSnapshot` once. The log keeps the blocks above the snapshot until a little after that call. */
+export async function withAppSnapshot<Result>(
+  files: NodeFiles,
+  host: AppHost,
+  consumeSnapshot: SnapshotConsumer<Result>,
+): Promise<Result> {
+  for (const deadline = performance.now() + SNAPSHOT_WAIT_MS; ; await pause(RETRY_MS)) {
+    const isPastDeadline = () => performance.now() > deadline;
+    const done =
+      (await trySnapshotRunningNode(files, consumeSnapshot, isPastDeadline)) ??
+      (await trySnapshotStoppedNode(files, host, consumeSnapshot));
     if (done !== null) return done.result;
-    if (isLate()) return use('unavailable');
+    if (isPastDeadline()) return consumeSnapshot('unavailable');
   }
 }
 
 /** Returns null if the node gives no snapshot now, or may soon give a certified one. */
-async function ofRunning<Result>(files: OwnFiles, use: UseState<Result>, isLate: () => boolean) {
+async function trySnapshotRunningNode<Result>(
+  files: NodeFiles,
+  consumeSnapshot: SnapshotConsumer<Result>,
+  isPastDeadline: () => boolean,
+) {
   const { config } = files;
-  const key = ownReaderKey(config);
+  const key = readOwnReaderKey(config);
   if (key === null) return null;
 
-  const nodes = new Nodes({ epochs: epochsOf(files), key: () => key, answerMs: ANSWER_MS_MAX });
-  return nodes.visit({ name: config.member, url: localUrl(config) }, async ({ askApp: ask }) => {
-    const offer = decodeAs(ownOfferSchema, await ask('snapshot', 0));
-    if (typeof offer === 'string') return { result: await use(offer) };
-    const isAcceptable = offer !== null && (isCertified(offer, epochsOf(files)) || isLate());
+  const nodes = new RemoteNodes({ epochs: loadNodeEpochs(files), key: () => key, answerMs: ANSWER_MS_MAX });
+  return nodes.withConnection({ name: config.member, url: localUrl(config) }, async ({ askApp: ask }) => {
+    const offer = decodeJsonAs(ownOfferSchema, await ask('snapshot', 0));
+    if (typeof offer === 'string') return { result: await consumeSnapshot(offer) };
+    const isAcceptable = offer !== null && (isCertified(offer, loadNodeEpochs(files)) || isPastDeadline());
     if (!isAcceptable) return null;
-    return { result: await use(offer, download(ask, offer), (end) => ask('outcomes', end)) };
+    return { result: await consumeSnapshot(offer, downloadSnapshot(ask, offer), (end) => ask('outcomes', end)) };
   });
 }
 
 /** Returns null if the node runs. The lock of the log keeps it from starting meanwhile. */
-async function ofStopped<Result>(files: OwnFiles, host: AppHost, use: UseState<Result>) {
+async function trySnapshotStoppedNode<Result>(
+  files: NodeFiles,
+  host: AppHost,
+  consumeSnapshot: SnapshotConsumer<Result>,
+) {
   const damage = new DamageRecord(files.config.dataDir);
-  const unavailable = async (error: unknown) => {
-    await recordFailure(damage, error);
-    note(printable(reasonOf(error)));
+  const onAppFailure = async (error: unknown) => {
+    await maybeRecordStateDamage(damage, error);
+    printNotice(printable(errorMessageOf(error)));
     return 'unavailable' as const;
   };
 
-  return withOwnLog(files, null, async ({ log }) => {
-    const app = await host.start('state', startOptionsOf(files)).catch(unavailable);
-    if (app === 'unavailable') return { result: await use(app) };
+  return withNodeLog(files, null, async ({ log }) => {
+    const app = await host.start('state', appStartOptionsOf(files)).catch(onAppFailure);
+    if (app === 'unavailable') return { result: await consumeSnapshot(app) };
 
     try {
-      const offer = await offerOf(app, files, host, log).catch(unavailable);
-      if (typeof offer === 'string') return { result: await use(offer) };
+      const offer = await takeSnapshotOffer(app, files, host, log).catch(onAppFailure);
+      if (typeof offer === 'string') return { result: await consumeSnapshot(offer) };
       const snapshot = { ...app.position, chunks: offer.chunks };
       return {
-        result: await use(
+        result: await consumeSnapshot(
           offer,
-          chunksOf(offer, (index) => app.chunk(snapshot, index)),
-          batchesOf(app),
+          streamChunks(offer, (index) => app.readChunk(snapshot, index)),
+          outcomeBatchReader(app),
         ),
       };
     } finally {
-      await recordLack(damage, app).catch((error) => recordFailure(damage, error));
+      await checkMissingOutcomes(damage, app).catch((error) => maybeRecordStateDamage(damage, error));
       await app.close();
     }
   }).catch((error) => {
@@ -113,19 +127,19 @@ async function ofStopped<Result>(files: OwnFiles, host: AppHost, use: UseState<R
   });
 }
 
-async function offerOf(app: AppProcess, files: OwnFiles, host: AppHost, log: LogStore): Promise<OwnOffer> {
+async function takeSnapshotOffer(app: AppProcess, files: NodeFiles, host: AppHost, log: LogStore): Promise<OwnOffer> {
   const { height } = app.position;
   const hash = toHex(app.position.hash);
   if (!app.has.snapshots) return 'no-snapshots';
   if (height === 0) return 'empty';
 
-  await checkChainBinding(host, app, { chainId: files.genesis.chainId, hashAt: (at) => blockHashIn(log, at) });
-  const block = await blockHashIn(log, height);
+  await checkChainBinding(host, app, { chainId: files.genesis.chainId, hashAt: (at) => readBlockHash(log, at) });
+  const block = await readBlockHash(log, height);
   if (block === undefined) throw new Error(`the state is at height ${height}, which the log lacks`);
 
-  const record = readCertified(files.config.dataDir);
-  const epoch = (await readEpochNote(host)) ?? epochsOf(files).last.epoch;
+  const record = readCertifiedState(files.config.dataDir);
+  const epoch = (await readEpochNote(host)) ?? loadNodeEpochs(files).last.epoch;
   const known = record?.blockHash === toHex(block) ? record : { hash, epoch, statements: [] };
   if (known.hash !== hash || (await host.readNote(DIVERGED_MARK)) !== null) return 'diverged';
-  return { ...known, height, blockHash: toHex(block), chunks: (await app.take()).chunks };
+  return { ...known, height, blockHash: toHex(block), chunks: (await app.takeSnapshot()).chunks };
 }

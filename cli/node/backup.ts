@@ -37,64 +37,64 @@ import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { withLastApp } from '../../daemon/access/own-reader.ts';
-import { Tokens } from '../../daemon/access/tokens.ts';
-import { CERTIFIED_FILE, isCertified, recordProblem } from '../../daemon/app/certified.ts';
-import { appHostOf } from '../../daemon/app/create-host.ts';
+import { withLastStartedApp } from '../../daemon/access/own-reader.ts';
+import { TokenStore } from '../../daemon/access/tokens.ts';
+import { CERTIFIED_FILE, findSigningRecordProblem, isCertified } from '../../daemon/app/certified.ts';
+import { createAppHost } from '../../daemon/app/create-host.ts';
 import { hasApp } from '../../daemon/app/host.ts';
 import type { OwnOffer } from '../../daemon/app/saved-state.ts';
-import { writeSaved } from '../../daemon/app/saved-state.ts';
+import { writeSavedState } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
 import { describeDamage } from '../../daemon/inspect/why/damage.ts';
-import { spaceOf } from '../../daemon/node/disk.ts';
-import { hasRun } from '../../daemon/node/node-keys.ts';
-import { driverOf } from '../../daemon/own-files.ts';
+import { readDiskSpace } from '../../daemon/node/disk.ts';
+import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
+import { driverNameOf } from '../../daemon/own-files.ts';
 import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
-import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
+import { createQuarantinedSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
-import { epochOf } from '../../protocol/engine/begin-epoch.ts';
-import { describeStorageDamage, isDamage, reasonOf, type StorageError } from '../../storage/errors.ts';
-import { contentOf, fillFolder } from '../../storage/files.ts';
-import { writeNote } from '../../storage/segments/catalog.ts';
+import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
+import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
+import { describeStorageDamage, errorMessageOf, isDamage, type StorageError } from '../../storage/errors.ts';
+import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
+import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { nodeArgument, readNode } from '../shared/network.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { nodeArgument, readNodeConfig } from '../shared/network.ts';
 import {
   CLIENT_KEY_FILE,
   CONFIG_FILE,
   DATA_DIRECTORY,
   GENESIS_FILE,
   REPLICA_KEY_FILE,
-  refuseToOverwrite,
+  requireEmptyDirectory,
   SCHEMA_FILE,
-  writeSchema,
+  writeConfigSchema,
 } from '../shared/network-files.ts';
-import { type OptionsOf, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { type OwnFiles, ownFilesOf, withCheckedLog } from '../shared/own-keys.ts';
-import { becomeUserOf } from '../shared/owner.ts';
-import { epochsOf, votesProblem } from '../shared/votes.ts';
+import { integerParser, type OptionsOf } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import { loadNodeFiles, type NodeFiles, withCheckedLog } from '../shared/own-keys.ts';
+import { dropRootToNodeUser } from '../shared/owner.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
 import { checkBackupFolder, checkSnapshot } from './backup-check.ts';
 import {
   describeBlocks,
   describeOutcomes,
-  newestIn,
-  numberedIn,
+  findNewestBackup,
+  listNumberedBackups,
   readManifest,
   STATE_FOLDER,
   writeManifest,
 } from './backup-folder.ts';
 import { pinLog } from './backup-log.ts';
-import { copySegments, type PreviousBackup, removeUnused } from './backup-segments.ts';
-import { type UseState, withState } from './backup-state.ts';
-import { noteBackup } from './doctor/backup.ts';
+import { copySegments, type PreviousBackup, removeUnusedSegments } from './backup-segments.ts';
+import { type SnapshotConsumer, withAppSnapshot } from './backup-state.ts';
+import { recordBackup } from './doctor/backup.ts';
 
 /** The file's name in a backup. */
 const NEXT_KEY_FILE = 'next.key';
@@ -122,7 +122,7 @@ const define = () =>
       '--keep <n>',
       'rotate backups: write a new numbered backup below --out, and delete all but the newest n; old blocks are ' +
         'hard links to the previous backup (an incremental backup); implies --with-log',
-      wholeNumber(1, 10_000),
+      integerParser(1, 10_000),
     )
     .option(
       '--check [backup]',
@@ -151,80 +151,80 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const backupCommand = () => define().action(backup);
+export const backupCommand = () => define().action(runBackup);
 
 /**
  * [REC-7] Writes a backup whose sign-states are in quarantine, or only checks an existing backup. [REC-11] Warns if
  * restoring the backup now would leave the network without a quorum.
  */
-async function backup(node: string | undefined, options: Options): Promise<void> {
+async function runBackup(node: string | undefined, options: Options): Promise<void> {
   const { out, keep, check, appSocket } = options;
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
 
   const isCheckOnly = typeof check === 'string' && (out ?? keep ?? node) === undefined;
   if (isCheckOnly) {
-    const from = newestIn(check);
+    const from = findNewestBackup(check);
     return writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket })}`);
   }
 
   if (out === undefined || typeof check === 'string' || appSocket !== undefined)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
 
-  becomeUserOf(readNode(node), resolve(out));
-  const own = await ownFilesOf(node);
-  const files = { ...own, config: withLastApp(own.config) };
+  dropRootToNodeUser(readNodeConfig(node), resolve(out));
+  const own = await loadNodeFiles(node);
+  const files = { ...own, config: withLastStartedApp(own.config) };
   const { config } = files;
-  if (withLog && !hasRun(config))
-    throw new Complaint({
+  if (withLog && !hasNodeEverRun(config))
+    throw new CommandError({
       code: 'no-log',
       sentence: `${config.logDir} holds no log`,
       remedy: 'Start the node first, or leave out --with-log.',
     });
 
-  const directory = keep === undefined ? out : rotate(out, keep, files);
-  const previous = keep === undefined ? null : findPrevious(out, files);
-  await refuseToOverwrite(resolve(directory));
+  const directory = keep === undefined ? out : rotateBackups(out, keep, files);
+  const previous = keep === undefined ? null : findPreviousBackup(out, files);
+  await requireEmptyDirectory(resolve(directory));
   let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
 
   const damage = new DamageRecord(config.dataDir);
-  const unsound = recordProblem(config.dataDir);
-  if (unsound !== undefined) await damage.found('signed-states', unsound);
-  for (const each of damage.all) if (!each.isHealed) note(`${describeDamage(each, config.member)} [damaged]`);
+  const unsound = findSigningRecordProblem(config.dataDir);
+  if (unsound !== undefined) await damage.recordDamage('signed-states', unsound);
+  for (const each of damage.all) if (!each.isHealed) printNotice(`${describeDamage(each, config.member)} [damaged]`);
 
-  await fillFolder(resolve(directory), async (draft) => {
-    content = (await copyNode(files, draft, withLog, previous)) ?? content;
+  await fillFolderAtomically(resolve(directory), async (draft) => {
+    content = (await copyNodeFiles(files, draft, withLog, previous)) ?? content;
     await (check === true ? checkBackupFolder(draft, { isNew: true }) : checkSnapshot(files, draft));
   }).catch(async (error) => {
     // A running node notices the recorded damage, and checks its own log at once.
-    if (isDamage(error)) await reportToNode(config, damage, error);
+    if (isDamage(error)) await recordLogDamage(config, damage, error);
     throw error;
   });
-  if (keep !== undefined) rotate(out, keep, files);
+  if (keep !== undefined) rotateBackups(out, keep, files);
 
   await writeLine(
     `${directory}: ${config.member}, ${content}, in quarantine${check === true ? '; it would restore' : ''}`,
   );
 
   try {
-    noteBackup(config, withLog);
+    recordBackup(config, withLog);
   } catch {
-    note(`the backup is complete, but \`synod doctor\` will not know: ${config.dataDir} is not writable`);
+    printNotice(`the backup is complete, but \`synod doctor\` will not know: ${config.dataDir} is not writable`);
   }
 
-  const problem = await votesProblem(files);
-  if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);
+  const problem = await findQuorumLossError(files);
+  if (problem !== null) printNotice(`do not restore it now: ${problem.message} [${problem.code}]`);
 }
 
 /** Records the damage of the node's log, and names the segment that the node must check. */
-async function reportToNode({ logDir }: NodeConfig, damage: DamageRecord, error: StorageError): Promise<void> {
+async function recordLogDamage({ logDir }: NodeConfig, damage: DamageRecord, error: StorageError): Promise<void> {
   for (const file of parseFileNames([String(error.fields.file)]))
-    await writeNote(segmentFolderOf(logDir), fileNameOf(file, 'damaged')).catch(() => undefined);
-  await damage.found('log', describeStorageDamage(error));
+    await createMarkerFile(segmentFolderOf(logDir), fileNameOf(file, 'damaged')).catch(() => undefined);
+  await damage.recordDamage('log', describeStorageDamage(error));
 }
 
 /** Returns this member's newest numbered backup that lists its segments, or null. */
-function findPrevious(out: string, { config, genesis }: OwnFiles): PreviousBackup | null {
-  for (const backup of numberedIn(out).reverse()) {
+function findPreviousBackup(out: string, { config, genesis }: NodeFiles): PreviousBackup | null {
+  for (const backup of listNumberedBackups(out).reverse()) {
     const data = join(backup, DATA_DIRECTORY);
     const { member, chainId, segments } = readManifest(data) ?? {};
     const isOwn = member === config.member && chainId === toHex(genesis.chainId);
@@ -234,10 +234,10 @@ function findPrevious(out: string, { config, genesis }: OwnFiles): PreviousBacku
 }
 
 /** Deletes this member's numbered backups but the newest `keep`, and returns the folder for the next one. */
-function rotate(out: string, keep: number, { config, genesis }: OwnFiles): string {
-  const all = numberedIn(out);
+function rotateBackups(out: string, keep: number, { config, genesis }: NodeFiles): string {
+  const all = listNumberedBackups(out);
   // A killed command may have left an empty folder, which must not count as a backup.
-  const complete = all.slice(0, all.indexOf(newestIn(out)) + 1);
+  const complete = all.slice(0, all.indexOf(findNewestBackup(out)) + 1);
   const isOwn = (each: string) => {
     const manifest = readManifest(join(each, DATA_DIRECTORY));
     return manifest === null || (manifest.member === config.member && manifest.chainId === toHex(genesis.chainId));
@@ -249,8 +249,8 @@ function rotate(out: string, keep: number, { config, genesis }: OwnFiles): strin
 }
 
 /** Returns what the backup holds of the log and the state, in words. Null without a log. */
-async function copyNode(
-  files: OwnFiles,
+async function copyNodeFiles(
+  files: NodeFiles,
   draft: string,
   withLog: boolean,
   previous: PreviousBackup | null,
@@ -260,28 +260,32 @@ async function copyNode(
   const data = dataPaths(folder);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
 
-  const history = withLog ? await copyHistory(files, folder, previous) : null;
+  const history = withLog ? await copyLogAndAppState(files, folder, previous) : null;
 
   copyFileSync(config.genesis, join(draft, GENESIS_FILE));
   const recoveries = recoveriesFile(config.genesis);
   if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
-  if (history === null) copyRecords(config, folder);
+  if (history === null) copyProofFiles(config, folder);
 
   for (const { path, signState, owner } of keys) {
     const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
     copyFileSync(path, copy);
     chmodSync(copy, 0o600);
-    await createQuarantined(signState === config.signState ? data.signState : `${copy}.sign-state`, owner, asEpoch(0));
+    await createQuarantinedSignState(
+      signState === config.signState ? data.signState : `${copy}.sign-state`,
+      owner,
+      asEpoch(0),
+    );
   }
 
   // Copy a founder's client key too, because it may hold a grant.
   const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
   if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
 
-  writeSchema(draft);
-  writeFileSync(join(draft, CONFIG_FILE), configOf(config));
+  writeConfigSchema(draft);
+  writeFileSync(join(draft, CONFIG_FILE), encodeBackupConfig(config));
   copyEvidence(config, data.evidenceDir);
-  await copyRevocations(new Tokens(config.dataDir), new Tokens(folder));
+  await copyRevocations(new TokenStore(config.dataDir), new TokenStore(folder));
 
   const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE].map((name) => `../${name}`);
   const manifest = {
@@ -298,53 +302,57 @@ async function copyNode(
  * Copies the epoch proofs and the record of certified states. Without the proofs, a member of a later epoch would not
  * know that it is a member.
  */
-function copyRecords({ dataDir }: NodeConfig, to: string, names = ['epochs', CERTIFIED_FILE]): void {
+function copyProofFiles({ dataDir }: NodeConfig, to: string, names = ['epochs', CERTIFIED_FILE]): void {
   for (const name of names) if (existsSync(join(dataDir, name))) copyFileSync(join(dataDir, name), join(to, name));
 }
 
 /** Copies the state, and the log of the moment after it. Refuses if the two cannot rebuild the ledger. */
-async function copyHistory(files: OwnFiles, folder: string, previous: PreviousBackup | null) {
+async function copyLogAndAppState(files: NodeFiles, folder: string, previous: PreviousBackup | null) {
   const { config, genesis } = files;
   const { logDir, epochsFile } = dataPaths(folder);
-  const copy = async (...[offer, chunks, readBatch]: Parameters<UseState<unknown>>) => {
-    copyRecords(config, folder);
+  const copySnapshotAndLog = async (...[offer, chunks, readBatch]: Parameters<SnapshotConsumer<unknown>>) => {
+    copyProofFiles(config, folder);
     const pinned = await pinLog(config.logDir);
     try {
-      const roomFor = (bytes: number) => demandRoom(config, folder, pinned.bytes + bytes);
-      await roomFor(0);
+      const requireRoomBesideLog = (bytes: number) => requireFreeSpace(config, folder, pinned.bytes + bytes);
+      await requireRoomBesideLog(0);
       if (typeof offer !== 'string' && chunks !== undefined)
-        offer = await writeSaved(join(folder, STATE_FOLDER), offer, chunks, readBatch, roomFor).catch((error) => {
-          throw 'syscall' in error || error instanceof Complaint
-            ? error
-            : withoutState(
-                printable(reasonOf(error)),
-                'Run the command again, when the node has healed any damage that `synod why` names.',
-              );
-        });
+        offer = await writeSavedState(join(folder, STATE_FOLDER), offer, chunks, readBatch, requireRoomBesideLog).catch(
+          (error) => {
+            throw 'syscall' in error || error instanceof CommandError
+              ? error
+              : missingStateError(
+                  printable(errorMessageOf(error)),
+                  'Run the command again, when the node has healed any damage that `synod why` names.',
+                );
+          },
+        );
 
       await pinned.copyTo(logDir);
     } finally {
       pinned.close();
     }
 
-    const requireRoom = (bytes: number) => demandRoom(config, folder, bytes);
+    const requireRoom = (bytes: number) => requireFreeSpace(config, folder, bytes);
     const names = pinned.segmentNames;
     return { offer, segments: await copySegments({ nodeLogDir: config.logDir, logDir, names, previous, requireRoom }) };
   };
 
-  const host = appHostOf(config);
-  const { offer, segments } = await (host === null ? copy('empty') : withState(files, host, copy));
+  const host = createAppHost(config);
+  const { offer, segments } = await (host === null
+    ? copySnapshotAndLog('empty')
+    : withAppSnapshot(files, host, copySnapshotAndLog));
 
   const { sealed, ...log } = await withCheckedLog(
     { genesis, config: { ...config, logDir } },
     null,
     async ({ log, recovered }) => {
       const known = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.epoch;
-      if (known < epochOf(native.sha256, genesis, recovered).epoch) copyRecords(config, folder, ['epochs']);
+      if (known < epochOfLog(native.sha256, genesis, recovered).epoch) copyProofFiles(config, folder, ['epochs']);
 
       const last = await log.readDecided(log.head);
       return {
-        from: contiguousFrom(log),
+        from: lowestContiguousHeight(log),
         to: log.head,
         time: (last && decodeHeader(last.bytes.header)?.time) ?? null,
         gaps: [...log.gaps],
@@ -354,16 +362,18 @@ async function copyHistory(files: OwnFiles, folder: string, previous: PreviousBa
     segments.copied,
   );
 
-  if (host === null && contentOf(join(config.dataDir, 'app')).length > 0)
-    note(`the application's state is left out: ${config.file} names no application, and the last start had none`);
+  if (host === null && listFolderContent(join(config.dataDir, 'app')).length > 0)
+    printNotice(
+      `the application's state is left out: ${config.file} names no application, and the last start had none`,
+    );
   return {
     log,
-    segments: { files: removeUnused(logDir, segments.files, sealed), recheckFrom: segments.recheckFrom },
-    state: host === null ? '' : describeState(offer, log.from, files),
+    segments: { files: removeUnusedSegments(logDir, segments.files, sealed), recheckFrom: segments.recheckFrom },
+    state: host === null ? '' : describeStateOrThrow(offer, log.from, files),
   };
 }
 
-const lacks = {
+const missingStateReasons = {
   'no-snapshots': [
     'it has neither snapshots nor an export',
     'Give it `export` and `import`, or set `pruneWithoutSnapshots`.',
@@ -377,23 +387,23 @@ const lacks = {
  * Returns the words for the state in the backup. Throws if the backup could not rebuild the application. `first` is
  * the first block of the copied log.
  */
-function describeState(offer: OwnOffer | 'unavailable', first: number, files: OwnFiles): string {
+function describeStateOrThrow(offer: OwnOffer | 'unavailable', first: number, files: NodeFiles): string {
   if (typeof offer !== 'string') {
     if (offer.height + 1 < first)
-      throw withoutState('the log has dropped the blocks above it', 'Run the command again.');
-    const isProven = isCertified(offer, epochsOf(files));
+      throw missingStateError('the log has dropped the blocks above it', 'Run the command again.');
+    const isProven = isCertified(offer, loadNodeEpochs(files));
     return ` and the application's ${isProven ? 'certified' : 'uncertified'} state at height ${offer.height}${describeOutcomes(offer)}`;
   }
 
-  const [problem, remedy] = lacks[offer];
+  const [problem, remedy] = missingStateReasons[offer];
   if (first <= 1) return `, from which the application builds its state again (${problem})`;
   if (offer === 'no-snapshots' && files.config.pruneWithoutSnapshots === true)
     return ", but WITHOUT the application's state (`pruneWithoutSnapshots`)";
-  throw withoutState(`the log begins at block ${first}, and ${problem}`, remedy);
+  throw missingStateError(`the log begins at block ${first}, and ${problem}`, remedy);
 }
 
-const withoutState = (problem: string, remedy: string): Complaint =>
-  new Complaint({
+const missingStateError = (problem: string, remedy: string): CommandError =>
+  new CommandError({
     code: 'backup-without-state',
     sentence: `no backup, because it could not restore the application: ${problem}`,
     remedy,
@@ -402,10 +412,10 @@ const withoutState = (problem: string, remedy: string): Complaint =>
 /**
  * Throws if the backup is on the node's own volume, and `bytes` more would leave less than twice the node's reserve.
  */
-export async function demandRoom(config: NodeConfig, folder: string, bytes: number): Promise<void> {
-  const { free, reserve } = await spaceOf(config);
+export async function requireFreeSpace(config: NodeConfig, folder: string, bytes: number): Promise<void> {
+  const { free, reserve } = await readDiskSpace(config);
   if (statSync(folder).dev === statSync(config.dataDir).dev && free - bytes < 2 * reserve)
-    throw new Complaint({
+    throw new CommandError({
       code: 'backup-no-room',
       sentence: `the backup takes at least ${Math.ceil(bytes / 2 ** 20)} MiB more, which would leave the node's volume nearly full`,
       remedy: 'Give an --out on another volume, or a lower --keep.',
@@ -413,19 +423,19 @@ export async function demandRoom(config: NodeConfig, folder: string, bytes: numb
 }
 
 /** Returns the original config, with the paths of copied files changed to the copies. */
-function configOf({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): string {
+function encodeBackupConfig({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): string {
   const document: NodeConfigDocument = JSON.parse(readTextFile(file));
   const $schema = `./${SCHEMA_FILE}`;
   const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
-  const application = { app: driverOf(app) ?? app, appOptions, appSocket };
+  const application = { app: driverNameOf(app) ?? app, appOptions, appSocket };
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, ...application };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
   return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
 }
 
-async function copyRevocations(own: Tokens, saved: Tokens): Promise<void> {
+async function copyRevocations(own: TokenStore, saved: TokenStore): Promise<void> {
   await saved.addRevoked(own.export().revoked);
-  if (own.areLost || own.names().length > 0) await saved.markLost();
+  if (own.areLost || own.listNames().length > 0) await saved.markLost();
 }
 
 /** Copies the complete evidence files. Each piece has its own file, so the replica may write more meanwhile. */

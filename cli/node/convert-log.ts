@@ -8,10 +8,10 @@ import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { type ConversionProgress, convertLog } from '../../storage/convert.ts';
 import type { Backend } from '../../storage/engine-location.ts';
-import { Complaint } from '../shared/errors.ts';
-import { announceDefault, nodeArgument } from '../shared/network.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
+import { CommandError } from '../shared/errors.ts';
+import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import { loadNodeFiles, withSignStateLocks } from '../shared/own-keys.ts';
 
 /** The time between two lines about the same phase. */
 const PROGRESS_MS = 2_000;
@@ -44,21 +44,21 @@ Examples:
   $ synod node convert-log net/node-3
   $ synod node convert-log net/node-3 --to rocksdb`,
     )
-    .action(convert);
+    .action(convertNodeLog);
 }
 
-async function convert(node: string | undefined, { to }: { readonly to: Backend }): Promise<void> {
-  const { config, genesis, keys } = await ownFilesOf(node);
-  announceDefault({ network: node });
+async function convertNodeLog(node: string | undefined, { to }: { readonly to: Backend }): Promise<void> {
+  const { config, genesis, keys } = await loadNodeFiles(node);
+  announceDefaultTarget({ network: node });
 
   const { logDir } = config;
   // An observer may have no sign-state. Then no backup copies its log either.
   const guarded = keys.filter(({ signState }) => existsSync(signState));
-  const from = await whileLocked(guarded, () =>
-    convertLog(logDir, { to, sha256: native.sha256, chainId: genesis.chainId, progress: progressPrinter() }),
+  const from = await withSignStateLocks(guarded, () =>
+    convertLog(logDir, { to, sha256: native.sha256, chainId: genesis.chainId, progress: createProgressPrinter() }),
   );
   if (from === undefined)
-    throw new Complaint({
+    throw new CommandError({
       code: 'no-log',
       sentence: `there is no log in ${logDir}`,
       remedy: 'Check dataDir, and that its volume is mounted. A node that has never run needs no conversion.',
@@ -67,13 +67,13 @@ async function convert(node: string | undefined, { to }: { readonly to: Backend 
   await writeLine(`${logDir}: ${from === to ? `already uses ${to}` : `converted from ${from} to ${to}`}`);
 }
 
-function progressPrinter(): (progress: ConversionProgress) => void {
+function createProgressPrinter(): (progress: ConversionProgress) => void {
   let last = { phase: '', at: 0 };
   return (progress) => {
     const { phase } = progress;
     if (phase === last.phase && performance.now() - last.at < PROGRESS_MS) return;
     last = { phase, at: performance.now() };
-    note(
+    printNotice(
       'records' in progress
         ? `${phase}: ${progress.records} records, ${(progress.bytes / 2 ** 20).toFixed(1)} MiB so far`
         : phase,

@@ -7,30 +7,30 @@
 import { Command } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { loadGenesis } from '../../daemon/config.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { READER_KEY_HELP } from '../shared/clients.ts';
-import { tryRunning } from '../shared/driver-trial.ts';
+import { testSwitchableDriverSettings } from '../shared/driver-trial.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
-import { EXIT, orComplain } from '../shared/errors.ts';
-import { findNode, nodeArgument } from '../shared/network.ts';
+import { EXIT, unwrapOrThrow } from '../shared/errors.ts';
+import { loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { paletteFor, table, writeLine } from '../shared/output.ts';
+import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
 import { checkRunningEpoch, checkStoredEpoch, findForgedProof } from './doctor/epochs.ts';
-import { attempt, type DoctorFinding } from './doctor/finding.ts';
+import { type DoctorFinding, runCheck } from './doctor/finding.ts';
 import {
-  checkFamily,
-  checkModes,
+  checkAddressFamily,
+  checkDiskSpace,
+  checkFilePermissions,
+  checkFsyncTimes,
   checkOpenFiles,
   checkPorts,
   checkRetention,
-  checkSpace,
-  checkSync,
   isPortTaken,
-  measureSync,
+  measureFsyncTimes,
 } from './doctor/host.ts';
 import { checkAccess, checkCertificate } from './doctor/http.ts';
-import { askMembers, checkClock, checkPeers, checkService, checkVersions } from './doctor/peers.ts';
+import { checkClock, checkPeers, checkService, checkVersions, surveyMembers } from './doctor/peers.ts';
 
 const define = () =>
   new Command('doctor')
@@ -59,49 +59,52 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const doctorCommand = () => define().action(doctor);
+export const doctorCommand = () => define().action(runDoctor);
 
-const failed = (error: unknown) => ({ found: reasonOf(error), remedy: 'see docs/reference/drivers.md' });
+const failedTrialResult = (error: unknown) => ({
+  found: errorMessageOf(error),
+  remedy: 'see docs/reference/drivers.md',
+});
 
 /** Runs all checks and prints their results. */
-async function doctor(node: string | undefined, { timeout, key, json }: Options) {
-  const config = findNode(node);
-  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+async function runDoctor(node: string | undefined, { timeout, key, json }: Options) {
+  const config = loadNodeConfigAsOwner(node);
+  const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
   const { member } = config;
   // The other checks need the members of the last epoch, and a forged epoch names none that count.
   const forged = await findForgedProof(config, genesis);
-  if (forged !== null) return print({ member, checks: [{ check: 'epoch', ...forged }] }, json);
+  if (forged !== null) return printReport({ member, checks: [{ check: 'epoch', ...forged }] }, json);
 
   const epochs = loadEpochs(genesis, ownEpochsFile(config));
-  const { isRunning, peers, overview } = await askMembers(config, key, timeout);
+  const { isRunning, peers, overview } = await surveyMembers(config, key, timeout);
   const { parameters, members } = epochs.last;
   const address = members.find(({ name }) => name === config.member)?.address;
 
   const checks = [
-    await attempt('service', () => checkService(overview, isRunning)),
-    await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
-    await attempt('disk-sync', () => checkSync(measureSync(config.dataDir), parameters.viewTimeoutMs)),
-    await attempt('disk-space', () => checkSpace(config)),
-    await attempt('retention', () => checkRetention(config)),
-    await attempt('open-files', () => checkOpenFiles(config, members.length)),
-    await attempt('ports', async () => (await checkFamily(config, address)) ?? checkPorts(config, isRunning)),
-    await attempt('peers', () => checkPeers(peers, epochs.last, isRunning)),
-    await attempt('file-modes', () => checkModes(config)),
-    await attempt('versions', () => checkVersions(peers)),
-    await attempt('backup', () => checkBackup(config, epochs.last.epoch, Date.now())),
+    await runCheck('service', () => checkService(overview, isRunning)),
+    await runCheck('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
+    await runCheck('disk-sync', () => checkFsyncTimes(measureFsyncTimes(config.dataDir), parameters.viewTimeoutMs)),
+    await runCheck('disk-space', () => checkDiskSpace(config)),
+    await runCheck('retention', () => checkRetention(config)),
+    await runCheck('open-files', () => checkOpenFiles(config, members.length)),
+    await runCheck('ports', async () => (await checkAddressFamily(config, address)) ?? checkPorts(config, isRunning)),
+    await runCheck('peers', () => checkPeers(peers, epochs.last, isRunning)),
+    await runCheck('file-modes', () => checkFilePermissions(config)),
+    await runCheck('versions', () => checkVersions(peers)),
+    await runCheck('backup', () => checkBackup(config, epochs.last.epoch, Date.now())),
   ];
 
-  if (overview.chain.access === 'permissioned') checks.push(await attempt('access', () => checkAccess(config)));
+  if (overview.chain.access === 'permissioned') checks.push(await runCheck('access', () => checkAccess(config)));
   const tls = config.http?.tls;
-  if (tls) checks.push(await attempt('tls', () => checkCertificate(tls, Date.now())));
-  const tried = await tryRunning(epochs.last.app, config.appOptions).catch(failed);
+  if (tls) checks.push(await runCheck('tls', () => checkCertificate(tls, Date.now())));
+  const tried = await testSwitchableDriverSettings(epochs.last.app, config.appOptions).catch(failedTrialResult);
   if (tried) checks.push({ check: 'worst-block', result: tried.remedy === null ? 'ok' : 'warn', ...tried });
 
   // This check comes last, because it may give up root's rights.
   const mayRun = isRunning || (await isPortTaken(config));
   const checkEpoch = () => (mayRun ? checkRunningEpoch(config, genesis, timeout) : checkStoredEpoch(config, genesis));
-  checks.push(await attempt('epoch', checkEpoch));
-  return print({ member, running: isRunning, checks }, json);
+  checks.push(await runCheck('epoch', checkEpoch));
+  return printReport({ member, running: isRunning, checks }, json);
 }
 
 interface Report {
@@ -112,7 +115,7 @@ interface Report {
 }
 
 /** Prints the results. Sets exit code 1 if a check has failed. */
-async function print(report: Report, json = false): Promise<void> {
+async function printReport(report: Report, json = false): Promise<void> {
   const { checks } = report;
   if (checks.some(({ result }) => result === 'fail')) process.exitCode = EXIT.failure;
   if (json) return writeLine(JSON.stringify(report));
@@ -122,6 +125,6 @@ async function print(report: Report, json = false): Promise<void> {
     [check, result, found],
     ...(remedy === null ? [] : [['', '', `do: ${remedy}`]]),
   ]);
-  for (const line of table([['check', 'result', 'found'], ...rows]))
+  for (const line of formatTable([['check', 'result', 'found'], ...rows]))
     await writeLine(line.replace(/(?<=^\S+ +)(fail|warn)/, (word) => (word === 'fail' ? red : yellow)(word)));
 }

@@ -29,14 +29,14 @@ import type { LogStore } from '../../storage/log-store.ts';
  *
  * @throws if the chunks are not those of the signed checkpoint, or if a block does not fit that state
  */
-export async function provesChainState(stored: Observer, log: LogStore, genesis: Genesis, epochs: EpochChain) {
+export async function verifyChainState(stored: Observer, log: LogStore, genesis: Genesis, epochs: EpochChain) {
   const { sha256 } = native;
   const proved = new Observer({ crypto: native, genesis }, null);
-  const signed = await signedStateIn(log, epochs);
+  const signed = await readCertifiedCheckpoint(log, epochs);
   if (signed !== null) proved.install(signed);
 
   while (proved.height < log.head) {
-    proved.recover(epochs);
+    proved.applyRecoveries(epochs);
     const height = next.height(proved.height);
     const decided = await log.readDecided(height);
     if (!decided) return false;
@@ -46,14 +46,14 @@ export async function provesChainState(stored: Observer, log: LogStore, genesis:
     proved.take(block, certificate, epochs.recoveredAt(proved.document.epoch, { height, hash: block.hash }));
   }
 
-  const digestOf = (observer: Observer) => {
-    observer.recover(epochs);
+  const computeStateDigest = (observer: Observer) => {
+    observer.applyRecoveries(epochs);
     return observer.chainState.checkpoint().stateDigest;
   };
-  return equalBytes(proved.hash, stored.hash) && equalBytes(digestOf(proved), digestOf(stored));
+  return equalBytes(proved.hash, stored.hash) && equalBytes(computeStateDigest(proved), computeStateDigest(stored));
 }
 
-async function signedStateIn(log: LogStore, epochs: EpochChain): Promise<FetchedState | null> {
+async function readCertifiedCheckpoint(log: LogStore, epochs: EpochChain): Promise<FetchedState | null> {
   const stable = await log.readCheckpoint();
   if (!stable?.certificate || stable.header === null) return null;
 

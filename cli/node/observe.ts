@@ -29,26 +29,32 @@ import {
 } from '../../daemon/config.ts';
 import { loadKeyPair } from '../../daemon/http/certificate.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { fillFolder } from '../../storage/files.ts';
+import { fillFolderAtomically } from '../../storage/files.ts';
 import { isLoopback } from '../shared/addresses.ts';
 import {
   applySetting,
-  checkSettings,
+  configSettingOption,
   readConfigDocument,
-  setOption,
+  validateConfigDocument,
   writeConfigDocument,
 } from '../shared/config-edits.ts';
-import { orComplain, usageError } from '../shared/errors.ts';
-import { startAdvice } from '../shared/installed.ts';
+import { unwrapOrThrow, usageError } from '../shared/errors.ts';
+import { suggestStartCommand } from '../shared/installed.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import { findNode, httpOf } from '../shared/network.ts';
+import { httpUrlOf, loadNodeConfigAsOwner } from '../shared/network.ts';
 import * as files from '../shared/network-files.ts';
-import { collected, hostAndPort, type OptionsOf, passphraseFileOption, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { newPassphrase } from '../shared/passphrase.ts';
-import { freePortRange } from '../shared/ports.ts';
+import {
+  collectValues,
+  integerParser,
+  type OptionsOf,
+  parseHostAndPort,
+  passphraseFileOption,
+} from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import { readNewKeyPassphrase } from '../shared/passphrase.ts';
+import { findFreePortRange } from '../shared/ports.ts';
 import { closeOption, leaveOpenOption, openAccessError, requireTokens } from './anonymous-access.ts';
-import { start } from './start.ts';
+import { runNode } from './start.ts';
 
 const LOOPBACK = '127.0.0.1';
 const DEFAULT_PORT = 8100;
@@ -64,11 +70,17 @@ const define = () =>
     .argument('<genesis>', "the network's genesis document, from somebody whom you trust")
     .argument('[folder]', "the folder for the observer's key, config and log", 'observer')
     .option('--init', "only write the folder and print the observer's public key, for systemd or Kubernetes")
-    .option('--port <port>', `the port of the HTTP API (default: ${DEFAULT_PORT})`, wholeNumber(1, 65_535))
+    .option('--port <port>', `the port of the HTTP API (default: ${DEFAULT_PORT})`, integerParser(1, 65_535))
     .addOption(
-      new Option('--http <host:port>', 'the address and port of the HTTP API').argParser(hostAndPort).conflicts('port'),
+      new Option('--http <host:port>', 'the address and port of the HTTP API')
+        .argParser(parseHostAndPort)
+        .conflicts('port'),
     )
-    .option('--host-name <name>', 'a DNS name under which callers reach the HTTP API; repeat for several', collected)
+    .option(
+      '--host-name <name>',
+      'a DNS name under which callers reach the HTTP API; repeat for several',
+      collectValues,
+    )
     .option('--tls-cert <file>', 'serve HTTPS with the certificate in this PEM file')
     .option('--tls-key <file>', "the PEM file with that certificate's key")
     .addOption(closeOption())
@@ -76,15 +88,15 @@ const define = () =>
     .option(
       '--listen <host:port>',
       'listen here for the SDK and for other observers (default: a free port on loopback)',
-      hostAndPort,
+      parseHostAndPort,
     )
     .option(
       '--source <url>',
       'also read from the node at this ws:// address, if the members of the genesis document are hidden or gone; ' +
         'repeat for several',
-      collected,
+      collectValues,
     )
-    .addOption(setOption())
+    .addOption(configSettingOption())
     .addOption(passphraseFileOption())
     .addOption(
       new Option('--unencrypted', 'with --init: store the key without a passphrase').conflicts('passphraseFile'),
@@ -105,31 +117,31 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const observeCommand = () => define().action(observe);
+export const observeCommand = () => define().action(runObserver);
 
-async function observe(file: string, folder: string, options: Options): Promise<void> {
-  const loaded = orComplain(loadGenesis(native, file));
+async function runObserver(file: string, folder: string, options: Options): Promise<void> {
+  const loaded = unwrapOrThrow(loadGenesis(native, file));
   const path = join(folder, files.CONFIG_FILE);
   if (existsSync(path)) {
-    const existing = findNode(path);
-    if (!equalBytes(orComplain(loadGenesis(native, existing.genesis)).genesis.chainId, loaded.genesis.chainId))
+    const existing = loadNodeConfigAsOwner(path);
+    if (!equalBytes(unwrapOrThrow(loadGenesis(native, existing.genesis)).genesis.chainId, loaded.genesis.chainId))
       throw usageError(`${folder} belongs to another chain than ${file}`, 'Give a new folder.');
     await updateObserver(existing, options);
   } else await createObserver(folder, loaded, options);
 
-  const config = orComplain(loadConfig(path));
+  const config = unwrapOrThrow(loadConfig(path));
   const { publicKey } = inspectKeyFile(config.key);
-  note(`The observer's key is ${publicKey}`);
-  if (config.http !== null) note(`Its HTTP API is ${httpOf(config)}`);
+  printNotice(`The observer's key is ${publicKey}`);
+  if (config.http !== null) printNotice(`Its HTTP API is ${httpUrlOf(config)}`);
 
   const { init, passphraseFile } = options;
-  if (!init) return start(path, { observe: true, ...(passphraseFile && { passphraseFile }) });
+  if (!init) return runNode(path, { observe: true, ...(passphraseFile && { passphraseFile }) });
 
   await writeLine(publicKey);
-  note(`next: ${startAdvice(path, `synod start ${folder} --observe`)}`);
+  printNotice(`next: ${suggestStartCommand(path, `synod start ${folder} --observe`)}`);
 }
 
-/** Writes the options into the document, and returns the resulting config. @throws Complaint, TlsFileError */
+/** Writes the options into the document, and returns the resulting config. @throws CommandError, TlsFileError */
 async function applyOptions(file: string, document: NodeConfigDocument, options: Options): Promise<NodeConfig> {
   const { port, hostName, tlsCert, tlsKey } = options;
   if (Boolean(tlsCert) !== Boolean(tlsKey)) throw usageError('--tls-cert and --tls-key need each other', 'Give both.');
@@ -147,7 +159,7 @@ async function applyOptions(file: string, document: NodeConfigDocument, options:
   if (options.listen) Object.assign(document.listen, options.listen);
   for (const url of options.source ?? []) addSource(document, url);
   for (const setting of options.set ?? []) applySetting(document, setting);
-  return checkSettings(file, document);
+  return validateConfigDocument(file, document);
 }
 
 function addSource(document: NodeConfigDocument, url: string): void {
@@ -184,10 +196,14 @@ async function updateObserver(before: NodeConfig, options: Options): Promise<voi
 
   if (isDeepStrictEqual(document, readConfigDocument(file))) return;
   await writeConfigDocument(file, document);
-  note(`The options are saved in ${file}. If the observer is running already, restart it.`);
+  printNotice(`The options are saved in ${file}. If the observer is running already, restart it.`);
 }
 
-async function newConfig(file: string, { publicKey }: SecretKey, options: Options): Promise<NodeConfigDocument> {
+async function buildObserverConfig(
+  file: string,
+  { publicKey }: SecretKey,
+  options: Options,
+): Promise<NodeConfigDocument> {
   const port = options.http?.port ?? options.port ?? DEFAULT_PORT;
   const open = { access: 'open' } as const;
   const document: NodeConfigDocument = {
@@ -195,7 +211,7 @@ async function newConfig(file: string, { publicKey }: SecretKey, options: Option
     member: `observer-${toHex(publicKey.subarray(0, 4))}`,
     key: files.REPLICA_KEY_FILE,
     dataDir: files.DATA_DIRECTORY,
-    listen: options.listen ?? { host: LOOPBACK, port: await freePortRange(LOOPBACK, 1, [port]) },
+    listen: options.listen ?? { host: LOOPBACK, port: await findFreePortRange(LOOPBACK, 1, [port]) },
     http: { host: LOOPBACK, port, roles: { read: open, submit: open, metrics: open }, signWithNodeKey: true },
     peers: {},
     sources: {},
@@ -210,28 +226,28 @@ async function newConfig(file: string, { publicKey }: SecretKey, options: Option
     // If `--set` opens a role, the next run of the same command would undo the closing.
     const reopened = listOpenFields(await applyOptions(file, structuredClone(document), options));
     if (reopened.length > 0 && !options.close) throw openAccessError(file, reopened);
-    note('The HTTP API requires tokens, which `synod node token create` makes.');
+    printNotice('The HTTP API requires tokens, which `synod node token create` makes.');
   }
   return document;
 }
 
 async function createObserver(folder: string, { genesis, document }: LoadedGenesis, options: Options): Promise<void> {
-  await files.refuseToOverwrite(resolve(folder));
+  await files.requireEmptyDirectory(resolve(folder));
   const secret = SecretKey.generate();
-  const config = await newConfig(join(folder, files.CONFIG_FILE), secret, options);
+  const config = await buildObserverConfig(join(folder, files.CONFIG_FILE), secret, options);
 
   const hasGivenAddress = Object.keys({ ...config.peers, ...config.sources }).length > 0;
   if (!hasGivenAddress && genesis.initial.members.every(({ address }) => address === undefined))
     throw usageError('the genesis document has no addresses', "Give a node's address with --source.");
 
   // The backups of a service leave its host, and hold the key.
-  const passphrase = options.init || options.passphraseFile ? await newPassphrase(options) : null;
-  await fillFolder(resolve(folder), async (draft) => {
+  const passphrase = options.init || options.passphraseFile ? await readNewKeyPassphrase(options) : null;
+  await fillFolderAtomically(resolve(folder), async (draft) => {
     const copy = join(draft, files.GENESIS_FILE);
     mkdirSync(join(draft, files.DATA_DIRECTORY), { mode: 0o700 });
     writeFileSync(copy, document);
     if (genesis.recoveries) writeFileSync(recoveriesFile(copy), `${genesis.recoveries.map(toHex).join('\n')}\n`);
-    writeFileSync(join(draft, files.CONFIG_FILE), files.json(config));
+    writeFileSync(join(draft, files.CONFIG_FILE), files.encodePrettyJson(config));
     await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, passphrase);
     await files.createSignState(dataPaths(join(draft, files.DATA_DIRECTORY)).signState, secret, genesis);
   });

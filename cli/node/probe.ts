@@ -9,19 +9,19 @@ import { readFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { addEpochsFile, epochsFileLimit } from '../../client/epochs-reader.ts';
 import { fetchBounded } from '../../client/net/fetch-bounded.ts';
-import { receiptFacts } from '../../client/proofs/log-kinds.ts';
-import { notProved } from '../../client/proofs/not-proved.ts';
+import { verifyReceiptProof } from '../../client/proofs/log-kinds.ts';
+import { invalidProofError } from '../../client/proofs/not-proved.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { noOpTransaction } from '../../protocol/engine/no-op.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
-import { reasonOf } from '../../storage/errors.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { httpOf, nodeArgument, readNetwork, readNode } from '../shared/network.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { httpUrlOf, nodeArgument, readNetwork, readNodeConfig } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { answerBytesMax, fetchAnswer, isCertificateProblem } from '../shared/replica-http.ts';
+import { answerBytesMax, fetchJsonOrProblem, isCertificateProblem } from '../shared/replica-http.ts';
 
 /** The proofs of this many epochs, in hex, fill at most half of an answer. */
 const EPOCHS_IN_RECEIPT_MAX = Math.floor(answerBytesMax / 2 / (2 * EPOCH_PROOF_BYTES_MAX));
@@ -54,27 +54,27 @@ Examples:
 type Options = OptionsOf<typeof define>;
 
 export const probeCommand = () =>
-  define().action((node, options) => (options.url === undefined ? probeNode : probeRoad)(node, options));
+  define().action((node, options) => (options.url === undefined ? probeNode : probeEndToEnd)(node, options));
 
 async function probeNode(node: string | undefined, { ready, timeout, tokenFile, caFile }: Options): Promise<void> {
   if (tokenFile !== undefined) throw usageError('--token-file needs --url');
   if (caFile !== undefined) throw usageError('--ca-file needs --url');
-  const config = readNode(node);
-  const base = httpOf(config, 'probe');
+  const config = readNodeConfig(node);
+  const base = httpUrlOf(config, 'probe');
   if (base === null) throw usageError('this replica serves no probes', 'Set `http` in its config, and restart it.');
 
   const url = `${base}/${ready ? 'readyz' : 'healthz'}`;
-  const answer = await fetchAnswer(url, timeout);
+  const answer = await fetchJsonOrProblem(url, timeout);
   if ('status' in answer && answer.status === 200) return;
 
-  throw new Complaint({
+  throw new CommandError({
     code: 'probe-failed',
     sentence: `${url}: ${'problem' in answer ? answer.problem : JSON.stringify(answer.json)}`,
     remedy: `Read the replica's log, or run: synod why --network ${config.file}`,
   });
 }
 
-async function probeRoad(
+async function probeEndToEnd(
   network: string | undefined,
   { url = '', tokenFile, caFile, timeout }: Options,
 ): Promise<void> {
@@ -91,9 +91,9 @@ async function probeRoad(
 
   const headers = { 'content-type': 'application/octet-stream', ...(token && { authorization: `Bearer ${token}` }) };
   const signal = AbortSignal.timeout(timeout);
-  const addressOf = (route: string) => `${url.replace(/\/+$/, '')}/v1/${route}`;
-  const ask = async (route: string, post?: { method: 'POST'; body: Uint8Array }) => {
-    const { status, body } = await fetchBounded(addressOf(route), { headers, signal, ca, ...post }, answerBytesMax);
+  const urlOfRoute = (route: string) => `${url.replace(/\/+$/, '')}/v1/${route}`;
+  const requestJson = async (route: string, post?: { method: 'POST'; body: Uint8Array }) => {
+    const { status, body } = await fetchBounded(urlOfRoute(route), { headers, signal, ca, ...post }, answerBytesMax);
     if (body === null) throw new Error(`the answer of /v1/${route} is too large`);
     const text = Buffer.from(body).toString();
     if (status !== 200) throw new Error(`/v1/${route} answers ${status} ${text}`);
@@ -101,28 +101,28 @@ async function probeRoad(
   };
 
   try {
-    const { height, epoch, ready, reason } = await ask('status');
+    const { height, epoch, ready, reason } = await requestJson('status');
     if (ready !== true) throw new Error(`the node behind it is not ready: ${reason?.message}`);
 
     // A long history does not fit into the receipt, so it comes as a file that is verified while it arrives (WIRE-54).
     // If that file is missing or invalid, the receipt may still prove its epoch.
     if (epoch > epochs.last.epoch + EPOCHS_IN_RECEIPT_MAX) {
-      const { body } = await fetchBounded(addressOf('epochs'), { headers, signal, ca }, epochsFileLimit(epochs));
+      const { body } = await fetchBounded(urlOfRoute('epochs'), { headers, signal, ca }, epochsFileLimit(epochs));
       if (body !== null) addEpochsFile(epochs, body);
     }
 
     const transaction = noOpTransaction();
     const route = `transactions?wait=committed&receipts=each&epoch=${epochs.last.epoch}`;
-    const { proof } = await ask(route, { method: 'POST', body: transaction });
+    const { proof } = await requestJson(route, { method: 'POST', body: transaction });
 
     const expected = toHex(native.sha256(transaction));
-    const { fields } = receiptFacts(JSON.stringify(proof?.receipts?.[0] ?? {}), { genesis, epochs, expected });
-    if (fields.transactionSha256 !== expected) throw notProved('transaction-other');
+    const { fields } = verifyReceiptProof(JSON.stringify(proof?.receipts?.[0] ?? {}), { genesis, epochs, expected });
+    if (fields.transactionSha256 !== expected) throw invalidProofError('transaction-other');
     if (!(fields.height > height)) throw new Error('the receipt is an old one');
   } catch (error) {
-    throw new Complaint({
+    throw new CommandError({
       code: 'probe-failed',
-      sentence: `${url}: ${signal.aborted ? 'no answer in time' : printableUpTo(300)(reasonOf(error))}`,
+      sentence: `${url}: ${signal.aborted ? 'no answer in time' : printableUpTo(300)(errorMessageOf(error))}`,
       remedy: isCertificateProblem(errnoOf(error) ?? '')
         ? "Check the certificate's names and dates. For a private CA, give --ca-file."
         : 'Run `synod why`. If the nodes are well, look at the DNS, the proxy and the balancer.',

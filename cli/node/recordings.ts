@@ -6,22 +6,22 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../../daemon/inspect/replay/format.ts';
-import { type Origin, originOf, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
+import { type Origin, parseRecordingOrigin, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
 import { segmentNumber } from '../../daemon/replica/segment-files.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 
 /** Returns the segments in ascending order. The path is a segment, a folder of segments, or a data directory. */
-export function segmentsAt(path: string, folderName: string): readonly string[] | RecordingProblem {
-  const missing = (problem: string): RecordingProblem => ({ refused: 'recording-missing', file: path, problem });
+export function listRecordingSegments(path: string, folderName: string): readonly string[] | RecordingProblem {
+  const missingProblem = (problem: string): RecordingProblem => ({ refused: 'recording-missing', file: path, problem });
   try {
     if (!statSync(path).isDirectory()) return [path];
     for (const folder of [path, join(path, folderName)].filter((each) => existsSync(each))) {
       const names = readdirSync(folder).filter((name) => segmentNumber(name) !== null);
       if (names.length > 0) return names.sort().map((name) => join(folder, name));
     }
-    return missing('no segment of a flight recording in it');
+    return missingProblem('no segment of a flight recording in it');
   } catch (error) {
-    return missing(reasonOf(error));
+    return missingProblem(errorMessageOf(error));
   }
 }
 
@@ -35,13 +35,13 @@ export function readRecording(file: string): Recording | RecordingProblem {
     if (statSync(file).size > SEGMENT_BYTES_MAX) return refuse('recording-malformed', 'larger than any segment');
     bytes = readFileSync(file);
   } catch (error) {
-    return refuse('recording-missing', reasonOf(error));
+    return refuse('recording-missing', errorMessageOf(error));
   }
 
   // Pass a plain Uint8Array, because every slice of a Buffer would be a Buffer too.
   const segment = readSegment(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
   if ('refused' in segment) return refuse(segment.refused, segment.problem);
 
-  const origin = originOf(file, segment.head);
+  const origin = parseRecordingOrigin(file, segment.head);
   return 'refused' in origin ? origin : { ...segment, ...origin };
 }

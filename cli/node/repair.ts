@@ -34,15 +34,15 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
 import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
-import { recordEnd } from '../../daemon/node/history-error.ts';
-import { forgetLastWrite, readLastWrite } from '../../daemon/node/last-write.ts';
-import { hasRun } from '../../daemon/node/node-keys.ts';
+import { recordForkOrRollback } from '../../daemon/node/history-error.ts';
+import { deleteLastWriteFile, readLastWrite } from '../../daemon/node/last-write.ts';
+import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { errnoOf, GuardError, type GuardErrorCode } from '../../keys/errors.ts';
-import { assertAtHome, homeFileOf, settleHere } from '../../keys/guard/home.ts';
+import { acceptFileAsOriginal, identityNotePathOf, pinOrCheckFileIdentity } from '../../keys/guard/home.ts';
 import {
-  createQuarantined,
-  giveUpLog,
+  createQuarantinedSignState,
   inspectSignState,
+  recordLogLoss,
   type SignStateSummary,
   undoQuarantine,
 } from '../../keys/guard/sign-state-file.ts';
@@ -50,19 +50,25 @@ import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch, type Member } from '../../protocol/base/types.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { describeStorageDamage, isDamage, StorageError } from '../../storage/errors.ts';
 import { syncDirectory } from '../../storage/files.ts';
-import { floorsOf } from '../../storage/journal.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
-import { startAdvice } from '../shared/installed.ts';
-import { announceDefault, nodeArgument } from '../shared/network.ts';
+import { requiredPositions } from '../../storage/journal.ts';
+import { CommandError, EXIT } from '../shared/errors.ts';
+import { suggestStartCommand } from '../shared/installed.ts';
+import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf, withCheckedLog } from '../shared/own-keys.ts';
-import { epochsOf, votesProblem } from '../shared/votes.ts';
+import {
+  assertSignStateNotRolledBack,
+  loadNodeFiles,
+  type NodeFiles,
+  type NodeKeyFiles,
+  withCheckedLog,
+} from '../shared/own-keys.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
 import { checkStoppedState } from './repair-state.ts';
-import { diagnoseRecord, repairRecord, SIGNED_STATES_HELP } from './signed-states.ts';
+import { diagnoseSignedStates, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
 
 const define = () =>
   new Command('repair')
@@ -140,42 +146,42 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const repairCommand = () => define().action(repair);
+export const repairCommand = () => define().action(repairNode);
 
-async function repair(node: string | undefined, options: Options): Promise<void> {
-  const files = await ownFilesOf(node);
-  announceDefault({ network: node });
+async function repairNode(node: string | undefined, options: Options): Promise<void> {
+  const files = await loadNodeFiles(node);
+  announceDefaultTarget({ network: node });
 
-  const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
+  const memoryLostError = new GuardError('guard-memory-lost', { member: files.config.member });
   // If the log is in another epoch than the latest known one, `synod start` reports any problem.
-  const isTrusted = !isByzantine(epochsOf(files).last.protocol);
+  const isCrashFaultMode = !isByzantine(loadNodeEpochs(files).last.protocol);
   // Paxos and Raft have no quarantine, so a replica that has lost data must never vote with this key again (CFT-R-1).
-  if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
+  if (isCrashFaultMode && (options.readmit === true || options.log === true)) throw memoryLostError;
 
   const damage = new DamageRecord(files.config.dataDir);
-  if (options.readmit === true) await readmit(files, damage, options.force === true);
-  if (options.undo === true) await undo(files);
+  if (options.readmit === true) await quarantineKeys(files, damage, options.force === true);
+  if (options.undo === true) await undoReadmit(files);
   // Check for an old, unbound sign-state now. Once the log is moved aside, a start would mistake it for a new one.
   if (options.moved === true || options.log === true)
-    for (const key of files.keys) await assertNotPutBack(files.config, key);
-  if (options.moved === true) for (const key of files.keys) await settle(key);
+    for (const key of files.keys) await assertSignStateNotRolledBack(files.config, key);
+  if (options.moved === true) for (const key of files.keys) await acceptSignStateLocation(key);
   if (options.log === true) await replaceLog(files, damage);
-  if (options.signedStates === true) await repairRecord(files, damage);
+  if (options.signedStates === true) await repairSignedStates(files, damage);
 
-  const { advice, questions, start } = await diagnose(files, damage);
+  const { advice, questions, start } = await diagnoseFiles(files, damage);
   const where = node === undefined ? '' : ` ${node}`;
   for (const each of damage.all) {
     const sentence = `${new Date(each.at).toISOString()}: ${describeDamage(each, files.config.member)}`;
     await writeLine(each.isHealed ? sentence : `${sentence}; ${remedyFor(each.part)}`);
   }
 
-  const next = `next: ${startAdvice(files.config.file, `synod start${where}${start}`)}`;
+  const next = `next: ${suggestStartCommand(files.config.file, `synod start${where}${start}`)}`;
   if (advice.length === 0 && damage.all.every(({ isHealed }) => isHealed))
     return writeLine(`nothing to repair; ${next}`);
 
   process.exitCode = EXIT.failure;
   if (advice.length === 0) return writeLine(next);
-  if (isTrusted && advice.some((option) => option !== '--signed-states')) throw isLost;
+  if (isCrashFaultMode && advice.some((option) => option !== '--signed-states')) throw memoryLostError;
   for (const question of questions) await writeLine(`first: ${question}`);
   await writeLine(`next: synod node repair${where} ${advice.join(' ')}`);
 }
@@ -190,8 +196,8 @@ interface Diagnosis {
 }
 
 /** Prints the state of the files. */
-async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosis> {
-  const advice = new Set(await diagnoseRecord(files, damage));
+async function diagnoseFiles(files: NodeFiles, damage: DamageRecord): Promise<Diagnosis> {
+  const advice = new Set(await diagnoseSignedStates(files, damage));
   const questions = new Set<string>();
 
   let floor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
@@ -199,16 +205,17 @@ async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosi
     const { signState, owner, label } = key;
     const name = label === '' ? 'sign-state' : `sign-state of ${label}`;
     try {
-      const found = await inspectSignState(signState, owner);
-      if (found === undefined) throw new GuardError('guard-missing', { path: signState });
+      const summary = await inspectSignState(signState, owner);
+      if (summary === undefined) throw new GuardError('guard-missing', { path: signState });
       // As at startup, use the floor of the key that signed last.
-      if (found.floor.sequence > floor.sequence) floor = found.floor;
-      if (existsSync(homeFileOf(signState))) await assertAtHome(signState);
-      await assertNotPutBack(files.config, key);
+      if (summary.floor.sequence > floor.sequence) floor = summary.floor;
+      if (existsSync(identityNotePathOf(signState))) await pinOrCheckFileIdentity(signState);
+      await assertSignStateNotRolledBack(files.config, key);
       // A key that has replaced the member's key has forgotten nothing (DMG-9).
-      if (!found.hasSigned && !isMember(files, epochsOf(files).last.members)) await damage.healed('rollback');
+      if (!summary.hasSigned && !isMember(files, loadNodeEpochs(files).last.members))
+        await damage.recordHealed('rollback');
       if (damage.has('rollback')) throw new GuardError('guard-behind', { path: signState });
-      await writeLine(`${name}: ${describeSignState(found)}`);
+      await writeLine(`${name}: ${describeSignState(summary)}`);
     } catch (error) {
       const words = error instanceof GuardError ? lossDescriptions[error.code] : undefined;
       if (!(error instanceof GuardError) || words === undefined) throw error;
@@ -218,22 +225,22 @@ async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosi
       if (question !== undefined) questions.add(question);
     }
   }
-  if (!advice.has('--readmit')) await damage.healed('sign-state');
+  if (!advice.has('--readmit')) await damage.recordHealed('sign-state');
 
   let start = '';
   try {
-    const { words, members } = await lookAtLog(files, floor);
+    const { words, members } = await checkWholeLog(files, floor);
     await writeLine(`log: ${words}`);
     // The node must observe until it reaches the epoch in which it is a member.
     if (!isMember(files, members)) start = ' --observe';
   } catch (error) {
-    if (isDamage(error)) await damage.found('log', describeStorageDamage(error));
-    else if (errnoOf(error) === 'storage-floor-passed') await recordEnd(damage, error);
+    if (isDamage(error)) await damage.recordDamage('log', describeStorageDamage(error));
+    else if (errnoOf(error) === 'storage-floor-passed') await recordForkOrRollback(damage, error);
     else throw error;
     await writeLine(`log: ${isDamage(error) ? 'damaged' : 'much newer than the sign-state'} [${errnoOf(error)}]`);
   }
 
-  const state = hasRun(files.config) ? await checkStoppedState(files, damage) : null;
+  const state = hasNodeEverRun(files.config) ? await checkStoppedState(files, damage) : null;
   if (state !== null) await writeLine(`application: ${state.words}`);
 
   if (damage.has('rollback')) advice.add('--readmit');
@@ -241,7 +248,7 @@ async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosi
   return { advice: [...advice], questions: [...questions], start };
 }
 
-function isMember({ config, keys }: OwnFiles, members: readonly Member[]): boolean {
+function isMember({ config, keys }: NodeFiles, members: readonly Member[]): boolean {
   const self = members.find(({ name }) => name === config.member);
   return keys.some(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey));
 }
@@ -270,8 +277,8 @@ function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: Sign
 /**
  * Checks all of the log. Returns a description, and the members of its last epoch. @throws StorageError
  */
-async function lookAtLog(
-  { config, genesis }: OwnFiles,
+async function checkWholeLog(
+  { config, genesis }: NodeFiles,
   floor: LogPosition,
 ): Promise<{ readonly words: string; readonly members: readonly Member[] }> {
   if (!existsSync(config.logDir)) {
@@ -279,11 +286,11 @@ async function lookAtLog(
     return { words: 'none yet', members: genesis.initial.members };
   }
 
-  const expected = floorsOf({ floor, lastWrite: await readLastWrite(config.dataDir) }).at(-1)?.sequence ?? 0;
+  const expected = requiredPositions({ floor, lastWrite: await readLastWrite(config.dataDir) }).at(-1)?.sequence ?? 0;
   return withCheckedLog({ config, genesis }, floor.sequence === 0 ? null : floor, ({ log, recovered }) => {
     if (log.position.sequence < expected) throw new StorageError('storage-lost-writes', { expected });
 
-    const { epoch, members } = epochOf(native.sha256, genesis, recovered);
+    const { epoch, members } = epochOfLog(native.sha256, genesis, recovered);
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
     const gaps = log.gaps.length === 0 ? '' : ` (${describeGaps(log.gaps)})`;
     return { words: `valid, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
@@ -291,14 +298,14 @@ async function lookAtLog(
 }
 
 /** [REC-6] Resets the floors of all keys, because they share the replaced log. */
-async function replaceLog({ config: { logDir, dataDir }, keys }: OwnFiles, damage: DamageRecord): Promise<void> {
+async function replaceLog({ config: { logDir, dataDir }, keys }: NodeFiles, damage: DamageRecord): Promise<void> {
   const positions = keys.map(({ signState, owner }) => ({ path: signState, owner }));
-  await giveUpLog(positions, async () => {
+  await recordLogLoss(positions, async () => {
     if (existsSync(logDir)) await moveAside(logDir);
-    await forgetLastWrite(dataDir);
+    await deleteLastWriteFile(dataDir);
   });
 
-  for (const part of ['log', 'fork'] as const) await damage.healed(part);
+  for (const part of ['log', 'fork'] as const) await damage.recordHealed(part);
   await writeLine('the replica begins with an empty log, and fetches everything from its peers');
 }
 
@@ -306,10 +313,10 @@ async function replaceLog({ config: { logDir, dataDir }, keys }: OwnFiles, damag
  * [REC-8] Accepts the new location of a sign-state.
  * Refuses a file that is missing, damaged, locked or of another owner.
  */
-async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
+async function acceptSignStateLocation({ signState, owner }: NodeKeyFiles): Promise<void> {
   if ((await inspectSignState(signState, owner)) === undefined)
     throw new GuardError('guard-missing', { path: signState });
-  await settleHere(signState);
+  await acceptFileAsOriginal(signState);
   await writeLine(`${signState}: new location accepted`);
 }
 
@@ -317,50 +324,50 @@ async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
  * [REC-1] [REC-10] Replaces the sign-states of all keys with quarantined ones: if one is lost, the others may be
  * outdated. The epoch in a new file has no meaning; the log's epoch is written at startup.
  */
-async function readmit(files: OwnFiles, damage: DamageRecord, isForced: boolean): Promise<void> {
+async function quarantineKeys(files: NodeFiles, damage: DamageRecord, isForced: boolean): Promise<void> {
   const { config, keys } = files;
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
 
   // Change no file if a process holds any of them.
-  const found = new Map<OwnKeyFiles, SignStateSummary | null>();
-  for (const key of keys) found.set(key, await validSignStateAt(key));
+  const summaries = new Map<NodeKeyFiles, SignStateSummary | null>();
+  for (const key of keys) summaries.set(key, await readValidSignState(key));
 
   // If a key enters quarantine now, a quorum of the other members must still vote (REC-11).
-  const isLosing = [...found.values()].some((each) => each?.quarantined !== true);
-  const problem = isLosing && !isForced ? await votesProblem(files) : null;
+  const isLosing = [...summaries.values()].some((each) => each?.quarantined !== true);
+  const problem = isLosing && !isForced ? await findQuorumLossError(files) : null;
   if (problem !== null) throw problem;
 
-  for (const [{ signState, owner }, before] of found) {
+  for (const [{ signState, owner }, before] of summaries) {
     // A copied quarantine is still a quarantine, and is valid in any location.
     if (before?.quarantined === true) {
-      await rm(homeFileOf(signState), { force: true });
+      await rm(identityNotePathOf(signState), { force: true });
       continue;
     }
 
     // A copy may not be the newest sign-state (REC-12).
-    const isCurrent = before !== null && !damage.has('rollback') && (before.bound || !hasRun(config));
-    const replaced = isCurrent && (await isAtHome(signState)) ? before.digest : null;
-    if (existsSync(signState)) await moveAside(signState, homeFileOf);
+    const isCurrent = before !== null && !damage.has('rollback') && (before.bound || !hasNodeEverRun(config));
+    const replaced = isCurrent && (await isAtRecordedLocation(signState)) ? before.digest : null;
+    if (existsSync(signState)) await moveAside(signState, identityNotePathOf);
     // A crash may have left the note of a file that is aside.
-    await rm(homeFileOf(signState), { force: true });
-    await createQuarantined(signState, owner, asEpoch(0), replaced);
+    await rm(identityNotePathOf(signState), { force: true });
+    await createQuarantinedSignState(signState, owner, asEpoch(0), replaced);
     await writeLine(`${signState}: made in quarantine`);
   }
 
-  await damage.healed('rollback');
+  await damage.recordHealed('rollback');
 }
 
 /** [REC-12] Undoes --readmit for each key separately, because some sign-states may have been lost earlier. */
-async function undo({ keys }: OwnFiles): Promise<void> {
+async function undoReadmit({ keys }: NodeFiles): Promise<void> {
   let isUndone = false;
   for (const { signState, owner } of keys) {
-    if (!(await undoQuarantine({ path: signState, owner }, asideOf(signState)))) continue;
+    if (!(await undoQuarantine({ path: signState, owner }, listMovedAsideFiles(signState)))) continue;
     await writeLine(`${signState}: as it was before --readmit; it votes again from the next view on`);
     isUndone = true;
   }
   if (isUndone) return;
 
-  throw new Complaint({
+  throw new CommandError({
     code: 'nothing-to-undo',
     sentence: 'there is no active quarantine whose earlier sign-state is available',
     remedy:
@@ -372,7 +379,7 @@ async function undo({ keys }: OwnFiles): Promise<void> {
  * Returns null if the file is missing or damaged. Leaves a locked file alone. @throws GuardError guard-locked,
  * guard-lock-unavailable, guard-wrong-owner
  */
-async function validSignStateAt({ signState, owner }: OwnKeyFiles): Promise<SignStateSummary | null> {
+async function readValidSignState({ signState, owner }: NodeKeyFiles): Promise<SignStateSummary | null> {
   try {
     return (await inspectSignState(signState, owner)) ?? null;
   } catch (error) {
@@ -381,9 +388,9 @@ async function validSignStateAt({ signState, owner }: OwnKeyFiles): Promise<Sign
   }
 }
 
-async function isAtHome(path: string): Promise<boolean> {
+async function isAtRecordedLocation(path: string): Promise<boolean> {
   try {
-    await assertAtHome(path);
+    await pinOrCheckFileIdentity(path);
     return true;
   } catch (error) {
     if (error instanceof GuardError && error.code === 'guard-copied') return false;
@@ -408,10 +415,10 @@ async function moveAside(path: string, noteOf?: (path: string) => string): Promi
   await writeLine(`${path}: moved to ${basename(aside)}`);
 }
 
-function asideOf(path: string): string[] {
+function listMovedAsideFiles(path: string): string[] {
   const directory = dirname(path);
   if (!existsSync(directory)) return [];
   const names = readdirSync(directory).filter((name) => name.startsWith(`${basename(path)}${ASIDE}`));
   const files = names.map((name) => join(directory, name));
-  return files.filter((file) => !files.some((other) => homeFileOf(other) === file));
+  return files.filter((file) => !files.some((other) => identityNotePathOf(other) === file));
 }

@@ -21,24 +21,24 @@ import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { RECORDER_FOLDER } from '../../daemon/config.ts';
-import { advice, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
+import { type RecordingProblem, recordingRemedies } from '../../daemon/inspect/replay/origin.ts';
 import {
   compareSteps,
   type Difference,
+  formatStepName,
   type ReplayedStep,
   SegmentReplay,
   type StepName,
-  stepText,
 } from '../../daemon/inspect/replay/replay.ts';
-import { describeEffects, describeInput, type NameOf, type Told } from '../../daemon/inspect/replay/words.ts';
+import { type Description, describeEffects, describeInput, type NameOf } from '../../daemon/inspect/replay/words.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { nodeArgument, readNode } from '../shared/network.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { nodeArgument, readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
-import { type Recording, readRecording, segmentsAt } from './recordings.ts';
+import { listRecordingSegments, type Recording, readRecording } from './recordings.ts';
 
 const define = () =>
   new Command('replay')
@@ -54,8 +54,8 @@ const define = () =>
           'files',
       ),
     )
-    .option('--from <step>', 'begin printing at this step, written as SEGMENT.STEP, such as 17.204', stepName)
-    .option('--to <step>', 'stop after this step, written as SEGMENT.STEP', stepName)
+    .option('--from <step>', 'begin printing at this step, written as SEGMENT.STEP, such as 17.204', parseStepName)
+    .option('--to <step>', 'stop after this step, written as SEGMENT.STEP', parseStepName)
     .option('--quiet', 'print only the summary, and not each step')
     .option('--state', "also print the replica's consensus state after the last step")
     .option('--json', 'print JSON, one line for each step and one for the summary')
@@ -81,45 +81,45 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const replayCommand = () => define().action(replay);
+export const replayCommand = () => define().action(replayRecording);
 
-function stepName(text: string): StepName {
+function parseStepName(text: string): StepName {
   const [, segment, step] = /^(\d{1,10})\.(\d{1,10})$/.exec(text) ?? [];
   if (step === undefined) throw new InvalidArgumentError('a step is SEGMENT.STEP, such as 17.204.');
   return { segment: Number(segment), step: Number(step) };
 }
 
-async function replay(path: string | undefined, options: Options): Promise<void> {
+async function replayRecording(path: string | undefined, options: Options): Promise<void> {
   const { from, to } = options;
   if (from !== undefined && to !== undefined && compareSteps(from, to) > 0)
-    throw usageError(`--to ${stepText(to)} comes before --from ${stepText(from)}`);
+    throw usageError(`--to ${formatStepName(to)} comes before --from ${formatStepName(from)}`);
 
   const isNode = path === undefined || path.endsWith('.json') || existsSync(join(path, CONFIG_FILE));
-  const files = segmentsAt(isNode ? readNode(path).dataDir : path, RECORDER_FOLDER);
-  if ('refused' in files) throw complaintOf(files);
+  const files = listRecordingSegments(isNode ? readNodeConfig(path).dataDir : path, RECORDER_FOLDER);
+  if ('refused' in files) throw recordingError(files);
 
-  const run = new Run(options);
+  const run = new ReplayRun(options);
   for (const [index, file] of files.entries()) {
     const recording = readRecording(file);
     if ('refused' in recording) {
       // A running replica deletes its oldest segment and starts new ones.
       const isRunning = recording.refused === 'recording-missing' || index === files.length - 1;
       const canSkip = files.length > 1 && isRunning && recording.refused !== 'recording-version';
-      if (!canSkip) throw complaintOf(recording);
-      await run.remark(`left out ${file}: ${printable(recording.problem)}`);
+      if (!canSkip) throw recordingError(recording);
+      await run.addRemark(`left out ${file}: ${printable(recording.problem)}`);
       continue;
     }
-    if (!(await run.segment(recording))) break;
+    if (!(await run.maybeReplaySegment(recording))) break;
   }
 
-  await run.conclude();
+  await run.printSummary();
 }
 
-const complaintOf = ({ refused, file, problem }: RecordingProblem): Complaint =>
-  new Complaint({
+const recordingError = ({ refused, file, problem }: RecordingProblem): CommandError =>
+  new CommandError({
     code: refused,
     sentence: `${file}: ${printable(problem)}`,
-    remedy: advice[refused],
+    remedy: recordingRemedies[refused],
   });
 
 interface ReplayPosition {
@@ -127,10 +127,10 @@ interface ReplayPosition {
   readonly height: number;
 }
 
-type Found = Difference & { readonly file: string; readonly software: string };
+type LocatedDifference = Difference & { readonly file: string; readonly software: string };
 
 /** Replays all segments of one command, and prints the summary. */
-class Run {
+class ReplayRun {
   readonly #options: Options;
   #segments = 0;
   #steps = 0;
@@ -143,7 +143,7 @@ class Run {
   #threw = '';
   readonly #refusals = new Map<string, number>();
   readonly #remarks: string[] = [];
-  #difference: Found | null = null;
+  #difference: LocatedDifference | null = null;
   #damage: RecordingProblem | null = null;
 
   constructor(options: Options) {
@@ -151,19 +151,19 @@ class Run {
   }
 
   /** Returns false if the requested steps are done, or if a step differs from the recording. */
-  async segment(recording: Recording): Promise<boolean> {
+  async maybeReplaySegment(recording: Recording): Promise<boolean> {
     const { from, to } = this.#options;
     const { head, file } = recording;
     if (from !== undefined && head.number < from.segment) return true;
     if (to !== undefined && head.number > to.segment) return false;
 
     try {
-      return await this.#replay(recording);
+      return await this.#replaySteps(recording);
     } catch (error) {
-      if (error instanceof Complaint || error instanceof ReaderGone) throw error;
+      if (error instanceof CommandError || error instanceof ReaderGone) throw error;
       // A state with the right fields may still hold invalid values.
       // replay/replay.ts handles errors in the core's steps.
-      throw new Complaint({
+      throw new CommandError({
         code: 'recording-malformed',
         sentence: `segment ${head.number} of ${file}: what it shows makes no sense: ${printable(String(error))}`,
         remedy: 'If it is as synod wrote it, that is a bug: SECURITY.md says where to send it.',
@@ -171,11 +171,11 @@ class Run {
     }
   }
 
-  async #replay(recording: Recording): Promise<boolean> {
+  async #replaySteps(recording: Recording): Promise<boolean> {
     const { from, to } = this.#options;
     const { head, document, file, stop } = recording;
-    const running = SegmentReplay.begin(recording, recording.keyframe);
-    if ('refused' in running) throw complaintOf(running);
+    const running = SegmentReplay.fromKeyframe(recording, recording.keyframe);
+    if ('refused' in running) throw recordingError(running);
 
     const nameOf: NameOf = (replica) => printable(document.members[replica]?.name ?? `replica ${replica}`);
     this.#segments += 1;
@@ -183,11 +183,11 @@ class Run {
     const beginning = running.explanation;
     if (head.missed > 0 && this.#segments > 1) {
       this.#missed += head.missed;
-      await this.remark(`segment ${head.number}: ${head.missed} steps before it are not recorded (${head.gap})`);
+      await this.addRemark(`segment ${head.number}: ${head.missed} steps before it are not recorded (${head.gap})`);
     }
 
-    for (let next = running.next(recording); next !== null; next = running.next(recording)) {
-      if ('refused' in next) throw complaintOf(next);
+    for (let next = running.replayNextStep(recording); next !== null; next = running.replayNextStep(recording)) {
+      if ('refused' in next) throw recordingError(next);
       if ('problem' in next) {
         this.#difference = { ...next, file, software: head.software };
         return false;
@@ -201,51 +201,55 @@ class Run {
       for (const { code } of next.ready?.refusals ?? []) this.#refusals.set(code, (this.#refusals.get(code) ?? 0) + 1);
 
       const isWanted = from === undefined || compareSteps(next.name, from) >= 0;
-      if (isWanted && this.#options.quiet !== true) await this.#print(next, running.explanation, nameOf);
+      if (isWanted && this.#options.quiet !== true) await this.#printStep(next, running.explanation, nameOf);
       this.#explanation = running.explanation;
     }
 
     this.#explanation = running.explanation;
-    if (this.#options.state === true) this.#state = running.digestText();
+    if (this.#options.state === true) this.#state = running.stateDigestHex();
     if (stop.kind === 'damaged')
       this.#damage = { refused: 'recording-damaged', file, problem: `at byte ${stop.at}: ${stop.problem}` };
     if (stop.kind === 'damaged') return false;
 
     const after = `after step ${head.number}.${recording.steps.length}`;
     if (stop.kind === 'torn')
-      await this.remark(
+      await this.addRemark(
         `segment ${head.number} is torn ${after}: the process was killed, a write failed, or it is under way`,
       );
     if (stop.kind === 'cut' && this.#threw === '')
-      await this.remark(`segment ${head.number} has no end ${after}: the process was killed, or still runs`);
+      await this.addRemark(`segment ${head.number} has no end ${after}: the process was killed, or still runs`);
     return true;
   }
 
-  async remark(text: string): Promise<void> {
+  async addRemark(text: string): Promise<void> {
     this.#remarks.push(text);
     if (this.#options.json !== true && this.#options.quiet !== true) await writeLine(`-- ${text}`);
   }
 
-  async #print(step: ReplayedStep, { view, height }: Explanation, nameOf: NameOf): Promise<void> {
+  async #printStep(step: ReplayedStep, { view, height }: Explanation, nameOf: NameOf): Promise<void> {
     const { name, now, ready, threw } = step;
     const inputs = step.inputs.map((input) => describeInput(input, nameOf));
     const causes = ready === null ? [] : describeEffects(ready, nameOf);
     const wakeInMs = ready === null ? null : ready.wakeAt - now;
 
     if (this.#options.json === true) {
-      const what = { step: stepText(name), at: isoOf(now), view, height, inputs, causes, wakeInMs };
-      return writeLine(jsonOf(threw === '' ? what : { ...what, threw }));
+      const what = { step: formatStepName(name), at: formatIsoTime(now), view, height, inputs, causes, wakeInMs };
+      return writeLine(toAsciiJson(threw === '' ? what : { ...what, threw }));
     }
 
-    const came = inputs.length === 0 ? 'time passed' : describeAll(inputs);
-    const made = threw === '' ? describeAll(causes) : `THROWS ${printable(threw)}`;
-    const effect = made === '' ? '' : ` => ${made}`;
+    const inputText = inputs.length === 0 ? 'time passed' : joinDescriptions(inputs);
+    const effectText = threw === '' ? joinDescriptions(causes) : `THROWS ${printable(threw)}`;
+    const effect = effectText === '' ? '' : ` => ${effectText}`;
     const next = wakeInMs === null ? '' : ` (next in ${wakeInMs} ms)`;
-    await writeLine(plain(`${stepText(name)} ${clockOf(now)} view ${view} height ${height}: ${came}${effect}${next}`));
+    await writeLine(
+      toPrintableAscii(
+        `${formatStepName(name)} ${formatTimeOfDay(now)} view ${view} height ${height}: ${inputText}${effect}${next}`,
+      ),
+    );
   }
 
-  /** Prints the summary. @throws Complaint if a step differs, or a file is damaged */
-  async conclude(): Promise<void> {
+  /** Prints the summary. @throws CommandError if a step differs, or a file is damaged */
+  async printSummary(): Promise<void> {
     const { from, json } = this.#options;
     const first = this.#first;
     const last = this.#last;
@@ -258,27 +262,27 @@ class Run {
         'The recording is too short, or --from and --to name steps that are not in it.',
       );
 
-    if (json === true) await writeLine(jsonOf({ summary: this.#summary() }));
-    else await writeLine(this.#describe());
-    if (this.#damage !== null) throw complaintOf(this.#damage);
-    if (this.#difference !== null) throw this.#differs(this.#difference);
+    if (json === true) await writeLine(toAsciiJson({ summary: this.#summaryToJson() }));
+    else await writeLine(this.#describeSummary());
+    if (this.#damage !== null) throw recordingError(this.#damage);
+    if (this.#difference !== null) throw this.#differenceError(this.#difference);
   }
 
-  #differs({ name, problem, file, software }: Found): Complaint {
-    const where = name === null ? file : `step ${stepText(name)} of ${file}`;
-    return new Complaint({
+  #differenceError({ name, problem, file, software }: LocatedDifference): CommandError {
+    const where = name === null ? file : `step ${formatStepName(name)} of ${file}`;
+    return new CommandError({
       code: 'replay-differs',
       sentence: `${where}: ${printable(problem)}`,
       remedy: `The same core on the same inputs must do the same. If this is synod ${printable(software)} as it was then, it is a bug: SECURITY.md says where to send this file and these lines.`,
     });
   }
 
-  #summary(): object {
+  #summaryToJson(): object {
     const last = this.#last;
     return {
       verdict: this.#difference === null ? 'identical' : 'differs',
       difference: this.#difference && {
-        step: this.#difference.name && stepText(this.#difference.name),
+        step: this.#difference.name && formatStepName(this.#difference.name),
         what: this.#difference.what,
         problem: this.#difference.problem,
       },
@@ -286,11 +290,11 @@ class Run {
       segments: this.#segments,
       steps: this.#steps,
       missed: this.#missed,
-      first: this.#first && isoOf(this.#first.at),
-      last: last && isoOf(last.at),
-      lastStep: last && stepText(last.name),
-      view: this.#span('view'),
-      height: this.#span('height'),
+      first: this.#first && formatIsoTime(this.#first.at),
+      last: last && formatIsoTime(last.at),
+      lastStep: last && formatStepName(last.name),
+      view: this.#firstAndLast('view'),
+      height: this.#firstAndLast('height'),
       refusals: Object.fromEntries(this.#refusals),
       remarks: this.#remarks,
       threw: this.#threw === '' ? null : this.#threw,
@@ -299,29 +303,33 @@ class Run {
     };
   }
 
-  #span(what: keyof ReplayPosition): readonly [number, number] | null {
+  #firstAndLast(what: keyof ReplayPosition): readonly [number, number] | null {
     if (this.#first === null || this.#explanation === null) return null;
     return [this.#first.position[what], this.#explanation[what]];
   }
 
-  #describe(): string {
+  #describeSummary(): string {
     const first = this.#first;
     const last = this.#last;
     const lines: string[] = [];
     if (this.#options.state === true && this.#explanation !== null)
-      lines.push(jsonOf(this.#explanation, 2), `state ${this.#state}`);
+      lines.push(toAsciiJson(this.#explanation, 2), `state ${this.#state}`);
 
     const plural = (count: number, thing: string) => `${count} ${thing}${count === 1 ? '' : 's'}`;
     const what = `${plural(this.#steps, 'step')} in ${plural(this.#segments, 'segment')} of ${this.#member}`;
     if (first === null || last === null) lines.push(what);
     else {
       const seconds = ((last.at - first.at) / 1000).toFixed(3);
-      lines.push(`${what}: ${isoOf(first.at)} to ${isoOf(last.at)}, ${seconds} s`);
-      lines.push(plain(`view ${this.#span('view')?.join(' to ')}, height ${this.#span('height')?.join(' to ')}`));
+      lines.push(`${what}: ${formatIsoTime(first.at)} to ${formatIsoTime(last.at)}, ${seconds} s`);
+      lines.push(
+        toPrintableAscii(
+          `view ${this.#firstAndLast('view')?.join(' to ')}, height ${this.#firstAndLast('height')?.join(' to ')}`,
+        ),
+      );
     }
 
     const refused = [...this.#refusals].map(([code, count]) => `${code} ${count}`);
-    lines.push(plain(`refused: ${refused.length === 0 ? 'nothing' : refused.join(', ')}`));
+    lines.push(toPrintableAscii(`refused: ${refused.length === 0 ? 'nothing' : refused.join(', ')}`));
     if (this.#options.quiet === true) lines.push(...this.#remarks);
     if (this.#threw !== '') lines.push(`the core threw, as it did then: ${printable(this.#threw)}`);
 
@@ -337,30 +345,31 @@ const DATE_MS_MAX = 8.64e15;
 /** The limit for one line of text. The JSON output is complete. */
 const SHOWN_MAX = 12;
 
-function describeAll(told: readonly Told[]): string {
-  const shown = told.slice(0, SHOWN_MAX).map(({ words }) => words);
-  const more = told.length - shown.length;
+function joinDescriptions(descriptions: readonly Description[]): string {
+  const shown = descriptions.slice(0, SHOWN_MAX).map(({ words }) => words);
+  const more = descriptions.length - shown.length;
   return [...shown, ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
 }
 
 /** Returns the time in ISO form. A recording is untrusted, so a number that no Date can hold is shown as it is. */
-const isoOf = (ms: number): string => (Math.abs(ms) <= DATE_MS_MAX ? new Date(ms).toISOString() : String(ms));
+const formatIsoTime = (ms: number): string => (Math.abs(ms) <= DATE_MS_MAX ? new Date(ms).toISOString() : String(ms));
 
 /** Local time of day, with milliseconds. */
-function clockOf(ms: number): string {
+function formatTimeOfDay(ms: number): string {
   const at = new Date(ms);
-  const two = (part: number) => String(part).padStart(2, '0');
-  return `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}.${String(at.getMilliseconds()).padStart(3, '0')}`;
+  const padTwoDigits = (part: number) => String(part).padStart(2, '0');
+  return `${padTwoDigits(at.getHours())}:${padTwoDigits(at.getMinutes())}:${padTwoDigits(at.getSeconds())}.${String(at.getMilliseconds()).padStart(3, '0')}`;
 }
 
 // A recording is untrusted, so all output is limited to printable ASCII.
 
-const plain = (line: string): string => line.replace(/[^\x20-\x7e]/g, '?');
+const toPrintableAscii = (line: string): string => line.replace(/[^\x20-\x7e]/g, '?');
 
-const jsonOf = (value: unknown, indent = 0): string =>
-  JSON.stringify(value, hexBytes, indent).replace(
+const toAsciiJson = (value: unknown, indent = 0): string =>
+  JSON.stringify(value, bytesToHexReplacer, indent).replace(
     /[^\x20-\x7e\n]/g,
     (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
 
-const hexBytes = (_: string, value: unknown): unknown => (value instanceof Uint8Array ? toHex(value as Bytes) : value);
+const bytesToHexReplacer = (_: string, value: unknown): unknown =>
+  value instanceof Uint8Array ? toHex(value as Bytes) : value;

@@ -24,44 +24,44 @@ import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
-import { accessOf, listOpenFields } from '../../daemon/access/openness.ts';
-import { listenersOf, roles } from '../../daemon/access/roles.ts';
-import { Tokens } from '../../daemon/access/tokens.ts';
-import { HighWaterMarks, isCertified, readCertified } from '../../daemon/app/certified.ts';
+import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
+import { httpListenersOf, roles } from '../../daemon/access/roles.ts';
+import { TokenStore } from '../../daemon/access/tokens.ts';
+import { HighWaterMarks, isCertified, readCertifiedState } from '../../daemon/app/certified.ts';
 import { hasApp } from '../../daemon/app/host.ts';
-import { pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
+import { pendingSnapshotFolder, readSavedState } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
-import { contentOf, fillFolder } from '../../storage/files.ts';
+import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
 import { isOwnAddress } from '../shared/addresses.ts';
-import { Complaint } from '../shared/errors.ts';
-import { startAdvice } from '../shared/installed.ts';
+import { CommandError } from '../shared/errors.ts';
+import { suggestStartCommand } from '../shared/installed.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import { readNode } from '../shared/network.ts';
-import { CONFIG_FILE, createSignState, refuseToOverwrite } from '../shared/network-files.ts';
+import { readNodeConfig } from '../shared/network.ts';
+import { CONFIG_FILE, createSignState, requireEmptyDirectory } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
-import type { OwnFiles } from '../shared/own-keys.ts';
-import { needPassphrase } from '../shared/passphrase.ts';
-import { epochsOf, votesProblem } from '../shared/votes.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import type { NodeFiles } from '../shared/own-keys.ts';
+import { requirePassphrase } from '../shared/passphrase.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
 import { describeOpenFields } from './anonymous-access.ts';
-import { checkHistory } from './backup-check.ts';
+import { checkBackupData } from './backup-check.ts';
 import {
   describeBlocks,
   describeOutcomes,
-  isInside,
+  findNewestBackup,
+  isInsideDirectory,
   MANIFEST_FILE,
-  newestIn,
   openBackup,
-  openHistory,
+  openBackupData,
   readManifest,
   STATE_FOLDER,
-  verifyFiles,
+  verifyBackupFiles,
 } from './backup-folder.ts';
-import { replaceLostRecord } from './signed-states.ts';
+import { replaceSignedStatesIfLost } from './signed-states.ts';
 
 /** This file records a sign-state's location. A restored copy records its own at the first start. */
 const HOME_SUFFIX = '.home';
@@ -123,21 +123,25 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const restoreCommand = () => define().action(restore);
+export const restoreCommand = () => define().action(restoreNode);
 
 /**
  * [REC-7] [REC-11] Validates the backup, checks that the other members keep a quorum, and writes the node's directory.
  */
-async function restore(backup: string, { to, passphraseFile: given, newKey, history, force }: Options): Promise<void> {
-  const from = newestIn(backup);
-  const own = await openBackup(from, readNode);
-  const doubt = (problem: Error) => {
+async function restoreNode(
+  backup: string,
+  { to, passphraseFile: given, newKey, history, force }: Options,
+): Promise<void> {
+  const from = findNewestBackup(backup);
+  const own = await openBackup(from, readNodeConfig);
+  const throwUnlessForced = (problem: Error) => {
     if (force !== true) throw problem;
-    note(`taken as it is: ${problem.message}`);
+    printNotice(`taken as it is: ${problem.message}`);
   };
-  await verifyFiles(own.config.dataDir).catch(doubt);
+  await verifyBackupFiles(own.config.dataDir).catch(throwUnlessForced);
 
-  const data = history === undefined ? own.config.dataDir : await newerOf(own, history, doubt);
+  const data =
+    history === undefined ? own.config.dataDir : await chooseNewerBackupData(own, history, throwUnlessForced);
   const files = { ...own, config: { ...own.config, epochsFile: dataPaths(data).epochsFile } };
   const { config, genesis, keys } = files;
 
@@ -146,37 +150,37 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   const passphraseFile = named !== null && existsSync(named) ? named : null;
 
   const directory = resolve(to);
-  await refuseToOverwrite(directory);
-  const problem = force === true || newKey === true ? null : await votesProblem(files);
+  await requireEmptyDirectory(directory);
+  const problem = force === true || newKey === true ? null : await findQuorumLossError(files);
   if (problem !== null) throw problem;
 
   const isEncrypted = newKey === true && inspectKeyFile(config.key).encrypted;
   const passphrase = isEncrypted
-    ? await needPassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
+    ? await requirePassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
 
   // Tokens may have been made after the backup.
-  const isPermissioned = hasIssuers(epochsOf(files).last);
-  const asksForTokens = roles.some((role) => accessOf(config, role, isPermissioned) === 'token');
-  const usesTokens = config.http !== null && (asksForTokens || new Tokens(config.dataDir).areLost);
+  const isPermissioned = hasIssuers(loadNodeEpochs(files).last);
+  const asksForTokens = roles.some((role) => accessModeOf(config, role, isPermissioned) === 'token');
+  const usesTokens = config.http !== null && (asksForTokens || new TokenStore(config.dataDir).areLost);
 
-  await fillFolder(directory, async (draft) => {
+  await fillFolderAtomically(directory, async (draft) => {
     copyBackup(from, config, data, draft);
 
     // Adopt only a certified state, because another member's record of its own signatures proves nothing (REC-29).
-    const known = readCertified(data);
-    const epochs = epochsOf(files);
+    const known = readCertifiedState(data);
+    const epochs = loadNodeEpochs(files);
     const dataDir = join(draft, relative(from, config.dataDir));
-    await replaceLostRecord(dataDir, keys);
+    await replaceSignedStatesIfLost(dataDir, keys);
     const marks = new HighWaterMarks(dataDir, epochs);
-    if (known !== null && isCertified(known, epochs)) marks.step({ type: 'certified', state: known });
+    if (known !== null && isCertified(known, epochs)) marks.tryApply({ type: 'certified', state: known });
     await marks.flush();
-    if (usesTokens) await new Tokens(dataDir).markLost();
+    if (usesTokens) await new TokenStore(dataDir).markLost();
 
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
-    writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
+    writeFileSync(join(draft, CONFIG_FILE), encodeRestoredConfig(from, { ...config, key, passphraseFile }));
     if (secret !== null) {
       await writeKeyFile(join(draft, NEW_KEY_FILE), secret, passphrase);
       await createSignState(join(draft, `${NEW_KEY_FILE}.sign-state`), secret, genesis);
@@ -190,7 +194,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   if (config.appSocket !== undefined && !existsSync(config.appSocket))
     await writeLine(`first: start the application's supervisor on ${config.appSocket}, as enable.sh does`);
 
-  const remote = [config.listen, ...(config.http === null ? [] : listenersOf(config.http))].find(
+  const remote = [config.listen, ...(config.http === null ? [] : httpListenersOf(config.http))].find(
     ({ host }) => isIP(host) !== 0 && !isOwnAddress(host),
   );
   if (remote !== undefined)
@@ -198,7 +202,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
       `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod change member address\``,
     );
 
-  for (const path of Object.values(readNode(file).http?.tls ?? {}))
+  for (const path of Object.values(readNodeConfig(file).http?.tls ?? {}))
     if (!existsSync(path)) await writeLine(`first: provide ${path}, because a backup has no file of \`http.tls\``);
   const openFields = isPermissioned ? listOpenFields(config) : [];
   if (openFields.length > 0)
@@ -216,22 +220,28 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   await writeLine(`${to}: ${config.member}, in quarantine`);
   const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).encrypted);
   const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}synod start ${file}${isMember(files) ? '' : ' --observe'}`;
-  await writeLine(`next: ${startAdvice(file, start)}, once no other process with this key runs, anywhere`);
+  await writeLine(`next: ${suggestStartCommand(file, start)}, once no other process with this key runs, anywhere`);
 }
 
 /** [REC-29] Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
-async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) => void): Promise<string> {
+async function chooseNewerBackupData(
+  own: NodeFiles,
+  history: string,
+  throwUnlessForced: (problem: Error) => void,
+): Promise<string> {
   const { genesis, config } = own;
-  const other = await openHistory(history, genesis);
+  const other = await openBackupData(history, genesis);
   const headOf = (data: string) => readManifest(data)?.log?.to ?? 0;
   if (headOf(other) <= headOf(config.dataDir)) {
-    note("--history is not used, because the backup's own log reaches as far; a backup without a log always takes it");
+    printNotice(
+      "--history is not used, because the backup's own log reaches as far; a backup without a log always takes it",
+    );
     return config.dataDir;
   }
 
-  const doubtState = (what: string) =>
-    doubt(
-      new Complaint({
+  const onUncertifiedState = (what: string) =>
+    throwUnlessForced(
+      new CommandError({
         code: 'backup-unproven',
         sentence: `${what} in ${history} is not certified, so it rests on the word of that member`,
         remedy:
@@ -239,10 +249,10 @@ async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) =
       }),
     );
 
-  await checkHistory({ genesis, dataDir: other }, () => doubtState('the table of sessions and grants'));
-  const epochs = epochsOf({ ...own, config: { ...own.config, ...dataPaths(other) } });
-  const saved = readSaved(join(other, STATE_FOLDER));
-  if (saved !== null && !isCertified(saved, epochs)) doubtState('the state');
+  await checkBackupData({ genesis, dataDir: other }, () => onUncertifiedState('the table of sessions and grants'));
+  const epochs = loadNodeEpochs({ ...own, config: { ...own.config, ...dataPaths(other) } });
+  const saved = readSavedState(join(other, STATE_FOLDER));
+  if (saved !== null && !isCertified(saved, epochs)) onUncertifiedState('the state');
   return other;
 }
 
@@ -253,12 +263,12 @@ function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: 
   const target = join(draft, relative(from, dataDir));
   const history = ['log', 'epochs', STATE_FOLDER];
   const skipped = [...history, MANIFEST_FILE].map((name) => join(dataDir, name));
-  for (const name of contentOf(from))
+  for (const name of listFolderContent(from))
     copy(join(from, name), join(draft, name), (path) => !path.endsWith(HOME_SUFFIX) && !skipped.includes(path));
 
   // The node gives the snapshot to its application, which may not run yet.
   for (const name of history.filter((each) => existsSync(join(data, each))))
-    copy(join(data, name), name === STATE_FOLDER ? pendingFolder(target) : join(target, name));
+    copy(join(data, name), name === STATE_FOLDER ? pendingSnapshotFolder(target) : join(target, name));
 }
 
 /** Returns the lines that tell the operator what was restored, and which blocks may be lost. */
@@ -269,7 +279,7 @@ function describeLoss(data: string, config: NodeConfig): string[] {
       ? []
       : ['the backup has no log: blocks and state come back only from other nodes'];
 
-  const saved = readSaved(join(data, STATE_FOLDER));
+  const saved = readSavedState(join(data, STATE_FOLDER));
   const lacksState = hasApp(config) && saved === null && blocks.from > 1;
   return [
     `restored: ${describeBlocks(blocks)}${saved === null ? '' : `, and the application's state at height ${saved.height}${describeOutcomes(saved)}`}`,
@@ -279,12 +289,20 @@ function describeLoss(data: string, config: NodeConfig): string[] {
 }
 
 /** Returns the restored config. No path in it points into the backup or to a missing file. */
-function configOf(from: string, { file, genesis, key, nextKey, dataDir, passphraseFile }: NodeConfig): string {
+function encodeRestoredConfig(
+  from: string,
+  { file, genesis, key, nextKey, dataDir, passphraseFile }: NodeConfig,
+): string {
   const document: unknown = JSON.parse(readTextFile(file));
-  const here = (path: string | null) => (path === null ? undefined : relative(from, path));
-  const own = { genesis: here(genesis), key: here(key), nextKey: here(nextKey), dataDir: here(dataDir) };
-  const isOwn = passphraseFile !== null && isInside(from, passphraseFile);
-  const passphrase = { passphraseFile: isOwn ? here(passphraseFile) : (passphraseFile ?? undefined) };
+  const relativeToBackup = (path: string | null) => (path === null ? undefined : relative(from, path));
+  const own = {
+    genesis: relativeToBackup(genesis),
+    key: relativeToBackup(key),
+    nextKey: relativeToBackup(nextKey),
+    dataDir: relativeToBackup(dataDir),
+  };
+  const isOwn = passphraseFile !== null && isInsideDirectory(from, passphraseFile);
+  const passphrase = { passphraseFile: isOwn ? relativeToBackup(passphraseFile) : (passphraseFile ?? undefined) };
   // The config schema has checked that this is an object. Undefined fields are omitted.
   return `${JSON.stringify({ ...(document as object), ...own, ...passphrase }, null, 2)}\n`;
 }
@@ -301,9 +319,9 @@ function makePrivate(directory: string): void {
 }
 
 /** True if the replica is a member in the backup's last epoch. */
-function isMember(files: OwnFiles): boolean {
+function isMember(files: NodeFiles): boolean {
   const { config, keys } = files;
-  const { last } = epochsOf(files);
+  const { last } = loadNodeEpochs(files);
   const self = last.members.find(({ name }) => name === config.member);
   return self !== undefined && keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
 }

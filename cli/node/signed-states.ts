@@ -3,37 +3,43 @@
 // the other members have certified a newer one, so the command is safe under every protocol, and asks nobody.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { recordProblem, writeRecord } from '../../daemon/app/certified.ts';
+import { findSigningRecordProblem, writeSigningRecord } from '../../daemon/app/certified.ts';
 import type { DamageRecord } from '../../daemon/damage.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
 import { writeLine } from '../shared/output.ts';
-import type { OwnFiles } from '../shared/own-keys.ts';
+import type { NodeFiles } from '../shared/own-keys.ts';
 
 export const SIGNED_STATES_HELP =
   "use this if the record of the application's signed states is damaged or missing; the member then signs states " +
   'again as soon as a quorum of the other members has certified a new one, or when it has a new key';
 
 /** Prints and records the damage, if there is any. Returns the options that repair it. */
-export async function diagnoseRecord({ config: { dataDir } }: OwnFiles, damage: DamageRecord): Promise<string[]> {
-  const problem = recordProblem(dataDir);
+export async function diagnoseSignedStates(
+  { config: { dataDir } }: NodeFiles,
+  damage: DamageRecord,
+): Promise<string[]> {
+  const problem = findSigningRecordProblem(dataDir);
   if (problem === undefined) return [];
-  await damage.found('signed-states', problem);
+  await damage.recordDamage('signed-states', problem);
   await writeLine(`signed states: damaged (${problem})`);
   return ['--signed-states'];
 }
 
 /** Returns false, and changes nothing, if the record is sound. */
-export async function replaceLostRecord(dataDir: string, keys: OwnFiles['keys']): Promise<boolean> {
-  if (recordProblem(dataDir) === undefined) return false;
-  await writeRecord(dataDir, { ...EMPTY_RECORD, doubted: keys.map(({ owner }) => toHex(owner.publicKey)) });
+export async function replaceSignedStatesIfLost(dataDir: string, keys: NodeFiles['keys']): Promise<boolean> {
+  if (findSigningRecordProblem(dataDir) === undefined) return false;
+  await writeSigningRecord(dataDir, { ...EMPTY_RECORD, doubted: keys.map(({ owner }) => toHex(owner.publicKey)) });
   return true;
 }
 
-export async function repairRecord({ config: { dataDir }, keys }: OwnFiles, damage: DamageRecord): Promise<void> {
+export async function repairSignedStates(
+  { config: { dataDir }, keys }: NodeFiles,
+  damage: DamageRecord,
+): Promise<void> {
   // Make sure that the member is stopped: a running member locks its sign-states, and this call then throws.
   for (const { signState, owner } of keys) await inspectSignState(signState, owner);
-  if (!(await replaceLostRecord(dataDir, keys))) return;
-  await damage.healed('signed-states');
+  if (!(await replaceSignedStatesIfLost(dataDir, keys))) return;
+  await damage.recordHealed('signed-states');
   await writeLine('signed states: replaced; the member signs again when the others have certified a new state');
 }

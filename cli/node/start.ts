@@ -14,18 +14,23 @@ import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, defaultPruningWarning, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { exitNow } from '../../daemon/exit.ts';
 import { loadKeyPair } from '../../daemon/http/certificate.ts';
-import type { Life } from '../../daemon/node/life.ts';
-import { appModule } from '../../daemon/own-files.ts';
-import { asksToEnd, describeProcessEvent, onSignals } from '../../daemon/signals.ts';
-import { createLogs, reloadLevel } from '../../daemon/telemetry/logging.ts';
+import type { NodeLifecycle } from '../../daemon/node/life.ts';
+import { resolveAppModule } from '../../daemon/own-files.ts';
+import { describeProcessEvent, isShutdownSignal, onSignals } from '../../daemon/signals.ts';
+import { createLogs, reloadLogLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { checkDriver } from '../shared/drivers.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { appMissing, EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
-import { leaveError } from '../shared/last-error.ts';
-import { announceDefault, findNode, namesNoTarget, nodeArgument } from '../shared/network.ts';
+import { appMissingError, EXIT, explainError, unwrapOrThrow, usageError } from '../shared/errors.ts';
+import { saveLastError } from '../shared/last-error.ts';
+import {
+  announceDefaultTarget,
+  isDirectoryWithoutNetwork,
+  loadNodeConfigAsOwner,
+  nodeArgument,
+} from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
-import { collected } from '../shared/options.ts';
+import { collectValues } from '../shared/options.ts';
 
 interface Options {
   readonly app?: string;
@@ -55,7 +60,7 @@ export function startCommand() {
     .option(
       '--app-option <argument>',
       'an argument for the application; repeat for several (default: `appOptions` in the config)',
-      collected,
+      collectValues,
     )
     .option(
       '--app-socket <path>',
@@ -86,116 +91,118 @@ Examples:
   $ SYNOD_PASSPHRASE=... synod start`,
     )
     .action((path, options) =>
-      start(path, options).catch((error) => {
-        if (!absent.includes(errnoOf(error) ?? '')) throw error;
-        process.exitCode = complain(error);
+      runNode(path, options).catch((error) => {
+        if (!missingFileCodes.includes(errnoOf(error) ?? '')) throw error;
+        process.exitCode = printStartError(error);
       }),
     );
 }
 
 /** A volume that is mounted late causes these errors, so a supervisor must try again. */
-const absent = ['config-unreadable', 'genesis-unreadable', 'key-file-missing', 'guard-missing'];
+const missingFileCodes = ['config-unreadable', 'genesis-unreadable', 'key-file-missing', 'guard-missing'];
 
 /** Prints the error, and returns the exit code. */
-function complain(error: unknown): number {
+function printStartError(error: unknown): number {
   const { text, exit } = explainError(error);
   process.stderr.write(text);
-  return absent.includes(errnoOf(error) ?? '') ? EXIT.failure : exit;
+  return missingFileCodes.includes(errnoOf(error) ?? '') ? EXIT.failure : exit;
 }
 
 /** Checks what needs no key, and returns the genesis document. */
-async function checkedGenesis(config: NodeConfig, asObserver: boolean) {
+async function checkSetupAndLoadGenesis(config: NodeConfig, asObserver: boolean) {
   if (config.app !== undefined && config.appSocket !== undefined)
     throw usageError(
       'both a module and a socket are given for the application',
       'Remove `--app`, or `app` from the config.',
     );
-  if (config.app !== undefined && !existsSync(config.app)) throw appMissing(config.app);
+  if (config.app !== undefined && !existsSync(config.app)) throw appMissingError(config.app);
   if (config.http?.tls) await loadKeyPair(config.http.tls);
   await checkDriver(config.app, config.appOptions);
 
-  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+  const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.
   const problem = existsSync(config.epochsFile) || asObserver ? undefined : checkAgainstGenesis(config, genesis);
-  if (problem !== undefined) orComplain(problem);
+  if (problem !== undefined) unwrapOrThrow(problem);
   return genesis;
 }
 
 /** Runs the node at this path until it ends. The options override its config. */
-export async function start(
+export async function runNode(
   path: string | undefined,
   { observe: asObserver, withParent, app, appOption, ...overrides }: Options,
 ): Promise<void> {
   const config = {
-    ...findNode(path !== undefined && namesNoTarget(path) ? join(path, CONFIG_FILE) : path),
+    ...loadNodeConfigAsOwner(path !== undefined && isDirectoryWithoutNetwork(path) ? join(path, CONFIG_FILE) : path),
     ...overrides,
-    ...(app && { app: appModule(app) }),
+    ...(app && { app: resolveAppModule(app) }),
     ...(appOption && { appOptions: [...appOption] }),
   };
   // The first start binds a founder's key to the chain.
-  announceDefault({ network: path });
+  announceDefaultTarget({ network: path });
 
-  const remember = (error: unknown) => {
+  const recordLastError = (error: unknown) => {
     // Do not record the error of a second process, which says nothing about the running node. Also do not write into
     // the folder of an earlier release.
-    if (!['guard-locked', 'genesis-older'].includes(errnoOf(error) ?? '')) leaveError(config.file, error);
+    if (!['guard-locked', 'genesis-older'].includes(errnoOf(error) ?? '')) saveLastError(config.file, error);
     return error;
   };
-  const genesis = await checkedGenesis(config, asObserver === true).catch((error) => Promise.reject(remember(error)));
+  const genesis = await checkSetupAndLoadGenesis(config, asObserver === true).catch((error) =>
+    Promise.reject(recordLastError(error)),
+  );
 
   const { logger, flush } = createLogs({ ...config.log, member: config.member });
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
   if (config.prunesByDefault) logger.warn(`${defaultPruningWarning.problem}; ${defaultPruningWarning.remedy}`);
 
-  const end = (code: number): never => {
+  const flushAndExit = (code: number): never => {
     flush();
     // Exit at once instead of setting `process.exitCode`, so that no open handle keeps a stopped replica alive.
     exitNow(code);
   };
-  const onBug = (error: unknown) => {
+  const onUncaughtError = (error: unknown) => {
     logger.fatal({ err: error }, 'uncaught error');
-    process.stderr.write(explainError(remember(error)).text);
-    end(EXIT.failure);
+    process.stderr.write(explainError(recordLastError(error)).text);
+    flushAndExit(EXIT.failure);
   };
-  process.on('uncaughtException', onBug);
-  process.on('unhandledRejection', onBug);
+  process.on('uncaughtException', onUncaughtError);
+  process.on('unhandledRejection', onUncaughtError);
 
   let stopping = false;
-  let life: Life | undefined;
-  const onEnd = (reason: string) => {
+  let lifecycle: NodeLifecycle | undefined;
+  const onStopRequest = (reason: string) => {
     if (stopping) {
       logger.warn({ reason }, 'stopping at once');
-      end(EXIT.failure);
+      flushAndExit(EXIT.failure);
     }
 
     stopping = true;
     logger.info({ reason }, 'stopping');
     // Before the replica runs there is nothing to finish.
-    if (life === undefined) end(EXIT.ok);
-    life?.stop().then(() => end(EXIT.ok), onBug);
+    if (lifecycle === undefined) flushAndExit(EXIT.ok);
+    lifecycle?.stop().then(() => flushAndExit(EXIT.ok), onUncaughtError);
   };
 
   onSignals((event) => {
-    if (asksToEnd(event)) onEnd(event);
-    else if (event === 'SIGHUP') reloadLevel(logger, config.file);
+    if (isShutdownSignal(event)) onStopRequest(event);
+    else if (event === 'SIGHUP') reloadLogLevel(logger, config.file);
     else logger.warn(describeProcessEvent(event));
   });
   if (withParent === true) {
     process.stdin.resume();
-    process.stdin.on('end', () => onEnd('parent ended'));
-    process.stdin.on('error', () => onEnd('parent ended'));
+    process.stdin.on('end', () => onStopRequest('parent ended'));
+    process.stdin.on('error', () => onStopRequest('parent ended'));
   }
 
   try {
     // Loaded only here: the other commands need neither the database nor the sockets.
-    const { Life } = await import('../../daemon/node/life.ts');
-    life = new Life(config, logger);
-    life.onRole = () => leaveError(config.file, null);
-    const outcome = await life.run(genesis, asObserver === true);
+    const { NodeLifecycle } = await import('../../daemon/node/life.ts');
+    lifecycle = new NodeLifecycle(config, logger);
+    lifecycle.onRoleStarted = () => saveLastError(config.file, null);
+    const outcome = await lifecycle.run(genesis, asObserver === true);
     if (outcome === 'fatal') {
-      remember(life.fatal);
-      end(EXIT.failure);
+      recordLastError(lifecycle.fatal);
+      flushAndExit(EXIT.failure);
     }
     if (typeof outcome === 'string') return;
 
@@ -204,6 +211,6 @@ export async function start(
     throw outcome.refused;
   } catch (error) {
     logger.fatal({ err: error }, 'not started');
-    end(complain(remember(error)));
+    flushAndExit(printStartError(recordLastError(error)));
   }
 }

@@ -6,13 +6,13 @@
 
 import { text } from 'node:stream/consumers';
 import { Command, InvalidArgumentError } from 'commander';
-import { parseAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
-import { TOKEN_NAME, TOKENS_MAX, Tokens, tokenSetSchema } from '../../daemon/access/tokens.ts';
+import { TOKEN_NAME, TOKENS_MAX, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import { usageError } from '../shared/errors.ts';
-import { announceDefault, findNode, httpOf, nodeArgument } from '../shared/network.ts';
-import { futureTime } from '../shared/options.ts';
-import { note, table, writeLine } from '../shared/output.ts';
+import { announceDefaultTarget, httpUrlOf, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
+import { parseFutureTime } from '../shared/options.ts';
+import { formatTable, printNotice, writeLine } from '../shared/output.ts';
 import { type AccessChoice, applyAccessChoice, closeOption, leaveOpenOption } from './anonymous-access.ts';
 
 type Options = { readonly json?: true };
@@ -36,9 +36,9 @@ Examples:
   $ synod node token revoke ops net/node-0`,
     );
 
-  const add = (name: string, example: string) =>
+  const addSubcommand = (name: string, example: string) =>
     command.command(name).addHelpText('after', `\nExamples:\n  $ synod node token ${example}`);
-  add('create', 'create shop --role submit,read')
+  addSubcommand('create', 'create shop --role submit,read')
     .summary('create a token, and print it')
     .description(
       'Create a token, and print it. The token cannot be shown again. If the node lets callers without a token ' +
@@ -52,13 +52,13 @@ Examples:
         '(status and blocks), submit (transactions)',
       parseRoles,
     )
-    .option('--until <date>', 'the token expires at this time, such as 2040-01-31 (default: never)', futureTime)
+    .option('--until <date>', 'the token expires at this time, such as 2040-01-31 (default: never)', parseFutureTime)
     .addOption(closeOption())
     .addOption(leaveOpenOption())
     .option('--json', 'print JSON')
-    .action(create);
+    .action(createToken);
 
-  add('list', 'list')
+  addSubcommand('list', 'list')
     .summary('list the tokens')
     .description(
       "List the name, the roles and the client key of each token. The node signs a token's submissions with that " +
@@ -66,22 +66,22 @@ Examples:
     )
     .addArgument(nodeArgument())
     .option('--json', 'print JSON')
-    .action(list);
+    .action(listTokens);
 
-  add('revoke', 'revoke shop')
+  addSubcommand('revoke', 'revoke shop')
     .summary('revoke a token')
     .description('Revoke a token. The node refuses the token from then on.')
     .argument('<name>', 'the name of the token')
     .addArgument(nodeArgument())
-    .action(revoke);
+    .action(revokeToken);
 
-  add('export', 'export > tokens.json')
+  addSubcommand('export', 'export > tokens.json')
     .summary("print the tokens' hashes and the revocations, for another node")
     .description("Print the tokens' hashes and the revocations, for another node behind the same load balancer.")
     .addArgument(nodeArgument())
-    .action(exportAll);
+    .action(exportTokens);
 
-  add('import', 'import < tokens.json')
+  addSubcommand('import', 'import < tokens.json')
     .summary("add another node's tokens and revocations")
     .description(
       'Add the output of `node token export` from standard input. A restored node that needs tokens is not ready until then.',
@@ -90,31 +90,33 @@ Examples:
     .option('--none', 'import nothing, and declare that this node has all its tokens')
     .addOption(closeOption())
     .addOption(leaveOpenOption())
-    .action(importAll);
+    .action(importTokens);
   return command;
 }
 
-async function exportAll(node: string | undefined): Promise<void> {
-  const tokens = new Tokens(findNode(node).dataDir);
+async function exportTokens(node: string | undefined): Promise<void> {
+  const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
   if (tokens.areLost) throw usageError('this node has lost its tokens itself', 'Export them at another node.');
   await writeLine(JSON.stringify(tokens.export()));
 }
 
-async function importAll(
+async function importTokens(
   node: string | undefined,
   { none, ...choice }: AccessChoice & { readonly none?: true },
 ): Promise<void> {
-  const config = findNode(node);
-  const tokens = new Tokens(config.dataDir);
-  const set = none ? tokens.export() : parseAs(tokenSetSchema, process.stdin.isTTY ? '' : await text(process.stdin));
+  const config = loadNodeConfigAsOwner(node);
+  const tokens = new TokenStore(config.dataDir);
+  const set = none
+    ? tokens.export()
+    : tryParseJsonAs(tokenSetSchema, process.stdin.isTTY ? '' : await text(process.stdin));
 
-  const addsTokens = Object.keys(set?.tokens ?? {}).some((name) => tokens.read(name) === null);
+  const addsTokens = Object.keys(set?.tokens ?? {}).some((name) => tokens.readRecord(name) === null);
   if (addsTokens || (set !== null && choice.close)) await applyAccessChoice(config, choice);
 
   const problem = set === null ? 'it is not the output of `synod node token export`' : await tokens.import(set);
   if (problem !== null)
     throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
-  await writeLine(`the tokens of this node: ${tokens.names().join(', ') || 'none'}`);
+  await writeLine(`the tokens of this node: ${tokens.listNames().join(', ') || 'none'}`);
 }
 
 function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRole[] {
@@ -124,16 +126,16 @@ function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRol
   return known;
 }
 
-async function create(
+async function createToken(
   name: string,
   node: string | undefined,
   options: Options & AccessChoice & { readonly role: readonly AccessRole[]; readonly until?: number },
 ): Promise<void> {
-  const config = findNode(node);
-  announceDefault({ network: node });
+  const config = loadNodeConfigAsOwner(node);
+  announceDefaultTarget({ network: node });
 
-  const tokens = new Tokens(config.dataDir);
-  const names = tokens.names();
+  const tokens = new TokenStore(config.dataDir);
+  const names = tokens.listNames();
   if (config.http === null) throw usageError('this node has no HTTP API', 'Set `http` in its config file.');
   if (!TOKEN_NAME.test(name)) throw usageError('a name has 1 to 32 characters out of a-z, 0-9 and -');
   if (names.includes(name)) throw usageError(`the token ${name} exists`, 'Revoke it, or choose another name.');
@@ -147,18 +149,18 @@ async function create(
   );
   if (options.json) return await writeLine(JSON.stringify({ name, roles: options.role, token, clientKey }));
 
-  for (const url of new Set(options.role.map((role) => httpOf(config, role)))) await writeLine(`${url} ${token}`);
-  note('Keep the token: it cannot be shown again.');
+  for (const url of new Set(options.role.map((role) => httpUrlOf(config, role)))) await writeLine(`${url} ${token}`);
+  printNotice('Keep the token: it cannot be shown again.');
   if (options.role.includes('submit'))
-    note(
+    printNotice(
       `Its client key is ${clientKey}. If the chain has issuers, ask one to grant this key, with --name ${`${config.member}-${name}`.slice(0, 32)}.`,
     );
 }
 
-async function list(node: string | undefined, options: Options): Promise<void> {
-  const tokens = new Tokens(findNode(node).dataDir);
-  const rows = tokens.names().map((name) => {
-    const { roles = [], created = null, until = null, clientKey = null } = tokens.read(name) ?? {};
+async function listTokens(node: string | undefined, options: Options): Promise<void> {
+  const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
+  const rows = tokens.listNames().map((name) => {
+    const { roles = [], created = null, until = null, clientKey = null } = tokens.readRecord(name) ?? {};
     return { name, roles, created, until, clientKey };
   });
   if (options.json) return await writeLine(JSON.stringify({ tokens: rows }));
@@ -170,13 +172,13 @@ async function list(node: string | undefined, options: Options): Promise<void> {
     row.until ?? '',
     row.clientKey ?? '',
   ]);
-  await writeLine(table([['name', 'roles', 'created', 'until', 'client key'], ...cells]).join('\n'));
+  await writeLine(formatTable([['name', 'roles', 'created', 'until', 'client key'], ...cells]).join('\n'));
 }
 
-async function revoke(name: string, node: string | undefined): Promise<void> {
-  const tokens = new Tokens(findNode(node).dataDir);
-  announceDefault({ network: node });
-  const record = tokens.read(name);
+async function revokeToken(name: string, node: string | undefined): Promise<void> {
+  const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
+  announceDefaultTarget({ network: node });
+  const record = tokens.readRecord(name);
   if (!(await tokens.revoke(name)))
     throw usageError(`there is no token ${name}`, '`synod node token list` shows the names.');
   await writeLine(

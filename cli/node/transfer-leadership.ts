@@ -7,12 +7,12 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Command } from 'commander';
-import { type TransferAnswer, transferFiles } from '../../daemon/node/transfer-leadership.ts';
-import { Complaint } from '../shared/errors.ts';
-import { findNode, nodeArgument } from '../shared/network.ts';
+import { leadershipTransferFiles, type TransferAnswer } from '../../daemon/node/transfer-leadership.ts';
+import { CommandError } from '../shared/errors.ts';
+import { loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { becomeUserOf } from '../shared/owner.ts';
+import { dropRootToNodeUser } from '../shared/owner.ts';
 
 const POLL_MS = 50;
 
@@ -41,25 +41,29 @@ export const transferLeadershipCommand = () => define().action(transferLeadershi
 
 /** Asks the running node through its data directory, and fails unless another member leads afterwards. */
 async function transferLeadership(node: string | undefined, { timeout }: OptionsOf<typeof define>): Promise<void> {
-  const config = findNode(node);
-  becomeUserOf(config);
+  const config = loadNodeConfigAsOwner(node);
+  dropRootToNodeUser(config);
 
-  const { request, answer } = transferFiles(config);
-  const failure = (sentence: string, remedy: string) => new Complaint({ code: 'transfer-failed', sentence, remedy });
-  const silence = failure(`${config.member} gave no answer`, 'Check that it runs on this host, and is a member.');
-  if (!existsSync(config.dataDir)) throw silence;
+  const { request, answer } = leadershipTransferFiles(config);
+  const transferError = (sentence: string, remedy: string) =>
+    new CommandError({ code: 'transfer-failed', sentence, remedy });
+  const noAnswerError = transferError(
+    `${config.member} gave no answer`,
+    'Check that it runs on this host, and is a member.',
+  );
+  if (!existsSync(config.dataDir)) throw noAnswerError;
 
   rmSync(answer, { force: true });
   writeFileSync(request, '');
   const until = performance.now() + timeout;
   while (!existsSync(answer) && performance.now() < until) await pause(POLL_MS);
   rmSync(request, { force: true });
-  if (!existsSync(answer)) throw silence;
+  if (!existsSync(answer)) throw noAnswerError;
 
   const { before, after } = JSON.parse(readFileSync(answer, 'utf8')) as TransferAnswer; // the node has written it
   rmSync(answer);
   if (after === null || after === config.member)
-    throw failure('no other member has taken the lead', `Run: synod why --network ${config.file}`);
+    throw transferError('no other member has taken the lead', `Run: synod why --network ${config.file}`);
   await writeLine(
     before === config.member ? `${before} has transferred leadership, and ${after} leads` : `${after} leads already`,
   );

@@ -18,7 +18,7 @@
 
 import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
-import { patchFrom } from '../../protocol/epoch/control.ts';
+import { patchStartHeight } from '../../protocol/epoch/control.ts';
 import type { Change, EpochDocument } from '../../protocol/verify/verify.ts';
 
 export interface ReportedApp {
@@ -32,7 +32,7 @@ type ReportedApps = readonly ReportedApp[];
  * [APP-32] Returns the lowest block from which a quorum would follow a patch.
  * Null unless the applications of a quorum stand still, or so many differ that no quorum remains.
  */
-export function patchHeight(epoch: EpochDocument, reported: ReportedApps): number | null {
+export function lowestPatchHeight(epoch: EpochDocument, reported: ReportedApps): number | null {
   const { n, quorum } = quorumsOf(epoch);
   const apps = reported.flatMap(({ app }) => app ?? []);
   const isSplit = apps.filter(({ differs }) => differs).length > n - quorum;
@@ -40,8 +40,8 @@ export function patchHeight(epoch: EpochDocument, reported: ReportedApps): numbe
   const heights = isSplit
     ? apps.map(({ proved }) => proved)
     : apps.flatMap((app) => (app.isWorking ? [] : app.settled));
-  const kept = heights.sort((a, b) => a - b)[quorum - 1];
-  return kept === undefined ? null : kept + 1;
+  const lastKeptHeight = heights.sort((a, b) => a - b)[quorum - 1];
+  return lastKeptHeight === undefined ? null : lastKeptHeight + 1;
 }
 
 /**
@@ -59,13 +59,17 @@ function revocationWarning(epoch: EpochDocument, from: number, reported: Reporte
 }
 
 /** [APP-32] Returns why the members would not follow a patch among these changes. Otherwise null. */
-export function patchProblem(epoch: EpochDocument, changes: readonly Change[], reported: ReportedApps): string | null {
-  const from = Math.min(...changes.flatMap((change) => patchFrom(change) ?? []));
+export function findPatchProblem(
+  epoch: EpochDocument,
+  changes: readonly Change[],
+  reported: ReportedApps,
+): string | null {
+  const from = Math.min(...changes.flatMap((change) => patchStartHeight(change) ?? []));
   if (from === Number.POSITIVE_INFINITY) return null;
 
   const { n, quorum } = quorumsOf(epoch);
   const isUndo = reported.filter(({ app }) => app?.pauseReason === 'patch').length > n - quorum;
-  const lowest = patchHeight(epoch, reported);
+  const lowest = lowestPatchHeight(epoch, reported);
   if (isUndo || (lowest !== null && from >= lowest)) return null;
   return lowest === null
     ? `a patch needs ${quorum} members that report an application which is down, waits or differs`
@@ -73,7 +77,7 @@ export function patchProblem(epoch: EpochDocument, changes: readonly Change[], r
 }
 
 export function appWarnings(epoch: EpochDocument, change: Change, reported: ReportedApps | null): string[] {
-  const from = patchFrom(change);
+  const from = patchStartHeight(change);
   const ahead = (reported ?? []).filter(
     ({ app }) => from !== null && app && app.pauseReason !== 'patch' && app.settled >= from,
   );
@@ -107,7 +111,7 @@ function codeWarnings(epoch: EpochDocument, change: Change, reported: ReportedAp
     late.length > 0 && `this code is not reported by ${late.join(', ')}: an application without it waits`,
     n - late.length < quorum && `no state is certified until ${quorum} members have this code`,
     change.from === null &&
-      patchHeight(epoch, reported) !== null &&
+      lowestPatchHeight(epoch, reported) !== null &&
       'the applications of a quorum stand still; if an earlier block stops them, only a switch with --patch helps',
   ];
 }

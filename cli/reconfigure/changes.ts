@@ -7,15 +7,15 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { changeOf } from '../../daemon/inspect/reports/network-overview.ts';
+import { summarizePendingChange } from '../../daemon/inspect/reports/network-overview.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import { recoveryIn } from '../../protocol/epoch/control.ts';
 import { decodeControl, decodeEpochProof, type EpochChain } from '../../protocol/verify/verify.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
 import { networkCommand, readNetwork } from '../shared/network.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { askEpochs, longestOf } from '../shared/replica-http.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import { fetchEpochsFromAll, longestEpochChain } from '../shared/replica-http.ts';
 import type { EpochOptions } from './control.ts';
 
 export function changesCommand() {
@@ -33,11 +33,11 @@ Examples:
   $ synod change list --network net
   $ synod change list --network genesis.json --epochs data/epochs --json`,
     )
-    .action(changes);
+    .action(listChanges);
 }
 
-async function changes(options: EpochOptions): Promise<void> {
-  const history = historyOf(await epochsOf(options));
+async function listChanges(options: EpochOptions): Promise<void> {
+  const history = decodeChangeHistory(await fetchEpochsOrThrow(options));
   if (options.json === true) return writeLine(JSON.stringify(history));
   if (history.length === 0) return writeLine('no changes since the genesis document');
 
@@ -48,29 +48,29 @@ async function changes(options: EpochOptions): Promise<void> {
   }
 }
 
-async function epochsOf(options: EpochOptions): Promise<EpochChain> {
+async function fetchEpochsOrThrow(options: EpochOptions): Promise<EpochChain> {
   const { genesis, epochs, epochsFile, endpoints } = readNetwork(options);
-  const told = await askEpochs(
+  const fetched = await fetchEpochsFromAll(
     endpoints.filter(({ http }) => http !== null),
     genesis,
   );
 
   if (epochsFile === undefined && endpoints.length === 0)
     throw usageError('a genesis file holds no changes', 'Give --replica http://HOST:PORT, or --epochs FILE.');
-  const missing = told.filter((each) => each === null).length;
-  if (epochsFile === undefined && missing === told.length)
-    throw new Complaint({
+  const missing = fetched.filter((each) => each === null).length;
+  if (epochsFile === undefined && missing === fetched.length)
+    throw new CommandError({
       code: 'unreachable',
       sentence: 'no replica gives valid epoch proofs',
       remedy: "Start a replica, or give a replica's data/epochs with --epochs.",
     });
 
-  if (missing > 0) note(`no valid answer from ${missing} of ${told.length} replicas`);
-  return longestOf(epochs, told);
+  if (missing > 0) printNotice(`no valid answer from ${missing} of ${fetched.length} replicas`);
+  return longestEpochChain(epochs, fetched);
 }
 
 /** The signers are named as in the epoch that their change ended. */
-function historyOf({ proofs, documents }: EpochChain) {
+function decodeChangeHistory({ proofs, documents }: EpochChain) {
   return proofs.map((bytes, index) => {
     const proof = decodeEpochProof(native.sha256, bytes);
     assert(!('refused' in proof), 'a verified proof decodes');
@@ -78,7 +78,7 @@ function historyOf({ proofs, documents }: EpochChain) {
     assert(!('refused' in control), 'a verified change decodes');
     // The epoch chain has verified the header, and that the change ends this epoch.
     const { height, time } = decodeHeader(proof.headerBytes)!;
-    const { epoch, words, signed, unsigned } = changeOf('file', control, documents[index]!)!;
+    const { epoch, words, signed, unsigned } = summarizePendingChange('file', control, documents[index]!)!;
     const recovery = recoveryIn(control.body) !== null;
     return { epoch, height, time, recovery, digest: toHex(control.digest), words, signed, unsigned };
   });

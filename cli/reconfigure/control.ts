@@ -32,39 +32,45 @@ import { Authority } from '../../keys/authority.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { patchFrom } from '../../protocol/epoch/control.ts';
+import { patchStartHeight } from '../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../protocol/epoch/successor.ts';
 import type { Change, Control, EpochDocument } from '../../protocol/verify/verify.ts';
 import { checkNetworkHealth } from '../shared/check-health.ts';
-import { nodeReaderKey } from '../shared/clients.ts';
+import { loadNodeReaderKey } from '../shared/clients.ts';
 import {
   type ControlFile,
   combineControls,
-  inOrder,
   readControlFile,
+  toWireOrder,
   writeControlFile,
 } from '../shared/control-file.ts';
 import { checkDriverSwitch } from '../shared/driver-trial.ts';
-import { learnFrom, loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, usageError } from '../shared/errors.ts';
-import { bytesOf } from '../shared/input-files.ts';
+import { addEpochProofsOrThrow, loadEpochs } from '../shared/epochs-file.ts';
+import { CommandError, EXIT, usageError } from '../shared/errors.ts';
+import { fromCheckedHex } from '../shared/input-files.ts';
 import { openSigningKey, signWithOption } from '../shared/key-files.ts';
 import {
-  announceDefault,
+  announceDefaultTarget,
   type Endpoint,
   findGenesis,
   type Network,
   networkCommand,
   readNetwork,
 } from '../shared/network.ts';
-import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { askEpochs, fetchGrants, fetchStatus, type GrantLists, longestOf } from '../shared/replica-http.ts';
-import { patchProblem } from './app-plan.ts';
-import { describePlan, type Later, nextHeight, planOf, type ReportedHeight } from './epoch-plan.ts';
+import { integerParser, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
+import {
+  fetchEpochsFromAll,
+  fetchGrants,
+  fetchStatus,
+  type GrantLists,
+  longestEpochChain,
+} from '../shared/replica-http.ts';
+import { findPatchProblem } from './app-plan.ts';
+import { describePlan, nextHeight, planEpochChange, type ReportedHeight, type SecondSample } from './epoch-plan.ts';
 import { submitChange } from './submit-change.ts';
 
-export interface EpochAtHand {
+export interface EpochSurvey {
   readonly genesis: Genesis;
   readonly epoch: EpochDocument;
   /** From epoch 0 to `epoch`. */
@@ -72,7 +78,7 @@ export interface EpochAtHand {
   /** The replicas' heights. Null if the command works offline. */
   readonly reported: readonly ReportedHeight[] | null;
   /** A second sample, if a replica must catch up. */
-  readonly later: Later | null;
+  readonly later: SecondSample | null;
   /** Absent on an open chain, and if no HTTP API has shown them. */
   readonly grants?: GrantLists | undefined;
 }
@@ -83,7 +89,7 @@ export const epochCommand = (name: string) =>
     '--height <height>',
     'only for the check of the change: assume that it is ordered in the block at this height; this does not schedule ' +
       'the change (default: the next block, or 1 if no replica can be asked)',
-    wholeNumber(1),
+    integerParser(1),
   );
 
 export type EpochOptions = OptionsOf<typeof epochCommand> & { readonly json?: true };
@@ -92,36 +98,46 @@ export type EpochOptions = OptionsOf<typeof epochCommand> & { readonly json?: tr
  * [REC-32] A recovery is judged for the epoch that its own file proves.
  * The members cannot be asked, because they are stopped.
  */
-async function epochFor(file: string, { body, annex }: ControlFile, options: EpochOptions): Promise<EpochAtHand> {
-  if (annex === undefined) return epochAtHand(options, body.changes);
+async function surveyEpochForChange(
+  file: string,
+  { body, annex }: ControlFile,
+  options: EpochOptions,
+): Promise<EpochSurvey> {
+  if (annex === undefined) return surveyCurrentEpoch(options, body.changes);
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
-  learnFrom(file, annex.links.map(bytesOf), epochs);
+  addEpochProofsOrThrow(file, annex.links.map(fromCheckedHex), epochs);
   return { genesis, epoch: epochs.last, documents: epochs.documents, reported: null, later: null };
 }
 
 /** Returns the current epoch, from the files at hand and from the members. */
-export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
-  const found = readNetwork(options);
-  const { genesis, epochsFile, endpoints } = found;
+export async function surveyCurrentEpoch(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochSurvey> {
+  const localNetwork = readNetwork(options);
+  const { genesis, epochsFile, endpoints } = localNetwork;
 
   // An operator's machine may be offline.
-  const isAsked = endpoints.length > 0 || found.replicas.some(({ isGiven }) => isGiven);
-  if (!isAsked)
-    return { genesis, epoch: found.epochs.last, documents: found.epochs.documents, reported: null, later: null };
+  const isOnline = endpoints.length > 0 || localNetwork.replicas.some(({ isGiven }) => isGiven);
+  if (!isOnline)
+    return {
+      genesis,
+      epoch: localNetwork.epochs.last,
+      documents: localNetwork.epochs.documents,
+      reported: null,
+      later: null,
+    };
 
-  const told = await askEpochs(endpoints, genesis);
-  const network = { ...found, epochs: longestOf(found.epochs, told) };
-  const { reported, later } = await askTwice(network, changes);
+  const fetched = await fetchEpochsFromAll(endpoints, genesis);
+  const network = { ...localNetwork, epochs: longestEpochChain(localNetwork.epochs, fetched) };
+  const { reported, later } = await sampleHeights(network, changes);
   const { last: epoch, documents } = network.epochs;
 
-  const hasNoAnswer = told.every((each) => each === null) && reported.every(({ height }) => height === null);
+  const hasNoAnswer = fetched.every((each) => each === null) && reported.every(({ height }) => height === null);
   if (hasNoAnswer)
-    note(
+    printNotice(
       `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochsFile === undefined ? 'that of the genesis document' : `the last in ${epochsFile}`}`,
     );
   if (options.height === undefined && reported.every((each) => each.height === null))
-    note('no replica says how far it is: judged as if for the first block (--height says otherwise)');
+    printNotice('no replica says how far it is: judged as if for the first block (--height says otherwise)');
 
   return {
     genesis,
@@ -133,7 +149,7 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
   };
 }
 
-export const heightOf = ({ reported }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
+export const assumedHeightOf = ({ reported }: EpochSurvey, { height }: Pick<EpochOptions, 'height'>) =>
   height === undefined ? nextHeight(reported) : asHeight(height);
 
 export function changeCommand(drafts: readonly CommandUnknownOpts[]) {
@@ -170,30 +186,37 @@ Examples:
         'the file with the change, as `synod change member`, `synod change param` or `synod change app switch` wrote it',
       )
       .option('--json', 'print JSON')
-      .action(show),
+      .action(showChange),
   );
 
-  control.addCommand(defineSign().action(sign));
-  control.addCommand(defineSubmit().action(submit));
+  control.addCommand(defineSign().action(signChange));
+  control.addCommand(defineSubmit().action(submitChangeFile));
   control
     .command('combine')
     .summary('merge the signatures of several copies of one change')
     .description('Merge the signatures from separately signed copies of the same change into one file.')
     .argument('<files...>', 'the signed copies')
     .requiredOption('--out <file>', 'write the change with all signatures to this new file')
-    .action(combine);
+    .action(combineChangeFiles);
   return control;
 }
 
-async function show(file: string, options: EpochOptions): Promise<void> {
+async function showChange(file: string, options: EpochOptions): Promise<void> {
   const control = readControlFile(file);
-  const atHand = await epochFor(file, control, options);
-  await showPlan(control, atHand, options);
+  const survey = await surveyEpochForChange(file, control, options);
+  await showPlan(control, survey, options);
 }
 
 /** Prints the plan. Sets exit code 3 if the change would be refused as it is. */
-export async function showPlan(control: Control, atHand: EpochAtHand, options: EpochOptions): Promise<void> {
-  const plan = planOf(atHand.epoch, control, heightOf(atHand, options), atHand.reported, atHand.later, atHand.grants);
+export async function showPlan(control: Control, survey: EpochSurvey, options: EpochOptions): Promise<void> {
+  const plan = planEpochChange(
+    survey.epoch,
+    control,
+    assumedHeightOf(survey, options),
+    survey.reported,
+    survey.later,
+    survey.grants,
+  );
   if (options.json === true) await writeLine(JSON.stringify(plan));
   else for (const line of describePlan(plan)) await writeLine(line);
   if (plan.refusals.length > 0) process.exitCode = EXIT.notProved;
@@ -213,17 +236,24 @@ const defineSign = () =>
     .addOption(signWithOption())
     .option('--out <file>', 'write the signed change to this new file, and leave the original unchanged');
 
-async function sign(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
+async function signChange(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
   const control = readControlFile(file);
-  announceDefault(options);
-  const atHand = await epochFor(file, control, options);
-  const { epoch } = atHand;
+  announceDefaultTarget(options);
+  const survey = await surveyEpochForChange(file, control, options);
+  const { epoch } = survey;
 
-  const plan = planOf(epoch, control, heightOf(atHand, options), atHand.reported, atHand.later, atHand.grants);
-  for (const line of describePlan(plan)) note(line);
+  const plan = planEpochChange(
+    epoch,
+    control,
+    assumedHeightOf(survey, options),
+    survey.reported,
+    survey.later,
+    survey.grants,
+  );
+  for (const line of describePlan(plan)) printNotice(line);
   // The change would be refused even with all signatures.
-  if (plan.after === null) throw refused(plan.refusals[0]);
-  await checkSwitch(atHand, control);
+  if (plan.after === null) throw changeRefusedError(plan.refusals[0]);
+  await checkAppSwitch(survey, control);
 
   const key = await openSigningKey(options);
   const { publicKey } = key;
@@ -232,7 +262,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   );
   const operators = epoch.members.flatMap(({ name, operatorKey }) => (operatorKey === undefined ? [] : name));
   if (member === undefined)
-    throw new Complaint({
+    throw new CommandError({
       code: 'operator-unknown',
       sentence: `${toHex(publicKey)} is not an operator's key in epoch ${epoch.epoch}`,
       remedy: `The operators are those of ${operators.join(', ') || 'nobody'}.`,
@@ -241,7 +271,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   const others = control.signatures.filter(({ operatorKey }) => !equalBytes(operatorKey, publicKey));
   const signature = await new Authority(key).signControl(epoch.chainId, control.digest);
   const signatures = [...others, { operatorKey: publicKey, signature }];
-  const signed = inOrder({ ...control, signatures });
+  const signed = toWireOrder({ ...control, signatures });
 
   await writeControlFile(options.out ?? file, signed, options.out === undefined);
   await writeLine(
@@ -253,7 +283,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
  * Throws if the members' reports show that they would not follow a patch in this change, or if a driver
  * cannot follow its settings. An operator who is offline has no reports, so `submit` checks again.
  */
-export async function checkSwitch({ genesis, epoch, reported }: EpochAtHand, control: Control): Promise<void> {
+export async function checkAppSwitch({ genesis, epoch, reported }: EpochSurvey, control: Control): Promise<void> {
   if (epochMismatch(epoch, control, null) !== null) return;
 
   const offers = reported?.map(({ app }) => app?.code?.versions ?? []) ?? null;
@@ -263,23 +293,23 @@ export async function checkSwitch({ genesis, epoch, reported }: EpochAtHand, con
     await checkDriverSwitch(apps, offers, quorumsOf(epoch).quorum);
   }
 
-  const sentence = reported && patchProblem(epoch, control.body.changes, reported);
+  const sentence = reported && findPatchProblem(epoch, control.body.changes, reported);
   const remedy =
     'If the applications work, skip nothing, and switch without --patch. Otherwise see `synod why`, and write the patch again.';
-  if (sentence !== null) throw new Complaint({ code: 'app-patch-refused', sentence, remedy });
+  if (sentence !== null) throw new CommandError({ code: 'app-patch-refused', sentence, remedy });
 }
 
-export function refused(
+export function changeRefusedError(
   first: { readonly code: string; readonly field: string; readonly problem: string } | undefined,
-): Complaint {
-  return new Complaint({
+): CommandError {
+  return new CommandError({
     refused: first?.code ?? 'control-refused',
     sentence: `the replicas would refuse it: ${first?.field ?? ''}: ${first?.problem ?? ''}`,
     remedy: 'Nothing was signed or written. docs/reference/errors.md says what each refusal means.',
   });
 }
 
-async function combine(files: readonly string[], { out }: { readonly out: string }): Promise<void> {
+async function combineChangeFiles(files: readonly string[], { out }: { readonly out: string }): Promise<void> {
   const controls = files.map(readControlFile);
   const combined = combineControls(controls);
   if ('differs' in combined)
@@ -298,16 +328,16 @@ const defineSubmit = () =>
     .argument('<file>', 'the file with the signed change')
     .addOption(timeoutOption('how long to wait for the change to take effect', '30s'));
 
-async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {
+async function submitChangeFile(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {
   const control = readControlFile(file);
-  announceDefault(options);
-  const found = readNetwork(options);
-  if (control.body.changes.some((change) => change.change === 'set-app' || patchFrom(change) !== null))
-    await checkSwitch(await epochAtHand(options), control);
+  announceDefaultTarget(options);
+  const localNetwork = readNetwork(options);
+  if (control.body.changes.some((change) => change.change === 'set-app' || patchStartHeight(change) !== null))
+    await checkAppSwitch(await surveyCurrentEpoch(options), control);
 
   // A given address adds to those of the other members.
-  const replicas = [...found.replicas, ...readNetwork({ ...options, replica: [] }).replicas];
-  const began = await submitChange(control, { ...found, replicas }, options.timeout);
+  const replicas = [...localNetwork.replicas, ...readNetwork({ ...options, replica: [] }).replicas];
+  const began = await submitChange(control, { ...localNetwork, replicas }, options.timeout);
   await writeLine(describeNewEpoch(began));
 }
 
@@ -315,15 +345,15 @@ const describeNewEpoch = ({ epoch, start, members }: EpochDocument): string =>
   `epoch ${epoch} began at height ${start.height}: ${members.map(({ name }) => name).join(', ')}`;
 
 /** The time between the two samples. */
-const APART_MS = 1_000;
+const SAMPLE_INTERVAL_MS = 1_000;
 
 /**
  * [CON-7] Members count by their signed reports. Future members, and those that cannot be asked for one, count by their
  * HTTP APIs. So do all members if no report arrives, because this host may reach only those APIs.
  * Omits those without any address, because they may not be down.
  */
-async function askHeights(network: Network): Promise<readonly ReportedHeight[]> {
-  const { members, head } = (await checkNetworkHealth(network, await nodeReaderKey(network), FIRST_ANSWER_MS, true))
+async function fetchHeights(network: Network): Promise<readonly ReportedHeight[]> {
+  const { members, head } = (await checkNetworkHealth(network, await loadNodeReaderKey(network), FIRST_ANSWER_MS, true))
     .overview;
   // A liar's height would make the change expire at once, or never begin.
   const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
@@ -332,11 +362,13 @@ async function askHeights(network: Network): Promise<readonly ReportedHeight[]> 
     .map(({ name, own, height }) => ({ name, app: own?.app, height: own && Math.min(height ?? 0, heightMax) }));
 
   const isSigned = ({ name }: Endpoint | ReportedHeight) => signed.some((each) => each.name === name);
-  const others = network.endpoints.filter((each) => !isSigned(each)).map((each) => askHttp(each, network.genesis));
+  const others = network.endpoints
+    .filter((each) => !isSigned(each))
+    .map((each) => fetchHeightOverHttp(each, network.genesis));
   return [...signed, ...(await Promise.all(others)).flat().filter((each) => !isSigned(each))];
 }
 
-async function askHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<ReportedHeight[]> {
+async function fetchHeightOverHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<ReportedHeight[]> {
   if (http === null) return [];
   const status = await fetchStatus(http, FIRST_ANSWER_MS);
   const isOurs = status?.chain.chainId === toHex(chainId);
@@ -344,23 +376,24 @@ async function askHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<
   if (isOurs && (name === null || name === status.node.name))
     return [{ name: status.node.name, height: status.height }];
 
-  if (status !== null) note(`${http}: ${isOurs ? 'another replica' : 'a replica of another network'} answers there`);
-  else if (name === null) note(`${http}: no replica answers there`);
+  if (status !== null)
+    printNotice(`${http}: ${isOurs ? 'another replica' : 'a replica of another network'} answers there`);
+  else if (name === null) printNotice(`${http}: no replica answers there`);
   return name === null ? [] : [{ name, height: null }];
 }
 
 /** `later` is a second sample if the holder of a new key answers, otherwise null. */
-async function askTwice(
+async function sampleHeights(
   network: Network,
   changes: readonly Change[],
-): Promise<{ readonly reported: readonly ReportedHeight[]; readonly later: Later | null }> {
+): Promise<{ readonly reported: readonly ReportedHeight[]; readonly later: SecondSample | null }> {
   const began = performance.now();
-  const reported = await askHeights(network);
+  const reported = await fetchHeights(network);
 
-  const comes = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);
-  if (!reported.some(({ name, height }) => height !== null && comes(name))) return { reported, later: null };
+  const getsNewKey = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);
+  if (!reported.some(({ name, height }) => height !== null && getsNewKey(name))) return { reported, later: null };
 
-  await new Promise((resolve) => setTimeout(resolve, Math.max(0, began + APART_MS - performance.now())));
+  await new Promise((resolve) => setTimeout(resolve, Math.max(0, began + SAMPLE_INTERVAL_MS - performance.now())));
   const seconds = (performance.now() - began) / 1000;
-  return { reported, later: { seconds, reported: await askHeights(network) } };
+  return { reported, later: { seconds, reported: await fetchHeights(network) } };
 }

@@ -3,7 +3,7 @@
 // replicas have reported.
 //
 // A valid change can still stop a network, for example if too few of the next members run. And an unsigned change is
-// always invalid, which would hide its real problems. So `planOf` runs the replicas' own rules twice:
+// always invalid, which would hide its real problems. So `planEpochChange` runs the replicas' own rules twice:
 //   1. On the change as it is. This finds what is still missing, such as signatures.
 //   2. If that is refused, on a copy with a dummy signature of every operator and every new key. This finds the next
 //      epoch, or a problem that no signature can fix. In the second case `after` is null.
@@ -25,7 +25,7 @@ import { LONE_LIMIT_REMEDY } from '../../daemon/inspect/reports/lone-operators.t
 import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
 import { countOwnEpochs, hasReachedLoneLimit } from '../../protocol/epoch/lone-changes.ts';
-import { ownerOf } from '../../protocol/epoch/successor.ts';
+import { soleChangedMember } from '../../protocol/epoch/successor.ts';
 import {
   type Change,
   type Control,
@@ -40,8 +40,8 @@ import {
 } from '../../protocol/verify/verify.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
-import { appWarnings, patchProblem, type ReportedApp } from './app-plan.ts';
-import { keptByLeavers } from './leavers.ts';
+import { appWarnings, findPatchProblem, type ReportedApp } from './app-plan.ts';
+import { describeRetainedAccess } from './leavers.ts';
 
 /** A replica's reported height. */
 export interface ReportedHeight extends ReportedApp {
@@ -50,7 +50,7 @@ export interface ReportedHeight extends ReportedApp {
 }
 
 /** The same replicas, asked once more. */
-export interface Later {
+export interface SecondSample {
   /** Since they were asked first. */
   readonly seconds: number;
   readonly reported: readonly ReportedHeight[];
@@ -68,7 +68,7 @@ export interface CatchUpProgress {
   readonly asked: 'answers' | 'silent' | 'no-http-api' | 'no-member-answers';
 }
 
-export interface Sizes {
+export interface QuorumSizes {
   readonly protocol: Protocol;
   readonly members: readonly string[];
   readonly n: number;
@@ -76,21 +76,21 @@ export interface Sizes {
   readonly quorum: number;
 }
 
-type Authority = ReturnType<typeof signaturesNeeded>;
+type SignatureThreshold = ReturnType<typeof signaturesNeeded>;
 
 export interface EpochPlan {
   readonly epoch: number;
   /** [REC-21] Each member accepts a recovery locally; it is never ordered. */
   readonly isRecovery: boolean;
   readonly changes: readonly string[];
-  readonly before: Sizes;
+  readonly before: QuorumSizes;
   /** Null if the change is refused even with all signatures; see `refusals`. */
-  readonly after: Sizes | null;
+  readonly after: QuorumSizes | null;
   readonly parameters: readonly { readonly name: string; readonly before: number; readonly after: number }[];
   readonly signatures: { readonly have: readonly string[]; readonly need: number };
   readonly soleSigner: string | null;
   /** The required and total numbers of operators. Null unless the change affects them or the policy. */
-  readonly policy: { readonly before: Authority; readonly after: Authority } | null;
+  readonly policy: { readonly before: SignatureThreshold; readonly after: SignatureThreshold } | null;
   /** New replica keys, and how far behind each holder was when it signed (null if it has not signed). */
   readonly joins: readonly { readonly name: string; readonly behind: number | null; readonly behindMax: number }[];
   readonly catchUp: readonly CatchUpProgress[];
@@ -112,54 +112,55 @@ export interface EpochPlan {
  * Returns what the change would do, and why it would be refused. `height` is that of the block that might contain the
  * change.
  */
-export function planOf(
+export function planEpochChange(
   epoch: EpochDocument,
   control: Control,
   height: Height,
   reported: readonly ReportedHeight[] | null,
-  later: Later | null = null,
+  later: SecondSample | null = null,
   grants?: GrantLists,
 ): EpochPlan {
   const { f, quorum } = quorumsOf(epoch);
 
   // A recovery is never ordered, and needs a quorum of operators whatever the policy says (REC-21).
   const isRecovery = recoveryIn(control.body) !== null;
-  const asIs = judge(epoch, control, height);
+  const asIs = validateSignedChange(epoch, control, height);
   // Assume all signatures, to find the effects and problems of the change itself.
-  const signed = 'refused' in asIs ? judgeAny(epoch, complete(epoch, control, height), height) : asIs;
+  const signed =
+    'refused' in asIs ? validateChangeOrRecovery(epoch, withDummySignatures(epoch, control, height), height) : asIs;
   const successor = 'refused' in signed ? null : signed;
 
   const refusals = ['refused' in signed ? signed : null, 'refused' in asIs ? asIs : null]
     .filter((each) => each !== null)
     .map(({ refused, field, problem }) => ({ code: refused, field, problem }))
     .filter(({ code }, i, all) => all.findIndex((other) => other.code === code) === i);
-  const problem = successor && reported && patchProblem(epoch, control.body.changes, reported);
+  const problem = successor && reported && findPatchProblem(epoch, control.body.changes, reported);
   const stale = problem === null ? [] : [{ code: 'app-patch-refused', field: 'changes', problem }];
 
-  const after = successor && sizesOf(successor);
-  const live = successor === null || reported === null ? null : liveOf(successor.members, reported);
+  const after = successor && quorumSizesOf(successor);
+  const live = successor === null || reported === null ? null : groupByReachability(successor.members, reported);
   const loneLimit = describeLoneLimit(epoch, control);
 
   return {
     epoch: epoch.epoch,
     isRecovery,
     changes: control.body.changes.map(describeChange),
-    before: sizesOf(epoch),
+    before: quorumSizesOf(epoch),
     after,
-    parameters: successor === null ? [] : parametersChanged(epoch, successor),
+    parameters: successor === null ? [] : diffParameters(epoch, successor),
     signatures: { have: signersOf(epoch, control), need: isRecovery ? quorum : signaturesNeeded(epoch).need },
     soleSigner: soleSignerOf(epoch, control, height),
-    policy: successor === null ? null : policyOf(epoch, successor, control.body.changes),
-    joins: successor === null ? [] : joinsOf(epoch, successor, control, height),
-    catchUp: successor === null || isRecovery ? [] : catchUpsOf(epoch, successor, reported, later),
+    policy: successor === null ? null : diffSignaturePolicy(epoch, successor, control.body.changes),
+    joins: successor === null ? [] : joinStatusesOf(epoch, successor, control, height),
+    catchUp: successor === null || isRecovery ? [] : estimateCatchUps(epoch, successor, reported, later),
     refusals: [...stale, ...refusals],
-    kept: successor === null ? [] : keptByLeavers(epoch, successor, grants),
+    kept: successor === null ? [] : describeRetainedAccess(epoch, successor, grants),
     live,
     warnings:
       successor === null
         ? refusedWarnings(refusals)
         : [
-            ...warningsOf(epoch, successor, f, live),
+            ...nextEpochWarnings(epoch, successor, f, live),
             ...(loneLimit === null ? [] : [loneLimit]),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
             ...control.body.changes.flatMap((change) => appWarnings(epoch, change, reported)),
@@ -167,19 +168,19 @@ export function planOf(
   };
 }
 
-function judge(epoch: EpochDocument, control: Control, height: Height) {
+function validateSignedChange(epoch: EpochDocument, control: Control, height: Height) {
   const flaw = controlFlaw(native, epoch.chainId, control);
   if (flaw !== null) return { ...flaw, problem: 'not valid' };
-  return judgeAny(epoch, control, height);
+  return validateChangeOrRecovery(epoch, control, height);
 }
 
-const judgeAny = (epoch: EpochDocument, control: Control, height: Height) =>
+const validateChangeOrRecovery = (epoch: EpochDocument, control: Control, height: Height) =>
   recoveryIn(control.body) === null
     ? judgeControl(epoch, control, height)
     : judgeRecovery(native.sha256, epoch, control);
 
 /** Adds an all-zero signature for every operator and new key. Use the result only for checks that verify none. */
-function complete(epoch: EpochDocument, control: Control, height: Height): Control {
+function withDummySignatures(epoch: EpochDocument, control: Control, height: Height): Control {
   const signature = new Uint8Array(64);
   const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));
   const fresh = new Map(
@@ -191,7 +192,7 @@ function complete(epoch: EpochDocument, control: Control, height: Height): Contr
   );
 
   // A key needs no signature if a later change in the same transaction removes it.
-  const needed = [...fresh.values()].filter((key) => isKept(control.body.changes, key));
+  const needed = [...fresh.values()].filter((key) => isKeyStillAssigned(control.body.changes, key));
   return {
     ...control,
     signatures: epoch.members.flatMap(({ operatorKey }) =>
@@ -202,7 +203,7 @@ function complete(epoch: EpochDocument, control: Control, height: Height): Contr
 }
 
 /** True unless a later change of the list removes the member that gets this key, or replaces the key again. */
-function isKept(changes: readonly Change[], key: Uint8Array): boolean {
+function isKeyStillAssigned(changes: readonly Change[], key: Uint8Array): boolean {
   const at = changes.findIndex((change) => 'publicKey' in change && toHex(change.publicKey) === toHex(key));
   const name = at < 0 ? undefined : (changes[at] as Extract<Change, { publicKey: Uint8Array }>).name; // it has a key
   return !changes
@@ -213,7 +214,7 @@ function isKept(changes: readonly Change[], key: Uint8Array): boolean {
     );
 }
 
-function sizesOf({ members, protocol }: Pick<Successor, 'members' | 'protocol'>): Sizes {
+function quorumSizesOf({ members, protocol }: Pick<Successor, 'members' | 'protocol'>): QuorumSizes {
   const { n, f, quorum } = quorumsOf({ protocol, members });
   return { protocol, members: members.map(({ name }) => name), n, f, quorum };
 }
@@ -227,37 +228,41 @@ function signersOf(epoch: EpochDocument, { signatures }: Control): string[] {
   });
 }
 
-function parametersChanged(epoch: EpochDocument, { parameters }: Successor) {
+function diffParameters(epoch: EpochDocument, { parameters }: Successor) {
   // The cast: the names of the parameters are their keys.
   return (Object.keys(parameters) as (keyof typeof parameters)[])
     .filter((name) => parameters[name] !== epoch.parameters[name])
     .map((name) => ({ name, before: epoch.parameters[name], after: parameters[name] }));
 }
 
-function policyOf(epoch: EpochDocument, successor: Successor, changes: readonly Change[]): EpochPlan['policy'] {
+function diffSignaturePolicy(
+  epoch: EpochDocument,
+  successor: Successor,
+  changes: readonly Change[],
+): EpochPlan['policy'] {
   const before = signaturesNeeded(epoch);
   const after = signaturesNeeded(successor);
   const same = before.need === after.need && before.operators === after.operators;
   return same && !changes.some(({ change }) => change === 'set-policy') ? null : { before, after };
 }
 
-const freshMembers = (epoch: EpochDocument, { members }: Successor): Member[] =>
+const membersWithNewKeys = (epoch: EpochDocument, { members }: Successor): Member[] =>
   members.filter(({ publicKey }) => !epoch.members.some((old) => toHex(old.publicKey) === toHex(publicKey)));
 
-const behindMaxOf = ({ parameters }: EpochDocument) => JOIN_INTERVALS_MAX * parameters.checkpointInterval;
+const joinLagLimitOf = ({ parameters }: EpochDocument) => JOIN_INTERVALS_MAX * parameters.checkpointInterval;
 
 /** [EPO-3] Returns the member whose operator may sign this change alone, at this height. */
 function soleSignerOf(epoch: EpochDocument, control: Control, height: Height): string | null {
-  const owner = ownerOf(control.body.changes);
+  const owner = soleChangedMember(control.body.changes);
   const operatorKey = epoch.members.find(({ name }) => name === owner)?.operatorKey;
   const signatures = operatorKey ? [{ operatorKey, signature: new Uint8Array(64) }] : [];
-  const alone = judgeAny(epoch, { ...complete(epoch, control, height), signatures }, height);
+  const alone = validateChangeOrRecovery(epoch, { ...withDummySignatures(epoch, control, height), signatures }, height);
   return 'refused' in alone ? null : owner;
 }
 
 /** [EPO-39] Returns the reason and the remedy if this is an own change whose operator has reached the limit. */
 export function describeLoneLimit(epoch: EpochDocument, { body, signatures }: Control): string | null {
-  const owner = epoch.members.find(({ name }) => name === ownerOf(body.changes));
+  const owner = epoch.members.find(({ name }) => name === soleChangedMember(body.changes));
   const { need } = signaturesNeeded(epoch);
   const lacksSignatures = need > 1 && signatures.length < need;
   if (owner === undefined || !lacksSignatures || !hasReachedLoneLimit(epoch, owner)) return null;
@@ -268,30 +273,35 @@ export function describeLoneLimit(epoch: EpochDocument, { body, signatures }: Co
   );
 }
 
-function joinsOf(epoch: EpochDocument, successor: Successor, { joins }: Control, height: Height): EpochPlan['joins'] {
-  const behindMax = behindMaxOf(epoch);
-  return freshMembers(epoch, successor).map(({ name, publicKey }) => {
+function joinStatusesOf(
+  epoch: EpochDocument,
+  successor: Successor,
+  { joins }: Control,
+  height: Height,
+): EpochPlan['joins'] {
+  const behindMax = joinLagLimitOf(epoch);
+  return membersWithNewKeys(epoch, successor).map(({ name, publicKey }) => {
     const join = joins.find((each) => toHex(each.publicKey) === toHex(publicKey));
     return { name, behind: join === undefined ? null : Math.max(0, height - join.height), behindMax };
   });
 }
 
-function catchUpsOf(
+function estimateCatchUps(
   epoch: EpochDocument,
   successor: Successor,
   reported: readonly ReportedHeight[] | null,
-  later: Later | null,
+  later: SecondSample | null,
 ): CatchUpProgress[] {
-  const behindMax = behindMaxOf(epoch);
-  return freshMembers(epoch, successor).map(({ name }): CatchUpProgress => {
+  const behindMax = joinLagLimitOf(epoch);
+  return membersWithNewKeys(epoch, successor).map(({ name }): CatchUpProgress => {
     const unknown = { name, distance: null, gain: null, seconds: null };
     const own = (reported ?? []).find((each) => each.name === name);
     if (own === undefined) return { ...unknown, asked: 'no-http-api' };
     if (own.height === null) return { ...unknown, asked: 'silent' };
 
-    const first = distanceOf(epoch, name, reported ?? []);
+    const first = blocksBehindOf(epoch, name, reported ?? []);
     if (first === null) return { ...unknown, asked: 'no-member-answers' };
-    const second = later === null ? null : distanceOf(epoch, name, later.reported);
+    const second = later === null ? null : blocksBehindOf(epoch, name, later.reported);
     const gain = later === null || second === null ? null : (first - second) / later.seconds;
     const distance = Math.max(0, second ?? first);
     return { name, distance, gain, seconds: secondsToGain(distance - behindMax, gain), asked: 'answers' };
@@ -305,7 +315,7 @@ function secondsToGain(blocks: number, gain: number | null): number | null {
 }
 
 /** Returns how far the replica is behind the highest other member. Null if either height is unknown. */
-function distanceOf({ members }: EpochDocument, name: string, reported: readonly ReportedHeight[]): number | null {
+function blocksBehindOf({ members }: EpochDocument, name: string, reported: readonly ReportedHeight[]): number | null {
   const own = reported.find((each) => each.name === name)?.height ?? null;
   const heights = reported.flatMap((each) =>
     each.height !== null && each.name !== name && members.some((member) => member.name === each.name)
@@ -315,34 +325,37 @@ function distanceOf({ members }: EpochDocument, name: string, reported: readonly
   return own === null || heights.length === 0 ? null : Math.max(...heights) - own;
 }
 
-function liveOf(members: readonly Member[], reported: readonly ReportedHeight[]): NonNullable<EpochPlan['live']> {
-  const of = (name: string) => reported.find((each) => each.name === name);
+function groupByReachability(
+  members: readonly Member[],
+  reported: readonly ReportedHeight[],
+): NonNullable<EpochPlan['live']> {
+  const reportOf = (name: string) => reported.find((each) => each.name === name);
   const names = members.map(({ name }) => name);
   return {
-    answer: names.filter((name) => typeof of(name)?.height === 'number'),
-    silent: names.filter((name) => of(name)?.height === null),
-    unknown: names.filter((name) => of(name) === undefined),
+    answer: names.filter((name) => typeof reportOf(name)?.height === 'number'),
+    silent: names.filter((name) => reportOf(name)?.height === null),
+    unknown: names.filter((name) => reportOf(name) === undefined),
   };
 }
 
-function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live: EpochPlan['live']): string[] {
+function nextEpochWarnings(epoch: EpochDocument, successor: Successor, f: number, live: EpochPlan['live']): string[] {
   const { quorum, f: nextF, n } = quorumsOf(successor);
   const warnings: string[] = [];
 
   if (nextF < f) warnings.push(`afterwards ${nextF} may fail, not ${f} as now`);
-  const lies = isByzantine(successor.protocol);
-  const least = (lies ? 3 : 2) * nextF + 1;
+  const isByzantineMode = isByzantine(successor.protocol);
+  const least = (isByzantineMode ? 3 : 2) * nextF + 1;
   if (n !== least) warnings.push(`${n} members tolerate no more failures than ${least} do`);
-  if (isByzantine(epoch.protocol) && !lies)
+  if (isByzantine(epoch.protocol) && !isByzantineMode)
     warnings.push(
       'from then on no member may lie: one that does can fork the chain, and receipts say so, also of later epochs',
     );
 
-  const fresh = freshMembers(epoch, successor);
-  const kept = n - fresh.length;
-  if (kept < quorum)
+  const fresh = membersWithNewKeys(epoch, successor);
+  const stayingCount = n - fresh.length;
+  if (stayingCount < quorum)
     warnings.push(
-      `the ${kept} that stay are not a quorum of ${n}: nothing is ordered until ${quorum - kept} of the new ones take part`,
+      `the ${stayingCount} that stay are not a quorum of ${n}: nothing is ordered until ${quorum - stayingCount} of the new ones take part`,
     );
 
   const silent = live?.silent.length ?? 0;
@@ -373,7 +386,7 @@ function rulesWarnings(change: Change, f: number): string[] {
   const { rules, behind } = change;
   return [
     `this cannot be undone: replicas, clients and verifiers that do not know rules ${rules} will stop`,
-    ...(behind.length === 0 ? [] : [`until the upgrade of ${list(behind)}, ${f - behind.length} more may fail`]),
+    ...(behind.length === 0 ? [] : [`until the upgrade of ${joinNames(behind)}, ${f - behind.length} more may fail`]),
   ];
 }
 
@@ -383,12 +396,12 @@ const refusedWarnings = (refusals: EpochPlan['refusals']): string[] =>
     ? ['more signatures than there would be operators: nobody could ever change the network again']
     : [];
 
-const list = (names: readonly string[]) => (names.length === 0 ? 'nobody' : names.join(', '));
-const authority = ({ need, operators }: Authority) => `${need} of ${operators}`;
-const sizes = ({ protocol, n, f, quorum, members }: Sizes) =>
+const joinNames = (names: readonly string[]) => (names.length === 0 ? 'nobody' : names.join(', '));
+const formatThreshold = ({ need, operators }: SignatureThreshold) => `${need} of ${operators}`;
+const formatSizes = ({ protocol, n, f, quorum, members }: QuorumSizes) =>
   `${protocol}, ${n} members, quorum ${quorum}, tolerates ${f} ${isByzantine(protocol) ? 'faulty' : 'silent'}: ${members.join(', ')}`;
 
-const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
+const formatRate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
 
 function describeCatchUp({ name, distance, gain, seconds, asked }: CatchUpProgress, behindMax: number): string {
   if (asked === 'no-http-api')
@@ -404,8 +417,8 @@ function describeCatchUp({ name, distance, gain, seconds, asked }: CatchUpProgre
 }
 
 function describeGain(gain: number): string {
-  if (gain > 0) return `it gains ${rate(gain)} a second`;
-  return gain < 0 ? `it falls back by ${rate(-gain)} a second` : 'it does not gain';
+  if (gain > 0) return `it gains ${formatRate(gain)} a second`;
+  return gain < 0 ? `it falls back by ${formatRate(-gain)} a second` : 'it does not gain';
 }
 
 function describeJoin({ name, behind, behindMax }: EpochPlan['joins'][number], isRecovery: boolean): string {
@@ -414,10 +427,10 @@ function describeJoin({ name, behind, behindMax }: EpochPlan['joins'][number], i
   return `${name} was ${behind} blocks behind when it signed; ${behindMax} may be`;
 }
 
-function describeLive({ answer, silent, unknown }: NonNullable<EpochPlan['live']>): string {
-  const parts = [`of the next members ${list(answer)} answer`];
-  if (silent.length > 0) parts.push(`${list(silent)} do not`);
-  if (unknown.length > 0) parts.push(`${list(unknown)} could not be asked`);
+function describeReachability({ answer, silent, unknown }: NonNullable<EpochPlan['live']>): string {
+  const parts = [`of the next members ${joinNames(answer)} answer`];
+  if (silent.length > 0) parts.push(`${joinNames(silent)} do not`);
+  if (unknown.length > 0) parts.push(`${joinNames(unknown)} could not be asked`);
   return parts.join('; ');
 }
 
@@ -426,22 +439,24 @@ export function describePlan(plan: EpochPlan): string[] {
   const { before, after, signatures, policy, joins, catchUp, refusals, live, warnings, parameters, isRecovery } = plan;
   const lines = [`ends epoch ${plan.epoch}:`, ...plan.changes.map((change) => `  ${change}`)];
 
-  lines.push(`now    ${sizes(before)}`);
-  if (after !== null) lines.push(`then   ${sizes(after)}`);
+  lines.push(`now    ${formatSizes(before)}`);
+  if (after !== null) lines.push(`then   ${formatSizes(after)}`);
   if (!isRecovery) {
     const afterwards = after === null ? '' : `; from its block on ${after.f}, of the new members`;
     lines.push(`while it is decided ${before.f} may fail${afterwards}`);
   }
   for (const each of parameters) lines.push(`${each.name}: ${each.before} now, ${each.after} then`);
   if (policy !== null)
-    lines.push(`a change needs ${authority(policy.before)} signatures now, ${authority(policy.after)} then`);
+    lines.push(
+      `a change needs ${formatThreshold(policy.before)} signatures now, ${formatThreshold(policy.after)} then`,
+    );
 
-  lines.push(`signed by ${list(signatures.have)}; ${signatures.need} operators are needed`);
+  lines.push(`signed by ${joinNames(signatures.have)}; ${signatures.need} operators are needed`);
   if (plan.soleSigner !== null) lines.push(`the operator of ${plan.soleSigner} may also sign alone`);
   for (const join of joins) lines.push(describeJoin(join, isRecovery));
   for (const each of catchUp)
     lines.push(describeCatchUp(each, joins.find(({ name }) => name === each.name)?.behindMax ?? 0));
-  if (live !== null) lines.push(describeLive(live));
+  if (live !== null) lines.push(describeReachability(live));
 
   lines.push(...plan.kept);
   for (const warning of warnings) lines.push(`beware: ${warning}`);

@@ -12,20 +12,26 @@ import { z } from 'zod';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
-import { age } from '../../daemon/inspect/why/words.ts';
+import { formatDuration } from '../../daemon/inspect/why/words.ts';
 import { Authority } from '../../keys/authority.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { type Grant, grantIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
-import { withClient, within } from '../shared/clients.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { bytesOf, readJsonFile } from '../shared/input-files.ts';
-import { keyOf, openSigningKey, signWithOption } from '../shared/key-files.ts';
-import { announceDefault, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import { futureTime, type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
-import { note, table, writeLine } from '../shared/output.ts';
-import { askEpochs, fetchAnswer, fetchGrants } from '../shared/replica-http.ts';
-import { epochAtHand } from './control.ts';
-import { nameOf } from './member.ts';
+import { type Grant, grantChangeIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
+import { withClient, withTimeout } from '../shared/clients.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
+import { openSigningKey, resolvePublicKey, signWithOption } from '../shared/key-files.ts';
+import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
+import {
+  integerParser,
+  type OptionsOf,
+  parseFutureTime,
+  passphraseFileOption,
+  timeoutOption,
+} from '../shared/options.ts';
+import { formatTable, printNotice, writeLine } from '../shared/output.ts';
+import { fetchEpochsFromAll, fetchGrants, fetchJsonOrProblem } from '../shared/replica-http.ts';
+import { surveyCurrentEpoch } from './control.ts';
+import { parseName } from './member.ts';
 
 const define = (name: string) =>
   networkCommand(name).addOption(timeoutOption('how long to wait for the replicas', '30s'));
@@ -40,7 +46,7 @@ const defineSigning = (name: string) =>
       '--serial <number>',
       'a sequence number that prevents replays; it must be higher than the last one that this issuer used ' +
         '(default: the current time in milliseconds)',
-      wholeNumber(1),
+      integerParser(1),
     )
     .option(
       '--out <file>',
@@ -63,13 +69,13 @@ const defineAdd = () =>
       '--share <weight>',
       `the client's weight, from 1 to ${SHARE_MAX}: a busy replica divides its capacity among clients in ` +
         'proportion to their weights',
-      wholeNumber(1, SHARE_MAX),
+      integerParser(1, SHARE_MAX),
       10,
     )
     .option(
       '--until <date>',
       'the entry expires at this time, such as 2040-01-31 or 2040-01-31T12:00Z (default: never)',
-      futureTime,
+      parseFutureTime,
     );
 
 type SubmitOptions = OptionsOf<typeof define>;
@@ -106,88 +112,93 @@ Examples:
     .option('--json', 'print JSON');
 
   return grant
-    .addCommand(defineAdd().action(sign))
-    .addCommand(revoke.action(sign))
-    .addCommand(send.action(submitFile))
-    .addCommand(show.action(list));
+    .addCommand(defineAdd().action(signGrantChange))
+    .addCommand(revoke.action(signGrantChange))
+    .addCommand(send.action(submitGrantFile))
+    .addCommand(show.action(listGrants));
 }
 
-const describeEnd = (end: number, now = Date.now()): string =>
+const describeExpiry = (end: number, now = Date.now()): string =>
   end === NO_END ? 'no end' : `${end > now ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
 
 const describeGrant = ({ client, name, share, end }: Omit<Grant, 'issuer'>): string =>
   share === 0
     ? `revoke this issuer's grant of ${toHex(client)}`
-    : `grant ${toHex(client)}${name ? ` (${name})` : ''}, share ${share}, ${describeEnd(end)}`;
+    : `grant ${toHex(client)}${name ? ` (${name})` : ''}, share ${share}, ${describeExpiry(end)}`;
 
-async function sign(client: string, options: SignOptions): Promise<void> {
+async function signGrantChange(client: string, options: SignOptions): Promise<void> {
   const { share = 0, until: end = NO_END, serial = Date.now(), out } = options;
-  announceDefault(options);
-  const name = options.name === undefined ? '' : nameOf(options.name);
+  announceDefaultTarget(options);
+  const name = options.name === undefined ? '' : parseName(options.name);
   const issuer = await openSigningKey(options);
   const secret = issuer instanceof SecretKey ? issuer : SecretKey.generate();
 
   // The client API proves the current epoch also to a host that knows no HTTP API.
-  const online = () => withClient({ network: findNetwork(options), key: secret }, async ({ epochs }) => epochs.last);
-  const { chainId, epoch, issuers = [] } = out === undefined ? await online() : (await epochAtHand(options)).epoch;
+  const fetchCurrentEpoch = () =>
+    withClient({ network: findNetwork(options), key: secret }, async ({ epochs }) => epochs.last);
+  const {
+    chainId,
+    epoch,
+    issuers = [],
+  } = out === undefined ? await fetchCurrentEpoch() : (await surveyCurrentEpoch(options)).epoch;
   if (!issuers.some((key) => equalBytes(key, issuer.publicKey)))
-    throw new Complaint({
+    throw new CommandError({
       code: 'issuer-unknown',
       sentence: `${toHex(issuer.publicKey)} is not an issuer in epoch ${epoch}`,
       remedy:
         'Operators name issuers with `synod change param issuers`. If a later epoch has begun, give --epochs FILE.',
     });
 
-  const change = { client: keyOf(client), name, share, end, epoch, serial };
-  if (options.signWith !== undefined) note(`to be signed: ${describeGrant(change)}`);
+  const change = { client: resolvePublicKey(client), name, share, end, epoch, serial };
+  if (options.signWith !== undefined) printNotice(`to be signed: ${describeGrant(change)}`);
   const transaction = await new Authority(issuer).signGrant(chainId, change);
-  if (out === undefined) return submit(transaction, change, options, secret);
+  if (out === undefined) return submitGrant(transaction, change, options, secret);
 
   writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
   await writeLine(`${out}: ${describeGrant(change)}; submit it before any later file of this issuer`);
 }
 
-function submitFile(file: string, options: SubmitOptions): Promise<void> {
-  announceDefault(options);
-  const malformed = (problem: string) =>
+function submitGrantFile(file: string, options: SubmitOptions): Promise<void> {
+  announceDefaultTarget(options);
+  const malformedError = (problem: string) =>
     usageError(`${file}: ${problem}`, 'Give a file that `synod grant` wrote with --out.');
-  const transaction = bytesOf(readJsonFile(file, z.object({ grant: z.string() }), 1024, malformed).grant);
-  const change = grantIn({ transactions: [transaction] });
-  if (change === null) throw malformed('not a grant transaction');
-  return submit(transaction, change, options);
+  const transaction = fromCheckedHex(readJsonFile(file, z.object({ grant: z.string() }), 1024, malformedError).grant);
+  const change = grantChangeIn({ transactions: [transaction] });
+  if (change === null) throw malformedError('not a grant transaction');
+  return submitGrant(transaction, change, options);
 }
 
 /**
  * Submits the transaction, and waits for its receipt. If `key` is the issuer's, the connection need not wait
  * behind unauthenticated clients.
  */
-async function submit(
+async function submitGrant(
   transaction: Bytes,
   change: Omit<Grant, 'issuer'>,
   options: SubmitOptions,
   key = SecretKey.generate(),
 ): Promise<void> {
-  const late = () =>
-    new Complaint({
+  const timeoutError = () =>
+    new CommandError({
       code: 'grant-not-decided',
       sentence: `no receipt came within ${options.timeout} ms`,
       remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
     });
 
   const network = findNetwork(options);
-  if (change.end !== NO_END) refuseEnded(change, await chainTime(network), 'nothing was submitted');
+  if (change.end !== NO_END) throwIfExpired(change, await fetchChainTime(network), 'nothing was submitted');
   const { height, time } = await withClient({ network, key }, (client) =>
-    within(options.timeout, client.submit(transaction), late),
+    withTimeout(options.timeout, client.submit(transaction), timeoutError),
   );
 
-  refuseEnded(change, time, `it was decided at height ${height}, and the client cannot write`);
+  throwIfExpired(change, time, `it was decided at height ${height}, and the client cannot write`);
   await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
 }
 
 /** Returns the earliest time that the HTTP APIs give, or 0 if none answers. An issuer's key may not read blocks. */
-async function chainTime({ endpoints }: Network): Promise<number> {
+async function fetchChainTime({ endpoints }: Network): Promise<number> {
   const urls = endpoints.flatMap(({ http }) => http ?? []);
-  const answers = await Promise.all(urls.map((url) => fetchAnswer(`${url}/v1/grants`, FIRST_ANSWER_MS)));
+  const answers = await Promise.all(urls.map((url) => fetchJsonOrProblem(`${url}/v1/grants`, FIRST_ANSWER_MS)));
   const times = answers.flatMap((each) => schemas.grants.safeParse('json' in each && each.json).data?.time ?? []);
   return times.length === 0 ? 0 : Math.min(...times);
 }
@@ -196,21 +207,21 @@ async function chainTime({ endpoints }: Network): Promise<number> {
  * Throws if the grant has already expired by the chain's time. After fast clocks, that time stays ahead until
  * the real time has caught up.
  */
-function refuseEnded({ share, end }: Omit<Grant, 'issuer'>, time: number, outcome: string): void {
+function throwIfExpired({ share, end }: Omit<Grant, 'issuer'>, time: number, outcome: string): void {
   if (share === 0 || end > time) return;
   const reached = new Date(time).toISOString();
-  throw new Complaint({
+  throw new CommandError({
     code: 'grant-ended',
     sentence: `the grant ends before the chain's time, ${reached}${time > Date.now() ? ', which is ahead of this clock' : ''}: ${outcome}`,
     remedy: `Sign a grant with an --until after ${reached}, or without one.`,
   });
 }
 
-async function list(options: SubmitOptions & { readonly json?: true }): Promise<void> {
+async function listGrants(options: SubmitOptions & { readonly json?: true }): Promise<void> {
   const { endpoints, genesis } = findEndpoints(options);
   const newest = await fetchGrants(endpoints, options.timeout);
   if (newest === undefined)
-    throw new Complaint({
+    throw new CommandError({
       code: 'no-replica-answers',
       sentence: 'no replica has shown its grants',
       remedy: 'Give --replica http://HOST:PORT of a running replica that lets you read.',
@@ -221,10 +232,10 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
   const aheadMs = time - Date.now();
   await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'permissioned'}`);
   if (aheadMs > FIRST_ANSWER_MS)
-    await writeLine(`its time is ${age(aheadMs)} ahead of this clock, and grants end by that time`);
+    await writeLine(`its time is ${formatDuration(aheadMs)} ahead of this clock, and grants end by that time`);
 
-  const told = genesis === null ? [] : await askEpochs(endpoints, genesis);
-  for (const { name, isSuspended } of told.flatMap((each) => each?.documents[epoch] ?? [])[0]?.members ?? [])
+  const epochChains = genesis === null ? [] : await fetchEpochsFromAll(endpoints, genesis);
+  for (const { name, isSuspended } of epochChains.flatMap((each) => each?.documents[epoch] ?? [])[0]?.members ?? [])
     if (isSuspended) await writeLine(`member ${name} is suspended: its application may not submit`);
 
   for (const { issuer, serial, grants } of issuers) {
@@ -233,8 +244,8 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
       row.client,
       row.name,
       `share ${row.share}`,
-      describeEnd(row.end ?? NO_END, time),
+      describeExpiry(row.end ?? NO_END, time),
     ]);
-    for (const line of rows.length === 0 ? ['no grants'] : table(rows)) await writeLine(`  ${line}`);
+    for (const line of rows.length === 0 ? ['no grants'] : formatTable(rows)) await writeLine(`  ${line}`);
   }
 }

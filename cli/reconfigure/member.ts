@@ -19,21 +19,28 @@ import { protocols } from '../../protocol/base/modes.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../protocol/chain/genesis.ts';
-import { isStated } from '../../protocol/epoch/control.ts';
-import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
+import { isRulesStatementValid } from '../../protocol/epoch/control.ts';
+import { type EpochDocument, lastAgreedEpoch } from '../../protocol/epoch/document.ts';
 import { type Change, encodeControlBody } from '../../protocol/verify/verify.ts';
 import type { ControlFile } from '../shared/control-file.ts';
-import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
+import { readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
-import { bytesOf, readJsonFile, refuseExisting } from '../shared/input-files.ts';
-import { keyOf, openKeyFile } from '../shared/key-files.ts';
-import { readNetwork, type Where } from '../shared/network.ts';
-import { type OptionsOf, passphraseFileOption, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
+import { fromCheckedHex, readJsonFile, requireNewFile } from '../shared/input-files.ts';
+import { openKeyFile, resolvePublicKey } from '../shared/key-files.ts';
+import { type NetworkSelection, readNetwork } from '../shared/network.ts';
+import { integerParser, type OptionsOf, passphraseFileOption } from '../shared/options.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
 import { appWarnings } from './app-plan.ts';
-import { checkSwitch, epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
-import { describeLoneLimit, planOf } from './epoch-plan.ts';
+import {
+  assumedHeightOf,
+  changeRefusedError,
+  checkAppSwitch,
+  epochCommand,
+  showPlan,
+  surveyCurrentEpoch,
+} from './control.ts';
+import { describeLoneLimit, planEpochChange } from './epoch-plan.ts';
 
 /**
  * The default validity of a change, in blocks:
@@ -42,14 +49,14 @@ import { describeLoneLimit, planOf } from './epoch-plan.ts';
 const VALID_BLOCKS = 10_000_000_000;
 
 /** Adds a command that writes a change, and returns it. */
-export function changing(parent: CommandUnknownOpts, name: string) {
+export function addDraftCommand(parent: CommandUnknownOpts, name: string) {
   const command = epochCommand(name);
   parent.addCommand(command);
   return command
     .option(
       '--valid-until <height>',
       'the change expires if it is not ordered by this block height (default: ten billion blocks from now)',
-      wholeNumber(1),
+      integerParser(1),
     )
     .option('--out <file>', 'write the unsigned change to this new file; either --out or --plan is required')
     .option(
@@ -59,7 +66,7 @@ export function changing(parent: CommandUnknownOpts, name: string) {
     .option('--json', 'print JSON');
 }
 
-type ChangeOptions = OptionsOf<typeof changing>;
+type ChangeOptions = OptionsOf<typeof addDraftCommand>;
 
 const keyArgument = 'a key file or a public key in hex';
 
@@ -87,7 +94,7 @@ Examples:
   $ synod change member promote add-east.json --key east/replica.key --at 12345`,
     );
 
-  changing(member, 'add')
+  addDraftCommand(member, 'add')
     .summary('draft a change that adds a member')
     .description(
       'Draft a change that adds a voting member. Then start the new node with `synod start --observe`, and let ' +
@@ -106,13 +113,13 @@ Examples:
       'the address at which the other members reach the new replica, such as ws://10.0.0.5:7000',
     )
     .action((name, options) =>
-      write(options, [
+      draftChange(options, [
         {
           change: 'add-member',
-          name: nameOf(name),
-          publicKey: keyOf(options.key),
-          operatorKey: options.operator === undefined ? null : keyOf(options.operator),
-          address: options.address === undefined ? null : addressOf(options.address),
+          name: parseName(name),
+          publicKey: resolvePublicKey(options.key),
+          operatorKey: options.operator === undefined ? null : resolvePublicKey(options.operator),
+          address: options.address === undefined ? null : parseMemberAddress(options.address),
         },
       ]),
     );
@@ -122,13 +129,13 @@ Examples:
     ['suspend', "stops a member's application from submitting"],
     ['resume', "lets a member's application submit again"],
   ] as const)
-    changing(member, verb)
+    addDraftCommand(member, verb)
       .summary(`draft a change that ${effect}`)
       .description(`Draft a change that ${effect}.`)
       .argument('<name>', 'the name of the member')
-      .action((name, options) => write(options, [{ change: `${verb}-member`, name: nameOf(name) }]));
+      .action((name, options) => draftChange(options, [{ change: `${verb}-member`, name: parseName(name) }]));
 
-  changing(member, 'rotate')
+  addDraftCommand(member, 'rotate')
     .summary("draft a change that replaces a member's replica key")
     .description(
       "Draft a change that replaces the key with which a member's replica votes. First create the key with `synod " +
@@ -139,10 +146,12 @@ Examples:
     .argument('<name>', 'the name of the member')
     .requiredOption('--key <key>', `the new replica key, as ${keyArgument}`)
     .action((name, options) =>
-      write(options, [{ change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(options.key) }]),
+      draftChange(options, [
+        { change: 'replace-replica-key', name: parseName(name), publicKey: resolvePublicKey(options.key) },
+      ]),
     );
 
-  changing(member, 'revoke')
+  addDraftCommand(member, 'revoke')
     .summary("draft a change that revokes a member's stolen replica key")
     .description(
       "Draft a change that replaces a member's replica key by one that nobody holds. The signature of the member's " +
@@ -151,15 +160,15 @@ Examples:
     )
     .argument('<name>', 'the name of the member')
     .action((name, options) => {
-      const unheld = SecretKey.generate();
-      return write(
+      const throwawayKey = SecretKey.generate();
+      return draftChange(
         options,
-        [{ change: 'replace-replica-key', name: nameOf(name), publicKey: unheld.publicKey }],
-        unheld,
+        [{ change: 'replace-replica-key', name: parseName(name), publicKey: throwawayKey.publicKey }],
+        throwawayKey,
       );
     });
 
-  changing(member, 'operator')
+  addDraftCommand(member, 'operator')
     .summary("draft a change that replaces a member's operator key")
     .description("Draft a change that replaces the key with which a member's operator signs reconfigurations.")
     .argument('<name>', 'the name of the member')
@@ -168,11 +177,11 @@ Examples:
       `the new operator key, as ${keyArgument}; "none" leaves the member without an operator key`,
     )
     .action((name, options) => {
-      const operatorKey = options.key === 'none' ? null : keyOf(options.key);
-      return write(options, [{ change: 'replace-operator-key', name: nameOf(name), operatorKey }]);
+      const operatorKey = options.key === 'none' ? null : resolvePublicKey(options.key);
+      return draftChange(options, [{ change: 'replace-operator-key', name: parseName(name), operatorKey }]);
     });
 
-  changing(member, 'address')
+  addDraftCommand(member, 'address')
     .summary("draft a change of a member's address")
     .description('Draft a change of the address at which the other members and clients reach a member.')
     .argument('<name>', 'the name of the member')
@@ -182,12 +191,12 @@ Examples:
         'use `peers` in their own configs',
     )
     .action((name, url, options) =>
-      write(options, [
-        { change: 'change-address', name: nameOf(name), address: url === 'none' ? null : addressOf(url) },
+      draftChange(options, [
+        { change: 'change-address', name: parseName(name), address: url === 'none' ? null : parseMemberAddress(url) },
       ]),
     );
 
-  member.addCommand(definePromote().action(promote));
+  member.addCommand(definePromote().action(signWithNewReplicaKey));
   return member;
 }
 
@@ -208,7 +217,7 @@ Examples:
   $ synod change param protocol raft --network net --plan`,
     );
 
-  changing(param, 'rules')
+  addDraftCommand(param, 'rules')
     .summary('draft a change that activates a newer protocol version')
     .description(
       'Draft a change that activates a newer version of the rules, once every member runs a release that supports ' +
@@ -219,7 +228,7 @@ Examples:
     .argument(
       '<number>',
       'the version of the rules to activate; `synod --version` prints the newest one that this release supports',
-      wholeNumber(1),
+      integerParser(1),
     )
     .option(
       '--status <files...>',
@@ -231,12 +240,12 @@ Examples:
       'continue although these members have not stated their support; they stop taking part until they are upgraded',
     )
     .action(async (rules, options) => {
-      const leaveBehind = (options.leaveBehind ?? []).map(nameOf);
-      const { epoch } = await epochAtHand(options);
-      return write(options, [await rulesChange(epoch, rules, { ...options, leaveBehind })]);
+      const leaveBehind = (options.leaveBehind ?? []).map(parseName);
+      const { epoch } = await surveyCurrentEpoch(options);
+      return draftChange(options, [await buildRulesChange(epoch, rules, { ...options, leaveBehind })]);
     });
 
-  changing(param, 'set')
+  addDraftCommand(param, 'set')
     .summary('draft a change of consensus parameters')
     .description(
       'Draft a change of consensus parameters, such as the maximum size of a block or the timeout for replacing a ' +
@@ -246,9 +255,9 @@ Examples:
       '<name=value...>',
       'a parameter and its new value, such as viewTimeoutMs=1000; docs/reference/wire.md lists the parameters',
     )
-    .action((given, options) => write(options, given.map(parameterOf)));
+    .action((given, options) => draftChange(options, given.map(parseParameterChange)));
 
-  changing(param, 'issuers')
+  addDraftCommand(param, 'issuers')
     .summary('draft a change of who manages the allowlist of clients')
     .description(
       'Draft a change that replaces the list of issuers: the keys that may put clients on the allowlist with ' +
@@ -265,10 +274,12 @@ Examples:
         process.stderr.write(
           'warning: anybody can then read all earlier blocks, unless every config has "reading": "closed"\n',
         );
-      return write(options, [{ change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(keyOf) }]);
+      return draftChange(options, [
+        { change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(resolvePublicKey) },
+      ]);
     });
 
-  changing(param, 'policy')
+  addDraftCommand(param, 'policy')
     .summary('draft a change of how many operators must sign')
     .description('Draft a change of the number of operators who must sign each later reconfiguration.')
     .argument(
@@ -279,12 +290,12 @@ Examples:
     .action((number, options) => {
       if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number))
         throw usageError('policy: a number from 1, or "quorum"');
-      return write(options, [
+      return draftChange(options, [
         { change: 'set-policy', policy: { signatures: number === 'quorum' ? 'quorum' : Number(number) } },
       ]);
     });
 
-  changing(param, 'protocol')
+  addDraftCommand(param, 'protocol')
     .summary('draft a switch to another consensus protocol')
     .description(
       'Draft a change that switches the running network to another consensus protocol. Only pbft tolerates ' +
@@ -293,22 +304,26 @@ Examples:
     .addArgument(
       new Argument('<protocol>', 'the new protocol; docs/how-to/choose-a-protocol.md compares them').choices(protocols),
     )
-    .action((protocol, options) => write(options, [{ change: 'set-protocol', protocol }]));
+    .action((protocol, options) => draftChange(options, [{ change: 'set-protocol', protocol }]));
   return param;
 }
 
-/** `unheld` is a new replica key that is never stored. It signs now, for as long as the change is valid. */
-export async function write(options: ChangeOptions, changes: readonly Change[], unheld?: SecretKey): Promise<void> {
+/** `throwawayKey` is a new replica key that is never stored. It signs now, for as long as the change is valid. */
+export async function draftChange(
+  options: ChangeOptions,
+  changes: readonly Change[],
+  throwawayKey?: SecretKey,
+): Promise<void> {
   const { out, plan } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
-  refuseExisting(out);
+  requireNewFile(out);
 
-  const atHand = await epochAtHand(options, plan === true ? changes : []);
-  const { epoch } = atHand;
-  const height = heightOf(atHand, options);
+  const survey = await surveyCurrentEpoch(options, plan === true ? changes : []);
+  const { epoch } = survey;
+  const height = assumedHeightOf(survey, options);
 
   // The members' statements name the last agreed epoch (VER-6).
-  const named = changes[0]?.change === 'set-rules' ? agreedOf(epoch) : epoch;
+  const named = changes[0]?.change === 'set-rules' ? lastAgreedEpoch(epoch) : epoch;
   const payload = encodeControlBody({
     chainId: epoch.chainId,
     epoch: named.epoch,
@@ -316,27 +331,27 @@ export async function write(options: ChangeOptions, changes: readonly Change[], 
     validUntil: asHeight(options.validUntil ?? height + VALID_BLOCKS),
     changes,
   });
-  const unsigned = inOrder({ payload, signatures: [], joins: [] });
-  const draft = unheld ? joined(unsigned, unheld, unsigned.body.validUntil) : unsigned;
-  if (plan === true) return showPlan(draft, atHand, options);
+  const unsigned = toWireOrder({ payload, signatures: [], joins: [] });
+  const draft = throwawayKey ? withJoinSignature(unsigned, throwawayKey, unsigned.body.validUntil) : unsigned;
+  if (plan === true) return showPlan(draft, survey, options);
 
-  const { after, refusals, signatures, soleSigner, kept } = planOf(
+  const { after, refusals, signatures, soleSigner, kept } = planEpochChange(
     epoch,
     draft,
     height,
-    atHand.reported,
+    survey.reported,
     null,
-    atHand.grants,
+    survey.grants,
   );
   // The change would be refused even with all signatures.
-  if (after === null) throw refused(refusals[0]);
-  await checkSwitch(atHand, draft);
+  if (after === null) throw changeRefusedError(refusals[0]);
+  await checkAppSwitch(survey, draft);
 
-  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.reported)))
-    note(`beware: ${warning}`);
+  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, survey.reported)))
+    printNotice(`beware: ${warning}`);
   const loneLimit = describeLoneLimit(epoch, draft);
-  if (loneLimit !== null) note(`beware: ${loneLimit}`);
-  if (epoch.issuers !== undefined) for (const line of kept) note(line);
+  if (loneLimit !== null) printNotice(`beware: ${loneLimit}`);
+  if (epoch.issuers !== undefined) for (const line of kept) printNotice(line);
   if (out === undefined) return;
 
   await writeControlFile(out, draft, false);
@@ -363,11 +378,14 @@ const definePromote = () =>
       'the current block height of the node that will use the key, from `synod status` on that node; when the ' +
         'change is submitted, this height must be within 16 checkpoint intervals (1,024 blocks by default) of the ' +
         'newest block; give 0 for a recovery',
-      wholeNumber(0),
+      integerParser(0),
     )
     .addOption(passphraseFileOption());
 
-async function promote(file: string, { key, at, passphraseFile }: OptionsOf<typeof definePromote>): Promise<void> {
+async function signWithNewReplicaKey(
+  file: string,
+  { key, at, passphraseFile }: OptionsOf<typeof definePromote>,
+): Promise<void> {
   const control = readControlFile(file);
   const secret = await openKeyFile(key, passphraseFile);
   const { publicKey } = secret;
@@ -379,28 +397,28 @@ async function promote(file: string, { key, at, passphraseFile }: OptionsOf<type
       'Give the key file of the new replica.',
     );
 
-  await writeControlFile(file, joined(control, secret, asHeight(at)), true);
+  await writeControlFile(file, withJoinSignature(control, secret, asHeight(at)), true);
   await writeLine(`${toHex(publicKey)} has signed ${file} at height ${at}`);
 }
 
-function joined(control: ControlFile, secret: SecretKey, height: Height): ControlFile {
+function withJoinSignature(control: ControlFile, secret: SecretKey, height: Height): ControlFile {
   const { publicKey } = secret;
   const signature = signJoin(secret, { chainId: control.body.chainId, digest: control.digest, height });
   const others = control.joins.filter((join) => !equalBytes(join.publicKey, publicKey));
-  return inOrder({ ...control, joins: [...others, { publicKey, height, signature }] });
+  return toWireOrder({ ...control, joins: [...others, { publicKey, height, signature }] });
 }
 
-export function nameOf(name: string): string {
+export function parseName(name: string): string {
   if (NAME_PATTERN.test(name)) return name;
   throw usageError(`${JSON.stringify(name)}: a name of 1 to 32 characters out of a-z, 0-9 and - is required`);
 }
 
-export function addressOf(url: string): string {
+export function parseMemberAddress(url: string): string {
   if (ADDRESS_PATTERN.test(url)) return url;
   throw usageError(`--address ${JSON.stringify(url)}: such as ws://10.0.0.5:7000 or wss://host:7000`);
 }
 
-function parameterOf(text: string): Change {
+function parseParameterChange(text: string): Change {
   const [, given, value] = /^([A-Za-z]+)=(\d{1,15})$/.exec(text) ?? [];
   if (given === undefined) throw usageError(`${text}: name=number is required, such as viewTimeoutMs=1000`);
   const parameter = parameterNames.find((name) => name === given);
@@ -409,25 +427,25 @@ function parameterOf(text: string): Change {
   return { change: 'set-parameter', parameter, value: Number(value) };
 }
 
-interface RulesOptions extends Where {
+interface RulesOptions extends NetworkSelection {
   readonly status?: readonly string[];
   readonly leaveBehind?: readonly string[];
 }
 
-const askMs = 5_000;
+const STATUS_TIMEOUT_MS = 5_000;
 const fileBytesMax = 1 << 20;
 
 /**
  * [VER-7] Returns the change with the valid statements that were found.
  * If a member has made several, the lowest counts.
  */
-async function rulesChange(
+async function buildRulesChange(
   document: EpochDocument,
   rules: number,
   { status = [], leaveBehind: behind = [], ...where }: RulesOptions,
 ): Promise<Change> {
   const urls = readNetwork(where).endpoints.flatMap(({ http }) => http ?? []);
-  const asked = await Promise.all(urls.map((url) => fetchStatus(url, askMs)));
+  const asked = await Promise.all(urls.map((url) => fetchStatus(url, STATUS_TIMEOUT_MS)));
   const saved = status.map((file) =>
     readJsonFile(file, z.object({ rules: schemas.rules }), fileBytesMax, (problem) =>
       usageError(`${file}: ${problem}`, "Give a member's answer to GET /v1/status."),
@@ -436,8 +454,12 @@ async function rulesChange(
 
   const valid = [...asked, ...saved]
     .flatMap((each) => each?.rules?.statement ?? [])
-    .map(({ publicKey, known, signature }) => ({ publicKey: bytesOf(publicKey), known, signature: bytesOf(signature) }))
-    .filter((each) => isStated(native, document.chainId, agreedOf(document).epoch, each))
+    .map(({ publicKey, known, signature }) => ({
+      publicKey: fromCheckedHex(publicKey),
+      known,
+      signature: fromCheckedHex(signature),
+    }))
+    .filter((each) => isRulesStatementValid(native, document.chainId, lastAgreedEpoch(document).epoch, each))
     .sort((a, b) => a.known - b.known);
 
   const statements = document.members

@@ -9,8 +9,8 @@ import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { blocksUpTo } from '../../daemon/node/accepted-chain.ts';
-import { certificateIn } from '../../keys/guard/recovery.ts';
+import { acceptedBlocksUpTo } from '../../daemon/node/accepted-chain.ts';
+import { decodeStoredCertificate } from '../../keys/guard/recovery.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
@@ -20,11 +20,11 @@ import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { hexBytes as hex } from '../shared/control-file.ts';
-import { Complaint } from '../shared/errors.ts';
-import { bytesOf, readJsonFile } from '../shared/input-files.ts';
+import { CommandError } from '../shared/errors.ts';
+import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
 
 /** A certificate and its block's header, which is null if no available log leads to the block. */
-export interface Found {
+export interface CertifiedHeader {
   readonly certificate: Certificate;
   readonly header: Bytes | null;
 }
@@ -39,7 +39,7 @@ export interface Memory {
    * False for an observer, or after a lost sign-state.
    */
   readonly isFrozen: boolean;
-  readonly found: readonly Found[];
+  readonly found: readonly CertifiedHeader[];
   /** [REC-33] The log has these blocks without a gap. */
   readonly log: { readonly from: number; readonly to: number };
   readonly hasApp: boolean;
@@ -48,7 +48,7 @@ export interface Memory {
 }
 
 /** The part of a log that this file reads. The simulator has its own implementation. */
-export interface LogAtHand {
+export interface LocalLog {
   readonly log: Pick<LogStore, 'head' | 'lowest' | 'readDecided'>;
   readonly recovered: Pick<RecoveredLog, 'accepted'> & Partial<Pick<RecoveredLog, 'checkpoint'>>;
 }
@@ -57,28 +57,33 @@ export interface LogAtHand {
  * [REC-21] The certificate that the guard holds (`lock`), the last one among the decided blocks,
  * and that of the epoch's `start`.
  */
-export async function certifiedIn(own: LogAtHand, lock: Bytes | null, start?: Certificate): Promise<Found[]> {
+export async function collectLatestCertificates(
+  own: LocalLog,
+  lock: Bytes | null,
+  start?: Certificate,
+): Promise<CertifiedHeader[]> {
   const { log } = own;
-  const certificates = lock === null ? [] : [certificateIn(lock)];
+  const certificates = lock === null ? [] : [decodeStoredCertificate(lock)];
   if (start !== undefined) certificates.push(start);
 
   // If the head is a checkpoint from peers, the log lacks the last blocks.
   for (let { head } = log; head >= log.lowest && head > 0; head = asHeight(head - 1)) {
     const bytes = (await log.readDecided(head))?.certificate ?? null;
     if (bytes === null) continue;
-    certificates.push(certificateIn(bytes));
+    certificates.push(decodeStoredCertificate(bytes));
     break;
   }
 
-  const found: Found[] = [];
-  for (const certificate of certificates) found.push({ certificate, header: await headerOf(own, certificate) });
-  return found;
+  const certified: CertifiedHeader[] = [];
+  for (const certificate of certificates)
+    certified.push({ certificate, header: await findCertifiedHeader(own, certificate) });
+  return certified;
 }
 
 /** Null: the log does not lead to this block. */
-async function headerOf(own: LogAtHand, { height, hash }: Certificate): Promise<Bytes | null> {
+async function findCertifiedHeader(own: LocalLog, { height, hash }: Certificate): Promise<Bytes | null> {
   const { log, recovered } = own;
-  if (height > log.head) return blocksUpTo({ height, hash }, own)?.at(-1)?.headerBytes ?? null;
+  if (height > log.head) return acceptedBlocksUpTo({ height, hash }, own)?.at(-1)?.headerBytes ?? null;
   // A log that begins at a checkpoint has only the header of that block.
   const header = (await log.readDecided(height))?.bytes.header ?? recovered.checkpoint?.header;
   return header !== undefined && equalBytes(blockHash(native.sha256, header), hash) ? header : null;
@@ -97,7 +102,7 @@ const schema = z.strictObject({
   state: hex.nullable(),
 });
 
-export async function writeMemory(file: string, { found, proofs, state, ...memory }: Memory): Promise<void> {
+export async function writeMemoryFile(file: string, { found, proofs, state, ...memory }: Memory): Promise<void> {
   const json: z.input<typeof schema> = {
     synod: 'memory',
     version: 1,
@@ -112,23 +117,23 @@ export async function writeMemory(file: string, { found, proofs, state, ...memor
   await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: 'wx' });
 }
 
-export function readMemory(file: string): Memory {
-  const malformed = (problem: string) =>
-    new Complaint({
+export function readMemoryFile(file: string): Memory {
+  const malformedError = (problem: string) =>
+    new CommandError({
       code: 'memory-file-malformed',
       sentence: `${file}: ${problem}`,
       remedy: 'Give files that `synod recover freeze` wrote, unchanged.',
     });
 
-  const { found, links, state, ...memory } = readJsonFile(file, schema, JSON_CHARS_MAX, malformed);
+  const { found, links, state, ...memory } = readJsonFile(file, schema, JSON_CHARS_MAX, malformedError);
   return {
     ...memory,
-    state: state === null ? null : bytesOf(state),
-    proofs: links.map(bytesOf),
+    state: state === null ? null : fromCheckedHex(state),
+    proofs: links.map(fromCheckedHex),
     found: found.map(({ certificate, header }) => {
-      const decoded = decodeCertificate(bytesOf(certificate));
-      if (isRefusal(decoded)) throw malformed(`found.certificate: ${decoded.refused}`);
-      return { certificate: decoded, header: header === null ? null : bytesOf(header) };
+      const decoded = decodeCertificate(fromCheckedHex(certificate));
+      if (isRefusal(decoded)) throw malformedError(`found.certificate: ${decoded.refused}`);
+      return { certificate: decoded, header: header === null ? null : fromCheckedHex(header) };
     }),
   };
 }

@@ -11,25 +11,25 @@
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { withLastApp } from '../../daemon/access/own-reader.ts';
+import { withLastStartedApp } from '../../daemon/access/own-reader.ts';
 import { hasApp } from '../../daemon/app/host.ts';
-import { keepEpochs } from '../../daemon/node/epoch-files.ts';
-import { hasRun } from '../../daemon/node/node-keys.ts';
-import { acceptedState, openState, packState } from '../../daemon/node/recovery-state.ts';
+import { loadAndUpdateEpochs } from '../../daemon/node/epoch-files.ts';
+import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
+import { packRecoveryState, readRecoveryState, verifyRecoveryState } from '../../daemon/node/recovery-state.ts';
 import { bindSignState, freezeEpoch, openSignState } from '../../keys/guard/sign-state-file.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
-import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
+import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import type { EpochDocument } from '../../protocol/verify/verify.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
-import { refuseExisting } from '../shared/input-files.ts';
-import { announceDefault, nodeArgument } from '../shared/network.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import { requireNewFile } from '../shared/input-files.ts';
+import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
-import { epochsOf, votesProblem } from '../shared/votes.ts';
-import { certifiedIn, writeMemory } from './memory-file.ts';
-import { startOf } from './recovery-plan.ts';
+import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/own-keys.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
+import { collectLatestCertificates, writeMemoryFile } from './memory-file.ts';
+import { startBlockOfEpoch } from './recovery-plan.ts';
 
 export const defineFreeze = () =>
   new Command('freeze')
@@ -49,28 +49,34 @@ export const defineFreeze = () =>
       'freeze the member, and write the proofs to this new file; either --out or --plan is required',
     );
 
-const quiet = { debug() {}, info() {}, warn() {}, error() {} };
+const silentLogger = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** [REC-20] Freezes before writing the file, so that no later vote can make the file outdated. */
-export async function freeze(node: string | undefined, { out, plan }: OptionsOf<typeof defineFreeze>): Promise<void> {
+export async function freezeMember(
+  node: string | undefined,
+  { out, plan }: OptionsOf<typeof defineFreeze>,
+): Promise<void> {
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
-  refuseExisting(out);
+  requireNewFile(out);
 
-  const files = await ownFilesOf(node);
-  announceDefault({ network: node });
+  const files = await loadNodeFiles(node);
+  announceDefaultTarget({ network: node });
   const { config, genesis } = files;
 
-  const known = epochsOf(files).last;
+  const known = loadNodeEpochs(files).last;
   const isMember = known.members.some(({ name }) => name === config.member);
-  const othersHaveQuorum = isMember && isByzantine(known.protocol) && (await votesProblem(files)) === null;
+  const othersHaveQuorum = isMember && isByzantine(known.protocol) && (await findQuorumLossError(files)) === null;
   if (othersHaveQuorum)
-    throw unneeded('a quorum of the other members vote', '`synod node repair CONFIG` says what this member needs.');
+    throw recoveryUnneededError(
+      'a quorum of the other members vote',
+      '`synod node repair CONFIG` says what this member needs.',
+    );
 
-  const hadLog = hasRun(config);
-  await withOwnLog(files, null, async (own) => {
+  const hadLog = hasNodeEverRun(config);
+  await withNodeLog(files, null, async (own) => {
     const { log } = own;
-    const document = epochOf(native.sha256, genesis, own.recovered);
-    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document, logger: quiet });
+    const document = epochOfLog(native.sha256, genesis, own.recovered);
+    const epochs = await loadAndUpdateEpochs({ path: config.epochsFile, genesis, log, document, logger: silentLogger });
 
     // The key could vote in the latest known epoch, even if the log is not there yet.
     const { last } = epochs;
@@ -80,18 +86,21 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
         "Replace that file with a copy of another member's data/epochs.",
       );
     if (!isByzantine(last.protocol))
-      throw impossible(
+      throw recoveryImpossibleError(
         `a recovery needs pbft, not ${last.protocol}`,
         'Start the members that have their sign-state. While a quorum runs, `synod change member rotate` gives the others new keys.',
       );
 
-    const signers = signersIn(last);
-    const key = await votingKey(files, last);
+    const signers = describeSignersOrThrow(last);
+    const key = await findVotingKey(files, last);
     if (key !== null && document.epoch < epochs.lastRecovered)
-      throw unneeded('this member has accepted a recovery, and has not begun its epoch', 'Start the node.');
+      throw recoveryUnneededError(
+        'this member has accepted a recovery, and has not begun its epoch',
+        'Start the node.',
+      );
     const isVoterWithoutBlocks = key !== null && last.epoch === 0 && log.head === 0 && !key.hasLock;
     if (isVoterWithoutBlocks)
-      throw impossible(
+      throw recoveryImpossibleError(
         'this log has no block',
         'If another log has one, give this member a new key instead. If none has, create a new network.',
       );
@@ -103,22 +112,26 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
     const lock = key === null ? 'forgotten' : await freezeEpoch(key, last.epoch);
     const isFrozen = lock !== 'forgotten';
 
-    const found = await certifiedIn(own, isFrozen ? lock : null, startOf(epochs, last.epoch)?.certificate);
-    const blocks = { from: contiguousFrom(log), to: log.head };
+    const found = await collectLatestCertificates(
+      own,
+      isFrozen ? lock : null,
+      startBlockOfEpoch(epochs, last.epoch)?.certificate,
+    );
+    const blocks = { from: lowestContiguousHeight(log), to: log.head };
     // An earlier recovery may have overwritten the log's checkpoint, at the same height.
-    const states = blocks.from > 1 ? [await packState(log), await acceptedState(config)] : [];
-    const state = states.find((each) => openState(each, epochs, last.epoch) !== null) ?? null;
+    const states = blocks.from > 1 ? [await packRecoveryState(log), await readRecoveryState(config)] : [];
+    const state = states.find((each) => verifyRecoveryState(each, epochs, last.epoch) !== null) ?? null;
 
     const { member } = config;
     const chainId = toHex(genesis.chainId);
-    await writeMemory(out, {
+    await writeMemoryFile(out, {
       chainId,
       member,
       proofs: epochs.proofs,
       isFrozen,
       found,
       log: blocks,
-      hasApp: hasApp(withLastApp(config)),
+      hasApp: hasApp(withLastStartedApp(config)),
       state,
     });
     await writeLine(
@@ -128,18 +141,18 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
 }
 
 /** Returns in words who must sign a recovery of this epoch. Throws if too few can. */
-function signersIn(epoch: EpochDocument): string {
+function describeSignersOrThrow(epoch: EpochDocument): string {
   const { quorum } = quorumsOf(epoch);
   const operators = epoch.members.flatMap(({ name, operatorKey }) => (operatorKey === undefined ? [] : name));
   if (operators.length >= quorum) return `the operator keys of ${quorum} among ${operators.join(', ')}`;
-  throw impossible(
+  throw recoveryImpossibleError(
     `${quorum} operators must sign, and epoch ${epoch.epoch} has ${operators.length}`,
     'Only the lost sign-states can bring this network back.',
   );
 }
 
 /** Returns null if this replica has no vote in the epoch, or has forgotten its votes. */
-async function votingKey({ config, keys }: OwnFiles, { members }: EpochDocument) {
+async function findVotingKey({ config, keys }: NodeFiles, { members }: EpochDocument) {
   const self = members.find(({ name }) => name === config.member);
   const key = keys.find(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey));
   const opened = key && (await openSignState(key.signState, key.owner));
@@ -148,12 +161,12 @@ async function votingKey({ config, keys }: OwnFiles, { members }: EpochDocument)
   return { path: key.signState, owner: key.owner, hasLock: opened.state.lock !== null };
 }
 
-const unneeded = (reason: string, remedy: string) =>
-  new Complaint({
+const recoveryUnneededError = (reason: string, remedy: string) =>
+  new CommandError({
     code: 'recovery-unneeded',
     sentence: `${reason}: this network goes on without a freeze`,
     remedy: `A freeze cannot be undone. ${remedy}`,
   });
 
-const impossible = (reason: string, remedy: string) =>
-  new Complaint({ code: 'recovery-impossible', sentence: `nothing was frozen: ${reason}`, remedy });
+const recoveryImpossibleError = (reason: string, remedy: string) =>
+  new CommandError({ code: 'recovery-impossible', sentence: `nothing was frozen: ${reason}`, remedy });

@@ -28,8 +28,8 @@ import { native } from '../../crypto/native.ts';
 import { recoveriesFile } from '../../daemon/config.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
-import { hasRun } from '../../daemon/node/node-keys.ts';
-import { openState, stateFile } from '../../daemon/node/recovery-state.ts';
+import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
+import { recoveryStatePath, verifyRecoveryState } from '../../daemon/node/recovery-state.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -41,7 +41,7 @@ import { Observer } from '../../protocol/engine/observer.ts';
 import {
   type Change,
   type Control,
-  certificateOf,
+  certificateFromJson,
   decodeControl,
   decodeEpochProof,
   type EpochChain,
@@ -54,25 +54,37 @@ import {
   recoveryIn,
 } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
-import { replaceText, writeWhole } from '../../storage/files.ts';
+import { replaceTextFile, writeFileAtomically } from '../../storage/files.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
-import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
-import { learnFrom, loadEpochs, notProved, ownEpochsFile } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, usageError } from '../shared/errors.ts';
-import { bytesOf, firstBytes, refuseExisting } from '../shared/input-files.ts';
-import { startAdvice } from '../shared/installed.ts';
-import { keyOf } from '../shared/key-files.ts';
-import { announceDefault, findGenesis, locate, offlineCommand, type Where } from '../shared/network.ts';
-import { collected, type OptionsOf } from '../shared/options.ts';
+import { readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
+import { addEpochProofsOrThrow, fileNotProvedError, loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
+import { CommandError, EXIT, usageError } from '../shared/errors.ts';
+import { fromCheckedHex, readMagicBytes, requireNewFile } from '../shared/input-files.ts';
+import { suggestStartCommand } from '../shared/installed.ts';
+import { resolvePublicKey } from '../shared/key-files.ts';
+import {
+  announceDefaultTarget,
+  findGenesis,
+  locateNetworkFiles,
+  type NetworkSelection,
+  offlineCommand,
+} from '../shared/network.ts';
+import { collectValues, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
-import { becomeUserOf } from '../shared/owner.ts';
-import { refused } from './control.ts';
-import { describePlan, planOf } from './epoch-plan.ts';
-import { addressOf, nameOf } from './member.ts';
-import { readMemory } from './memory-file.ts';
-import { defineFreeze, freeze } from './recover-freeze.ts';
-import { type FileCertificates, holds, planLatest, type RecoveryBase, type RecoveryPlan } from './recovery-plan.ts';
+import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/own-keys.ts';
+import { dropRootToNodeUser } from '../shared/owner.ts';
+import { changeRefusedError } from './control.ts';
+import { describePlan, planEpochChange } from './epoch-plan.ts';
+import { parseMemberAddress, parseName } from './member.ts';
+import { readMemoryFile } from './memory-file.ts';
+import { defineFreeze, freezeMember } from './recover-freeze.ts';
+import {
+  type FileCertificates,
+  hasBlock,
+  planLatestRecovery,
+  type RecoveryBase,
+  type RecoveryPlan,
+} from './recovery-plan.ts';
 
 export function recoverCommand() {
   const recover = new Command('recover')
@@ -110,8 +122,8 @@ Examples:
   $ synod recover accept recovery.json --network net/node-0`,
     );
 
-  recover.addCommand(defineFreeze().action(freeze));
-  recover.addCommand(defineDraft().action(draft));
+  recover.addCommand(defineFreeze().action(freezeMember));
+  recover.addCommand(defineDraft().action(draftRecovery));
   recover.addCommand(
     offlineCommand('accept')
       .summary('make a node or a client trust a signed recovery')
@@ -123,7 +135,7 @@ Examples:
           'beside it.',
       )
       .argument('<file>', "the signed recovery file; for a client or verifier, the recovery's hash in hex is enough")
-      .action(accept),
+      .action(acceptRecovery),
   );
   return recover;
 }
@@ -146,9 +158,9 @@ const defineDraft = () =>
       '--key <name=key>',
       'give the member NAME a new replica key, as a key file or a public key in hex; repeat for each member that ' +
         'has lost its sign-state',
-      collected,
+      collectValues,
     )
-    .option('--address <name=url>', 'give the member NAME a new address; repeat for several', collected)
+    .option('--address <name=url>', 'give the member NAME a new address; repeat for several', collectValues)
     .option('--plan', 'dry run: write no file, but show which blocks would be lost, and the members afterwards')
     .option('--out <file>', 'write the unsigned recovery to this new file; either --out or --plan is required')
     .option('--force', 'write the recovery even if decided blocks may be lost');
@@ -157,21 +169,21 @@ const defineDraft = () =>
  * [REC-21] Chooses the base from the given files, prints the plan, and writes the unsigned recovery. Without
  * `--force`, writes nothing if a decided block may be lost.
  */
-async function draft(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {
+async function draftRecovery(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {
   const { out, plan: isPlan, force } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
-  refuseExisting(out);
+  requireNewFile(out);
 
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
   const evidence: FileCertificates[] = [];
-  for (const file of files) evidence.push(await evidenceIn(file, genesis, epochs));
+  for (const file of files) evidence.push(await readFileCertificates(file, genesis, epochs));
 
-  const plan = planLatest(epochs, evidence);
+  const plan = planLatestRecovery(epochs, evidence);
   for (const { file, height, hash } of plan.lost)
     await writeLine(`LOST: block ${height}, ${hash}, certified in ${file}, and in no log`);
   if (plan.base === null)
-    throw new Complaint({
+    throw new CommandError({
       code: 'recovery-without-base',
       sentence: 'no block is certified in these files and stored in a log',
       remedy:
@@ -179,16 +191,16 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
     });
 
   const { epoch, base, frozen, frozenMin, lost } = plan;
-  const supply = supplyOf(base, epoch, epochs, evidence);
+  const supply = planCatchUpToBase(base, epoch, epochs, evidence);
   for (const line of [...describeRecovery(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
 
   const at = { header: base.header, certificate: encodeCertificate(base.certificate) };
   const changes = recoveryChanges(native.sha256, epoch, at, [
-    ...pairsOf('key', options.key).map(
-      ([name, key]): Change => ({ change: 'replace-replica-key', name, publicKey: keyOf(key) }),
+    ...parseNameValuePairs('key', options.key).map(
+      ([name, key]): Change => ({ change: 'replace-replica-key', name, publicKey: resolvePublicKey(key) }),
     ),
-    ...pairsOf('address', options.address).map(
-      ([name, url]): Change => ({ change: 'change-address', name, address: addressOf(url) }),
+    ...parseNameValuePairs('address', options.address).map(
+      ([name, url]): Change => ({ change: 'change-address', name, address: parseMemberAddress(url) }),
     ),
   ]);
 
@@ -196,18 +208,18 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   const validUntil = base.certificate.height;
   const payload = encodeControlBody({ chainId, epoch: epoch.epoch, epochHash, validUntil, changes });
   const annex = { links: epochs.proofs.slice(0, epoch.epoch).map(toHex), state: supply.state && toHex(supply.state) };
-  const recovery = inOrder({ payload, signatures: [], joins: [], annex });
+  const recovery = toWireOrder({ payload, signatures: [], joins: [], annex });
 
-  const change = planOf(epoch, recovery, validUntil, null);
+  const change = planEpochChange(epoch, recovery, validUntil, null);
   for (const line of describePlan(change)) await writeLine(line);
-  if (change.after === null) throw refused(change.refusals[0]);
+  if (change.after === null) throw changeRefusedError(change.refusals[0]);
 
   const { quorum } = quorumsOf(epoch);
   const voting = epoch.members.filter(
     ({ name }) => frozen.includes(name) || changes.some((change) => 'publicKey' in change && change.name === name),
   );
   if (voting.length < quorum)
-    throw new Complaint({
+    throw new CommandError({
       code: 'too-few-votes',
       sentence: `${voting.length} members would have a vote afterwards, and ${quorum} are a quorum`,
       remedy: 'Give --key NAME=KEY for each member that has lost its sign-state.',
@@ -218,7 +230,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   if (!isSafe) process.exitCode = EXIT.notProved;
   if (out === undefined) return;
   if (!isSafe && force !== true)
-    throw new Complaint({
+    throw new CommandError({
       code: 'recovery-loses',
       sentence: 'blocks that were decided may be lost',
       remedy:
@@ -232,11 +244,11 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   await writeLine(`last, at each member: synod recover accept ${out} --network NODE, and start the node`);
 }
 
-function pairsOf(flag: string, texts: readonly string[] = []): [string, string][] {
+function parseNameValuePairs(flag: string, texts: readonly string[] = []): [string, string][] {
   return texts.map((text) => {
     const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? [];
     if (name === undefined || value === undefined) throw usageError(`--${flag} ${text}: name=${flag} is required`);
-    return [nameOf(name), value];
+    return [parseName(name), value];
   });
 }
 
@@ -244,12 +256,18 @@ function pairsOf(flag: string, texts: readonly string[] = []): [string, string][
  * [REC-33] Returns the checkpoint with which a member without a log reaches the base,
  * and the steps that remain for operators.
  */
-function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, evidence: readonly FileCertificates[]) {
-  const holders = evidence.flatMap((file) => (holds(file, base.certificate.hash) && file.memory) || []);
+function planCatchUpToBase(
+  base: RecoveryBase,
+  epoch: EpochDocument,
+  epochs: EpochChain,
+  evidence: readonly FileCertificates[],
+) {
+  const holders = evidence.flatMap((file) => (hasBlock(file, base.certificate.hash) && file.memory) || []);
   const members = holders.filter(({ member }) => epoch.members.some(({ name }) => name === member));
   const suppliers = members.length > 0 ? members : holders;
   const name = suppliers[0]?.member;
-  const state = suppliers.find((each) => openState(each.state, epochs, epoch.epoch) !== null)?.state ?? undefined;
+  const state =
+    suppliers.find((each) => verifyRecoveryState(each.state, epochs, epoch.epoch) !== null)?.state ?? undefined;
 
   const lines = [];
   if (members.length === 0)
@@ -259,9 +277,9 @@ function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, 
   const from = Math.min(...suppliers.map(({ log }) => log.from));
   const near = evidence.flatMap(({ memory }) => (memory && memory.log.to + 1 >= from ? memory.member : []));
   const far = epoch.members.flatMap((member) => (near.includes(member.name) ? [] : member.name));
-  const isFew =
+  const lacksSnapshotConfirmers =
     suppliers.some(({ hasApp }) => hasApp) && epoch.members.length - far.length < quorumsOf(epoch).oneHonest;
-  const needsRestore = from > 1 && far.length > 0 && (state === undefined || isFew);
+  const needsRestore = from > 1 && far.length > 0 && (state === undefined || lacksSnapshotConfirmers);
   if (needsRestore)
     lines.push(
       `first: ${far.join(', ')} cannot fetch what ${name} has pruned: restore them again with --history, from a \`backup --with-log\` of ${name}, and draft again`,
@@ -305,12 +323,12 @@ function describeRecovery(
  * Returns the certificates in a chain file, a receipt or a member's memory file. Adds the epochs that the file proves
  * to `epochs`.
  */
-async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): Promise<FileCertificates> {
-  const start = firstBytes(file);
+async function readFileCertificates(file: string, genesis: Genesis, epochs: EpochChain): Promise<FileCertificates> {
+  const start = readMagicBytes(file);
   if (isChainFile(start)) {
     let last: Certificate | null = null;
     for await (const block of readChainFile(file, genesis, epochs)) {
-      if ('refused' in block) throw notProved(file, block.refused);
+      if ('refused' in block) throw fileNotProvedError(file, block.refused);
       last = block.certificate ?? last;
     }
     return { file, frozen: null, found: last === null ? [] : [{ certificate: last, header: null }] };
@@ -318,14 +336,14 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
 
   const receipt = parseReceipt(readTextFile(file));
   if (!('refused' in receipt)) {
-    learnFrom(file, (receipt.epochs ?? []).map(bytesOf), epochs);
+    addEpochProofsOrThrow(file, (receipt.epochs ?? []).map(fromCheckedHex), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.
-    return { file, frozen: null, found: [{ certificate: certificateOf(receipt, epochs.last), header: null }] };
+    return { file, frozen: null, found: [{ certificate: certificateFromJson(receipt, epochs.last), header: null }] };
   }
 
-  const memory = readMemory(file);
-  if (memory.chainId !== toHex(genesis.chainId)) throw notProved(file, 'chain-mismatch');
-  learnFrom(file, memory.proofs, epochs);
+  const memory = readMemoryFile(file);
+  if (memory.chainId !== toHex(genesis.chainId)) throw fileNotProvedError(file, 'chain-mismatch');
+  addEpochProofsOrThrow(file, memory.proofs, epochs);
   return {
     file,
     frozen: memory.isFrozen ? { member: memory.member, epoch: memory.proofs.length } : null,
@@ -338,76 +356,78 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
  * [REC-23] Makes a replica or verifier on this host trust the recovery.
  * Writes nothing unless the node can start afterwards.
  */
-async function accept(file: string, where: Where): Promise<void> {
-  announceDefault(where);
-  const { config, genesisFile } = locate(where);
+async function acceptRecovery(file: string, where: NetworkSelection): Promise<void> {
+  announceDefaultTarget(where);
+  const { config, genesisFile } = locateNetworkFiles(where);
   const { genesis } = findGenesis(where);
 
-  const trust = async (hashes: readonly Bytes[]) => {
-    if (config !== null) becomeUserOf(config);
+  const saveTrustedRecoveries = async (hashes: readonly Bytes[]) => {
+    if (config !== null) dropRootToNodeUser(config);
     const all = new Set([...(genesis.recoveries ?? []), ...hashes.toReversed()].map(toHex));
-    await replaceText(recoveriesFile(genesisFile), [...all, ''].join('\n'));
+    await replaceTextFile(recoveriesFile(genesisFile), [...all, ''].join('\n'));
     for (const hash of hashes.toReversed()) await writeLine(`accepted: recovery ${toHex(hash)}`);
   };
-  if (/^[0-9a-f]{64}$/.test(file)) return trust([bytesOf(file)]);
+  if (/^[0-9a-f]{64}$/.test(file)) return saveTrustedRecoveries([fromCheckedHex(file)]);
 
   const control = readControlFile(file);
-  const files = config && (await ownFilesOf(config.file));
+  const files = config && (await loadNodeFiles(config.file));
   // A running replica would overwrite the files written below. It locks its sign-states, so this call then throws.
   for (const { signState, owner } of files?.keys ?? []) await inspectSignState(signState, owner);
 
-  const links = control.annex?.links.map(bytesOf) ?? [];
+  const links = control.annex?.links.map(fromCheckedHex) ?? [];
   // The recovery names the hash of its epoch, so it vouches for the earlier recoveries that lead there (REC-32).
   const recoveries = [...(genesis.recoveries ?? []), ...links.flatMap(recoveryHashIn), control.digest];
   const epochs = loadEpochs({ ...genesis, recoveries }, config === null ? undefined : ownEpochsFile(config));
   const isForked = (code: string) => config !== null && code === 'epoch-fork';
-  for (const proof of [...links, proofOf(file, control)]) {
+  for (const proof of [...links, recoveryToEpochProof(file, control)]) {
     const added = proof instanceof Uint8Array ? epochs.add(proof) : epochs.addEnd(proof);
-    if ('refused' in added) throw isForked(added.refused) ? leftOut(file) : notSigned(file, added.refused, added.field);
+    if ('refused' in added)
+      throw isForked(added.refused) ? historyLostError(file) : invalidRecoveryError(file, added.refused, added.field);
   }
 
   let isMember = false;
   if (files !== null) {
-    isMember = await checkNode(file, files, epochs);
+    isMember = await checkNodeCanStart(file, files, epochs);
     await mkdir(files.config.dataDir, { recursive: true, mode: 0o700 });
-    if (control.annex?.state !== undefined) await writeWhole(stateFile(files.config), bytesOf(control.annex.state));
+    if (control.annex?.state !== undefined)
+      await writeFileAtomically(recoveryStatePath(files.config), fromCheckedHex(control.annex.state));
   }
 
-  await trust(epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1)));
+  await saveTrustedRecoveries(epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1)));
   if (config !== null) await writeEpochs(config.epochsFile, epochs, genesis);
 
   for (const change of control.body.changes) await writeLine(`  ${describeChange(change)}`);
   const node = where.network ?? [];
   const start = ['synod start', node, isMember ? [] : '--observe'].flat().join(' ');
-  if (config !== null) await writeLine(`next: ${startAdvice(config.file, start)}`);
+  if (config !== null) await writeLine(`next: ${suggestStartCommand(config.file, start)}`);
 }
 
 /**
  * Returns true if the node is a member after the recovery. Throws if its key or its log would keep it from starting.
  */
-async function checkNode(file: string, files: OwnFiles, epochs: EpochChain): Promise<boolean> {
+async function checkNodeCanStart(file: string, files: NodeFiles, epochs: EpochChain): Promise<boolean> {
   const { config, genesis, keys } = files;
   const self = epochs.last.members.find(({ name }) => name === config.member);
   if (self !== undefined && !keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey)))
-    throw new Complaint({
+    throw new CommandError({
       code: 'recovery-other-key',
       sentence: `${file} gives ${self.name} the key ${toHex(self.publicKey)}, and ${config.file} names another`,
       remedy: `Name that key's file as \`key\` there. If it is lost, accept only the hash of the recovery; \`synod change member rotate\` replaces the key once the others run.`,
     });
 
-  if (hasRun(config))
-    await withOwnLog(files, null, ({ recovered }) => {
+  if (hasNodeEverRun(config))
+    await withNodeLog(files, null, ({ recovered }) => {
       const { document, height, hash } = new Observer({ crypto: native, genesis }, recovered);
       const known = epochs.at(document.epoch) ?? document;
       const contradictsRecovery =
-        !equalBytes(known.hash, document.hash) || epochs.rulesOut({ epoch: document.epoch, height, hash });
-      if (contradictsRecovery) throw leftOut(file);
+        !equalBytes(known.hash, document.hash) || epochs.rulesOutBlock({ epoch: document.epoch, height, hash });
+      if (contradictsRecovery) throw historyLostError(file);
     });
   return self !== undefined;
 }
 
-const leftOut = (file: string): Complaint =>
-  new Complaint({
+const historyLostError = (file: string): CommandError =>
+  new CommandError({
     code: 'recovery-loses',
     sentence: `this node knows blocks or epochs that ${file} leaves out`,
     remedy:
@@ -420,16 +440,16 @@ function recoveryHashIn(link: Bytes): Hash[] {
   return 'refused' in control || recoveryIn(control.body) === null ? [] : [control.digest];
 }
 
-function proofOf(file: string, control: Control): EpochProof {
+function recoveryToEpochProof(file: string, control: Control): EpochProof {
   const recovery = recoveryIn(control.body);
   const certificate = recovery === null ? null : decodeCertificate(recovery.certificate);
   if (recovery === null || certificate === null || isRefusal(certificate))
-    throw notSigned(file, 'control-recovery', 'changes.0');
+    throw invalidRecoveryError(file, 'control-recovery', 'changes.0');
   return { headerBytes: recovery.header, certificate, control: encodeControl(control) };
 }
 
-const notSigned = (file: string, code: string, field: string): Complaint =>
-  new Complaint({
+const invalidRecoveryError = (file: string, code: string, field: string): CommandError =>
+  new CommandError({
     refused: code,
     sentence: `${file} is not an acceptable recovery: ${field}`,
     remedy:

@@ -17,14 +17,14 @@ import { blockHash } from '../../protocol/chain/block.ts';
 import { type EpochChain, signersOf } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { type EpochDocument, verifyCertificate } from '../../protocol/verify/verify.ts';
-import type { Found, Memory } from './memory-file.ts';
+import type { CertifiedHeader, Memory } from './memory-file.ts';
 
 /** The certificates in one file. */
 export interface FileCertificates {
   readonly file: string;
   /** The member that wrote this file and the epoch that it froze, if any. */
   readonly frozen: { readonly member: string; readonly epoch: number } | null;
-  readonly found: readonly Found[];
+  readonly found: readonly CertifiedHeader[];
   /** Absent for a receipt or a chain file. */
   readonly memory?: Memory;
 }
@@ -69,14 +69,15 @@ export function planRecovery(
     }),
   );
 
-  valid.sort((a, b) => later(b.certificate, a.certificate));
+  valid.sort((a, b) => compareByViewAndHeight(b.certificate, a.certificate));
   const base = valid.find(({ header }) => header !== null);
-  const fallback = evidence.some((file) => holds(file, epoch.start.hash)) ? start : null;
+  const fallback = evidence.some((file) => hasBlock(file, epoch.start.hash)) ? start : null;
 
   const { n, quorum } = quorumsOf(epoch);
   const isLost = ({ certificate }: { readonly certificate: Certificate }) =>
     base === undefined ||
-    (later(certificate, base.certificate) > 0 && !equalBytes(certificate.hash, base.certificate.hash)) ||
+    (compareByViewAndHeight(certificate, base.certificate) > 0 &&
+      !equalBytes(certificate.hash, base.certificate.hash)) ||
     (certificate.phase === 'commit' && certificate.height > base.certificate.height);
 
   return {
@@ -89,20 +90,20 @@ export function planRecovery(
 }
 
 /** True if the log behind this file leads to the block. */
-export const holds = ({ found }: FileCertificates, hash: Uint8Array): boolean =>
+export const hasBlock = ({ found }: FileCertificates, hash: Uint8Array): boolean =>
   found.some(({ header }) => header !== null && equalBytes(blockHash(native.sha256, header), hash));
 
 /** Returns the block that began this epoch, from the epoch's proof. Null for the first epoch. */
-export function startOf({ proofs }: EpochChain, epoch: number): RecoveryBase | null {
+export function startBlockOfEpoch({ proofs }: EpochChain, epoch: number): RecoveryBase | null {
   const proof = decodeEpochProof(native.sha256, proofs[epoch - 1] ?? new Uint8Array(0));
   return 'refused' in proof ? null : { certificate: proof.certificate, header: proof.headerBytes };
 }
 
 /** Plans for the latest epoch that a log reaches. The changes that began later epochs are lost. */
-export function planLatest(epochs: EpochChain, evidence: readonly FileCertificates[]) {
+export function planLatestRecovery(epochs: EpochChain, evidence: readonly FileCertificates[]) {
   const lost: RecoveryPlan['lost'][number][] = [];
   for (const epoch of epochs.documents.toReversed()) {
-    const plan = planRecovery(epoch, evidence, native, startOf(epochs, epoch.epoch));
+    const plan = planRecovery(epoch, evidence, native, startBlockOfEpoch(epochs, epoch.epoch));
     lost.push(...plan.lost);
     if (plan.base !== null) return { ...plan, base: plan.base, lost, epoch };
 
@@ -112,4 +113,4 @@ export function planLatest(epochs: EpochChain, evidence: readonly FileCertificat
   return { base: null, lost };
 }
 
-const later = (a: Certificate, b: Certificate): number => a.view - b.view || a.height - b.height;
+const compareByViewAndHeight = (a: Certificate, b: Certificate): number => a.view - b.view || a.height - b.height;

@@ -29,10 +29,10 @@ import {
   isControlValid,
 } from '../../protocol/verify/verify.ts';
 import { openClient } from '../shared/clients.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
 import type { Network } from '../shared/network.ts';
-import { note } from '../shared/output.ts';
-import { describeAccess, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
+import { printNotice } from '../shared/output.ts';
+import { accessProblemTexts, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
 import { describeLoneLimit } from './epoch-plan.ts';
 
 const POLL_MS = 20;
@@ -42,7 +42,7 @@ const RECONNECT_MS = 2_000;
 
 /**
  * Returns the epoch that the change has begun.
- * @throws Complaint control-overtaken, control-unauthorised or control-not-decided; usage if no API takes the change
+ * @throws CommandError control-overtaken, control-unauthorised or control-not-decided; usage if no API takes the change
  * @throws ClientError if no HTTP API is known, and too few members answer
  */
 export async function submitChange(control: Control, network: Network, timeoutMs: number): Promise<EpochDocument> {
@@ -78,7 +78,7 @@ async function awaitResult(control: Control, submissions: Submissions, deadline:
     if (shown !== undefined) return shown;
 
     // The operator's next command may ask the same HTTP API, so that node gets a moment to enter the epoch too.
-    const proved = members.epochs && outcomeOf(members.epochs, control);
+    const proved = members.epochs && findEpochBegunBy(members.epochs, control);
     if (proved !== undefined) {
       provedAt ??= now;
       const isApiAlive = answers.some(({ kind }) => kind !== 'silent');
@@ -86,20 +86,20 @@ async function awaitResult(control: Control, submissions: Submissions, deadline:
       continue;
     }
 
-    throwIfHopeless(answers, submissions);
-    if (now > deadline) throw notDecided(answers.find(({ kind }) => kind !== 'silent')?.message ?? members.status);
+    throwIfRefusedOrDenied(answers, submissions);
+    if (now > deadline) throw notDecidedError(answers.find(({ kind }) => kind !== 'silent')?.message ?? members.status);
   }
 }
 
 /** Throws if the change is refused on more than one node's word, or if no API takes a change from this host. */
-function throwIfHopeless(answers: readonly HttpAnswer[], { members, network }: Submissions): void {
+function throwIfRefusedOrDenied(answers: readonly HttpAnswer[], { members, network }: Submissions): void {
   const refusals = answers.filter(({ kind }) => kind === 'refused' || kind === 'invalid');
   const isRefusalConfirmed =
     refusals.some(({ kind }) => kind === 'invalid') ||
     refusals.length >= quorumsOf(network.epochs.last).oneHonest ||
     members.hasRefused ||
     (members.isUnreachable && refusals.length === answers.length);
-  if (refusals[0] !== undefined && isRefusalConfirmed) throw notDecided(refusals[0].message);
+  if (refusals[0] !== undefined && isRefusalConfirmed) throw notDecidedError(refusals[0].message);
 
   const isLockedOut = members.isUnreachable && answers.every(({ kind }) => kind === 'denied');
   if (answers[0] !== undefined && isLockedOut)
@@ -132,7 +132,8 @@ class MemberSubmission {
     const signal = this.#signal;
     const retry = async () => {
       if (signal.aborted) return;
-      if (!this.isUnreachable) note('too few members answer at their own ports, so only the HTTP APIs get the change');
+      if (!this.isUnreachable)
+        printNotice('too few members answer at their own ports, so only the HTTP APIs get the change');
       this.isUnreachable = true;
       await sleep(RECONNECT_MS, undefined, { signal })
         .then(() => this.#connect())
@@ -183,18 +184,18 @@ class HttpSubmission {
   #error: unknown = null;
 
   constructor(url: string, control: Control, network: Network, signal: AbortSignal) {
-    const run = async () => {
+    const postUntilDecided = async () => {
       while (this.#answer.kind !== 'decided') {
         this.#answer = await postChange(url, control, network, signal);
         await sleep(RETRY_MS, undefined, { signal });
       }
     };
-    run().catch((error: unknown) => {
+    postUntilDecided().catch((error: unknown) => {
       this.#error = error;
     });
   }
 
-  /** @throws Complaint control-overtaken, or HistoryError rules-unknown, if the node's epoch proofs show that */
+  /** @throws CommandError control-overtaken, or HistoryError rules-unknown, if the node's epoch proofs show that */
   lastAnswer(): HttpAnswer {
     if (this.#error !== null) throw this.#error;
     return this.#answer;
@@ -209,14 +210,14 @@ async function postChange(
   signal: AbortSignal,
 ): Promise<HttpAnswer> {
   const before = await fetchEpochs(url, genesis, FIRST_ANSWER_MS, signal);
-  const began = before === null ? undefined : outcomeOf(before, control);
+  const began = before === null ? undefined : findEpochBegunBy(before, control);
   if (began !== undefined) return { kind: 'decided', message: '', began };
 
   const transaction = encodeControl(control);
   const answer = await postTransaction(url, transaction, FIRST_ANSWER_MS, signal);
   if (answer === null) return { kind: 'silent', message: '' };
   if (answer.code === null) return { kind: 'open', message: 'accepted, but not decided yet' };
-  const denial = describeAccess.get(answer.code);
+  const denial = accessProblemTexts.get(answer.code);
   if (denial !== undefined) return { kind: 'denied', message: `${url}: ${denial}` };
 
   const message = `${answer.message} [${answer.code}]`;
@@ -235,14 +236,14 @@ async function postChange(
  * Returns the epoch that this change began, or undefined if the change is still open.
  * Throws if another change has voided it, or if its operator may no longer sign it alone.
  */
-function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
+function findEpochBegunBy(epochs: EpochChain, control: Control): EpochDocument | undefined {
   for (const next of epochs.documents.slice(control.body.epoch + 1)) {
     const proof = decodeEpochProof(native.sha256, epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
     const end = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
     assert(!('refused' in end), 'a proof that was checked holds');
     if (equalBytes(end.digest, control.digest)) return next;
     if (epochMismatch(next, control, null) === null) continue; // EPO-34
-    throw new Complaint({
+    throw new CommandError({
       code: 'control-overtaken',
       sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(describeChange).join('; ')}`,
       remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
@@ -253,7 +254,7 @@ function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefi
   const isOpen = epochMismatch(epochs.last, control, null) === null;
   const loneLimit = isOpen ? describeLoneLimit(epochs.last, control) : null;
   if (loneLimit !== null)
-    throw new Complaint({
+    throw new CommandError({
       refused: 'control-unauthorised',
       sentence: loneLimit,
       remedy: 'Give the file to the other operators for `synod change sign`, and submit it again.',
@@ -261,8 +262,8 @@ function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefi
   return undefined;
 }
 
-const notDecided = (reason: string): Complaint =>
-  new Complaint({
+const notDecidedError = (reason: string): CommandError =>
+  new CommandError({
     code: 'control-not-decided',
     sentence: `the epoch has not ended: ${reason}`,
     remedy: '`synod change show` says what would be refused; it may still be decided until its last height.',

@@ -3,7 +3,7 @@
 import { createReadStream } from 'node:fs';
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { type OpenVerifier, readChain } from '../../client/proofs/chain-file.ts';
-import { blockRecord, CHAIN_TAG, proofRecord } from '../../client/proofs/chain-records.ts';
+import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../client/proofs/chain-records.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -12,25 +12,25 @@ import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 export { isChainFile, type OpenVerifier } from '../../client/proofs/chain-file.ts';
 
 /** Yields the bytes of a file. Opens the file only when the first chunk is wanted. */
-export async function* chunksOf(path: string): AsyncGenerator<Bytes> {
+export async function* readFileChunks(path: string): AsyncGenerator<Bytes> {
   yield* createReadStream(path, { highWaterMark: 1 << 18 });
 }
 
 /** Yields the proved blocks of the file at this path, as `readChain` does. */
 export const readChainFile = (path: string, genesis: Genesis, epochs?: EpochChain, verifier?: OpenVerifier) =>
-  readChain(chunksOf(path), genesis, epochs, verifier);
+  readChain(readFileChunks(path), genesis, epochs, verifier);
 
 /** Writes a temporary file and renames it, so a chain file is complete or absent. */
 export class ChainFileWriter {
   readonly #file: FileHandle;
   readonly #path: string;
-  readonly #draft: string;
+  readonly #temporaryPath: string;
   bytes = 0;
 
   private constructor(file: FileHandle, path: string, draft: string) {
     this.#file = file;
     this.#path = path;
-    this.#draft = draft;
+    this.#temporaryPath = draft;
   }
 
   static async create(path: string, genesis: Genesis): Promise<ChainFileWriter> {
@@ -41,23 +41,23 @@ export class ChainFileWriter {
   }
 
   /** [WIRE-37] Writes an epoch proof. The proofs precede the first block, in order. */
-  async proof(proof: Bytes): Promise<void> {
-    await this.#write(proofRecord(proof));
+  async appendEpochProof(proof: Bytes): Promise<void> {
+    await this.#write(encodeProofRecord(proof));
   }
 
-  async append(block: StreamedBlock): Promise<void> {
-    await this.#write(blockRecord(block));
+  async appendBlock(block: StreamedBlock): Promise<void> {
+    await this.#write(encodeChainBlockRecord(block));
   }
 
   async commit(): Promise<void> {
     await this.#file.sync();
     await this.#file.close();
-    await rename(this.#draft, this.#path);
+    await rename(this.#temporaryPath, this.#path);
   }
 
-  async abandon(): Promise<void> {
+  async discard(): Promise<void> {
     await this.#file.close();
-    await rm(this.#draft, { force: true });
+    await rm(this.#temporaryPath, { force: true });
   }
 
   async #write(bytes: Bytes): Promise<void> {

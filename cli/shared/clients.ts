@@ -8,28 +8,28 @@ import { type Client, type ClientOptions, connect } from '../../client/index.ts'
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
-import { ownReaderKey } from '../../daemon/access/own-reader.ts';
+import { readOwnReaderKey } from '../../daemon/access/own-reader.ts';
 import { passphraseSource } from '../../daemon/config.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
-import { withPasses } from '../../keys/reader-pass.ts';
+import { attachReaderPasses } from '../../keys/reader-pass.ts';
 import type { Member } from '../../protocol/base/types.ts';
-import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { Complaint } from './errors.ts';
+import { CommandError } from './errors.ts';
 import { openKeyFile } from './key-files.ts';
 import type { Network } from './network.ts';
 import { networkCommand } from './network.ts';
 import type { OptionsOf } from './options.ts';
 import { passphraseFileOption } from './options.ts';
-import { note } from './output.ts';
-import { askEpochs, longestOf } from './replica-http.ts';
+import { printNotice } from './output.ts';
+import { fetchEpochsFromAll, longestEpochChain } from './replica-http.ts';
 
-type Reachable = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
+type ReachableNetwork = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
 
-export interface ClientUse {
-  readonly network: Reachable;
+export interface ClientSetup {
+  readonly network: ReachableNetwork;
   /** Without a key, the client can only read. */
   readonly key?: SecretKey;
   readonly options?: ClientOptions;
@@ -39,8 +39,8 @@ export interface ClientUse {
   readonly signal?: AbortSignal;
 }
 
-export async function openClient({ network, key, options, observers, signal }: ClientUse): Promise<Client> {
-  const epochs = await latestEpochs(network);
+export async function openClient({ network, key, options, observers, signal }: ClientSetup): Promise<Client> {
+  const epochs = await fetchLatestEpochs(network);
   const members = observers ? [] : epochs.last.members;
   return connect({
     genesis: network.genesis,
@@ -48,7 +48,7 @@ export async function openClient({ network, key, options, observers, signal }: C
     signal,
     sources: observers?.map((url) => ({ name: url, url })) ?? [],
     replicas: members.flatMap((member) => {
-      const url = urlOf(member, network.replicas, epochs);
+      const url = resolveMemberUrl(member, network.replicas, epochs);
       return url === undefined ? [] : [{ name: member.name, url }];
     }),
     ...(key === undefined ? {} : { key }),
@@ -57,35 +57,37 @@ export async function openClient({ network, key, options, observers, signal }: C
 }
 
 /** Returns the address at which to dial a member of the last epoch. */
-export function urlOf(
+export function resolveMemberUrl(
   { name, address }: Member,
   replicas: Network['replicas'],
   epochs: EpochChain,
 ): string | undefined {
   const replica = replicas.find((each) => each.name === name);
   const given =
-    replica?.isGiven === true ? { url: replica.url, said: address } : givenByConfig(epochs, name, replica?.url);
+    replica?.isGiven === true
+      ? { url: replica.url, documentAddress: address }
+      : configuredAddress(epochs, name, replica?.url);
   // In the first epoch the caller chooses the replicas (EPO-25).
-  return addressOf(epochs.last.epoch > 0 ? address : undefined, given);
+  return chooseDialAddress(epochs.last.epoch > 0 ? address : undefined, given);
 }
 
 /** Returns the longest verified chain of epochs, from the local files and from the replicas' HTTP APIs. */
-export async function latestEpochs({
+export async function fetchLatestEpochs({
   genesis,
   epochs,
   replicas,
   endpoints = replicas,
-}: Reachable): Promise<EpochChain> {
-  return longestOf(epochs, await askEpochs(endpoints, genesis, FIRST_ANSWER_MS));
+}: ReachableNetwork): Promise<EpochChain> {
+  return longestEpochChain(epochs, await fetchEpochsFromAll(endpoints, genesis, FIRST_ANSWER_MS));
 }
 
 /** Runs `work` with a connected client, and closes the client afterwards. SIGINT and SIGTERM give exit code 130. */
-export async function withClient<T>(use: ClientUse, work: (client: Client) => Promise<T>): Promise<T> {
+export async function withClient<T>(use: ClientSetup, work: (client: Client) => Promise<T>): Promise<T> {
   const client = await openClient(use);
-  client.on('late', ({ replica, nextDeadlineMs }) => note(`${replica}: ${LATE_MESSAGE} (${nextDeadlineMs} ms)`));
+  client.on('late', ({ replica, nextDeadlineMs }) => printNotice(`${replica}: ${LATE_MESSAGE} (${nextDeadlineMs} ms)`));
 
   const { promise: interrupted, reject: interrupt } = deferred<never>();
-  const onSignal = () => interrupt(new Complaint({ code: 'interrupted', sentence: 'interrupted' }));
+  const onSignal = () => interrupt(new CommandError({ code: 'interrupted', sentence: 'interrupted' }));
   process.once('SIGINT', onSignal);
   process.once('SIGTERM', onSignal);
 
@@ -99,10 +101,10 @@ export async function withClient<T>(use: ClientUse, work: (client: Client) => Pr
 }
 
 /** Returns the promise's value. If that takes more than `ms`, throws the error that the callback returns. */
-export async function within<T>(ms: number, promise: Promise<T>, late: () => Complaint): Promise<T> {
+export async function withTimeout<T>(ms: number, promise: Promise<T>, timeoutError: () => CommandError): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(late()), ms);
+    timer = setTimeout(() => reject(timeoutError()), ms);
   });
 
   try {
@@ -125,24 +127,24 @@ export type ReaderOptions = OptionsOf<typeof readerCommand>;
  * [AUTH-12] In a node's directory, returns a key with that node's passes, and never asks for a passphrase.
  * If there is none of these, returns a temporary key.
  */
-export async function readerKey(
+export async function loadReaderKey(
   { key, passphraseFile }: Pick<ReaderOptions, 'key' | 'passphraseFile'>,
   network: Network,
 ): Promise<SecretKey> {
   const file = key ?? (network.config === null && hasIssuers(network.epochs.last) ? network.clientKey : null);
-  return file === null ? nodeReaderKey(network, passphraseFile) : openKeyFile(file, passphraseFile);
+  return file === null ? loadNodeReaderKey(network, passphraseFile) : openKeyFile(file, passphraseFile);
 }
 
 /** Returns a key with the passes of the directory's node if it can, and otherwise a temporary key. */
-export async function nodeReaderKey({ config, epochs }: Network, passphraseFile?: string): Promise<SecretKey> {
-  const written = config && ownReaderKey(config);
+export async function loadNodeReaderKey({ config, epochs }: Network, passphraseFile?: string): Promise<SecretKey> {
+  const written = config && readOwnReaderKey(config);
   if (written !== null || config === null || !hasIssuers(epochs.last)) return written ?? SecretKey.generate();
 
   // The node has not run since its founding or its restore. The replica key can sign a pass now, if it opens.
   try {
     const passphrase = passphraseSource(passphraseFile ?? config.passphraseFile);
     const { secret } = await loadKey({ path: config.key, passphrase });
-    return withPasses(SecretKey.generate(), [secret], epochs.last.chainId);
+    return attachReaderPasses(SecretKey.generate(), [secret], epochs.last.chainId);
   } catch (error) {
     if (passphraseFile !== undefined) throw error;
     return SecretKey.generate();

@@ -49,23 +49,23 @@ export interface ReplicaExit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
   /** True if this process ended the replica, with `stopAll` or `kill`. */
-  readonly asked: boolean;
+  readonly wasRequested: boolean;
   /** The end of standard error, which explains a failed start. */
   readonly stderr: string;
   /** The last error in its log, in one line. */
   readonly lastError: string | null;
 }
 
-interface Running {
+interface RunningReplica {
   readonly child: ChildProcess;
   readonly ended: Promise<ReplicaExit>;
-  asked: boolean;
+  isStopRequested: boolean;
 }
 
 export class LocalCluster {
   readonly members: readonly ClusterMember[];
   readonly #events: ClusterEvents;
-  readonly #running = new Map<string, Running>();
+  readonly #running = new Map<string, RunningReplica>();
   readonly #onExit = () => this.#killAll();
 
   constructor(members: readonly ClusterMember[], events: ClusterEvents) {
@@ -107,28 +107,34 @@ export class LocalCluster {
     if (child.stdout !== null)
       createInterface({ input: child.stdout, crlfDelay: Infinity }).on('line', (text) => {
         log?.write(`${text}\n`);
-        const entry = parseEntry(text);
-        if (entry?.level === 'error' || entry?.level === 'fatal') lastError = readableEntry(entry);
+        const entry = parseLogEntry(text);
+        if (entry?.level === 'error' || entry?.level === 'fatal') lastError = formatLogEntry(entry);
         this.#events.line?.(name, entry, text);
       });
 
-    const running: Running = {
+    const running: RunningReplica = {
       child,
-      asked: false,
+      isStopRequested: false,
       ended: new Promise((resolve) => {
-        const end = (code: number | null, signal: NodeJS.Signals | null) => {
+        const onChildExit = (code: number | null, signal: NodeJS.Signals | null) => {
           if (this.#running.get(name) !== running) return;
           this.#running.delete(name);
           log?.end();
-          const exit: ReplicaExit = { code, signal, asked: running.asked, stderr: stderr.trim(), lastError };
+          const exit: ReplicaExit = {
+            code,
+            signal,
+            wasRequested: running.isStopRequested,
+            stderr: stderr.trim(),
+            lastError,
+          };
           this.#events.exit?.(name, exit);
           resolve(exit);
         };
 
-        child.on('close', end);
+        child.on('close', onChildExit);
         child.on('error', (error) => {
           stderr += error.message;
-          end(null, null);
+          onChildExit(null, null);
         });
       }),
     };
@@ -147,7 +153,7 @@ export class LocalCluster {
   async kill(name: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const running = this.#running.get(name);
     if (running === undefined) return;
-    running.asked = true;
+    running.isStopRequested = true;
     running.child.kill(signal);
     await running.ended;
   }
@@ -156,7 +162,7 @@ export class LocalCluster {
   async stopAll(): Promise<readonly ReplicaExit[]> {
     const all = [...this.#running.values()];
     for (const running of all) {
-      running.asked = true;
+      running.isStopRequested = true;
       running.child.kill('SIGTERM');
     }
 
@@ -172,7 +178,7 @@ export class LocalCluster {
   }
 }
 
-function parseEntry(text: string): LogEntry | null {
+function parseLogEntry(text: string): LogEntry | null {
   try {
     const value: unknown = JSON.parse(text);
     // The cast is safe, because each field's type is checked where the field is used.
@@ -183,17 +189,20 @@ function parseEntry(text: string): LogEntry | null {
 }
 
 /** One log line for human eyes: time, level, sentence, then the fields. */
-export function readableEntry(entry: LogEntry): string {
+export function formatLogEntry(entry: LogEntry): string {
   const { level, time, msg, member: _member, pid: _pid, hostname: _hostname, ...fields } = entry;
   const clock = typeof time === 'string' ? time.slice(11, 23) : '';
-  const rest = Object.entries(fields).map(([name, value]) => `${name}=${isProse(name, value) ? value : short(value)}`);
+  const rest = Object.entries(fields).map(
+    ([name, value]) => `${name}=${isFreeTextField(name, value) ? value : abbreviateValue(value)}`,
+  );
   return [clock, String(level ?? '').padEnd(5), String(msg ?? ''), ...rest].join(' ').trimEnd();
 }
 
 /** True for a field that must not be shortened: an application's output, or its error. */
-const isProse = (name: string, value: unknown) => typeof value === 'string' && (name === 'text' || name === 'error');
+const isFreeTextField = (name: string, value: unknown) =>
+  typeof value === 'string' && (name === 'text' || name === 'error');
 
-function short(value: unknown): string {
+function abbreviateValue(value: unknown): string {
   if (typeof value === 'object' && value !== null && 'message' in value) return String(value.message);
   const text = typeof value === 'string' ? value : JSON.stringify(value);
   return text.length > 120 ? `${text.slice(0, 117)}...` : text;

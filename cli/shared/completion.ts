@@ -28,15 +28,15 @@ Examples:
     });
 
 /** Prints the candidates for the last argument. If there are none, the shell offers file names. */
-export async function complete(program: Command, args: readonly string[]): Promise<void> {
+export async function printCompletions(program: Command, args: readonly string[]): Promise<void> {
   const { default: tab } = await import('@bomb.sh/tab/commander');
 
   // The library shows descriptions beside the candidates, but only a summary fits there.
-  const shorten = (command: CommandUnknownOpts): void => {
+  const useSummaryAsDescription = (command: CommandUnknownOpts): void => {
     command.description(command.summary() || command.description());
-    command.commands.forEach(shorten);
+    command.commands.forEach(useSummaryAsDescription);
   };
-  shorten(program);
+  useSummaryAsDescription(program);
 
   const root = tab(program);
   root.commands.delete('complete');

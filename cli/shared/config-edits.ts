@@ -4,23 +4,23 @@ import { realpathSync, statSync } from 'node:fs';
 import { Option } from 'commander';
 import { loadConfig, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
 import { readTextFile } from '../../keys/text-file.ts';
-import { writeWhole } from '../../storage/files.ts';
+import { writeFileAtomically } from '../../storage/files.ts';
 import { usageError } from './errors.ts';
-import { json } from './network-files.ts';
-import { collected } from './options.ts';
+import { encodePrettyJson } from './network-files.ts';
+import { collectValues } from './options.ts';
 
 /** The caller must have checked the file with `loadConfig`. */
 export const readConfigDocument = (file: string): NodeConfigDocument => JSON.parse(readTextFile(file));
 
 /** Replaces the file atomically. Its mode, and a symbolic link to it, stay. */
 export const writeConfigDocument = (file: string, document: NodeConfigDocument): Promise<void> =>
-  writeWhole(realpathSync(file), json(document), undefined, statSync(file).mode & 0o777);
+  writeFileAtomically(realpathSync(file), encodePrettyJson(document), undefined, statSync(file).mode & 0o777);
 
-export const setOption = () =>
+export const configSettingOption = () =>
   new Option(
     '--set <field=value>',
     'set a field of the config, such as retainBlocks=100000 or peers.west=ws://10.0.0.5:7000; repeat for several',
-  ).argParser(collected);
+  ).argParser(collectValues);
 
 /** Applies `FIELD=VALUE`. Dots in the field lead into objects. A value that is no JSON counts as a string. */
 export function applySetting(config: Record<string, unknown>, setting: string): void {
@@ -41,8 +41,8 @@ export function applySetting(config: Record<string, unknown>, setting: string): 
   }
 }
 
-/** Returns the config that this document would give at this path. @throws Complaint if a setting is invalid */
-export function checkSettings(file: string, document: NodeConfigDocument): NodeConfig {
+/** Returns the config that this document would give at this path. @throws CommandError if a setting is invalid */
+export function validateConfigDocument(file: string, document: NodeConfigDocument): NodeConfig {
   const config = loadConfig(file, JSON.stringify(document));
   if ('refused' in config)
     throw usageError(`--set ${config.field}: ${config.problem}`, 'See docs/reference/config.md.');

@@ -13,9 +13,9 @@ import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
-import { replaceText } from '../../storage/files.ts';
-import { Complaint } from './errors.ts';
-import { bytesOf, readJsonFile } from './input-files.ts';
+import { replaceTextFile } from '../../storage/files.ts';
+import { CommandError } from './errors.ts';
+import { fromCheckedHex, readJsonFile } from './input-files.ts';
 
 export const hexBytes = z
   .string()
@@ -29,7 +29,7 @@ const annex = z.strictObject({ links: z.array(hexBytes), state: hexBytes.optiona
 
 export type ControlFile = Control & { readonly annex?: z.output<typeof annex> | undefined };
 
-const hex = (bytes: number) =>
+const hexOfLength = (bytes: number) =>
   z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `${2 * bytes} characters of lower-case hex`);
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
 
@@ -37,12 +37,12 @@ const schema = z.strictObject({
   synod: z.literal('control'),
   version: z.literal(1),
   /** This field and the next two are for people. They must agree with the payload. */
-  chainId: hex(32),
+  chainId: hexOfLength(32),
   epoch: count,
   changes: z.array(z.string()),
   payload: hexBytes,
-  signatures: z.array(z.strictObject({ operatorKey: hex(32), signature: hex(64) })),
-  joins: z.array(z.strictObject({ publicKey: hex(32), height: count, signature: hex(64) })),
+  signatures: z.array(z.strictObject({ operatorKey: hexOfLength(32), signature: hexOfLength(64) })),
+  joins: z.array(z.strictObject({ publicKey: hexOfLength(32), height: count, signature: hexOfLength(64) })),
   /** Only in a recovery. */
   annex: annex.optional(),
 });
@@ -50,30 +50,30 @@ const schema = z.strictObject({
 /** [WIRE-54] The annex of a recovery holds all epoch proofs, so the file may be as large as its writer can make it. */
 export function readControlFile(file: string): ControlFile {
   const { payload, signatures, joins, chainId, epoch, annex } = readJsonFile(file, schema, JSON_CHARS_MAX, (problem) =>
-    malformed(file, problem),
+    malformedFileError(file, problem),
   );
 
   const control = decodeControl(
     native.sha256,
     encodeControl({
-      payload: bytesOf(payload),
+      payload: fromCheckedHex(payload),
       signatures: signatures.map((each) => ({
-        operatorKey: bytesOf(each.operatorKey),
-        signature: bytesOf(each.signature),
+        operatorKey: fromCheckedHex(each.operatorKey),
+        signature: fromCheckedHex(each.signature),
       })),
       // The cast is safe, because the schema allows only whole numbers from 0.
       joins: joins.map((each) => ({
-        publicKey: bytesOf(each.publicKey),
+        publicKey: fromCheckedHex(each.publicKey),
         height: each.height as Control['joins'][number]['height'],
-        signature: bytesOf(each.signature),
+        signature: fromCheckedHex(each.signature),
       })),
     }),
   );
-  if ('refused' in control) throw malformed(file, `${control.field}: ${control.refused}`);
+  if ('refused' in control) throw malformedFileError(file, `${control.field}: ${control.refused}`);
 
   // The readable fields must not mislead a person who does not decode the payload.
   if (toHex(control.body.chainId) !== chainId || control.body.epoch !== epoch)
-    throw malformed(file, 'chainId and epoch are not those of the payload');
+    throw malformedFileError(file, 'chainId and epoch are not those of the payload');
   return annex === undefined ? control : { ...control, annex };
 }
 
@@ -100,7 +100,7 @@ export async function writeControlFile(file: string, control: ControlFile, repla
 
   const text = `${JSON.stringify(json, null, 2)}\n`;
   // Replace the file atomically, so that a full disk cannot destroy the signatures that it already has.
-  await (replace ? replaceText(file, text) : writeFile(file, text, { flag: 'wx' }));
+  await (replace ? replaceTextFile(file, text) : writeFile(file, text, { flag: 'wx' }));
 }
 
 /** Merges the signatures and joins of several copies of one change. If a key has two joins, keeps the later. */
@@ -117,18 +117,18 @@ export function combineControls(controls: readonly ControlFile[]): ControlFile |
       if (each.height >= (joins.get(toHex(each.publicKey))?.height ?? 0)) joins.set(toHex(each.publicKey), each);
   }
 
-  return inOrder({ ...first, signatures: [...signatures.values()], joins: [...joins.values()] });
+  return toWireOrder({ ...first, signatures: [...signatures.values()], joins: [...joins.values()] });
 }
 
 /** Returns the change with its signatures and joins in wire order. */
-export function inOrder(control: Pick<ControlFile, 'payload' | 'signatures' | 'joins' | 'annex'>): ControlFile {
+export function toWireOrder(control: Pick<ControlFile, 'payload' | 'signatures' | 'joins' | 'annex'>): ControlFile {
   const ordered = decodeControl(native.sha256, encodeControl(control));
   if ('refused' in ordered) throw new Error(`control: ${ordered.refused} ${ordered.field}`);
   return control.annex === undefined ? ordered : { ...ordered, annex: control.annex };
 }
 
-function malformed(file: string, problem: string): Complaint {
-  return new Complaint({
+function malformedFileError(file: string, problem: string): CommandError {
+  return new CommandError({
     code: 'control-file-malformed',
     sentence: `${file}: ${problem}`,
     remedy: 'Give a file that `synod change member`, `synod change param` or `synod change` wrote, unchanged.',

@@ -11,31 +11,31 @@ import { isDeepStrictEqual } from 'node:util';
 import { Option } from 'commander';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import { type DriverSetup, readGenesisFile, readOptions } from '../../daemon/app/contract/driver.ts';
-import { appModule } from '../../daemon/own-files.ts';
+import { resolveAppModule } from '../../daemon/own-files.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
-import { reasonOf } from '../../storage/errors.ts';
-import { isDriver, orDriverUnusable, setupOf } from './drivers.ts';
-import { collected } from './options.ts';
-import { note } from './output.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
+import { isDriver, loadDriverSetup, wrapDriverErrors } from './drivers.ts';
+import { collectValues } from './options.ts';
+import { printNotice } from './output.ts';
 
 /** A block time in the year 2109, which is later than any scheduled fork. */
-const LATE_MS = 2 ** 42;
+const FAR_FUTURE_MS = 2 ** 42;
 const CALL_MS_MAX = 120_000;
 
-export const trialOption = () =>
+export const driverArgumentOption = () =>
   new Option(
     '--app-option <argument>',
     "for `evm` and `abci`: an argument of the driver, such as the program's command or `--genesis FILE`, with which " +
       'this command tries the settings; repeat for several',
-  ).argParser(collected);
+  ).argParser(collectValues);
 
 /** `remedy` is null if all is well. */
 export type TrialResult = { readonly found: string; readonly remedy: string | null };
 
-/** @throws Complaint `driver-unusable` if the driver or the program refuses the settings */
-async function trial(app: AppVersion, setup: DriverSetup, options: readonly string[]): Promise<TrialResult> {
+/** @throws CommandError `driver-unusable` if the driver or the program refuses the settings */
+async function runDriverTrial(app: AppVersion, setup: DriverSetup, options: readonly string[]): Promise<TrialResult> {
   const { name, settings, version } = app;
-  await orDriverUnusable(() => setup.checkSettings(settings));
+  await wrapDriverErrors(() => setup.checkSettings(settings));
 
   try {
     const local = readOptions(options, setup.rpcPort);
@@ -43,17 +43,25 @@ async function trial(app: AppVersion, setup: DriverSetup, options: readonly stri
     readGenesisFile(JSON.parse(settings).genesisSha256, local.genesis, () => ({}));
   } catch (error) {
     return {
-      found: `the settings were not tried on the program: ${reasonOf(error)}`,
+      found: `the settings were not tried on the program: ${errorMessageOf(error)}`,
       remedy: 'try them on a host that has it',
     };
   }
 
   const directory = mkdtempSync(join(tmpdir(), 'synod-trial-'));
   const chain = { chainId: new Uint8Array(32), name: 'trial', directory, settings };
-  const block = { height: 1, hash: chain.chainId, time: LATE_MS, version, settings, transactions: [], submitters: [] };
-  const cost = await orDriverUnusable(async () => {
+  const block = {
+    height: 1,
+    hash: chain.chainId,
+    time: FAR_FUTURE_MS,
+    version,
+    settings,
+    transactions: [],
+    submitters: [],
+  };
+  const cost = await wrapDriverErrors(async () => {
     const started = await AppProcess.start({
-      module: appModule(name),
+      module: resolveAppModule(name),
       options,
       chain,
       callMsMax: CALL_MS_MAX,
@@ -73,28 +81,32 @@ async function trial(app: AppVersion, setup: DriverSetup, options: readonly stri
   return { found, remedy: seconds > setup.blockSecondsMax! ? remedy : null }; // it was measured
 }
 
-function warnOf(result: TrialResult | undefined): void {
-  if (result?.remedy) note(`beware: ${result.found}; ${result.remedy}`);
+function printTrialWarning(result: TrialResult | undefined): void {
+  if (result?.remedy) printNotice(`beware: ${result.found}; ${result.remedy}`);
 }
 
 /** Tries the settings of a new network, and prints a warning if there is one. Does nothing for other applications. */
-export async function tryFounding(app: AppVersion | undefined, options: readonly string[] = []): Promise<void> {
-  if (app !== undefined && isDriver(app)) warnOf(await trial(app, (await setupOf(appModule(app.name)))!, options));
+export async function testGenesisDriverSettings(
+  app: AppVersion | undefined,
+  options: readonly string[] = [],
+): Promise<void> {
+  if (app !== undefined && isDriver(app))
+    printTrialWarning(await runDriverTrial(app, (await loadDriverSetup(resolveAppModule(app.name)))!, options));
 }
 
 /** Tries the settings that a switch can change, on a small first state. Undefined if they do not affect the program. */
-export async function tryRunning(app: AppVersion | undefined, options: readonly string[] = []) {
-  const setup = app && isDriver(app) ? await setupOf(appModule(app.name)) : undefined;
+export async function testSwitchableDriverSettings(app: AppVersion | undefined, options: readonly string[] = []) {
+  const setup = app && isDriver(app) ? await loadDriverSetup(resolveAppModule(app.name)) : undefined;
   if (app === undefined || setup?.blockSecondsMax === undefined) return undefined;
 
   const given = Object.entries(JSON.parse(app.settings)).filter(([field]) => setup.switchable.includes(field));
   const settings = JSON.stringify({ ...setup.devSettings, ...Object.fromEntries(given) });
   const { anyVersion, command } = readOptions(options, setup.rpcPort);
-  return trial({ ...app, settings }, setup, [...(anyVersion ? ['--any-version'] : []), ...command]);
+  return runDriverTrial({ ...app, settings }, setup, [...(anyVersion ? ['--any-version'] : []), ...command]);
 }
 
 /** The versions that each member's application offers. Null if the members cannot be asked. */
-type Offers = readonly (readonly number[])[] | null;
+type OfferedVersions = readonly (readonly number[])[] | null;
 
 /**
  * [DRV-21] Throws unless a driver can follow the switch from `first`, the application of the genesis document, and from
@@ -102,22 +114,22 @@ type Offers = readonly (readonly number[])[] | null;
  */
 export async function checkDriverSwitch(
   apps: { readonly first: AppVersion | undefined; readonly current: AppVersion | undefined; readonly next: AppVersion },
-  offers: Offers,
+  offers: OfferedVersions,
   quorum: number,
 ): Promise<void> {
   const { first, current, next } = apps;
   if (first === undefined || !isDriver(next)) return;
 
-  const setup = (await setupOf(appModule(next.name)))!; // it is a driver
-  await orDriverUnusable(() => {
+  const setup = (await loadDriverSetup(resolveAppModule(next.name)))!; // it is a driver
+  await wrapDriverErrors(() => {
     const [before = [], after = []] = [first, next].map(({ settings }) =>
       Object.entries(setup.checkSettings(settings)),
     );
-    const differs = (one: typeof before, other: typeof before) =>
+    const findChangedFixedSetting = (one: typeof before, other: typeof before) =>
       one.find(
         ([field, value]) => !setup.switchable.includes(field) && !isDeepStrictEqual(value, new Map(other).get(field)),
       );
-    const [field] = differs(before, after) ?? differs(after, before) ?? [];
+    const [field] = findChangedFixedSetting(before, after) ?? findChangedFixedSetting(after, before) ?? [];
     if (field !== undefined)
       throw new Error(
         `settings.${field}: only ${setup.switchable.join(', ')} can change; keep the value of the genesis document`,
@@ -127,10 +139,12 @@ export async function checkDriverSwitch(
     if (next.version < needed)
       throw new Error(`these settings need the version ${needed}: \`synod change app switch ${needed}\``);
 
-    const able = offers?.filter((versions) => versions.includes(next.version)).length ?? quorum;
-    if (next.version > (current?.version ?? 1) && able < quorum)
-      throw new Error(`${able} members report a program that knows the version ${next.version}, and ${quorum} must`);
+    const supportingCount = offers?.filter((versions) => versions.includes(next.version)).length ?? quorum;
+    if (next.version > (current?.version ?? 1) && supportingCount < quorum)
+      throw new Error(
+        `${supportingCount} members report a program that knows the version ${next.version}, and ${quorum} must`,
+      );
   });
 
-  warnOf(await tryRunning(next));
+  printTrialWarning(await testSwitchableDriverSettings(next));
 }

@@ -6,30 +6,30 @@
 
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { type DriverSetup, readOptions } from '../../daemon/app/contract/driver.ts';
-import { appModule, driverOf, moduleUrl } from '../../daemon/own-files.ts';
+import { driverNameOf, moduleUrl, resolveAppModule } from '../../daemon/own-files.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
-import { reasonOf } from '../../storage/errors.ts';
-import { Complaint } from './errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
+import { CommandError } from './errors.ts';
 
 /** Returns undefined for a module that is no driver. */
-export async function setupOf(module: string | undefined): Promise<DriverSetup | undefined> {
-  const name = driverOf(module);
+export async function loadDriverSetup(module: string | undefined): Promise<DriverSetup | undefined> {
+  const name = driverNameOf(module);
   return (
-    name && (await orDriverUnusable(() => import(moduleUrl(`apps/drivers/${name}/setup.ts`).href)))[`${name}Setup`]
+    name && (await wrapDriverErrors(() => import(moduleUrl(`apps/drivers/${name}/setup.ts`).href)))[`${name}Setup`]
   );
 }
 
 /** True if the chain names a driver of synod, and not other code under such a name. */
 export const isDriver = ({ name, code }: AppVersion): boolean =>
-  driverOf(appModule(name)) !== undefined && codeHashOf(appModule(name)) === code;
+  driverNameOf(resolveAppModule(name)) !== undefined && codeHashOf(resolveAppModule(name)) === code;
 
-export async function orDriverUnusable<Result>(check: () => Result): Promise<Awaited<Result>> {
+export async function wrapDriverErrors<Result>(check: () => Result): Promise<Awaited<Result>> {
   try {
     return await check();
   } catch (error) {
-    throw new Complaint({
+    throw new CommandError({
       code: 'driver-unusable',
-      sentence: reasonOf(error),
+      sentence: errorMessageOf(error),
       remedy: 'See docs/reference/drivers.md.',
     });
   }
@@ -37,6 +37,6 @@ export async function orDriverUnusable<Result>(check: () => Result): Promise<Awa
 
 /** Throws if the module is a driver that cannot run with these local options. */
 export async function checkDriver(module: string | undefined, options: readonly string[] = []): Promise<void> {
-  const setup = await setupOf(module);
-  await orDriverUnusable(() => setup?.checkProgram(readOptions(options, setup.rpcPort)));
+  const setup = await loadDriverSetup(module);
+  await wrapDriverErrors(() => setup?.checkProgram(readOptions(options, setup.rpcPort)));
 }

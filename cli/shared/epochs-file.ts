@@ -12,11 +12,11 @@ import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
-import { forgedEpoch, unknownRules } from '../../daemon/node/history-error.ts';
+import { forgedEpochError, unknownRulesError } from '../../daemon/node/history-error.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { Complaint } from './errors.ts';
-import { firstBytes } from './input-files.ts';
+import { CommandError } from './errors.ts';
+import { readMagicBytes } from './input-files.ts';
 
 /** Returns a node's file of epoch proofs, or undefined if it has none yet. */
 export const ownEpochsFile = ({ epochsFile }: NodeConfig): string | undefined =>
@@ -27,33 +27,33 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
   if (file === undefined) return new EpochChain({ genesis, crypto: native });
 
   // A file of epoch proofs has no size limit (WIRE-54), so a file of another kind must not be read whole.
-  const isOtherFile = statSync(file).isFile() && !isEpochsFile(firstBytes(file));
+  const isOtherFile = statSync(file).isFile() && !isEpochsFile(readMagicBytes(file));
   const chain = decodeEpochsFile(isOtherFile ? new Uint8Array(0) : readFileSync(file), genesis);
   if (chain instanceof EpochChain) return chain;
 
-  if ('beyond' in chain) throw unknownRules(chain.beyond);
-  if (chain.refused === 'recovery-unknown') throw notProved(file, chain.refused);
-  throw new Complaint({
+  if ('beyond' in chain) throw unknownRulesError(chain.beyond);
+  if (chain.refused === 'recovery-unknown') throw fileNotProvedError(file, chain.refused);
+  throw new CommandError({
     refused: chain.refused,
     sentence: `not proved: ${file}: ${chain.problem}`,
     remedy:
       'forged' in chain
-        ? forgedEpoch(chain.forged, file).remedy
+        ? forgedEpochError(chain.forged, file).remedy
         : 'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
   });
 }
 
 /** Adds the epoch proofs that came in this file, from the first on. */
-export function learnFrom(file: string, proofs: readonly Bytes[], epochs: EpochChain): void {
+export function addEpochProofsOrThrow(file: string, proofs: readonly Bytes[], epochs: EpochChain): void {
   const leading = new LeadingProofs(epochs);
   for (const proof of proofs) {
-    const problem = leading.take(proof);
-    if (problem !== null) throw notProved(file, problem.refused);
+    const problem = leading.verifyNext(proof);
+    if (problem !== null) throw fileNotProvedError(file, problem.refused);
   }
 }
 
-export const notProved = (file: string, code: string): Complaint =>
-  new Complaint({
+export const fileNotProvedError = (file: string, code: string): CommandError =>
+  new CommandError({
     refused: code,
     sentence: `not proved: ${file}`,
     remedy:

@@ -6,7 +6,7 @@
 //
 // The code in brackets is stable, so scripts may match it. The sentence and the remedy may change. A user's mistake
 // never shows a stack trace. An unknown error is a bug: it shows its stack, and asks for a report. `npm run docs`
-// copies the table `complaints` to docs/reference/errors.md.
+// copies the table `commandErrors` to docs/reference/errors.md.
 
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
@@ -44,7 +44,7 @@ export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 const { failure, usage, notProved, unreachable, interrupted } = EXIT;
 
 /** For each code, the exit code and the line of docs/reference/errors.md. The message itself gives the details. */
-export const complaints = {
+export const commandErrors = {
   usage: [usage, 'an argument is wrong; see `synod COMMAND --help`'],
   'config-unreadable': [usage, 'the config cannot be read; check its path and owner'],
   'config-invalid': [usage, 'the config is wrong; correct the named field'],
@@ -181,42 +181,42 @@ export const complaints = {
   interrupted: [interrupted, 'a signal ended the command'],
 } as const satisfies Record<string, readonly [ExitCode, string]>;
 
-type ComplaintCode = keyof typeof complaints;
+type CommandErrorCode = keyof typeof commandErrors;
 
 /** An error that the user can act on. Commands throw it, and program.ts prints it with its code and its remedy. */
-export class Complaint extends Error {
-  override readonly name = 'Complaint';
+export class CommandError extends Error {
+  override readonly name = 'CommandError';
   readonly code: string;
   readonly remedy: string;
   readonly exit: ExitCode;
 
   /** `refused` passes on the code of a verifier, or of the rules for a change. Its exit code is `notProved`. */
   constructor(
-    complaint: ({ readonly code: ComplaintCode } | { readonly refused: string }) & {
+    details: ({ readonly code: CommandErrorCode } | { readonly refused: string }) & {
       readonly sentence: string;
       readonly remedy?: string;
       readonly exit?: ExitCode;
     },
   ) {
-    super(complaint.sentence);
-    this.code = 'code' in complaint ? complaint.code : complaint.refused;
-    this.remedy = complaint.remedy ?? '';
-    this.exit = complaint.exit ?? ('code' in complaint ? complaints[complaint.code][0] : notProved);
+    super(details.sentence);
+    this.code = 'code' in details ? details.code : details.refused;
+    this.remedy = details.remedy ?? '';
+    this.exit = details.exit ?? ('code' in details ? commandErrors[details.code][0] : notProved);
   }
 }
 
-export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): Complaint =>
-  new Complaint({ code: 'usage', sentence, remedy });
+export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): CommandError =>
+  new CommandError({ code: 'usage', sentence, remedy });
 
 /** Returns the error for a missing module. Its exit code is 1, so that a service manager tries again. */
-export const appMissing = (module: string): Complaint =>
-  new Complaint({
+export const appMissingError = (module: string): CommandError =>
+  new CommandError({
     code: 'app-missing',
     sentence: `the application ${module} does not exist`,
     remedy: 'Give the path of its JavaScript module; the unit takes it from SYNOD_APP. Is its volume mounted?',
   });
 
-const healsItself =
+const selfRepairAdvice =
   'A running node repairs its log by itself, if the volume has room for the repair. Start the node, ' +
   'and wait until `synod why` names no damage. If that fails, check the disk, and run `synod node repair CONFIG --log`.';
 
@@ -230,17 +230,18 @@ const remedies: Record<ConfigProblem['refused'], string> = {
   'config-genesis': 'Make the config agree with the genesis document.',
 };
 
-/** Returns the value, or throws the config problem as a `Complaint`. */
-export function orComplain<T extends object>(value: T | ConfigProblem): T {
-  if (!isProblem(value)) return value;
-  throw new Complaint({
+/** Returns the value, or throws the config problem as a `CommandError`. */
+export function unwrapOrThrow<T extends object>(value: T | ConfigProblem): T {
+  if (!isConfigProblem(value)) return value;
+  throw new CommandError({
     code: value.refused,
     sentence: `${value.file}: ${value.field}: ${value.problem}`,
     remedy: remedies[value.refused],
   });
 }
 
-const isProblem = (value: object): value is ConfigProblem => 'refused' in value && 'file' in value && 'field' in value;
+const isConfigProblem = (value: object): value is ConfigProblem =>
+  'refused' in value && 'file' in value && 'field' in value;
 
 const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-file-exists': 'Give another path.',
@@ -283,8 +284,8 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
 };
 
 const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
-  'storage-damaged': healsItself,
-  'storage-lost-writes': healsItself,
+  'storage-damaged': selfRepairAdvice,
+  'storage-lost-writes': selfRepairAdvice,
   'storage-floor-passed': 'The sign-state may be an old copy. Run `synod node repair CONFIG`, which names the repair.',
   'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod node repair CONFIG` checks the files.',
   'storage-read-failed': 'Check the disk; `synod node repair CONFIG` checks the files.',
@@ -331,39 +332,44 @@ const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
 
 /** Returns the text for standard error, and the exit code. */
 export function explainError(error: unknown): { readonly text: string; readonly exit: number } {
-  const told = (sentence: string, code: string, exit: number, remedy = '') => ({
+  const formatError = (sentence: string, code: string, exit: number, remedy = '') => ({
     text: `synod: ${sentence} [${code}]\n${remedy === '' ? '' : `  ${remedy}\n`}`,
     exit,
   });
 
-  if (error instanceof Complaint) return told(error.message, error.code, error.exit, error.remedy);
+  if (error instanceof CommandError) return formatError(error.message, error.code, error.exit, error.remedy);
   if (error instanceof KeyError || error instanceof GuardError) {
-    const sentence = withFacts({ ...keySentences, ...guardSentences }[error.code], error.fields);
-    return told(sentence, error.code, transientCodes.includes(error.code) ? failure : usage, keyAdvice[error.code]);
+    const sentence = appendFields({ ...keySentences, ...guardSentences }[error.code], error.fields);
+    return formatError(
+      sentence,
+      error.code,
+      transientCodes.includes(error.code) ? failure : usage,
+      keyAdvice[error.code],
+    );
   }
 
   if (error instanceof StorageError)
-    return told(
-      withFacts(storageSentences[error.code], error.fields),
+    return formatError(
+      appendFields(storageSentences[error.code], error.fields),
       error.code,
       failure,
       isVolumeFull(error) ? fullVolumeAdvice : storageAdvice[error.code],
     );
 
   if (error instanceof AppError)
-    return told(
+    return formatError(
       printableUpTo(1_000)(error.message.replace(/^[a-z-]+: /, '')),
       'app-failed',
       failure,
-      complaints['app-failed'][1],
+      commandErrors['app-failed'][1],
     );
 
   if (error instanceof TlsFileError)
-    return told(error.message, error.code, complaints[error.code][0], complaints[error.code][1]);
-  if (error instanceof HistoryError) return told(error.message, error.code, usage, error.remedy);
+    return formatError(error.message, error.code, commandErrors[error.code][0], commandErrors[error.code][1]);
+  if (error instanceof HistoryError) return formatError(error.message, error.code, usage, error.remedy);
 
   if (error instanceof ClientError)
-    return told(
+    return formatError(
       error.message.replace(/^[a-z-]+: /, ''),
       error.code,
       clientExits[error.code] ?? failure,
@@ -377,12 +383,12 @@ export function explainError(error: unknown): { readonly text: string; readonly 
     return explainError(usageError(error.message.replace(/^error: /, '').replaceAll('\n', ' ')));
   }
 
-  if (isSystemError(error)) return told(error.message, error.code.toLowerCase(), failure);
+  if (isSystemError(error)) return formatError(error.message, error.code.toLowerCase(), failure);
   const stack = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { text: `synod: this is a bug, please report it with these lines [internal]\n${stack}\n`, exit: failure };
 }
 
-function withFacts(sentence: string, fields: Readonly<Record<string, string | number>>): string {
+function appendFields(sentence: string, fields: Readonly<Record<string, string | number>>): string {
   const facts = Object.entries(fields).map(([name, value]) => `${name} ${value}`);
   return facts.length === 0 ? sentence : `${sentence} (${facts.join(', ')})`;
 }

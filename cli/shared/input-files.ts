@@ -10,7 +10,7 @@ import { readTextFile } from '../../keys/text-file.ts';
 import { usageError } from './errors.ts';
 
 /** Returns the first bytes of a file, which tell its format. */
-export function firstBytes(file: string): Uint8Array {
+export function readMagicBytes(file: string): Uint8Array {
   const start = new Uint8Array(16);
   const fd = openSync(file, 'r');
   try {
@@ -26,34 +26,34 @@ export function readJsonFile<T>(
   file: string,
   schema: z.ZodType<T>,
   bytesMax: number,
-  malformed: (problem: string) => Error,
+  malformedError: (problem: string) => Error,
 ): T {
   const size = statSync(file).size;
-  if (size > bytesMax) throw malformed(`${size} bytes are more than the limit of ${bytesMax}`);
+  if (size > bytesMax) throw malformedError(`${size} bytes are more than the limit of ${bytesMax}`);
 
   const text = readTextFile(file);
-  if (text.includes('\uFFFD')) throw malformed('not UTF-8');
+  if (text.includes('\uFFFD')) throw malformedError('not UTF-8');
 
   let json: unknown;
   try {
     json = parsePortable(text);
   } catch (error) {
-    throw malformed(error instanceof InexactJson ? error.message : 'not JSON');
+    throw malformedError(error instanceof InexactJson ? error.message : 'not JSON');
   }
 
   const parsed = schema.safeParse(json);
   if (!parsed.success) {
     const issue = parsed.error.issues[0];
-    throw malformed(`${issue?.path.join('.') || '(document)'}: ${issue?.message ?? 'invalid'}`);
+    throw malformedError(`${issue?.path.join('.') || '(document)'}: ${issue?.message ?? 'invalid'}`);
   }
   return parsed.data;
 }
 
 /** Throws if the file of --out exists. Call it before any other work. */
-export function refuseExisting(out: string | undefined, flag = '--out'): void {
+export function requireNewFile(out: string | undefined, flag = '--out'): void {
   if (out !== undefined && existsSync(out))
     throw usageError(`${flag} ${out}: the file already exists`, 'Give a new path.');
 }
 
 /** Decodes hex that a schema has already validated. */
-export const bytesOf = (text: string): Bytes => fromHex(text) ?? new Uint8Array(0);
+export const fromCheckedHex = (text: string): Bytes => fromHex(text) ?? new Uint8Array(0);

@@ -7,12 +7,12 @@ const CONFIG = '/var/lib/synod/config.json';
 const UNITS = '/etc/systemd/system';
 
 /** True if this is the config file of the host's unit. */
-export const isInstalled = (file: string): boolean =>
+export const isSystemdNodeConfig = (file: string): boolean =>
   [file, CONFIG, `${UNITS}/synod.service`].every(existsSync) && realpathSync(file) === realpathSync(CONFIG);
 
 /** Returns the command that starts the node of this config file. `plain` is the command for a host without the unit. */
-export function startAdvice(file: string, plain: string): string {
-  if (!isInstalled(file)) return plain;
+export function suggestStartCommand(file: string, plain: string): string {
+  if (!isSystemdNodeConfig(file)) return plain;
   const observe = plain.endsWith(' --observe') ? ' --observe' : '';
   const isEnabled = existsSync(`${UNITS}/multi-user.target.wants/synod.service`);
   if (isEnabled && observe === '') return 'sudo systemctl start synod';

@@ -15,10 +15,10 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
 import { announceSecretAccess } from '../../keys/secret-access.ts';
-import { textOf } from '../../keys/text-file.ts';
+import { decodeTextFile } from '../../keys/text-file.ts';
 import { usageError } from './errors.ts';
-import { bytesOf } from './input-files.ts';
-import { findPassphrase } from './passphrase.ts';
+import { fromCheckedHex } from './input-files.ts';
+import { readOrPromptPassphrase } from './passphrase.ts';
 
 const fileBytesMax = 8192;
 
@@ -34,7 +34,7 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
   try {
     const bytes = readFileSync(path);
     if (bytes.length > fileBytesMax) throw new KeyError('key-file-invalid', { path });
-    const { publicKey, encrypted } = schema.parse(JSON.parse(textOf(bytes)));
+    const { publicKey, encrypted } = schema.parse(JSON.parse(decodeTextFile(bytes)));
     return { publicKey, encrypted: encrypted !== undefined };
   } catch (error) {
     if (error instanceof KeyError) throw error;
@@ -49,7 +49,7 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
  * environment or the keyboard.
  */
 export async function openKeyFile(path: string, passphraseFile: string | undefined): Promise<SecretKey> {
-  const { secret } = await loadKey({ path, passphrase: await sourceFor(path, passphraseFile) });
+  const { secret } = await loadKey({ path, passphrase: await choosePassphraseSource(path, passphraseFile) });
   return secret;
 }
 
@@ -61,7 +61,7 @@ export async function rewriteKeyFile(link: string, secret: SecretKey, passphrase
   try {
     await writeKeyFile(draft, secret, passphrase);
     // Check that the new file is readable before it replaces the key.
-    await loadKey({ path: draft, ...(passphrase === null ? {} : { passphrase: given(passphrase) }) });
+    await loadKey({ path: draft, ...(passphrase === null ? {} : { passphrase: fixedPassphraseSource(passphrase) }) });
     renameSync(draft, path);
   } finally {
     rmSync(draft, { force: true });
@@ -73,28 +73,30 @@ export async function writeKeyFile(path: string, secret: SecretKey, passphrase: 
   await saveKey(
     passphrase === null
       ? { path, secret, protection: 'none' }
-      : { path, secret, protection: 'encrypted', passphrase: given(passphrase) },
+      : { path, secret, protection: 'encrypted', passphrase: fixedPassphraseSource(passphrase) },
   );
 }
 
-async function sourceFor(path: string, passphraseFile: string | undefined): Promise<PassphraseSource> {
+async function choosePassphraseSource(path: string, passphraseFile: string | undefined): Promise<PassphraseSource> {
   const canAsk = passphraseFile === undefined && !process.env.SYNOD_PASSPHRASE;
   if (!canAsk) return passphraseSource(passphraseFile ?? null);
-  const ask = async () => (await findPassphrase({ file: undefined, purpose: path, isNew: false })) ?? '';
+  const ask = async () => (await readOrPromptPassphrase({ file: undefined, purpose: path, isNew: false })) ?? '';
   return { from: 'ask', ask };
 }
 
-const given = (passphrase: string): PassphraseSource => ({ from: 'ask', ask: async () => passphrase });
+const fixedPassphraseSource = (passphrase: string): PassphraseSource => ({ from: 'ask', ask: async () => passphrase });
 
 /** Returns a public key, given in hex, or as the path of a key file or of OpenSSH's file `.pub`. Opens no secret. */
-export function keyOf(text: string): Bytes {
-  const key = /^[0-9a-f]{64}$/.test(text) ? bytesOf(text) : (sshKeyIn(text) ?? bytesOf(inspectKeyFile(text).publicKey));
+export function resolvePublicKey(text: string): Bytes {
+  const key = /^[0-9a-f]{64}$/.test(text)
+    ? fromCheckedHex(text)
+    : (readSshPublicKey(text) ?? fromCheckedHex(inspectKeyFile(text).publicKey));
   const validity = native.admitKey(key);
   if (validity !== 'ok') throw usageError(`${text}: no key that a member may have (${validity})`);
   return key;
 }
 
-function sshKeyIn(path: string): Bytes | undefined {
+function readSshPublicKey(path: string): Bytes | undefined {
   if (!path.endsWith('.pub')) return undefined;
   const blob = /^ssh-ed25519 (\S{68})(\s|$)/.exec(readFileSync(path, 'latin1'))?.[1];
   if (blob === undefined)
@@ -112,7 +114,7 @@ export const signWithOption = () =>
 /** Returns the key of an operator or an issuer, as `--key` and `--sign-with` name it. */
 export async function openSigningKey(options: { key: string; signWith?: string; passphraseFile?: string }) {
   const { key, signWith: program, passphraseFile } = options;
-  if (program !== undefined) return { publicKey: keyOf(key), program };
+  if (program !== undefined) return { publicKey: resolvePublicKey(key), program };
   if (/^[0-9a-f]{64}$|\.pub$/.test(key)) throw usageError(`--key ${key} is only a public key`, 'Add --sign-with.');
   return openKeyFile(key, passphraseFile);
 }

@@ -5,20 +5,20 @@
 // advice to start the node helps only in the first case. The file stays until a start succeeds.
 
 import { closeSync, fchmodSync, lstatSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { age } from '../../daemon/inspect/why/words.ts';
+import { formatDuration } from '../../daemon/inspect/why/words.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { explainError } from './errors.ts';
 
 const FILE_BYTES_MAX = 1 << 16;
-const fileOf = (beside: string): string => `${beside}.last-error`;
+const lastErrorPath = (beside: string): string => `${beside}.last-error`;
 
 /** Saves the error, or deletes the saved one if `error` is null. Never throws, because the disk may be at fault. */
-export function leaveError(beside: string, error: unknown): void {
+export function saveLastError(beside: string, error: unknown): void {
   try {
-    rmSync(fileOf(beside), { force: true });
+    rmSync(lastErrorPath(beside), { force: true });
     if (error === null) return;
 
-    const file = openSync(fileOf(beside), 'wx');
+    const file = openSync(lastErrorPath(beside), 'wx');
     fchmodSync(file, 0o640);
     writeFileSync(file, Buffer.from(explainError(error).text).subarray(0, FILE_BYTES_MAX));
     closeSync(file);
@@ -28,12 +28,12 @@ export function leaveError(beside: string, error: unknown): void {
 }
 
 /** Returns the error with its age and its remedy, in one line. Undefined if there is none, or it cannot be read. */
-export function lastError(beside: string): string | undefined {
+export function readLastError(beside: string): string | undefined {
   try {
-    const found = lstatSync(fileOf(beside));
-    if (!found.isFile() || found.size > FILE_BYTES_MAX) return undefined;
-    const lines = readFileSync(fileOf(beside), 'utf8').replace('synod: ', '').trim().split(/\n */, 2);
-    return `${age(Date.now() - found.mtimeMs)} ago: ${printableUpTo(1_000)(lines.join(' '))}`;
+    const stats = lstatSync(lastErrorPath(beside));
+    if (!stats.isFile() || stats.size > FILE_BYTES_MAX) return undefined;
+    const lines = readFileSync(lastErrorPath(beside), 'utf8').replace('synod: ', '').trim().split(/\n */, 2);
+    return `${formatDuration(Date.now() - stats.mtimeMs)} ago: ${printableUpTo(1_000)(lines.join(' '))}`;
   } catch {
     return undefined;
   }

@@ -22,11 +22,11 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import { ADDRESS_PATTERN, type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
-import { contentOf, fillFolder, settleFolder } from '../../storage/files.ts';
-import { Complaint, usageError } from './errors.ts';
+import { fillFolderAtomically, finishPendingMoves, listFolderContent } from '../../storage/files.ts';
+import { CommandError, usageError } from './errors.ts';
 import { writeKeyFile } from './key-files.ts';
-import { type HostAndPort, urlHost } from './options.ts';
-import { freePortRange } from './ports.ts';
+import { formatUrlHost, type HostAndPort } from './options.ts';
+import { findFreePortRange } from './ports.ts';
 
 export const GENESIS_FILE = 'genesis.json';
 export const CONFIG_FILE = 'config.json';
@@ -67,28 +67,28 @@ export interface PlannedReplica {
 }
 
 /** Replicas on this machine: listening ports from `basePort` on, then the HTTP ports. */
-export function localReplicas(count: number, host: string, basePort: number): PlannedReplica[] {
+export function planLocalReplicas(count: number, host: string, basePort: number): PlannedReplica[] {
   return Array.from({ length: count }, (_, index) => ({
     name: `node-${index}`,
     listen: { host, port: basePort + index },
     http: { host, port: basePort + count + index },
-    url: `ws://${urlHost(host)}:${basePort + index}`,
+    url: `ws://${formatUrlHost(host)}:${basePort + index}`,
   }));
 }
 
 /** Returns the address to listen on for a public host. A name may lead to either family of addresses. */
-export const everyInterface = (host: string): string => (isIPv4(host) ? '0.0.0.0' : '::');
+export const wildcardHostFor = (host: string): string => (isIPv4(host) ? '0.0.0.0' : '::');
 
 /** Replicas on hosts of their own: they listen on every interface, their HTTP API on loopback only. */
-export function remoteReplicas(hosts: readonly HostAndPort[]): PlannedReplica[] {
+export function planRemoteReplicas(hosts: readonly HostAndPort[]): PlannedReplica[] {
   return hosts.map(({ name, host, port }, index) => {
     if (port + HTTP_PORT_OFFSET > 65_535)
       throw usageError(`--hosts: port ${port} leaves no room for the HTTP port, which is ${HTTP_PORT_OFFSET} above it`);
     return {
       name: name ?? `node-${index}`,
-      listen: { host: everyInterface(host), port },
+      listen: { host: wildcardHostFor(host), port },
       http: { host: '127.0.0.1', port: port + HTTP_PORT_OFFSET },
-      url: `ws://${urlHost(host)}:${port}`,
+      url: `ws://${formatUrlHost(host)}:${port}`,
     };
   });
 }
@@ -104,7 +104,7 @@ export interface CreatedNetwork {
 
 export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> {
   const directory = resolve(plan.directory);
-  await refuseToOverwrite(directory);
+  await requireEmptyDirectory(directory);
   if (plan.replicas.some(({ name }) => name === OPERATORS_DIRECTORY))
     throw usageError(`no replica can be named ${OPERATORS_DIRECTORY}: that directory is for the operators' keys`);
 
@@ -123,7 +123,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       : 'Names come from --name, --hosts and --replicas.',
   );
 
-  await fillFolder(directory, async (draft) => {
+  await fillFolderAtomically(directory, async (draft) => {
     writeFileSync(join(draft, GENESIS_FILE), document);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), plan.passphrase);
     mkdirSync(join(draft, OPERATORS_DIRECTORY), { mode: 0o700 });
@@ -134,8 +134,8 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       mkdirSync(join(folder, DATA_DIRECTORY), { recursive: true, mode: 0o700 });
       // A copy of the genesis document in each: a replica's directory is all that its host needs.
       writeFileSync(join(folder, GENESIS_FILE), document);
-      writeSchema(folder);
-      writeFileSync(join(folder, CONFIG_FILE), configOf(plan, replica, directory));
+      writeConfigSchema(folder);
+      writeFileSync(join(folder, CONFIG_FILE), encodeReplicaConfig(plan, replica, directory));
       await writeKeyFile(join(folder, REPLICA_KEY_FILE), secrets[index]!, plan.passphrase);
       await createSignState(dataPaths(join(folder, DATA_DIRECTORY)).signState, secrets[index]!, genesis);
     }
@@ -158,13 +158,17 @@ export async function createLocalNetwork(
   count: number,
   basePort?: number,
 ): Promise<CreatedNetwork> {
-  const replicas = localReplicas(count, '127.0.0.1', basePort ?? (await freePortRange('127.0.0.1', 2 * count)));
+  const replicas = planLocalReplicas(count, '127.0.0.1', basePort ?? (await findFreePortRange('127.0.0.1', 2 * count)));
   return createNetwork({ ...plan, replicas, passphrase: null, passphraseFile: null });
 }
 
-function configOf({ replicas, passphraseFile }: NetworkPlan, replica: PlannedReplica, directory: string): Bytes {
+function encodeReplicaConfig(
+  { replicas, passphraseFile }: NetworkPlan,
+  replica: PlannedReplica,
+  directory: string,
+): Bytes {
   const others = replicas.filter(({ name }) => name !== replica.name);
-  return json({
+  return encodePrettyJson({
     $schema: `./${SCHEMA_FILE}`,
     genesis: GENESIS_FILE,
     member: replica.name,
@@ -182,8 +186,8 @@ function configOf({ replicas, passphraseFile }: NetworkPlan, replica: PlannedRep
 }
 
 /** Writes the config's JSON Schema beside the config. So `$schema` resolves offline, wherever the directory moves. */
-export const writeSchema = (directory: string): void =>
-  writeFileSync(join(directory, SCHEMA_FILE), json(configJsonSchema()));
+export const writeConfigSchema = (directory: string): void =>
+  writeFileSync(join(directory, SCHEMA_FILE), encodePrettyJson(configJsonSchema()));
 
 /** Creates an empty sign-state. This is safe only for a key that was just generated. */
 export async function createSignState(path: string, secret: SecretKey, { chainId }: Genesis): Promise<void> {
@@ -205,21 +209,28 @@ export function newGenesis(
   { name, protocol, ...rest }: Omit<GenesisDocument, 'synod' | 'rules' | 'createdAt'>,
   remedyFor: (field: string) => string,
 ): LoadedGenesis {
-  const document = json({ synod: 1, name, protocol, rules: thisBuild.rules, createdAt: Date.now(), ...rest });
+  const document = encodePrettyJson({
+    synod: 1,
+    name,
+    protocol,
+    rules: thisBuild.rules,
+    createdAt: Date.now(),
+    ...rest,
+  });
   const genesis = parseGenesis(native, document, new TextDecoder().decode(document));
   const checked = 'refused' in genesis ? genesis : (foundingProblem(genesis) ?? genesis);
   if ('refused' in checked) throw usageError(`${checked.field}: ${checked.problem}`, remedyFor(checked.field));
   return { genesis: checked, document };
 }
 
-export async function refuseToOverwrite(directory: string): Promise<void> {
-  await settleFolder(directory);
-  if (contentOf(directory).length === 0) return;
-  throw new Complaint({
+export async function requireEmptyDirectory(directory: string): Promise<void> {
+  await finishPendingMoves(directory);
+  if (listFolderContent(directory).length === 0) return;
+  throw new CommandError({
     code: 'directory-not-empty',
     sentence: `${directory} exists and is not empty`,
     remedy: 'Keys and chains are never overwritten: give a new directory.',
   });
 }
 
-export const json = (value: unknown): Bytes => encodeUtf8(`${JSON.stringify(value, null, 2)}\n`);
+export const encodePrettyJson = (value: unknown): Bytes => encodeUtf8(`${JSON.stringify(value, null, 2)}\n`);

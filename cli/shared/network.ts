@@ -1,7 +1,7 @@
 // Finds the node or the network that a command acts on. All commands use this file, so all name it in one way.
 //
 // A command about one node takes the argument `[node]`, and every other command takes `--network`. The default of both
-// is SYNOD_NETWORK, or else the current folder. `locate` resolves the path, and the `find` functions read from it what
+// is SYNOD_NETWORK, or else the current folder. `locateNetworkFiles` resolves the path, and the `find` functions read from it what
 // a command needs. The path can be one of three things:
 //
 //   the path is                         replicas' addresses come from           known HTTP APIs
@@ -12,7 +12,7 @@
 // `--replica` adds an address or replaces one, and `--epochs` supplies the proofs of later epochs.
 //
 // A default is convenient, but can name the wrong network. Two rules limit the harm:
-//   - Before a step that cannot be undone, a command calls `announceDefault`, which prints the default that was taken.
+//   - Before a step that cannot be undone, a command calls `announceDefaultTarget`, which prints the default that was taken.
 //     It refuses if SYNOD_NETWORK names one path and the current folder is another node.
 //   - `verify` and `audit` call `findTrustedGenesis`, which never takes the current folder. The sender of a forged
 //     receipt could have put a matching genesis document beside it.
@@ -26,24 +26,26 @@ import { dirname, join, resolve } from 'node:path';
 import { Argument, Command, InvalidArgumentError, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { ownToken } from '../../daemon/access/own-reader.ts';
+import { readOwnToken } from '../../daemon/access/own-reader.ts';
 import { type AccessRole, addressOfRole, isExemptFromTls, roles } from '../../daemon/access/roles.ts';
 import { type LoadedGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
-import { orComplain, usageError } from './errors.ts';
+import { unwrapOrThrow, usageError } from './errors.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
-import { type OptionsOf, urlHost } from './options.ts';
-import { note } from './output.ts';
-import { becomeUserOf } from './owner.ts';
-import { trustIfOnThisHost, useTokensIn } from './replica-http.ts';
+import { formatUrlHost, type OptionsOf } from './options.ts';
+import { printNotice } from './output.ts';
+import { dropRootToNodeUser } from './owner.ts';
+import { setTokenSources, skipTlsCheckIfLocal } from './replica-http.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
 
-export type Where = Omit<OptionsOf<typeof networkCommand>, 'network'> & { readonly network?: string | undefined };
+export type NetworkSelection = Omit<OptionsOf<typeof networkCommand>, 'network'> & {
+  readonly network?: string | undefined;
+};
 
 export interface AddressFlag {
   readonly name: string | null;
@@ -70,19 +72,19 @@ export const offlineCommand = (name: string) =>
   );
 
 /** Returns a new command that asks replicas. */
-const askingCommand = (name: string) =>
+const onlineCommand = (name: string) =>
   offlineCommand(name).addOption(
     whereOption(
       '--replica <url>',
       'the address of a replica to contact, besides those that --network names; write NAME=ws://HOST:PORT with ' +
         "the member's name for the port that peers and clients share, or http://HOST:PORT for the HTTP API; repeat " +
         'for several',
-    ).argParser(addresses),
+    ).argParser(parseReplicaAddress),
   );
 
 /** Returns a new command that asks replicas, and must know the current members. */
 export const networkCommand = (name: string) =>
-  askingCommand(name).addOption(
+  onlineCommand(name).addOption(
     whereOption(
       '--epochs <file>',
       'a file that proves all reconfigurations since genesis (epoch proofs); you need it if the network has been ' +
@@ -91,7 +93,7 @@ export const networkCommand = (name: string) =>
     ),
   );
 
-function addresses(text: string, before: readonly AddressFlag[] = []): readonly AddressFlag[] {
+function parseReplicaAddress(text: string, before: readonly AddressFlag[] = []): readonly AddressFlag[] {
   const [, name = null, url = ''] = /^(?:([a-z0-9-]{1,32})=)?((?:ws|http)s?:\/\/\S+)$/i.exec(text) ?? [];
   if (!URL.canParse(url) || (name === null && !isHttp(url)))
     throw new InvalidArgumentError('an address such as http://127.0.0.1:8000 or node-0=ws://10.0.0.1:7000.');
@@ -112,20 +114,20 @@ interface Location {
 }
 
 /** Returns the path that the user means. `source` names the default that was taken, if any. */
-function pathOf({ network }: Where): { readonly path: string; readonly source: string | null } {
+function selectNetworkPath({ network }: NetworkSelection): { readonly path: string; readonly source: string | null } {
   if (network !== undefined) return { path: network, source: null };
   const { SYNOD_NETWORK } = process.env;
   return SYNOD_NETWORK ? { path: SYNOD_NETWORK, source: 'SYNOD_NETWORK' } : { path: '.', source: CURRENT_FOLDER };
 }
 
 const isDirectory = (path: string): boolean => existsSync(path) && statSync(path).isDirectory();
-export const namesNoTarget = (path: string): boolean =>
+export const isDirectoryWithoutNetwork = (path: string): boolean =>
   isDirectory(path) && ![CONFIG_FILE, GENESIS_FILE].some((name) => existsSync(join(path, name)));
 
 /** Throws if the path is a directory without a network. A file of unclear content counts as `wanted`. */
-export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Location {
-  const { path, source } = pathOf(where);
-  if (namesNoTarget(path))
+export function locateNetworkFiles(where: NetworkSelection, wanted: 'network' | 'node' = 'network'): Location {
+  const { path, source } = selectNetworkPath(where);
+  if (isDirectoryWithoutNetwork(path))
     throw usageError(
       `which ${wanted}? ${resolve(path)}${source ? ` (${source})` : ''} has no ${CONFIG_FILE} and no ${GENESIS_FILE}`,
       `Run this in a node's directory, set SYNOD_NETWORK, or give ${wanted === 'node' ? 'the directory' : '--network PATH'}.`,
@@ -135,18 +137,18 @@ export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Lo
   if (isFile && !isConfigFile(path, wanted === 'node')) return { genesisFile: path, directory: null, config: null };
 
   const [directory, file] = isFile ? [dirname(path), path] : [path, join(path, CONFIG_FILE)];
-  const config = isFile || existsSync(file) ? orComplain(loadConfig(file)) : null;
+  const config = isFile || existsSync(file) ? unwrapOrThrow(loadConfig(file)) : null;
 
-  const ownApis = config === null ? [] : [httpOf(config), httpOf(config, 'submit')];
-  useTokensIn(directory, (url) =>
-    config && ownApis.some((api) => url.startsWith(`${api}/`)) ? ownToken(config) : null,
+  const ownApis = config === null ? [] : [httpUrlOf(config), httpUrlOf(config, 'submit')];
+  setTokenSources(directory, (url) =>
+    config && ownApis.some((api) => url.startsWith(`${api}/`)) ? readOwnToken(config) : null,
   );
-  if (config !== null) for (const role of roles) trustIfOnThisHost(httpOf(config, role));
+  if (config !== null) for (const role of roles) skipTlsCheckIfLocal(httpUrlOf(config, role));
 
   // In a copy of a node's directory, the config may name a path of another host.
   const beside = join(directory, GENESIS_FILE);
   const isBeside = config === null || (!isFile && !existsSync(config.genesis) && existsSync(beside));
-  const isAmbiguous = !isBeside && !isFile && wanted === 'network' && differ(beside, config.genesis);
+  const isAmbiguous = !isBeside && !isFile && wanted === 'network' && haveDifferentContent(beside, config.genesis);
   if (isAmbiguous)
     throw usageError(
       `which network? ${beside} is not the genesis document that ${file} names`,
@@ -155,7 +157,7 @@ export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Lo
   return { genesisFile: isBeside ? beside : config.genesis, directory, config };
 }
 
-const differ = (one: string, other: string): boolean =>
+const haveDifferentContent = (one: string, other: string): boolean =>
   existsSync(one) && existsSync(other) && !readFileSync(one).equals(readFileSync(other));
 
 /** Tells a config from a genesis document by a field that only one of them has. */
@@ -173,12 +175,13 @@ function isConfigFile(path: string, otherwise: boolean): boolean {
  * Names the node or network if the command line does not. Call it before a step that cannot be undone.
  * Throws if SYNOD_NETWORK names one path, and the current folder is another node.
  */
-export function announceDefault(where: Where): void {
-  const { path, source } = pathOf(where);
+export function announceDefaultTarget(where: NetworkSelection): void {
+  const { path, source } = selectNetworkPath(where);
   if (source === null) return;
 
-  const { config } = locate(where);
-  const isInOtherNode = isConfigFile(CONFIG_FILE, false) && (config === null || differ(CONFIG_FILE, config.file));
+  const { config } = locateNetworkFiles(where);
+  const isInOtherNode =
+    isConfigFile(CONFIG_FILE, false) && (config === null || haveDifferentContent(CONFIG_FILE, config.file));
   if (isInOtherNode)
     throw usageError(
       `which node? SYNOD_NETWORK names ${resolve(path)}, but the current folder is another node`,
@@ -187,7 +190,7 @@ export function announceDefault(where: Where): void {
 
   const { name, chainId } = findGenesis(where).genesis;
   const node = config === null ? '' : `${config.member} of `;
-  note(`using ${node}network "${name}" (${toHex(chainId).slice(0, 8)}) in ${resolve(path)} (${source})`);
+  printNotice(`using ${node}network "${name}" (${toHex(chainId).slice(0, 8)}) in ${resolve(path)} (${source})`);
 }
 
 // ---- what is there ----------------------------------------------------------------------------------------------
@@ -196,15 +199,18 @@ export function announceDefault(where: Where): void {
  * Returns the config of one node. If this process is root, it becomes the node's user. Throws if the path names a whole
  * network.
  */
-export function findNode(node: Where | string | undefined): NodeConfig {
-  const config = readNode(node);
-  becomeUserOf(config);
+export function loadNodeConfigAsOwner(node: NetworkSelection | string | undefined): NodeConfig {
+  const config = readNodeConfig(node);
+  dropRootToNodeUser(config);
   return config;
 }
 
-/** Like `findNode`, for a command that changes no file of the node, and opens neither its log nor its sign-state. */
-export function readNode(node: Where | string | undefined): NodeConfig {
-  const { config, directory, genesisFile } = locate(typeof node === 'object' ? node : { network: node }, 'node');
+/** Like `loadNodeConfigAsOwner`, for a command that changes no file of the node, and opens neither its log nor its sign-state. */
+export function readNodeConfig(node: NetworkSelection | string | undefined): NodeConfig {
+  const { config, directory, genesisFile } = locateNetworkFiles(
+    typeof node === 'object' ? node : { network: node },
+    'node',
+  );
   if (config !== null) return config;
   throw usageError(
     `which node? ${resolve(directory ?? genesisFile)} names a whole network`,
@@ -212,14 +218,15 @@ export function readNode(node: Where | string | undefined): NodeConfig {
   );
 }
 
-export const findGenesis = (where: Where): LoadedGenesis => orComplain(loadGenesis(native, locate(where).genesisFile));
+export const findGenesis = (where: NetworkSelection): LoadedGenesis =>
+  unwrapOrThrow(loadGenesis(native, locateNetworkFiles(where).genesisFile));
 
 /**
  * Returns the genesis document against which a proof is verified. Refuses the current folder as a default,
  * because the sender of the proof may have put a false document there.
  */
-export function findTrustedGenesis(where: Where): Genesis {
-  if (pathOf(where).source !== CURRENT_FOLDER) return findGenesis(where).genesis;
+export function findTrustedGenesis(where: NetworkSelection): Genesis {
+  if (selectNetworkPath(where).source !== CURRENT_FOLDER) return findGenesis(where).genesis;
   throw usageError(
     'which network? A genesis document in the current folder may have come with the file to check',
     'If you trust this folder, give `--network .`. Otherwise give your own genesis file, or set SYNOD_NETWORK.',
@@ -264,24 +271,24 @@ export interface Network extends LoadedGenesis {
 }
 
 /** Like `readNetwork`, but throws if no replica has an address. */
-export function findNetwork(where: Where): Network {
+export function findNetwork(where: NetworkSelection): Network {
   const network = readNetwork(where);
   if (network.replicas.length > 0) return network;
   throw usageError('no replica of this network is known', 'Give --replica NAME=URL for each replica.');
 }
 
-export function readNetwork(where: Where): Network {
-  const location = locate(where);
+export function readNetwork(where: NetworkSelection): Network {
+  const location = locateNetworkFiles(where);
   const { directory, config } = location;
-  const { genesis, document } = orComplain(loadGenesis(native, location.genesisFile));
+  const { genesis, document } = unwrapOrThrow(loadGenesis(native, location.genesisFile));
   const epochsFile = where.epochs ?? (config === null ? undefined : ownEpochsFile(config));
   const epochs = loadEpochs(genesis, epochsFile);
 
-  const given = givenReplicas(where, epochs);
-  let found: KnownReplica[] = [];
-  if (config !== null) found = seenFrom(config, epochs);
-  else if (directory !== null) found = replicasOf(directory, genesis);
-  if (found.length + given.length === 0) found = membersOf(epochs, new Map());
+  const given = replicasFromFlags(where, epochs);
+  let configured: KnownReplica[] = [];
+  if (config !== null) configured = replicasFromNodeConfig(config, epochs);
+  else if (directory !== null) configured = replicasFromDirectory(directory, genesis);
+  if (configured.length + given.length === 0) configured = replicasFromEpoch(epochs, new Map());
 
   const clientKey = directory === null ? null : join(directory, CLIENT_KEY_FILE);
   return {
@@ -289,8 +296,8 @@ export function readNetwork(where: Where): Network {
     document,
     epochs,
     epochsFile,
-    replicas: [...given, ...found.filter(({ name }) => !given.some((other) => other.name === name))],
-    endpoints: endpointsOf(where, location, genesis),
+    replicas: [...given, ...configured.filter(({ name }) => !given.some((other) => other.name === name))],
+    endpoints: listHttpEndpoints(where, location, genesis),
     localNode: config?.member,
     config,
     clientKey: clientKey !== null && existsSync(clientKey) ? clientKey : null,
@@ -301,33 +308,36 @@ export function readNetwork(where: Where): Network {
  * Returns the HTTP APIs for a command that asks nothing else. Throws if none is known. Given addresses need no network:
  * `genesis` is then null. Reads no epoch proofs, so that a diagnosis works if they are damaged.
  */
-export function findEndpoints(where: Where): { genesis: Genesis | null; endpoints: readonly Endpoint[] } {
-  if (isByAddress(where)) return { genesis: null, endpoints: givenEndpoints(where) };
+export function findEndpoints(where: NetworkSelection): { genesis: Genesis | null; endpoints: readonly Endpoint[] } {
+  if (hasOnlyHttpAddresses(where)) return { genesis: null, endpoints: endpointsFromFlags(where) };
   const { genesis } = findGenesis(where);
-  const endpoints = endpointsOf(where, locate(where), genesis);
+  const endpoints = listHttpEndpoints(where, locateNetworkFiles(where), genesis);
   if (endpoints.length > 0) return { genesis, endpoints };
   throw usageError('no HTTP API is known', "Give a node's directory with --network, or --replica http://HOST:PORT.");
 }
 
 /** True if the command line gives HTTP addresses and no network. */
-export function isByAddress(where: Where): boolean {
-  const { path, source } = pathOf(where);
-  return givenEndpoints(where).length > 0 && source !== null && namesNoTarget(path);
+export function hasOnlyHttpAddresses(where: NetworkSelection): boolean {
+  const { path, source } = selectNetworkPath(where);
+  return endpointsFromFlags(where).length > 0 && source !== null && isDirectoryWithoutNetwork(path);
 }
 
 /** Returns the known HTTP APIs. One node's directory names only that node's own API. */
-function endpointsOf(where: Where, { config, directory }: Location, genesis: Genesis): Endpoint[] {
-  const given = givenEndpoints(where);
-  const all = config === null && directory !== null ? replicasOf(directory, genesis) : [];
-  const found = config === null ? all : [{ name: config.member, http: httpOf(config) }];
-  const kept = found.filter(({ name }) => !given.some((other) => other.name === name));
-  return [...kept, ...given.filter(({ name, http }) => name !== null || !kept.some((other) => other.http === http))];
+function listHttpEndpoints(where: NetworkSelection, { config, directory }: Location, genesis: Genesis): Endpoint[] {
+  const given = endpointsFromFlags(where);
+  const all = config === null && directory !== null ? replicasFromDirectory(directory, genesis) : [];
+  const configured = config === null ? all : [{ name: config.member, http: httpUrlOf(config) }];
+  const notOverridden = configured.filter(({ name }) => !given.some((other) => other.name === name));
+  return [
+    ...notOverridden,
+    ...given.filter(({ name, http }) => name !== null || !notOverridden.some((other) => other.http === http)),
+  ];
 }
 
-const givenEndpoints = ({ replica = [] }: Where): Endpoint[] =>
+const endpointsFromFlags = ({ replica = [] }: NetworkSelection): Endpoint[] =>
   replica.flatMap(({ name, url }) => (isHttp(url) ? [{ name, http: url }] : []));
 
-function givenReplicas({ replica = [] }: Where, epochs: EpochChain): KnownReplica[] {
+function replicasFromFlags({ replica = [] }: NetworkSelection, epochs: EpochChain): KnownReplica[] {
   const { epoch, members } = epochs.last;
   return replica.flatMap(({ name, url }) => {
     if (name === null || isHttp(url)) return [];
@@ -341,32 +351,32 @@ function givenReplicas({ replica = [] }: Where, epochs: EpochChain): KnownReplic
 }
 
 /** Returns the members of the last epoch that have an address, there or in `peers`. */
-function membersOf(epochs: EpochChain, peers: NodeConfig['peers']): KnownReplica[] {
+function replicasFromEpoch(epochs: EpochChain, peers: NodeConfig['peers']): KnownReplica[] {
   return epochs.last.members.flatMap(({ name, address }) => {
-    const url = addressOf(address, givenByConfig(epochs, name, peers.get(name)));
+    const url = chooseDialAddress(address, configuredAddress(epochs, name, peers.get(name)));
     return url === undefined ? [] : [{ name, url, http: null, isGiven: false }];
   });
 }
 
 /** Returns this replica and its peers. */
-function seenFrom(config: NodeConfig, epochs: EpochChain): KnownReplica[] {
-  const others = membersOf(epochs, config.peers).filter(({ name }) => name !== config.member);
-  return [{ name: config.member, url: localUrl(config), http: httpOf(config), isGiven: true }, ...others];
+function replicasFromNodeConfig(config: NodeConfig, epochs: EpochChain): KnownReplica[] {
+  const others = replicasFromEpoch(epochs, config.peers).filter(({ name }) => name !== config.member);
+  return [{ name: config.member, url: localUrl(config), http: httpUrlOf(config), isGiven: true }, ...others];
 }
 
 /** Returns the node's address on its own host, which may not reach its own public address. */
 export const localUrl = ({ listen: { host, port } }: NodeConfig): string =>
-  `ws://${isAny(host) ? '127.0.0.1' : urlHost(host)}:${port}`;
+  `ws://${isWildcardHost(host) ? '127.0.0.1' : formatUrlHost(host)}:${port}`;
 
-const isAny = (host: string): boolean => host === '0.0.0.0' || host === '::';
+const isWildcardHost = (host: string): boolean => host === '0.0.0.0' || host === '::';
 
 /**
  * Reads addresses from the configs. Prefers the address that peers dial, since a replica may listen on every interface.
  */
-function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
+function replicasFromDirectory(directory: string, genesis: Genesis): KnownReplica[] {
   const configs = readdirSync(directory, { withFileTypes: true })
     .filter((entry) => entry.isDirectory() && existsSync(join(directory, entry.name, CONFIG_FILE)))
-    .map((entry): NodeConfig => orComplain(loadConfig(join(directory, entry.name, CONFIG_FILE))));
+    .map((entry): NodeConfig => unwrapOrThrow(loadConfig(join(directory, entry.name, CONFIG_FILE))));
 
   // Members that joined later may also have a config here.
   const names = new Set([...genesis.initial.members.map(({ name }) => name), ...configs.map(({ member }) => member)]);
@@ -375,17 +385,17 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
     const dialled = configs.map((config) => config.peers.get(name)).find((url) => url !== undefined);
     if (own === undefined && dialled === undefined) return [];
 
-    const url = dialled ?? `ws://${urlHost(own?.listen.host ?? '')}:${own?.listen.port}`;
-    const http = own === undefined ? null : httpOf(own, 'read', url);
-    trustIfOnThisHost(http);
+    const url = dialled ?? `ws://${formatUrlHost(own?.listen.host ?? '')}:${own?.listen.port}`;
+    const http = own === undefined ? null : httpUrlOf(own, 'read', url);
+    skipTlsCheckIfLocal(http);
     return [{ name, url, http, isGiven: false }];
   });
 }
 
 /** Returns the URL of the HTTP API, or null. If the API listens on every interface, the host comes from `url`. */
-export function httpOf(config: NodeConfig, role: AccessRole = 'read', url = 'ws://127.0.0.1'): string | null {
+export function httpUrlOf(config: NodeConfig, role: AccessRole = 'read', url = 'ws://127.0.0.1'): string | null {
   if (config.http === null) return null;
   const http = addressOfRole(config.http, role);
   const scheme = config.http.tls && !isExemptFromTls(config.http, http) ? 'https' : 'http';
-  return `${scheme}://${isAny(http.host) ? new URL(url).hostname : urlHost(http.host)}:${http.port}`;
+  return `${scheme}://${isWildcardHost(http.host) ? new URL(url).hostname : formatUrlHost(http.host)}:${http.port}`;
 }

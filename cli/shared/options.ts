@@ -12,7 +12,7 @@ export type OptionsOf<Define extends (...args: never[]) => { opts(): unknown }> 
   ReturnType<ReturnType<Define>['opts']>
 >;
 
-export function wholeNumber(low: number, high: number = Number.MAX_SAFE_INTEGER): (text: string) => number {
+export function integerParser(low: number, high: number = Number.MAX_SAFE_INTEGER): (text: string) => number {
   return (text) => {
     const value = Number(text);
     if (/^\d+$/.test(text) && Number.isSafeInteger(value) && value >= low && value <= high) return value;
@@ -23,14 +23,14 @@ export function wholeNumber(low: number, high: number = Number.MAX_SAFE_INTEGER)
 }
 
 /** Parses a duration such as 500ms, 30s, 2m, 8h or 3d, and returns milliseconds. A bare number means seconds. */
-export function duration(text: string): number {
+export function parseDuration(text: string): number {
   const [, digits, unit = 's'] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)?$/.exec(text) ?? [];
   if (digits === undefined) throw new InvalidArgumentError('a time such as 500ms, 30s or 2m.');
   return Number(digits) * ({ ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }[unit] ?? 1000);
 }
 
 export const timeoutOption = (help: string, otherwise: string) =>
-  new Option('--timeout <time>', help).argParser(duration).default(duration(otherwise), otherwise);
+  new Option('--timeout <time>', help).argParser(parseDuration).default(parseDuration(otherwise), otherwise);
 
 export const passphraseFileOption = () =>
   new Option(
@@ -40,7 +40,7 @@ export const passphraseFileOption = () =>
   );
 
 /** The parser of an option that may be repeated: collects all its values. */
-export const collected = (text: string, before: readonly string[] = []): readonly string[] => [...before, text];
+export const collectValues = (text: string, before: readonly string[] = []): readonly string[] => [...before, text];
 
 export interface HostAndPort {
   readonly name: string | null;
@@ -49,22 +49,22 @@ export interface HostAndPort {
 }
 
 /** Parses `[name=]host:port,...`, with IPv6 addresses in brackets. */
-export function hostList(text: string): readonly HostAndPort[] {
+export function parseHostList(text: string): readonly HostAndPort[] {
   return text.split(',').map((entry) => {
     const [, name = null, host, bracketed, digits] =
       /^\s*(?:([a-z0-9-]{1,32})=)?(?:([\w.-]+)|\[([0-9a-fA-F:.]+)\]):(\d{1,5})\s*$/.exec(entry) ?? [];
     const port = Number(digits);
-    const found = host ?? bracketed;
-    if (found === undefined || !(port >= 1 && port <= 65_535))
+    const hostname = host ?? bracketed;
+    if (hostname === undefined || !(port >= 1 && port <= 65_535))
       throw new InvalidArgumentError(
         `host:port or name=host:port, separated by commas; ${JSON.stringify(entry)} is not. A name has 1 to 32 of a-z, 0-9 and -.`,
       );
-    return { name, host: found, port };
+    return { name, host: hostname, port };
   });
 }
 
 /** Returns the host as a URL needs it: an IPv6 address gets brackets. */
-export const urlHost = (host: string): string => (host.includes(':') ? `[${host}]` : host);
+export const formatUrlHost = (host: string): string => (host.includes(':') ? `[${host}]` : host);
 
 /** Selects the protocol in the genesis document of a new network. */
 export const protocolOption = () =>
@@ -80,7 +80,7 @@ export const paramOption = () =>
   new Option(
     '--param <name=value>',
     'set a consensus parameter, such as viewTimeoutMs=1000 (docs/reference/wire.md lists them); repeat for several',
-  ).argParser(collected);
+  ).argParser(collectValues);
 
 export const issuerOption = () =>
   new Option(
@@ -88,14 +88,14 @@ export const issuerOption = () =>
     'make the network permissioned: only clients that this issuer puts on the allowlist may write and, by ' +
       "default, read; give the issuer's key file or public key in hex, and repeat for several (default: anybody " +
       'may write and read)',
-  ).argParser(collected);
+  ).argParser(collectValues);
 
 export const replicasHelp = (what: string): string =>
   `the number of replicas ${what}: at most 128, and at least 4 for pbft or 3 for the other protocols ` +
   '(default: that minimum)';
 
 /** Returns the requested number of replicas, or the protocol's minimum. */
-export function replicasOf({ protocol, replicas }: { protocol: Protocol; replicas?: number }): number {
+export function replicaCountOf({ protocol, replicas }: { protocol: Protocol; replicas?: number }): number {
   const least = membersMin(protocol);
   if (replicas !== undefined && replicas < least)
     throw usageError(`--replicas ${replicas}: ${protocol} needs at least ${least}`);
@@ -103,14 +103,14 @@ export function replicasOf({ protocol, replicas }: { protocol: Protocol; replica
 }
 
 /** Returns milliseconds since 1970. */
-export function futureTime(text: string): number {
+export function parseFutureTime(text: string): number {
   const time = Date.parse(text);
   if (/^\d{4}-\d\d-\d\d/.test(text) && time > Date.now()) return time;
   throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
 }
 
-export function hostAndPort(text: string): Omit<HostAndPort, 'name'> {
+export function parseHostAndPort(text: string): Omit<HostAndPort, 'name'> {
   if (/[,=]/.test(text)) throw new InvalidArgumentError('one host:port.');
-  const { host, port } = hostList(text)[0]!;
+  const { host, port } = parseHostList(text)[0]!;
   return { host, port };
 }

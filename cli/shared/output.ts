@@ -3,34 +3,34 @@
 //   - `write` waits while the reader is slow, so a long stream does not fill the memory.
 //   - If the reader has gone, as in `synod follow | head`, `write` throws ReaderGone, which ends the command quietly.
 //   - If standard output is a file and the disk is full, the partial write is removed and the command fails.
-//   - `note` writes to standard error, so that remarks never mix with the result.
+//   - `printNotice` writes to standard error, so that remarks never mix with the result.
 //   - Colours appear only on a terminal, and only if NO_COLOR is not set.
 
 import { once } from 'node:events';
 import { fstatSync, ftruncateSync, writeSync } from 'node:fs';
-import { Complaint } from './errors.ts';
+import { CommandError } from './errors.ts';
 
 /** Thrown when the reader of standard output has closed it (`synod follow | head`): not a failure. */
 export class ReaderGone extends Error {
   override readonly name = 'ReaderGone';
 }
 
-let ended: Error | undefined;
+let stdoutError: Error | undefined;
 
 /**
  * Installs the error handlers of both streams. Call it once before any output, or a closed pipe ends the process with
  * a stack trace.
  */
 export function installPipeHandling(): void {
-  if (fstatSync(1).isFile()) process.stdout._write = (chunk, _, done) => done(appendWhole(chunk));
+  if (fstatSync(1).isFile()) process.stdout._write = (chunk, _, done) => done(appendOrRollBack(chunk));
 
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // EPIPE means that the reader has closed the pipe, and EIO that the terminal has closed.
     const isGone = error.code === 'EPIPE' || (error.code === 'EIO' && process.stdout.isTTY);
     const sentence = `standard output failed: ${error.message}`;
-    ended ??= isGone
+    stdoutError ??= isGone
       ? new ReaderGone()
-      : new Complaint({ code: 'output', sentence, remedy: 'Check the disk of that file, and its free space.' });
+      : new CommandError({ code: 'output', sentence, remedy: 'Check the disk of that file, and its free space.' });
     if (!isGone) process.exitCode = 1;
   });
 
@@ -38,7 +38,7 @@ export function installPipeHandling(): void {
 }
 
 /** Writes all bytes or none. Node's own stream takes a short write for a complete one. */
-function appendWhole(bytes: Uint8Array): Error | null {
+function appendOrRollBack(bytes: Uint8Array): Error | null {
   const { size } = fstatSync(1);
   let done = 0;
   try {
@@ -55,17 +55,18 @@ function appendWhole(bytes: Uint8Array): Error | null {
   }
 }
 
-/** Resolves when the reader can take more. Throws ReaderGone once it has left, or `Complaint` if the write failed. */
-export async function write(text: string | Uint8Array): Promise<void> {
+/** Resolves when the reader can take more. Throws ReaderGone once it has left, or `CommandError` if the write failed. */
+export async function writeStdout(text: string | Uint8Array): Promise<void> {
   // `drain` never comes when the pipe breaks; `error` does, and `once` rejects on it.
-  if (ended === undefined && !process.stdout.write(text)) await once(process.stdout, 'drain').catch(() => undefined);
-  if (ended !== undefined) throw ended;
+  if (stdoutError === undefined && !process.stdout.write(text))
+    await once(process.stdout, 'drain').catch(() => undefined);
+  if (stdoutError !== undefined) throw stdoutError;
 }
 
-export const writeLine = (line: string): Promise<void> => write(`${line}\n`);
+export const writeLine = (line: string): Promise<void> => writeStdout(`${line}\n`);
 
 /** Writes progress or a remark to standard error, so that a pipe never reads it. */
-export function note(line: string): void {
+export function printNotice(line: string): void {
   process.stderr.write(`${line}\n`);
 }
 
@@ -82,7 +83,7 @@ export function paletteFor(stream: { readonly isTTY?: boolean }) {
 }
 
 /** Returns one line for each row, with each column padded to its widest cell. */
-export function table(rows: readonly (readonly string[])[]): string[] {
+export function formatTable(rows: readonly (readonly string[])[]): string[] {
   const widths: number[] = [];
   for (const row of rows)
     for (const [column, cell] of row.entries()) widths[column] = Math.max(widths[column] ?? 0, cell.length);

@@ -10,22 +10,22 @@ import { basename, relative } from 'node:path';
 import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
-import { hasRun } from '../../daemon/node/node-keys.ts';
+import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
 import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { demandSoundTables, keepFiles, releaseFiles } from '../../storage/damage/aside.ts';
+import { assertTablesIntact, checkAndHardLinkFiles, removeHardLinks } from '../../storage/damage/aside.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import type { HeightRange } from '../../storage/segments/names.ts';
-import { orComplain } from './errors.ts';
+import { unwrapOrThrow } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
-import { findNode } from './network.ts';
-import { note } from './output.ts';
+import { loadNodeConfigAsOwner } from './network.ts';
+import { printNotice } from './output.ts';
 
-export interface OwnKeyFiles {
+export interface NodeKeyFiles {
   readonly owner: SignStateOwner;
   /** The key file. */
   readonly path: string;
@@ -35,39 +35,43 @@ export interface OwnKeyFiles {
   readonly label: string;
 }
 
-export interface OwnFiles {
+export interface NodeFiles {
   readonly config: NodeConfig;
   readonly genesis: Genesis;
   /** The current key, and the next key if any. */
-  readonly keys: readonly OwnKeyFiles[];
+  readonly keys: readonly NodeKeyFiles[];
 }
 
 /**
  * Returns a node's config, its genesis document, and the paths of its keys and sign-states. Opens no secret.
- * @throws Complaint, KeyError
+ * @throws CommandError, KeyError
  */
-export async function ownFilesOf(node: string | undefined, find = findNode): Promise<OwnFiles> {
-  const config = find(node);
-  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+export async function loadNodeFiles(
+  node: string | undefined,
+  loadNodeConfig = loadNodeConfigAsOwner,
+): Promise<NodeFiles> {
+  const config = loadNodeConfig(node);
+  const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
 
-  const first = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
-  const stated = publicKeyIn(config.key);
+  const genesisKey = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
+  const stated = readPublicKeyIfPresent(config.key);
   // The genesis document does not describe members that joined later or changed their key.
   const isAsInGenesis =
-    stated === undefined || (first !== undefined && equalBytes(stated, first) && !existsSync(config.epochsFile));
+    stated === undefined ||
+    (genesisKey !== undefined && equalBytes(stated, genesisKey) && !existsSync(config.epochsFile));
   if (isAsInGenesis) {
     const problem = checkAgainstGenesis(config, genesis);
-    if (problem !== undefined) orComplain(problem);
+    if (problem !== undefined) unwrapOrThrow(problem);
   }
 
-  const keys: OwnKeyFiles[] = [];
+  const keys: NodeKeyFiles[] = [];
   for (const path of config.nextKey === null ? [config.key] : [config.key, config.nextKey]) {
-    const publicKey = publicKeyIn(path) ?? first;
+    const publicKey = readPublicKeyIfPresent(path) ?? genesisKey;
     if (publicKey === undefined || keys.some(({ owner }) => equalBytes(owner.publicKey, publicKey))) continue;
 
     const owner = { publicKey, chainId: genesis.chainId };
-    const isFirst = first !== undefined && equalBytes(publicKey, first);
-    const signState = await signStateOf(config, path, { owner, isFirst });
+    const isFirst = genesisKey !== undefined && equalBytes(publicKey, genesisKey);
+    const signState = await findSignStatePath(config, path, { owner, isFirst });
     keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
   }
   return { config, genesis, keys };
@@ -77,24 +81,27 @@ export async function ownFilesOf(node: string | undefined, find = findNode): Pro
  * [FND-4] Refuses an unbound sign-state beside a log: it was put back, and lacks every vote.
  * @throws GuardError guard-copied
  */
-export async function assertNotPutBack(config: NodeConfig, { signState, owner }: OwnKeyFiles): Promise<void> {
-  if (hasRun(config) && (await inspectSignState(signState, owner))?.bound === false)
+export async function assertSignStateNotRolledBack(
+  config: NodeConfig,
+  { signState, owner }: NodeKeyFiles,
+): Promise<void> {
+  if (hasNodeEverRun(config) && (await inspectSignState(signState, owner))?.bound === false)
     throw new GuardError('guard-copied', { path: signState });
 }
 
 /**
  * Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError
  */
-export async function whileLocked<Result>(
-  keys: readonly OwnKeyFiles[],
+export async function withSignStateLocks<Result>(
+  keys: readonly NodeKeyFiles[],
   use: () => Result | Promise<Result>,
 ): Promise<Result> {
   const opened: { close(): Promise<void> }[] = [];
   try {
     for (const { signState, owner } of keys) {
-      const found = await openSignState(signState, owner);
-      if (found === undefined) throw new GuardError('guard-missing', { path: relative('.', signState) });
-      opened.push(found.file);
+      const locked = await openSignState(signState, owner);
+      if (locked === undefined) throw new GuardError('guard-missing', { path: relative('.', signState) });
+      opened.push(locked.file);
     }
     return await use();
   } finally {
@@ -103,7 +110,7 @@ export async function whileLocked<Result>(
 }
 
 /** Opens the log of a stopped node with all startup checks, runs `use`, and closes the log. @throws StorageError */
-export async function withOwnLog<Result>(
+export async function withNodeLog<Result>(
   {
     config: { logDir, retainBlocks },
     genesis: { chainId },
@@ -111,8 +118,8 @@ export async function withOwnLog<Result>(
   floor: LogPosition | null,
   use: (own: Awaited<ReturnType<typeof openLogStore>>) => Result | Promise<Result>,
 ): Promise<Result> {
-  const isFirst = await keepFiles(logDir, false);
-  const kv = await openStore(logDir, { onFallback: note });
+  const isFirst = await checkAndHardLinkFiles(logDir, false);
+  const kv = await openStore(logDir, { onFallback: printNotice });
 
   try {
     // Only the running node knows which blocks its application needs.
@@ -126,7 +133,7 @@ export async function withOwnLog<Result>(
     });
 
     // Without a floor, a log that has failed an earlier check may pass this one (DMG-4).
-    if (isFirst || floor !== null) await releaseFiles(logDir, true);
+    if (isFirst || floor !== null) await removeHardLinks(logDir, true);
     return await Promise.resolve(own)
       .then(use)
       .finally(() => own.log.close());
@@ -136,18 +143,18 @@ export async function withOwnLog<Result>(
 }
 
 /**
- * [DMG-8] Like `withOwnLog`, but first checks every file and record of the log.
+ * [DMG-8] Like `withNodeLog`, but first checks every file and record of the log.
  * @param segments the segment files to check; by default, all
  * @throws StorageError
  */
 export async function withCheckedLog<Result>(
-  files: Parameters<typeof withOwnLog>[0],
+  files: Parameters<typeof withNodeLog>[0],
   floor: LogPosition | null,
-  use: Parameters<typeof withOwnLog<Result>>[2],
+  use: Parameters<typeof withNodeLog<Result>>[2],
   segments?: readonly HeightRange[],
 ): Promise<Result> {
-  await demandSoundTables(files.config.logDir);
-  return withOwnLog(files, floor, async (own) => {
+  await assertTablesIntact(files.config.logDir);
+  return withNodeLog(files, floor, async (own) => {
     for await (const _ of segments === undefined ? own.log.scrub() : own.log.scrubEngine());
     for (const { from } of segments ?? []) for await (const _ of own.log.scrubSegment(from));
     return use(own);
@@ -157,7 +164,7 @@ export async function withCheckedLog<Result>(
 /**
  * Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected.
  */
-function publicKeyIn(path: string): Bytes | undefined {
+function readPublicKeyIfPresent(path: string): Bytes | undefined {
   return existsSync(path) ? fromHex(inspectKeyFile(path).publicKey) : undefined;
 }
 
@@ -166,19 +173,19 @@ function publicKeyIn(path: string): Bytes | undefined {
  * genesis key's file in the data directory.
  * For any other key the file goes beside the key, unless it is already in the data directory.
  */
-async function signStateOf(
+async function findSignStatePath(
   config: NodeConfig,
   keyPath: string,
   { owner, isFirst }: { readonly owner: SignStateOwner; readonly isFirst: boolean },
 ): Promise<string> {
   const beside = `${keyPath}.sign-state`;
   if (existsSync(beside)) return beside;
-  if (isFirst || (await isOf(config.signState, owner, keyPath === config.key))) return config.signState;
+  if (isFirst || (await isSignStateOwnedBy(config.signState, owner, keyPath === config.key))) return config.signState;
   return beside;
 }
 
 /** True if the sign-state belongs to this key. A file that a running node has locked belongs to its current key. */
-async function isOf(path: string, owner: SignStateOwner, isCurrent: boolean): Promise<boolean> {
+async function isSignStateOwnedBy(path: string, owner: SignStateOwner, isCurrent: boolean): Promise<boolean> {
   try {
     return (await inspectSignState(path, owner)) !== undefined;
   } catch (error) {

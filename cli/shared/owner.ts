@@ -7,21 +7,21 @@
 import { existsSync, lchownSync, lstatSync, mkdirSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { NodeConfig } from '../../daemon/config.ts';
-import { contentOf } from '../../storage/files.ts';
-import { note } from './output.ts';
+import { listFolderContent } from '../../storage/files.ts';
+import { printNotice } from './output.ts';
 
 /**
  * If this process is root, it becomes the owner of the first path that exists, for good. A container's secret does not
  * count. That user first gets the folder `out`, if it is missing, or empty and root's alone.
  */
-export function becomeOwnerOf(paths: readonly string[], out?: string): void {
+export function dropRootToOwnerOf(paths: readonly string[], out?: string): void {
   if (process.geteuid?.() !== 0) return;
   const path = paths.find((each) => existsSync(each) && (statSync(each).mode & 0o777) !== 0o440);
   if (path === undefined) return;
   const { uid, gid } = statSync(path);
   if (uid === 0) return;
 
-  if (out !== undefined && contentOf(out).length === 0) {
+  if (out !== undefined && listFolderContent(out).length === 0) {
     mkdirSync(dirname(out), { recursive: true });
     mkdirSync(out, { recursive: true, mode: 0o700 });
     // A link could lead to any folder of this host.
@@ -33,8 +33,8 @@ export function becomeOwnerOf(paths: readonly string[], out?: string): void {
   process.setgroups!([gid]);
   process.setgid!(gid);
   process.setuid!(uid);
-  note(`running as user ${uid}, who owns ${path}; that user needs access to every path of this command`);
+  printNotice(`running as user ${uid}, who owns ${path}; that user needs access to every path of this command`);
 }
 
-export const becomeUserOf = ({ key, signState, dataDir }: NodeConfig, out?: string): void =>
-  becomeOwnerOf([key, signState, dataDir], out);
+export const dropRootToNodeUser = ({ key, signState, dataDir }: NodeConfig, out?: string): void =>
+  dropRootToOwnerOf([key, signState, dataDir], out);

@@ -8,42 +8,42 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Option } from 'commander';
-import { Budget } from '../../daemon/access/budget.ts';
-import { Owner } from '../../daemon/access/turns.ts';
-import { isFault, problemReply, type Route, writeReply } from '../../daemon/http/exchange.ts';
-import { HostNames } from '../../daemon/http/host-names.ts';
+import { TimeBudget } from '../../daemon/access/budget.ts';
+import { RequestScope } from '../../daemon/access/turns.ts';
+import { isProblem, problemReply, type Route, writeReply } from '../../daemon/http/exchange.ts';
+import { OriginPolicy } from '../../daemon/http/host-names.ts';
 import { pageRoutes } from '../../daemon/http/page.ts';
-import { problem } from '../../daemon/http/problem.ts';
+import { httpProblem } from '../../daemon/http/problem.ts';
 import { matchRoute } from '../../daemon/http/router.ts';
-import { wholeNumber } from './options.ts';
+import { integerParser } from './options.ts';
 
 const HOST = '127.0.0.1';
 const CONNECTIONS_MAX = 128;
 
 export const portOption = () =>
   new Option('--port <number>', `serve the page on this port of ${HOST}`)
-    .argParser(wholeNumber(0, 65_535))
+    .argParser(integerParser(0, 65_535))
     .default(0, 'any free port');
 
 /** Serves the page and these routes until the process ends. Returns the URL. */
-export async function servePage(port: number, more: readonly Route[] = []): Promise<string> {
-  const routes = [...more, ...pageRoutes()];
-  const names = new HostNames(HOST, []);
-  const account = new Budget({ isBusy: () => false }).ofAddress(HOST, 'http');
+export async function servePage(port: number, extraRoutes: readonly Route[] = []): Promise<string> {
+  const routes = [...extraRoutes, ...pageRoutes()];
+  const hostNames = new OriginPolicy(HOST, []);
+  const account = new TimeBudget({ isBusy: () => false }).accountOfAddress(HOST, 'http');
 
-  const answer = async (request: IncomingMessage, owner: Owner) => {
+  const handleRequest = async (request: IncomingMessage, owner: RequestScope) => {
     const matched = matchRoute(routes, request.method ?? '', request.url ?? '');
     if (!('route' in matched)) return matched.problem;
     const exchange = { request, path: matched.path, query: new Map(), address: HOST, account, owner };
-    return names.refuse(request.headers) ?? (await matched.route.answer(exchange));
+    return hostNames.checkHostAndOrigin(request.headers) ?? (await matched.route.handle(exchange));
   };
 
   const server = createServer((request, response) => {
-    const owner = new Owner(request.socket);
-    response.once('close', owner.leave);
-    void answer(request, owner)
-      .catch((error) => problem('internal', String(error)))
-      .then((reply) => writeReply(response, isFault(reply) ? problemReply(reply, 'GET') : reply));
+    const owner = new RequestScope(request.socket);
+    response.once('close', owner.cancel);
+    void handleRequest(request, owner)
+      .catch((error) => httpProblem('internal', String(error)))
+      .then((reply) => writeReply(response, isProblem(reply) ? problemReply(reply, 'GET') : reply));
   });
   server.maxConnections = CONNECTIONS_MAX;
 

@@ -8,7 +8,7 @@ import { passphraseSource } from '../../daemon/config.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { usageError } from './errors.ts';
 
-export interface PassphraseQuestion {
+export interface PassphraseRequest {
   readonly file: string | undefined;
   /** Shown in the prompt. */
   readonly purpose: string;
@@ -17,18 +17,19 @@ export interface PassphraseQuestion {
 }
 
 /** Returns undefined if no passphrase was given and there is no terminal. */
-export async function findPassphrase({ file, purpose, isNew }: PassphraseQuestion): Promise<string | undefined> {
+export async function readOrPromptPassphrase({ file, purpose, isNew }: PassphraseRequest): Promise<string | undefined> {
   if (file !== undefined || process.env.SYNOD_PASSPHRASE) return readPassphrase(passphraseSource(file ?? null));
   if (!process.stdin.isTTY || !process.stderr.isTTY) return undefined;
 
-  const typed = await ask(`Passphrase for ${purpose}: `);
+  const typed = await promptHidden(`Passphrase for ${purpose}: `);
   if (typed === '') throw usageError('the passphrase is empty', 'Use --unencrypted to keep the key without one.');
-  if (isNew && (await ask('The same again: ')) !== typed) throw usageError('the two passphrases differ', 'Try again.');
+  if (isNew && (await promptHidden('The same again: ')) !== typed)
+    throw usageError('the two passphrases differ', 'Try again.');
   return typed;
 }
 
-export async function needPassphrase(question: PassphraseQuestion): Promise<string> {
-  const passphrase = await findPassphrase(question);
+export async function requirePassphrase(question: PassphraseRequest): Promise<string> {
+  const passphrase = await readOrPromptPassphrase(question);
   if (passphrase !== undefined) return passphrase;
   throw usageError(
     `${question.purpose} needs a passphrase and there is no terminal to ask for it`,
@@ -37,11 +38,14 @@ export async function needPassphrase(question: PassphraseQuestion): Promise<stri
 }
 
 /** Returns the passphrase for a new key, or null for `--unencrypted`. */
-export const newPassphrase = async (options: { readonly unencrypted?: true; readonly passphraseFile?: string }) =>
-  options.unencrypted ? null : needPassphrase({ file: options.passphraseFile, purpose: 'the new key', isNew: true });
+export const readNewKeyPassphrase = async (options: {
+  readonly unencrypted?: true;
+  readonly passphraseFile?: string;
+}) =>
+  options.unencrypted ? null : requirePassphrase({ file: options.passphraseFile, purpose: 'the new key', isNew: true });
 
 /** Reads a line from the terminal without showing it. */
-async function ask(prompt: string): Promise<string> {
+async function promptHidden(prompt: string): Promise<string> {
   // Without an output nothing is echoed. Ctrl-C and Ctrl-D end the lines.
   const lines = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
   process.stderr.write(prompt);

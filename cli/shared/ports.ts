@@ -6,8 +6,8 @@
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { type Address, bindingOf } from '../../daemon/config.ts';
-import { Complaint } from './errors.ts';
+import { type Address, toListenOptions } from '../../daemon/config.ts';
+import { CommandError } from './errors.ts';
 
 /** Below the ephemeral range, so that no outgoing connection takes a chosen port. */
 export const PORTS = [20_000, 31_900] as const;
@@ -17,7 +17,11 @@ const attemptsMax = 50;
  * Returns the first of `count` consecutive ports that are free at this moment. If SYNOD_PORTS is set, such as
  * `20000-25000`, searches only that range.
  */
-export async function freePortRange(host: string, count: number, reserved: readonly number[] = []): Promise<number> {
+export async function findFreePortRange(
+  host: string,
+  count: number,
+  reserved: readonly number[] = [],
+): Promise<number> {
   // A port is also free while its replica restarts. Networks that are made side by side need ranges of their own.
   const given = /^(\d{4,5})-(\d{4,5})$/.exec(process.env.SYNOD_PORTS ?? '');
   const [lowest, highest] = given === null ? PORTS : [Number(given[1]), Math.min(Number(given[2]), 65_535)];
@@ -25,10 +29,10 @@ export async function freePortRange(host: string, count: number, reserved: reado
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const base = lowest + Math.floor(Math.random() * (highest - lowest - count));
     const avoidsReserved = reserved.every((port) => port < base || port >= base + count);
-    if (avoidsReserved && (await areFree(host, base, count))) return base;
+    if (avoidsReserved && (await arePortsFree(host, base, count))) return base;
   }
 
-  throw new Complaint({
+  throw new CommandError({
     code: 'no-free-ports',
     sentence: `found no ${count} free ports in a row on ${host}`,
     remedy: 'Give a range with --base-port, or another --host.',
@@ -39,14 +43,15 @@ export async function freePortRange(host: string, count: number, reserved: reado
 export const portsOf = (replicas: readonly { url: string; http: string | null }[]): number[] =>
   replicas.flatMap(({ url, http }) => [url, http ?? url]).map((url) => Number(new URL(url).port));
 
-export async function areFree(host: string, base: number, count: number): Promise<boolean> {
-  for (let port = base; port < base + count; port++) if ((await listenProblem({ host, port })) !== null) return false;
+export async function arePortsFree(host: string, base: number, count: number): Promise<boolean> {
+  for (let port = base; port < base + count; port++)
+    if ((await probeListenError({ host, port })) !== null) return false;
   return true;
 }
 
 /** Returns the system's code if this process cannot listen there, or null. */
-export async function listenProblem(address: Address): Promise<string | null> {
-  const server = createServer((socket) => socket.destroy()).listen({ ...bindingOf(address), exclusive: true });
+export async function probeListenError(address: Address): Promise<string | null> {
+  const server = createServer((socket) => socket.destroy()).listen({ ...toListenOptions(address), exclusive: true });
   try {
     await once(server, 'listening');
   } catch (error) {

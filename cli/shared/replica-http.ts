@@ -9,7 +9,7 @@ import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { epochsFileLimit } from '../../client/epochs-reader.ts';
-import { ANSWER_MS_MAX, askAll, Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
+import { AdaptiveDeadline, ANSWER_MS_MAX, LATE_MESSAGE, queryAllWithRetry } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
 import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
@@ -17,13 +17,13 @@ import { EVIDENCE_FILE_BYTES_MAX, proofRecordsBytes } from '../../client/proofs/
 import { native } from '../../crypto/native.ts';
 import { TOKEN } from '../../daemon/access/tokens.ts';
 import { grants, named, status } from '../../daemon/http/schemas.ts';
-import { unknownRules } from '../../daemon/node/history-error.ts';
+import { unknownRulesError } from '../../daemon/node/history-error.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { isOwnAddress } from './addresses.ts';
 import { usageError } from './errors.ts';
-import { note } from './output.ts';
+import { printNotice } from './output.ts';
 
 /** More than the largest block or piece of evidence, without epoch proofs. */
 const RAW_BYTES_MAX = 16 << 20;
@@ -84,15 +84,15 @@ export async function fetchEpochs(
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<EpochChain | null> {
-  const [epochs = null] = await askEpochs([{ http: base }], genesis, timeoutMs, signal);
+  const [epochs = null] = await fetchEpochsFromAll([{ http: base }], genesis, timeoutMs, signal);
   return epochs;
 }
 
 /** Returns null if the file is invalid. @throws HistoryError rules-unknown */
-function epochsIn(file: Uint8Array, genesis: Genesis, proved: EpochChain): EpochChain | null {
+function verifyEpochsFile(file: Uint8Array, genesis: Genesis, proved: EpochChain): EpochChain | null {
   const epochs = decodeEpochsFile(file, genesis, proved);
   if (epochs instanceof EpochChain) return epochs;
-  if (epochs.beyond !== undefined) throw unknownRules(epochs.beyond);
+  if (epochs.beyond !== undefined) throw unknownRulesError(epochs.beyond);
   return null;
 }
 
@@ -101,7 +101,7 @@ function epochsIn(file: Uint8Array, genesis: Genesis, proved: EpochChain): Epoch
  * [NET-8] If most answers are still arriving after `timeoutMs`, asks for those again with more time.
  * The retries end when `signal` aborts.
  */
-export async function askEpochs(
+export async function fetchEpochsFromAll(
   endpoints: readonly { readonly http: string | null }[],
   genesis: Genesis,
   timeoutMs = FIRST_ANSWER_MS,
@@ -109,22 +109,27 @@ export async function askEpochs(
 ): Promise<(EpochChain | null)[]> {
   // A long file is verified while it arrives, and a retry must not repeat that work.
   const provedBy = new Map<string, EpochChain>();
-  const ask = async (base: string, deadlineMs: number) => {
+  const fetchFromReplica = async (base: string, deadlineMs: number) => {
     const proved = provedBy.get(base) ?? new EpochChain({ genesis, crypto: native });
     provedBy.set(base, proved);
 
     const url = `${base}/v1/epochs`;
     const limit = epochsFileLimit(proved);
-    if (deadlineMs > timeoutMs) note(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
-    const answer = await fetchBounded(url, requestTo(url, deadlineMs, signal), limit).catch((error: unknown) =>
+    if (deadlineMs > timeoutMs) printNotice(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
+    const answer = await fetchBounded(url, requestOptionsFor(url, deadlineMs, signal), limit).catch((error: unknown) =>
       error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null,
     );
     if (answer === null || answer === 'late') return answer;
-    return answer.status < 400 && answer.body !== null ? epochsIn(answer.body, genesis, proved) : null;
+    return answer.status < 400 && answer.body !== null ? verifyEpochsFile(answer.body, genesis, proved) : null;
   };
 
   const bases = endpoints.flatMap(({ http }) => http ?? []);
-  const answers = await askAll(bases, new Deadline(timeoutMs, ANSWER_MS_MAX), ask, (answer) => answer === 'late');
+  const answers = await queryAllWithRetry(
+    bases,
+    new AdaptiveDeadline(timeoutMs, ANSWER_MS_MAX),
+    fetchFromReplica,
+    (answer) => answer === 'late',
+  );
   return endpoints.map(({ http }) => {
     const answer = http === null ? null : answers[bases.indexOf(http)];
     return answer instanceof EpochChain ? answer : null;
@@ -132,8 +137,8 @@ export async function askEpochs(
 }
 
 /** Returns the longest epoch chain. Every proof is verified, so the source does not matter. */
-export const longestOf = (known: EpochChain, told: readonly (EpochChain | null)[]): EpochChain =>
-  told.reduce<EpochChain>((a, b) => (b !== null && b.last.epoch > a.last.epoch ? b : a), known);
+export const longestEpochChain = (known: EpochChain, fetched: readonly (EpochChain | null)[]): EpochChain =>
+  fetched.reduce<EpochChain>((a, b) => (b !== null && b.last.epoch > a.last.epoch ? b : a), known);
 
 const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
 
@@ -145,21 +150,21 @@ export async function postTransaction(
   signal?: AbortSignal,
 ): Promise<{ readonly code: string | null; readonly message: string } | null> {
   const url = `${base}/v1/transactions?wait=accepted`;
-  const request = requestTo(url, timeoutMs, signal);
+  const request = requestOptionsFor(url, timeoutMs, signal);
   const headers = { ...request.headers, 'content-type': 'application/octet-stream' };
 
   try {
     const post = { ...request, method: 'POST', headers, body: transaction } as const;
     const { status, body } = await fetchBounded(url, post, answerBytesMax);
     if (status < 400) return { code: null, message: '' };
-    const parsed = problemSchema.safeParse(body && plainJson(body));
+    const parsed = problemSchema.safeParse(body && parseSanitizedJson(body));
     return parsed.success ? parsed.data.error : { code: 'failed', message: `status ${status}` };
   } catch {
     return null; // unreachable
   }
 }
 
-function requestTo(url: string, timeoutMs: number, signal?: AbortSignal) {
+function requestOptionsFor(url: string, timeoutMs: number, signal?: AbortSignal) {
   const timeout = AbortSignal.timeout(timeoutMs);
   const tls = localApis.some((base) => url.startsWith(`${base}/`)) ? { rejectUnauthorized: false } : {};
   return {
@@ -176,7 +181,7 @@ const localApis: string[] = [];
  * Such a connection crosses no network, and the certificate usually has only the node's public name. Also, an expired
  * certificate must not fail a liveness probe.
  */
-export function trustIfOnThisHost(base: string | null): void {
+export function skipTlsCheckIfLocal(base: string | null): void {
   if (!base?.startsWith('https:') || !URL.canParse(base) || localApis.includes(base)) return;
   if (isOwnAddress(new URL(base).hostname.replace(/^\[|\]$/g, ''))) localApis.push(base);
 }
@@ -191,7 +196,7 @@ let ownTokenFor = (_url: string): string | null => null;
  * Takes the tokens from the file `tokens` in this directory, unless SYNOD_TOKEN_FILE names another file.
  * For a URL without a line there, `own` gives the token of the directory's node, or null.
  */
-export function useTokensIn(directory: string, own: typeof ownTokenFor): void {
+export function setTokenSources(directory: string, own: typeof ownTokenFor): void {
   ownTokenFor = own;
   const file = join(directory, 'tokens');
   try {
@@ -232,7 +237,7 @@ export function authorizationFor(
 }
 
 /** The refusals that no retry can change. */
-export const describeAccess: ReadonlyMap<string, string> = new Map([
+export const accessProblemTexts: ReadonlyMap<string, string> = new Map([
   ['token-missing', 'it wants a token; see `synod node token --help` for the file `tokens` and SYNOD_TOKEN_FILE'],
   ['token-unknown', 'it does not know the token in `tokens` or SYNOD_TOKEN_FILE; ask its operator for a new one'],
   ['role-missing', 'the token in `tokens` or SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
@@ -257,14 +262,14 @@ const problems: Readonly<Record<string, string>> = {
 };
 
 /** `code` comes from synod or the system, never from a remote server. */
-export function describeProblem(code: string): string {
+export function describeHttpProblem(code: string): string {
   if (isCertificateProblem(code)) return 'its certificate is refused; for a private CA, set NODE_EXTRA_CA_CERTS';
-  return problems[code] ?? describeAccess.get(code) ?? 'the connection failed';
+  return problems[code] ?? accessProblemTexts.get(code) ?? 'the connection failed';
 }
 
 /** Returns null if the answer is missing, or has more than `bytesMax` bytes. */
 export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BYTES_MAX) {
-  const request = requestTo(url, timeoutMs);
+  const request = requestOptionsFor(url, timeoutMs);
   try {
     const { status, body } = await fetchBounded(url, request, bytesMax);
     return body && { status, body };
@@ -275,9 +280,9 @@ export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BY
 
 /** Returns null if there is no answer. Tells the user if access or the certificate was refused. */
 export async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
-  const answer = await fetchAnswer(url, timeoutMs);
-  if ('problem' in answer && (describeAccess.has(answer.problem) || isCertificateProblem(answer.problem)))
-    note(`${url}: ${describeProblem(answer.problem)} [${answer.problem}]`);
+  const answer = await fetchJsonOrProblem(url, timeoutMs);
+  if ('problem' in answer && (accessProblemTexts.has(answer.problem) || isCertificateProblem(answer.problem)))
+    printNotice(`${url}: ${describeHttpProblem(answer.problem)} [${answer.problem}]`);
   return 'json' in answer ? answer.json : null;
 }
 
@@ -287,27 +292,27 @@ export const answerBytesMax = 8 << 20;
 /** `problem`: a code from Node or synod that explains the missing answer. */
 export type HttpAnswer = { readonly status: number; readonly json: unknown } | { readonly problem: string };
 
-export async function fetchAnswer(url: string, timeoutMs: number): Promise<HttpAnswer> {
-  const request = requestTo(url, timeoutMs);
+export async function fetchJsonOrProblem(url: string, timeoutMs: number): Promise<HttpAnswer> {
+  const request = requestOptionsFor(url, timeoutMs);
   try {
     const { status, body } = await fetchBounded(url, request, answerBytesMax);
     if (body === null) return { problem: 'too-large' };
-    const json = plainJson(body);
+    const json = parseSanitizedJson(body);
     const code = problemSchema.safeParse(json).data?.error.code ?? '';
-    return describeAccess.has(code) ? { problem: code } : { status, json };
+    return accessProblemTexts.has(code) ? { problem: code } : { status, json };
   } catch (error) {
-    return { problem: request.signal.aborted ? 'timeout' : problemOf(error) };
+    return { problem: request.signal.aborted ? 'timeout' : problemCodeOf(error) };
   }
 }
 
 /** Parses JSON. Control characters become `?`, because a hostile member must not write escapes to a terminal. */
-function plainJson(bytes: Uint8Array): unknown {
-  const plain = (_: string, value: unknown) =>
+function parseSanitizedJson(bytes: Uint8Array): unknown {
+  const replaceControlChars = (_: string, value: unknown) =>
     typeof value === 'string' ? value.replace(/[\p{Cc}\p{Cf}]/gu, '?') : value;
-  return JSON.parse(Buffer.from(bytes).toString(), plain);
+  return JSON.parse(Buffer.from(bytes).toString(), replaceControlChars);
 }
 
-function problemOf(error: unknown): string {
+function problemCodeOf(error: unknown): string {
   if (error instanceof SyntaxError) return 'not-json';
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   return typeof code === 'string' ? code.toLowerCase() : 'failed';

@@ -7,7 +7,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
-import { liesIn, parsePosition, positionsIn, type ReaderPosition } from '../position.ts';
+import { isPositionInBlock, parsePosition, positionFormatter, type ReaderPosition } from '../position.ts';
 import { isForApp } from '../system.ts';
 import type { FollowRequest, FollowStream } from './follow.ts';
 
@@ -35,7 +35,7 @@ export type DeliveredBlock = Pick<Block, 'header' | 'hash'> & { readonly bundles
 export function* transactionsAfter(after: ReaderPosition, block: DeliveredBlock): Generator<DeliveredTransaction> {
   const { height, time } = block.header;
   const skipped = height === after.height ? after.count : 0;
-  const positionAt = positionsIn(block);
+  const positionAt = positionFormatter(block);
 
   let count = 0;
   for (const { client, transactions } of block.bundles ?? []) {
@@ -50,7 +50,7 @@ export function* transactionsAfter(after: ReaderPosition, block: DeliveredBlock)
 }
 
 /** Yields the transactions of `Client.deliver`, from a stream of verified blocks. */
-export async function* deliver(
+export async function* deliverTransactions(
   client: { readonly epochs: EpochChain; follow(request: FollowRequest): FollowStream },
   { after, ...request }: DeliverRequest,
 ): AsyncGenerator<DeliveredTransaction, void> {
@@ -59,7 +59,8 @@ export async function* deliver(
   if (position.height > (request.to ?? position.height)) return;
 
   for await (const block of client.follow({ ...request, from: Math.max(1, position.height) })) {
-    if (block.header.height === position.height && !liesIn(position, block)) throw new ClientError('position-foreign');
+    if (block.header.height === position.height && !isPositionInBlock(position, block))
+      throw new ClientError('position-foreign');
     yield* transactionsAfter(position, block);
   }
 }

@@ -27,7 +27,7 @@ export type FollowedBlock = ProvenBlock;
 /** Faults in a stream that an honest replica never causes. */
 export type FollowRefusal = VerifyCode | 'follow-height' | 'follow-body';
 
-export interface FollowChainOptions {
+export interface StreamVerifierOptions {
   /** The known epochs. The stream adds those that it proves. */
   readonly epochs: EpochChain;
   readonly from: Height;
@@ -38,19 +38,19 @@ export interface FollowChainOptions {
   readonly trusted?: TrustedHead | undefined;
 }
 
-export class FollowChain {
-  readonly #options: FollowChainOptions;
+export class StreamVerifier {
+  readonly #options: StreamVerifierOptions;
   readonly #epochs: EpochChain;
   /**
    * The last proven block, or the block right before the first.
    * If the hash is null, the chain starts at the first certificate.
    */
   #head: Omit<TrustedHead, 'hash'> & { readonly hash: TrustedHead['hash'] | null };
-  #began = false;
+  #hasProvedBlock = false;
   /** Null until the first block has come from the present replica. */
   #verifier: ChainVerifier | null = null;
 
-  constructor(options: FollowChainOptions) {
+  constructor(options: StreamVerifierOptions) {
     this.#options = options;
     const { epochs, from, trusted } = options;
     this.#epochs = epochs;
@@ -59,12 +59,12 @@ export class FollowChain {
   }
 
   /** The next height to be proved. */
-  get next(): Height {
+  get nextHeight(): Height {
     return asHeight(this.#head.height + 1);
   }
   /** True once a block was proved. */
-  get began(): boolean {
-    return this.#began;
+  get hasProvedBlock(): boolean {
+    return this.#hasProvedBlock;
   }
   /**
    * [EPO-28] True if the replica has sent certified blocks without the proof that they lead to the end of their epoch.
@@ -73,12 +73,12 @@ export class FollowChain {
     return this.#verifier?.lacksInclusionProof === true;
   }
   /** [EPO-30] True if the last proven block is not in the chain that ended its epoch. */
-  get forked(): boolean {
+  get isForked(): boolean {
     const { epoch, height, hash } = this.#head;
-    return epoch !== undefined && hash !== null && this.#epochs.rulesOut({ epoch, height, hash });
+    return epoch !== undefined && hash !== null && this.#epochs.rulesOutBlock({ epoch, height, hash });
   }
   /** Blocks that wait for a certificate, those above `to` not counted. */
-  get unproved(): number {
+  get unprovedCount(): number {
     return Math.min(this.#verifier?.pending ?? 0, Math.max(0, this.#options.to - this.#head.height));
   }
 
@@ -89,12 +89,12 @@ export class FollowChain {
 
   /** Moves the start up to where the replica's history begins, unless a block was proved already. */
   skipTo(height: Height): void {
-    if (!this.began && height > this.next) this.#head = { height: asHeight(height - 1), hash: null };
+    if (!this.hasProvedBlock && height > this.nextHeight) this.#head = { height: asHeight(height - 1), hash: null };
     this.restart();
   }
 
   /** Returns the blocks up to `to` that this block proves, in order; often none. */
-  take(block: wire.StreamedBlock): readonly FollowedBlock[] | { readonly refused: FollowRefusal } {
+  verifyBlock(block: wire.StreamedBlock): readonly FollowedBlock[] | { readonly refused: FollowRefusal } {
     const { to, headersOnly } = this.#options;
     const verifier = this.#verifier ?? this.#newVerifier(block);
     if ('refused' in verifier) return verifier;
@@ -109,31 +109,31 @@ export class FollowChain {
     const last = proven.at(-1);
     if (last === undefined) return [];
 
-    if (this.#contradicts(proven[0]?.header.parent)) return { refused: 'history-fork' };
+    if (this.#contradictsTrustedBlock(proven[0]?.header.parent)) return { refused: 'history-fork' };
     if (verifier.head !== null) this.#head = verifier.head;
-    this.#began = true;
+    this.#hasProvedBlock = true;
     return last.header.height <= to ? proven : proven.filter(({ header }) => header.height <= to);
   }
 
   /** True if the first block does not continue the caller's last block. Only a proof of that block shows a fork. */
-  #contradicts(parent: Uint8Array | undefined): boolean {
+  #contradictsTrustedBlock(parent: Uint8Array | undefined): boolean {
     const { trusted } = this.#options;
-    return !this.#began && trusted !== undefined && parent !== undefined && !equalBytes(parent, trusted.hash);
+    return !this.#hasProvedBlock && trusted !== undefined && parent !== undefined && !equalBytes(parent, trusted.hash);
   }
 
   #newVerifier({ headerBytes }: wire.StreamedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
     const { hash, ...head } = this.#head;
     // Without a previous block the verifier accepts any first height, so check for the requested one.
     const header = decodeHeader(headerBytes);
-    const isLoose = hash === null || this.#contradicts(header?.parent);
-    if (isLoose && header?.height !== this.next) return { refused: 'follow-height' };
+    const isUnanchored = hash === null || this.#contradictsTrustedBlock(header?.parent);
+    if (isUnanchored && header?.height !== this.nextHeight) return { refused: 'follow-height' };
 
     const epoch = header !== undefined && this.#epochs.at(header.epoch) !== undefined ? header.epoch : asEpoch(0);
     return new ChainVerifier({
       ...this.#epochs.signersOf(epoch)!, // checked above
       parameters: this.#epochs.at(epoch)!.parameters,
       epochs: this.#epochs,
-      trusted: isLoose ? null : { ...head, hash },
+      trusted: isUnanchored ? null : { ...head, hash },
       pendingMax: LINKS_MAX,
     });
   }

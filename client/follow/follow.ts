@@ -31,10 +31,10 @@ import type { FollowBlocks, FollowEnd, GatewayMessage } from '../../protocol/wir
 import { ClientError } from '../errors.ts';
 import { backoffMs } from '../net/backoff.ts';
 import type { ChainView } from '../net/chain-view.ts';
-import { Deadline } from '../net/deadline.ts';
+import { AdaptiveDeadline } from '../net/deadline.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
-import { FollowChain, type FollowedBlock } from './follow-chain.ts';
+import { type FollowedBlock, StreamVerifier } from './follow-chain.ts';
 
 export interface FollowRequest {
   /**
@@ -55,7 +55,7 @@ export interface FollowRequest {
   readonly onStatus?: (status: 'live' | 'outage') => void;
 }
 
-export interface FollowWorld {
+export interface FollowContext {
   readonly epochs: EpochChain;
   readonly settings: Settings;
   readonly chain: ChainView;
@@ -64,15 +64,15 @@ export interface FollowWorld {
   /** Connections to nodes that are not members, which can also serve streams. */
   readonly sources: readonly ReplicaConnection[];
   /** Reports a block of an epoch that the client does not know, or has not entered yet. */
-  readonly outdated: (connection: ReplicaConnection | null) => void;
+  readonly onNewerEpoch: (connection: ReplicaConnection | null) => void;
   /** Creates a separate connection to the same replica. */
-  readonly dial: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
-  /** `overheard` passes on a message that is not for the stream. `certified` reports a verified certificate. */
-  readonly overheard: (connection: ReplicaConnection, message: GatewayMessage) => void;
-  readonly certified: () => void;
+  readonly createConnection: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
+  /** `onOtherMessage` passes on a message that is not for the stream. `onCertificate` reports a verified certificate. */
+  readonly onOtherMessage: (connection: ReplicaConnection, message: GatewayMessage) => void;
+  readonly onCertificate: () => void;
   /** Reports that this node's blocks have missed their deadline, and the next deadline in ms. */
-  readonly late: (connection: ReplicaConnection, nextDeadlineMs: number) => void;
-  readonly ended: (stream: FollowStream) => void;
+  readonly onDeadlineMissed: (connection: ReplicaConnection, nextDeadlineMs: number) => void;
+  readonly onStreamEnded: (stream: FollowStream) => void;
 }
 
 /** How often one replica may move its oldest block upwards before the stream has begun. */
@@ -105,26 +105,28 @@ function firstHeight(from: NonNullable<FollowRequest['from']>, head: Height): nu
  * ```
  */
 export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefined> {
-  readonly #world: FollowWorld;
-  readonly #oldest: boolean;
+  readonly #context: FollowContext;
+  readonly #startsAtOldest: boolean;
   readonly #to: Height;
   readonly #headersOnly: boolean;
-  readonly #chain: FollowChain;
+  readonly #verifier: StreamVerifier;
   /** Proved blocks that the consumer has not taken. Together with the unused credit, at most followBlocksMax. */
   readonly #buffer: FollowedBlock[] = [];
-  readonly #waiting: { readonly resolve: (result: Result) => void; readonly reject: (error: ClientError) => void }[] =
-    [];
+  readonly #waitingConsumers: {
+    readonly resolve: (result: Result) => void;
+    readonly reject: (error: ClientError) => void;
+  }[] = [];
   #source: ReplicaConnection | null = null;
   /** The client's own connection to the same replica as #source. */
   #sourceConnection: ReplicaConnection | null = null;
   /** True if the follow request was sent on the source's current connection. */
-  #asked = false;
+  #hasRequested = false;
   /** Blocks granted to the source that it has not sent. */
   #credit = 0;
   /** Replicas that failed since the last block; tried again when no other is left. */
-  readonly #avoided = new Set<ReplicaId>();
+  readonly #failedNodes = new Set<ReplicaId>();
   /** Replicas that have pruned the next height, each with its lowest remaining height. */
-  readonly #pruned = new Map<ReplicaId, Height>();
+  readonly #prunedNodes = new Map<ReplicaId, Height>();
   /** Nodes that have refused this client's key since the last block, each with the time of its first refusal. */
   readonly #refusals = new Map<string, number>();
   #prunedAnswers = 0;
@@ -136,7 +138,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #prunedRounds = 0;
   #behindSince: number | null = null;
   /** [NET-8] The time for a dial, and for the next certificate. */
-  readonly #deadline: Deadline;
+  readonly #deadline: AdaptiveDeadline;
   /** The period that the deadline will count as a turn. A stream at the head has no real turns: it keeps its source. */
   #period = { beganAt: performance.now(), longestWaitMs: 0 };
   /** How long the consumer has waited for this source, since the stream was last at the head. */
@@ -152,25 +154,25 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   /** @internal Only `Client.follow` creates a stream. */
   constructor(
-    world: FollowWorld,
+    context: FollowContext,
     { after, from = after === undefined ? 0 : after.height + 1, to, headersOnly, onStatus }: FollowRequest,
   ) {
     this.#onStatus = onStatus;
-    this.#world = world;
-    this.#deadline = new Deadline(world.settings.withholdMs);
+    this.#context = context;
+    this.#deadline = new AdaptiveDeadline(context.settings.withholdMs);
 
-    const first = firstHeight(from, world.chain.height);
+    const first = firstHeight(from, context.chain.height);
     const last = to ?? Number.MAX_SAFE_INTEGER;
     if (!Number.isSafeInteger(first) || first < 1) throw new ClientError('option-invalid', { option: 'from' });
     if (after !== undefined && (after.height !== first - 1 || after.hash?.length !== 32))
       throw new ClientError('option-invalid', { option: 'after' });
     if (!Number.isSafeInteger(last) || last < first) throw new ClientError('option-invalid', { option: 'to' });
 
-    this.#oldest = from === 'oldest' && after === undefined;
+    this.#startsAtOldest = from === 'oldest' && after === undefined;
     this.#to = asHeight(last);
     this.#headersOnly = headersOnly ?? false;
-    this.#chain = new FollowChain({
-      epochs: world.epochs,
+    this.#verifier = new StreamVerifier({
+      epochs: context.epochs,
       from: asHeight(first),
       to: this.#to,
       headersOnly: this.#headersOnly,
@@ -193,7 +195,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   next(): Promise<Result> {
     const block = this.#buffer.shift();
     if (block !== undefined) {
-      this.#grant();
+      this.#maybeGrantCredit();
       return Promise.resolve({ done: false, value: block });
     }
 
@@ -204,13 +206,13 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return Promise.reject(error);
     }
 
-    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    return new Promise((resolve, reject) => this.#waitingConsumers.push({ resolve, reject }));
   }
 
   /** Ends the stream. A `break` out of `for await` calls this. */
   return(): Promise<Result> {
     this.#buffer.length = 0;
-    this.#finish('done');
+    this.#endStream('done');
     return Promise.resolve({ done: true, value: undefined });
   }
 
@@ -219,7 +221,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    * @internal
    */
   fail(error: ClientError): void {
-    this.#finish(error);
+    this.#endStream(error);
   }
 
   /**
@@ -227,15 +229,16 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    * verified.
    * @internal
    */
-  enter(): void {
-    this.#avoided.clear();
-    this.#pruned.clear();
+  enterEpoch(): void {
+    this.#failedNodes.clear();
+    this.#prunedNodes.clear();
     this.#prunedRounds = 0;
 
     const member = this.#sourceConnection?.member ?? null;
     const isGone =
-      this.#sourceConnection?.state === 'closed' || (member !== null && this.#source?.enter(member) === false);
-    if (isGone) this.#leave('not-a-member', 'keep');
+      this.#sourceConnection?.state === 'closed' ||
+      (member !== null && this.#source?.tryUpdateMember(member) === false);
+    if (isGone) this.#dropSource('not-a-member', 'keep');
   }
 
   /**
@@ -246,16 +249,16 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   tick(now: number): void {
     if (this.#end !== null) return;
 
-    const { chain, settings } = this.#world;
-    if (chain.height < this.#chain.next) this.#waitedMs = 0;
-    else if (this.#asked && this.#waiting.length > 0) this.#waitedMs += now - this.#tickedAt;
+    const { chain, settings } = this.#context;
+    if (chain.height < this.#verifier.nextHeight) this.#waitedMs = 0;
+    else if (this.#hasRequested && this.#waitingConsumers.length > 0) this.#waitedMs += now - this.#tickedAt;
     this.#tickedAt = now;
 
-    this.#noteStatus();
-    if (this.#chain.forked) return this.#finish(this.#forked());
+    this.#updateStatus();
+    if (this.#verifier.isForked) return this.#endStream(this.#forkError());
 
     if (this.#source === null) {
-      if (now >= this.#nextAttemptAt) this.#choose(now);
+      if (now >= this.#nextAttemptAt) this.#chooseSource(now);
       return;
     }
 
@@ -269,54 +272,58 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     const hasFailed = source.lastCode !== null;
     const dialMsMax = hasFailed ? settings.withholdMs : this.#deadline.ms;
     if (source.state !== 'open' && now - this.#dialledAt > dialMsMax) {
-      if (!hasFailed) this.#noteMiss();
-      this.#leave('unreachable', 'keep');
+      if (!hasFailed) this.#recordMissedDeadline();
+      this.#dropSource('unreachable', 'keep');
       return;
     }
 
     // The source has credit and the next block is certified, but the source does not send it.
-    const behind = this.#asked && this.#credit > 0 && chain.height >= this.#chain.next && this.#chain.next <= this.#to;
+    const behind =
+      this.#hasRequested &&
+      this.#credit > 0 &&
+      chain.height >= this.#verifier.nextHeight &&
+      this.#verifier.nextHeight <= this.#to;
     if (!behind) this.#behindSince = null;
     else if (this.#behindSince === null) this.#behindSince = now;
-    else if (now - this.#behindSince > this.#deadline.ms) this.#leaveLate('withholding', 'distrust');
+    else if (now - this.#behindSince > this.#deadline.ms) this.#dropLateSource('withholding', 'distrust');
   }
 
   /** Doubles the deadline, and begins a new period. */
-  #noteMiss(): void {
-    const { connections, sources } = this.#world;
-    this.#deadline.noteMiss(connections.length + sources.length);
+  #recordMissedDeadline(): void {
+    const { connections, sources } = this.#context;
+    this.#deadline.recordMiss(connections.length + sources.length);
     this.#period = { beganAt: performance.now(), longestWaitMs: 0 };
   }
 
   /** Ends the wait for a certificate. After the length of a turn, tells the deadline the longest of these waits. */
-  #endWait(): void {
+  #recordCertificateWait(): void {
     const now = performance.now();
     const period = this.#period;
     period.longestWaitMs = Math.max(period.longestWaitMs, now - (this.#behindSince ?? now));
     this.#behindSince = null;
     if (now - period.beganAt <= TURN_FACTOR * this.#deadline.ms) return;
 
-    this.#deadline.noteTurn(period.longestWaitMs);
+    this.#deadline.recordSuccess(period.longestWaitMs);
     this.#period = { beganAt: now, longestWaitMs: 0 };
   }
 
   /** Leaves a source whose blocks have not come in time. The next source gets more time. */
-  #leaveLate(code: string, judgement: 'keep' | 'distrust'): void {
+  #dropLateSource(code: string, judgement: 'keep' | 'distrust'): void {
     const connection = this.#sourceConnection;
-    this.#noteMiss();
-    this.#leave(code, judgement);
-    if (connection !== null) this.#world.late(connection, this.#deadline.ms);
+    this.#recordMissedDeadline();
+    this.#dropSource(code, judgement);
+    if (connection !== null) this.#context.onDeadlineMissed(connection, this.#deadline.ms);
   }
 
   /** Handles the end of the source's connection. Silence is a missed deadline if blocks were due. */
-  #sourceDisconnected(code: string): void {
-    if (code === 'silent' && this.#behindSince !== null) this.#leaveLate(code, 'keep');
-    else this.#leave(code, 'keep');
+  #onSourceDisconnected(code: string): void {
+    if (code === 'silent' && this.#behindSince !== null) this.#dropLateSource(code, 'keep');
+    else this.#dropSource(code, 'keep');
   }
 
   /** An open connection has a signed head from a moment ago, because a silent one is closed. */
-  #noteStatus(): void {
-    const { connections, chain } = this.#world;
+  #updateStatus(): void {
+    const { connections, chain } = this.#context;
     const status = connections.filter(({ open }) => open).length >= chain.quorums.quorum ? 'live' : 'outage';
     // The listener runs in a microtask, so that it cannot end the stream in the middle of a tick.
     if (status !== this.#status) queueMicrotask(() => this.#onStatus?.(status));
@@ -324,83 +331,84 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   }
 
   /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then their turn, then their history. */
-  #choose(now: number): void {
-    const { connections, sources } = this.#world;
+  #chooseSource(now: number): void {
+    const { connections, sources } = this.#context;
     const ready = [...connections, ...sources].filter((connection) => connection.open);
-    const fresh = ready.filter((connection) => !this.#avoided.has(connection.id));
-    if (fresh.length === 0) return this.#onAllNodesTried(ready, now);
+    const untried = ready.filter((connection) => !this.#failedNodes.has(connection.id));
+    if (untried.length === 0) return this.#onAllNodesTried(ready, now);
 
-    const rank = (connection: ReplicaConnection) =>
-      this.#oldest ? (connection.claim?.lowest ?? 0) : -(connection.claim?.height ?? 0);
-    const turn = (each: ReplicaConnection) =>
-      this.#offersNext(each) ? (this.#leftAt.get(each) ?? 0) : Number.MAX_VALUE;
+    const historyRank = (connection: ReplicaConnection) =>
+      this.#startsAtOldest ? (connection.claim?.lowest ?? 0) : -(connection.claim?.height ?? 0);
+    const rotationRank = (each: ReplicaConnection) =>
+      this.#offersNextBlock(each) ? (this.#leftAt.get(each) ?? 0) : Number.MAX_VALUE;
     // Backups first: the primary has enough to do.
-    const primary = this.#world.chain.primary;
-    fresh.sort(
+    const primary = this.#context.chain.primary;
+    untried.sort(
       (a, b) =>
         Number(b.trusted) - Number(a.trusted) ||
-        turn(a) - turn(b) ||
-        rank(a) - rank(b) ||
+        rotationRank(a) - rotationRank(b) ||
+        historyRank(a) - historyRank(b) ||
         Number(a.id === primary) - Number(b.id === primary),
     );
-    const connection = fresh[0];
+    const connection = untried[0];
     if (connection === undefined) return;
 
-    if (this.#oldest && connection.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, connection.claim.lowest)));
+    if (this.#startsAtOldest && connection.claim !== null)
+      this.#verifier.skipTo(asHeight(Math.max(1, connection.claim.lowest)));
     this.#sourceConnection = connection;
     this.#dialledAt = now;
     this.#waitedMs = 0;
     this.#behindSince = null;
     this.#prunedAnswers = 0;
 
-    this.#source = this.#world.dial(connection, {
-      opened: () => this.#ask(),
-      ended: (_, code) => this.#sourceDisconnected(code),
-      refused: (_, code) => this.#leave(code, 'keep'),
-      suspected: (_, code) => this.#leave(code, 'suspect'),
-      message: (_, message) => this.#message(message),
-      outdated: () => this.#world.outdated(connection),
+    this.#source = this.#context.createConnection(connection, {
+      onOpened: () => this.#maybeRequestBlocks(),
+      onEnded: (_, code) => this.#onSourceDisconnected(code),
+      onRefused: (_, code) => this.#dropSource(code, 'keep'),
+      onSuspected: (_, code) => this.#dropSource(code, 'suspect'),
+      onMessage: (_, message) => this.#onMessage(message),
+      onNewerEpoch: () => this.#context.onNewerEpoch(connection),
     });
     this.#source.start();
   }
 
   /** Schedules the next round of attempts, or ends the stream if enough nodes refuse it or have pruned its block. */
   #onAllNodesTried(ready: readonly ReplicaConnection[], now: number): void {
-    const { connections, chain, settings } = this.#world;
-    this.#avoided.clear();
+    const { connections, chain, settings } = this.#context;
+    this.#failedNodes.clear();
     const limits = { firstMs: settings.reconnectMs, maxMs: settings.reconnectMsMax };
     this.#nextAttemptAt = now + backoffMs(limits, this.#notReadyAnswers);
 
-    if (this.#isRefused(now))
-      return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
+    if (this.#isReadRefused(now))
+      return this.#endStream(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
 
     // Give up if f+1 replicas have pruned the block, and all others have failed twice.
-    if (this.#pruned.size < (connections.length === 0 ? 1 : chain.quorums.oneHonest)) return;
+    if (this.#prunedNodes.size < (connections.length === 0 ? 1 : chain.quorums.oneHonest)) return;
     this.#prunedRounds += 1;
-    if (this.#prunedRounds < 2 && !ready.every(({ id }) => this.#pruned.has(id))) return;
+    if (this.#prunedRounds < 2 && !ready.every(({ id }) => this.#prunedNodes.has(id))) return;
 
-    const lowest = Math.min(...this.#pruned.values());
-    this.#finish(new ClientError('pruned', { height: this.#chain.next, lowest }));
+    const lowest = Math.min(...this.#prunedNodes.values());
+    this.#endStream(new ClientError('pruned', { height: this.#verifier.nextHeight, lowest }));
   }
 
   /**
    * True if the stream has begun, and this node claims to have its next block. A distrusted node counts too: on a thin
    * link all honest nodes may have been late, and a slow liar would then keep the stream.
    */
-  #offersNext({ open, claim }: ReplicaConnection): boolean {
-    const { began, next } = this.#chain;
-    return began && open && claim !== null && claim.lowest <= next && next <= claim.height;
+  #offersNextBlock({ open, claim }: ReplicaConnection): boolean {
+    const { hasProvedBlock, nextHeight } = this.#verifier;
+    return hasProvedBlock && open && claim !== null && claim.lowest <= nextHeight && nextHeight <= claim.height;
   }
 
   get #isTurnOver(): boolean {
-    const { connections, sources } = this.#world;
+    const { connections, sources } = this.#context;
     if (this.#waitedMs <= TURN_FACTOR * this.#deadline.ms) return false;
-    return [...connections, ...sources].some((each) => each !== this.#sourceConnection && this.#offersNext(each));
+    return [...connections, ...sources].some((each) => each !== this.#sourceConnection && this.#offersNextBlock(each));
   }
 
   /** True if f+1 replicas refuse this key, and the other nodes have had time to connect. */
-  #isRefused(now: number): boolean {
-    const { connections, sources, chain, settings } = this.#world;
+  #isReadRefused(now: number): boolean {
+    const { connections, sources, chain, settings } = this.#context;
     const refuses = ({ name }: ReplicaConnection) => this.#refusals.has(name);
     if (connections.length > 0 && connections.filter(refuses).length < chain.quorums.oneHonest) return false;
     return (
@@ -412,18 +420,18 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    * Closes the connection to the source, and chooses another. `judgement` says how the client treats that node from now
    * on.
    */
-  #leave(code: string, judgement: 'keep' | 'distrust' | 'suspect'): void {
+  #dropSource(code: string, judgement: 'keep' | 'distrust' | 'suspect'): void {
     const connection = this.#sourceConnection;
     const source = this.#source;
     if (source === null || connection === null) return;
 
     this.#source = null;
     this.#sourceConnection = null;
-    this.#asked = false;
+    this.#hasRequested = false;
     this.#credit = 0;
-    this.#chain.restart();
+    this.#verifier.restart();
 
-    this.#avoided.add(connection.id);
+    this.#failedNodes.add(connection.id);
     this.#leftAt.set(connection, performance.now());
     if (NOT_READY_CODES.includes(code)) this.#notReadyAnswers += 1;
     if (code !== 'read-refused') this.#refusals.delete(connection.name);
@@ -432,94 +440,100 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
     // [VER-8] Every source would send the same proof.
     if (code === 'rules-unknown') return this.fail(new ClientError(code));
-    if (judgement === 'suspect') connection.suspect(code);
-    if (judgement === 'distrust') connection.distrust(code);
-    if (this.#end === null) this.#choose(performance.now());
+    if (judgement === 'suspect') connection.disconnectAsFaulty(code);
+    if (judgement === 'distrust') connection.deprioritize(code);
+    if (this.#end === null) this.#chooseSource(performance.now());
   }
 
   #isOfUnknownEpoch({ headerBytes }: FollowBlocks['blocks'][number]): boolean {
     const header = decodeHeader(headerBytes);
-    return header !== undefined && header.epoch > this.#world.epochs.last.epoch;
+    return header !== undefined && header.epoch > this.#context.epochs.last.epoch;
   }
 
   /** Returns how many more blocks the source may be allowed to send. */
-  #room(): number {
-    const { settings, chain } = this.#world;
+  #grantableCredit(): number {
+    const { settings, chain } = this.#context;
     // At least twice the window of the current epoch.
     return (
       Math.max(settings.followBlocksMax, 2 * chain.parameters.window) -
       this.#buffer.length -
       this.#credit -
-      this.#chain.unproved
+      this.#verifier.unprovedCount
     );
   }
 
-  #ask(): void {
-    const room = this.#room();
+  #maybeRequestBlocks(): void {
+    const room = this.#grantableCredit();
     if (this.#source?.state !== 'open' || room < 1) return;
-    this.#asked = true;
+    this.#hasRequested = true;
     this.#credit = room;
     const to = asHeight(this.#to === Number.MAX_SAFE_INTEGER ? 0 : this.#to);
-    this.#source.send({ kind: 'follow', from: this.#chain.next, to, headersOnly: this.#headersOnly, credit: room });
+    this.#source.send({
+      kind: 'follow',
+      from: this.#verifier.nextHeight,
+      to,
+      headersOnly: this.#headersOnly,
+      credit: room,
+    });
   }
 
   /** Grants credit after the consumer took a block: half a buffer at once, since every grant is a signed message. */
-  #grant(): void {
+  #maybeGrantCredit(): void {
     if (this.#source?.state !== 'open' || this.#end !== null) return;
-    if (!this.#asked) {
-      this.#ask();
+    if (!this.#hasRequested) {
+      this.#maybeRequestBlocks();
       return;
     }
 
     // Many blocks may wait for one certificate. Then no consumer can make room, and only more blocks help.
     const isStarved = this.#credit === 0 && this.#buffer.length === 0;
-    if (!isStarved && this.#room() < this.#world.settings.followBlocksMax / 2) return;
+    if (!isStarved && this.#grantableCredit() < this.#context.settings.followBlocksMax / 2) return;
 
-    const blocks = Math.max(1, this.#room());
+    const blocks = Math.max(1, this.#grantableCredit());
     this.#credit += blocks;
     this.#source.send({ kind: 'credit', blocks });
   }
 
-  #message(message: GatewayMessage): void {
+  #onMessage(message: GatewayMessage): void {
     const connection = this.#sourceConnection;
     if (connection === null || this.#end !== null) return;
     if (message.kind === 'follow-end') {
-      this.#sourceEnded(connection, message);
+      this.#onFollowEnd(connection, message);
       return;
     }
     if (message.kind !== 'follow-blocks') {
-      this.#world.overheard(connection, message);
+      this.#context.onOtherMessage(connection, message);
       return;
     }
 
-    if (!this.#asked) return;
-    const firstUnproved = this.#chain.next;
+    if (!this.#hasRequested) return;
+    const firstUnproved = this.#verifier.nextHeight;
     for (const block of message.blocks) {
-      const taken = this.#chain.take(block);
-      if ('refused' in taken) {
-        if (taken.refused === 'certificate-epoch' && this.#isOfUnknownEpoch(block)) {
-          this.#world.outdated(connection);
-          this.#leave('epoch-unknown', 'keep');
+      const provedBlocks = this.#verifier.verifyBlock(block);
+      if ('refused' in provedBlocks) {
+        if (provedBlocks.refused === 'certificate-epoch' && this.#isOfUnknownEpoch(block)) {
+          this.#context.onNewerEpoch(connection);
+          this.#dropSource('epoch-unknown', 'keep');
           return;
         }
-        if (taken.refused === 'history-fork') return this.#finish(this.#forked());
-        if (taken.refused === 'inclusion-unproven') return this.#leaveUnproved();
-        this.#leave(taken.refused, 'suspect');
+        if (provedBlocks.refused === 'history-fork') return this.#endStream(this.#forkError());
+        if (provedBlocks.refused === 'inclusion-unproven') return this.#dropSourceWithoutProof();
+        this.#dropSource(provedBlocks.refused, 'suspect');
         return;
       }
 
-      if (taken.length > 0) {
+      if (provedBlocks.length > 0) {
         const certificate = block.certificate;
-        if (certificate !== null) this.#world.chain.certified(certificate);
-        this.#avoided.clear();
-        this.#pruned.clear();
+        if (certificate !== null) this.#context.chain.recordCertificate(certificate);
+        this.#failedNodes.clear();
+        this.#prunedNodes.clear();
         this.#prunedRounds = 0;
         this.#refusals.clear();
         this.#notReadyAnswers = 0;
-        this.#endWait();
+        this.#recordCertificateWait();
       }
 
-      this.#deliver(taken);
+      this.#deliverBlocks(provedBlocks);
       if (this.#end !== null) return;
     }
 
@@ -527,66 +541,71 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     const wanted = Math.min(message.blocks.length, this.#credit);
     this.#credit -= wanted;
     const hasExceededCredit = this.#credit === 0 && wanted < message.blocks.length;
-    if (hasExceededCredit && this.#chain.next + this.#chain.unproved <= this.#to) {
-      this.#leave('follow-credit', 'suspect');
+    if (hasExceededCredit && this.#verifier.nextHeight + this.#verifier.unprovedCount <= this.#to) {
+      this.#dropSource('follow-credit', 'suspect');
       return;
     }
-    this.#world.certified();
+    this.#context.onCertificate();
 
     // A turn ends at a certificate, so that no certified run is fetched twice.
-    const hasProved = this.#chain.next > firstUnproved;
-    if (hasProved && this.#isTurnOver) this.#leave('slow', 'keep');
-    else this.#grant();
+    const hasProved = this.#verifier.nextHeight > firstUnproved;
+    if (hasProved && this.#isTurnOver) this.#dropSource('slow', 'keep');
+    else this.#maybeGrantCredit();
   }
 
   /**
    * [EPO-28] Leaves the replica without suspicion.
    * It may not have seen the end of the epoch yet, and then cannot have the proof.
    */
-  #leaveUnproved(): void {
-    this.#leave('inclusion-unproven', 'keep');
+  #dropSourceWithoutProof(): void {
+    this.#dropSource('inclusion-unproven', 'keep');
   }
 
-  #forked(): ClientError {
-    return new ClientError('history-fork', { height: this.#chain.next - 1 });
+  #forkError(): ClientError {
+    return new ClientError('history-fork', { height: this.#verifier.nextHeight - 1 });
   }
 
-  #deliver(blocks: readonly FollowedBlock[]): void {
+  #deliverBlocks(blocks: readonly FollowedBlock[]): void {
     for (const block of blocks) {
-      const consumer = this.#waiting.shift();
+      const consumer = this.#waitingConsumers.shift();
       if (consumer === undefined) this.#buffer.push(block);
       else consumer.resolve({ done: false, value: block });
     }
-    if (this.#chain.next > this.#to) this.#finish('done');
+    if (this.#verifier.nextHeight > this.#to) this.#endStream('done');
   }
 
-  #sourceEnded(connection: ReplicaConnection, { code, lowest }: FollowEnd): void {
-    if (!this.#asked) return;
+  #onFollowEnd(connection: ReplicaConnection, { code, lowest }: FollowEnd): void {
+    if (!this.#hasRequested) return;
     switch (code) {
       case 'reached':
-        if (this.#chain.lacksInclusionProof) return this.#leaveUnproved();
+        if (this.#verifier.lacksInclusionProof) return this.#dropSourceWithoutProof();
         // If that were true, the stream would have ended with its last block.
-        this.#leave('follow-reached', 'suspect');
+        this.#dropSource('follow-reached', 'suspect');
         return;
       case 'draining':
-        this.#leave(code, 'keep');
+        this.#dropSource(code, 'keep');
         return;
       case 'pruned':
-        if (lowest <= this.#chain.next) {
-          this.#leave('follow-pruned', 'suspect');
+        if (lowest <= this.#verifier.nextHeight) {
+          this.#dropSource('follow-pruned', 'suspect');
           return;
         }
 
         this.#prunedAnswers += 1;
-        if (this.#oldest && !this.#chain.began && this.#prunedAnswers <= prunedAnswersMax && !this.#isOffered(lowest)) {
-          this.#chain.skipTo(lowest);
+        if (
+          this.#startsAtOldest &&
+          !this.#verifier.hasProvedBlock &&
+          this.#prunedAnswers <= prunedAnswersMax &&
+          !this.#isEarlierBlockOffered(lowest)
+        ) {
+          this.#verifier.skipTo(lowest);
           this.#credit = 0;
-          this.#ask();
+          this.#maybeRequestBlocks();
           return;
         }
 
-        this.#pruned.set(connection.id, lowest);
-        this.#leave(code, 'keep');
+        this.#prunedNodes.set(connection.id, lowest);
+        this.#dropSource(code, 'keep');
         return;
     }
   }
@@ -595,15 +614,15 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    * True if a node that was not tried yet offers a block below this height.
    * One node's claim must not make the stream skip that block.
    */
-  #isOffered(below: Height): boolean {
-    const { connections, sources } = this.#world;
+  #isEarlierBlockOffered(below: Height): boolean {
+    const { connections, sources } = this.#context;
     const others = [...connections, ...sources].filter(
-      (connection) => connection !== this.#sourceConnection && !this.#avoided.has(connection.id),
+      (connection) => connection !== this.#sourceConnection && !this.#failedNodes.has(connection.id),
     );
     return others.some(({ open, claim }) => open && claim !== null && claim.lowest < below);
   }
 
-  #finish(end: ClientError | 'done'): void {
+  #endStream(end: ClientError | 'done'): void {
     if (this.#end !== null) return;
     this.#end = end;
 
@@ -611,10 +630,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#source = null;
     source?.close();
 
-    for (const { resolve, reject } of this.#waiting.splice(0)) {
+    for (const { resolve, reject } of this.#waitingConsumers.splice(0)) {
       if (end === 'done') resolve({ done: true, value: undefined });
       else reject(end);
     }
-    this.#world.ended(this);
+    this.#context.onStreamEnded(this);
   }
 }

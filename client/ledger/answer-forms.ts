@@ -23,22 +23,22 @@ export type CertifiedAnswer = z.output<typeof certifiedAnswerSchema>;
 /** A certified answer with consecutive outcomes, without its question and its epoch proofs. */
 export const pageAnswerSchema = certifiedAnswerSchema.omit({ kind: true, path: true, data: true, epochs: true });
 
-const formOf = <Kind extends string>(kind: Kind, path: z.ZodType<string>) =>
+const answerSchemaOf = <Kind extends string>(kind: Kind, path: z.ZodType<string>) =>
   certifiedAnswerSchema.extend({ kind: z.literal(kind), path }).strict();
 
 export const answerForms = {
-  value: formOf('value', z.literal('state')),
-  list: formOf('list', z.literal(OWN_PATHS.list)).extend({
+  value: answerSchemaOf('value', z.literal('state')),
+  list: answerSchemaOf('list', z.literal(OWN_PATHS.list)).extend({
     entries: z
       .array(z.array(z.unknown()).length(2))
       .optional()
       .describe('What `value` holds: pairs of a key and its value.'),
     next: z.string().nullish().describe('Null if the list ends here. Otherwise ask again, with this key as `after`.'),
   }),
-  outcomes: formOf('outcomes', z.enum([OWN_PATHS.outcome, OWN_PATHS.outcomes])).extend({
+  outcomes: answerSchemaOf('outcomes', z.enum([OWN_PATHS.outcome, OWN_PATHS.outcomes])).extend({
     outcomes: z.array(z.unknown()).optional().describe('What `value` holds: docs/reference/ledger.md, "Outcomes".'),
   }),
-  fate: formOf('fate', z.literal(OWN_PATHS.fate)).extend({
+  fate: answerSchemaOf('fate', z.literal(OWN_PATHS.fate)).extend({
     fate: z
       .strictObject({
         status: z.enum(['applied', 'refused', 'conflict', 'never']),
@@ -46,15 +46,15 @@ export const answerForms = {
       })
       .describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".'),
   }),
-  account: formOf('account', z.literal('account')),
-  state: formOf('state', z.string()),
+  account: answerSchemaOf('account', z.literal('account')),
+  state: answerSchemaOf('state', z.string()),
 };
 export const savedAnswerSchema = z.union(Object.values(answerForms));
 
 /** The fields of a proof of the kind `state` that claims nothing but the application hash. */
 export const NO_CLAIM = { path: '', data: '', value: null, proof: null } as const;
 
-/** A question alone does not name a transaction, so `fateIn` sets the kind `fate`. */
+/** A question alone does not name a transaction, so `extractProvenFate` sets the kind `fate`. */
 const KINDS = new Map<string, CertifiedAnswer['kind']>([
   ['state', 'value'],
   ['account', 'account'],

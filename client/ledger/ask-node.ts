@@ -22,16 +22,16 @@ import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { addEpochsFile, epochsFileLimit } from '../epochs-reader.ts';
 import { ClientError } from '../errors.ts';
-import { Conversation, type ConversationRequest } from '../net/conversation.ts';
+import { QueryConnection, type QueryConnectionOptions } from '../net/conversation.ts';
 import { DOWNLOAD_MS_MAX } from '../net/deadline.ts';
-import { learnEpochs, learnProofs } from '../net/epochs.ts';
+import { addNewEpochProofs, learnEpochs } from '../net/epochs.ts';
 import { fetchBounded, UnfinishedAnswer } from '../net/fetch-bounded.ts';
 import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
-import { refuseEpochs } from './certified-state.ts';
+import { throwIfEpochsRefused } from './certified-state.ts';
 import { type FreshAnswer, freshAnswerSchema } from './freshness.ts';
 import type { Refusal } from './refusal.ts';
-import { bytesOf, hexSchema, parseAs } from './state-statement.ts';
+import { hexSchema, hexToBytes, tryParseJsonAs } from './state-statement.ts';
 
 export interface NodeAddress {
   /** A node's HTTP API, or the `ws://` or `wss://` address of a member. */
@@ -86,8 +86,8 @@ const ANSWER_BYTES_MAX = 64 << 20;
 const TOO_LARGE = '';
 const refusalSchema = z.object({ refused: z.string() });
 const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
-const isSocket = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
-const plain = (text: string): string => text.slice(0, 200).replace(/[^ -~]/g, '');
+const isWebSocketAddress = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
+const sanitizeText = (text: string): string => text.slice(0, 200).replace(/[^ -~]/g, '');
 
 /** @throws ClientError `option-invalid` unless the URL is that of an HTTP API or of a member, and `ca` is PEM. */
 export function checkAddress({ url, ca }: NodeAddress): void {
@@ -102,37 +102,49 @@ export function checkAddress({ url, ca }: NodeAddress): void {
  * Returns the answer or the application's refusal, and adds the node's epochs to `epochs`.
  * @throws NodeUnavailable, ClientError
  */
-export async function askNode(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
+export async function fetchCertifiedAnswer(
+  node: NodeAddress,
+  question: Question,
+  epochs: EpochChain,
+  signal: AbortSignal,
+) {
   const { path, data, height, challenge, seen } = question;
   const held = seen === undefined ? '' : `&seen=${seen}`;
   const wanted = challenge ? `challenge=${toHex(challenge)}` : 'consistency=stale';
   checkAddress(node);
 
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
-  const askHttp = () => callHttp(node, `${route}&${wanted}${held}&epoch=${epochs.last.epoch}`, signal);
-  let text = isSocket(node) ? await askMember(node, question, epochs, signal) : await askHttp();
-  if (text === TOO_LARGE && !isSocket(node)) {
+  const queryOverHttp = () => callHttp(node, `${route}&${wanted}${held}&epoch=${epochs.last.epoch}`, signal);
+  let text = isWebSocketAddress(node)
+    ? await queryOverWebSocket(node, question, epochs, signal)
+    : await queryOverHttp();
+  if (text === TOO_LARGE && !isWebSocketAddress(node)) {
     await fetchEpochsFile(node, epochs, signal);
-    text = await askHttp();
+    text = await queryOverHttp();
   }
 
   if (typeof text !== 'string') return { refused: text.code === 'app-refused' ? text.message : text.code };
-  const answer: FreshAnswer | Refusal | null = parseAs(z.union([freshAnswerSchema, refusalSchema]), text);
+  const answer: FreshAnswer | Refusal | null = tryParseJsonAs(z.union([freshAnswerSchema, refusalSchema]), text);
   if (answer === null) throw new ClientError('state-uncertified', { because: 'malformed' });
-  if ('refused' in answer) return { refused: plain(answer.refused) };
+  if ('refused' in answer) return { refused: sanitizeText(answer.refused) };
 
-  addProofs(epochs, answer.epochs.map(bytesOf));
+  addEpochProofsOrThrow(epochs, answer.epochs.map(hexToBytes));
   const signed = [...answer.statements, ...(answer.fresh?.confirmations ?? [])];
-  if (isSocket(node) && signed.some(({ epoch }) => epoch > epochs.last.epoch)) await askEpochs(node, epochs, signal);
+  if (isWebSocketAddress(node) && signed.some(({ epoch }) => epoch > epochs.last.epoch))
+    await fetchEpochProofs(node, epochs, signal);
   return answer;
 }
 
 /** Adds the epochs that this node can prove. @throws NodeUnavailable, ClientError */
-export async function askEpochs(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
-  if (isSocket(node)) return refuseEpochs((await learnEpochs(talkTo(node, epochs, signal))).code);
+export async function fetchEpochProofs(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
+  if (isWebSocketAddress(node))
+    return throwIfEpochsRefused((await learnEpochs(queryOptionsFor(node, epochs, signal))).code);
   const text = await callHttp(node, '/v1/statements/latest', signal);
   if (text === TOO_LARGE) return await fetchEpochsFile(node, epochs, signal);
-  addProofs(epochs, parseAs(z.object({ epochs: z.array(hexSchema) }), String(text))?.epochs.map(bytesOf) ?? []);
+  addEpochProofsOrThrow(
+    epochs,
+    tryParseJsonAs(z.object({ epochs: z.array(hexSchema) }), String(text))?.epochs.map(hexToBytes) ?? [],
+  );
 }
 
 /**
@@ -148,12 +160,12 @@ async function fetchEpochsFile({ url, ca }: NodeAddress, epochs: EpochChain, sig
   if (status >= 500) throw new NodeUnavailable(`status ${status}`);
 
   const result = status === 200 && body !== null ? addEpochsFile(epochs, body) : epochs;
-  if ('refused' in result) refuseEpochs(result.refused);
+  if ('refused' in result) throwIfEpochsRefused(result.refused);
 }
 
 /** @throws ClientError if a proof is invalid, or leads to an epoch that this client cannot follow */
-export const addProofs = (epochs: EpochChain, proofs: readonly Bytes[]): void =>
-  refuseEpochs(learnProofs(epochs, proofs)?.code ?? null);
+export const addEpochProofsOrThrow = (epochs: EpochChain, proofs: readonly Bytes[]): void =>
+  throwIfEpochsRefused(addNewEpochProofs(epochs, proofs)?.code ?? null);
 
 /**
  * Returns the body of a success, or the node's objection to this particular request.
@@ -175,10 +187,10 @@ export async function callHttp(
 
   const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch(async (error) => {
     if (error instanceof UnfinishedAnswer) throw new SlowAnswer();
-    const because = plain(signal.aborted ? 'no answer in time' : error.message || error.code);
+    const because = sanitizeText(signal.aborted ? 'no answer in time' : error.message || error.code);
     if (OTHER_SERVER.test(`${error.code} ${because}`)) throw new ClientError('not-a-node', { url, because });
     // A browser's `fetch` rejects with a TypeError, whatever the cause.
-    if (error instanceof TypeError && (await askGenesis({ url }, signal))?.includes('"origin-refused"'))
+    if (error instanceof TypeError && (await fetchGenesisText({ url }, signal))?.includes('"origin-refused"'))
       throw new ClientError('origin-refused');
     throw new NodeUnavailable(because, 'node-unreachable');
   });
@@ -188,23 +200,23 @@ export async function callHttp(
   const text = new TextDecoder().decode(answer.body ?? undefined);
   if (status < 400) return text;
 
-  const problem = parseAs(problemSchema, text)?.error;
-  const isPassing = status === 408 || status === 429 || status >= 500;
+  const problem = tryParseJsonAs(problemSchema, text)?.error;
+  const isTransient = status === 408 || status === 429 || status >= 500;
   // A balancer answers like this if it has no node.
-  if (problem === undefined && isPassing) throw new NodeUnavailable(`status ${status}`, 'node-unreachable');
+  if (problem === undefined && isTransient) throw new NodeUnavailable(`status ${status}`, 'node-unreachable');
   if (problem === undefined || problem.code === 'not-found') throw new ClientError('not-a-node', { url, status });
 
   const setup = SETUP_PROBLEMS.find((code) => code === problem.code);
   if (setup !== undefined) throw new ClientError(setup, { url });
 
-  const code = plain(problem.code);
-  const message = plain(problem.message);
-  if (isPassing) throw new NodeUnavailable(`${code}: ${message}`, code === 'no-quorum' ? code : undefined);
+  const code = sanitizeText(problem.code);
+  const message = sanitizeText(problem.message);
+  if (isTransient) throw new NodeUnavailable(`${code}: ${message}`, code === 'no-quorum' ? code : undefined);
   return { code, message };
 }
 
 /** Returns the text at the node's route for its genesis document, whatever the status. Null if nothing answers. */
-async function askGenesis({ url, ca }: NodeAddress, signal: AbortSignal): Promise<string | null> {
+async function fetchGenesisText({ url, ca }: NodeAddress, signal: AbortSignal): Promise<string | null> {
   const route = `${url.replace(/\/$/, '')}/v1/genesis`;
   const answer = await fetchBounded(route, { signal, ca }, ANSWER_BYTES_MAX).catch(() => null);
   if (!answer?.body || answer.status >= 500 || answer.status === 429) return null;
@@ -212,9 +224,14 @@ async function askGenesis({ url, ca }: NodeAddress, signal: AbortSignal): Promis
 }
 
 /** Throws `genesis-mismatch` or `not-a-node` if that explains a failure at this node. Otherwise throws `error`. */
-export async function blame(error: unknown, node: NodeAddress, chainId: Bytes, signal: AbortSignal): Promise<never> {
-  const text = isSocket(node) ? null : await askGenesis(node, signal);
-  if (text === null || parseAs(problemSchema, text) !== null) throw error;
+export async function throwRootCause(
+  error: unknown,
+  node: NodeAddress,
+  chainId: Bytes,
+  signal: AbortSignal,
+): Promise<never> {
+  const text = isWebSocketAddress(node) ? null : await fetchGenesisText(node, signal);
+  if (text === null || tryParseJsonAs(problemSchema, text) !== null) throw error;
 
   const theirs = parseGenesis(native, new TextEncoder().encode(text), text);
   if ('refused' in theirs && theirs.refused === 'genesis-invalid')
@@ -224,7 +241,7 @@ export async function blame(error: unknown, node: NodeAddress, chainId: Bytes, s
 }
 
 /** The caller's signal is the deadline. A shorter timeout of the conversation would cut off every slow answer. */
-function talkTo({ url, key }: NodeAddress, epochs: EpochChain, signal: AbortSignal): ConversationRequest {
+function queryOptionsFor({ url, key }: NodeAddress, epochs: EpochChain, signal: AbortSignal): QueryConnectionOptions {
   const { chainId, members } = epochs.last;
   const signer = key && clientSigner(key instanceof SecretKey ? key : SecretKey.fromSeed(key), chainId);
   const expected = members.find(({ address }) => address === url)?.publicKey;
@@ -241,26 +258,28 @@ function talkTo({ url, key }: NodeAddress, epochs: EpochChain, signal: AbortSign
 }
 
 /** Returns the text of a member's answer, over its WebSocket address. */
-async function askMember(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
+async function queryOverWebSocket(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
   const { data, challenge = null } = question;
   const path = new TextEncoder().encode(question.path);
   const query = { kind: 'query-proof', path, data, height: asHeight(question.height), challenge } as const;
 
-  const talk = new Conversation(talkTo(node, epochs, signal));
+  const connection = new QueryConnection(queryOptionsFor(node, epochs, signal));
   // A member waits for a height, and has no answer if that height does not come.
   const held =
     question.seen === undefined
       ? undefined
-      : await talk.ask({ ...query, height: asHeight(Math.max(query.height, question.seen + 1)) }, 'app-here');
-  const answer = held === null || held?.message.found ? held : await talk.ask(query, 'app-here');
-  talk.end();
+      : await connection.ask({ ...query, height: asHeight(Math.max(query.height, question.seen + 1)) }, 'app-here');
+  const answer = held === null || held?.message.found ? held : await connection.ask(query, 'app-here');
+  connection.end();
 
   if (answer?.message.found) return new TextDecoder().decode(answer.message.found);
   if (answer !== null) throw new NodeUnavailable('app-unavailable');
 
   // A socket shows no half answer, so the handshake is the sign that the node was reached.
-  if (signal.aborted && talk.build !== null) throw new SlowAnswer();
+  if (signal.aborted && connection.build !== null) throw new SlowAnswer();
   if (signal.aborted) throw new NodeUnavailable('timeout', 'node-unreachable');
-  const code = talk.code === 'read-refused' ? talk.code : setupFaultOf(talk.code);
-  throw code ? new ClientError(code, { url: node.url }) : new NodeUnavailable(plain(talk.code), 'node-unreachable');
+  const code = connection.code === 'read-refused' ? connection.code : setupFaultOf(connection.code);
+  throw code
+    ? new ClientError(code, { url: node.url })
+    : new NodeUnavailable(sanitizeText(connection.code), 'node-unreachable');
 }

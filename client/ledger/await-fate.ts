@@ -7,7 +7,7 @@
 import { ClientError } from '../errors.ts';
 import { backoffMs } from '../net/backoff.ts';
 import { type NodeAddress, NodeUnavailable } from './ask-node.ts';
-import type { Fate, ReadTransaction } from './fate.ts';
+import type { Fate, ParsedTransaction } from './fate.ts';
 import type { NodeList } from './node-list.ts';
 
 /** A node that has no outcome after this time may be cut off, so the next request may do better. */
@@ -25,11 +25,11 @@ export interface FateSource {
    */
   readonly submit?: ((node: NodeAddress, ms: number) => Promise<Fate | number>) | undefined;
   /** Returns the fate that a certified state at this height or a later one shows. */
-  ask(node: NodeAddress, height: number, ms: number): Promise<Fate>;
+  queryFate(node: NodeAddress, height: number, ms: number): Promise<Fate>;
 }
 
 /** [FATE-7] Returns the proved fate, or else the most that is known when the wait ends. Never throws. */
-export async function awaitFate(sent: ReadTransaction, { nodes, submit, ask }: FateSource): Promise<Fate> {
+export async function awaitFate(sent: ParsedTransaction, { nodes, submit, queryFate }: FateSource): Promise<Fate> {
   const deadline = performance.now() + nodes.timeoutMs;
   const attemptMsLeft = () => Math.min(nodes.attemptMs, Math.max(0, Math.ceil(deadline - performance.now())));
   const futileRounds = new Map(nodes.all.map((node) => [node, 0]));
@@ -48,13 +48,15 @@ export async function awaitFate(sent: ReadTransaction, { nodes, submit, ask }: F
     // A node that claims to have ordered the transaction is asked for the proof. Otherwise the next node is asked.
     const claimedHeight = reply ?? 0;
     const claimsOrdered = claimedHeight > 0;
-    if (submit && !claimsOrdered) nodes.leave(node);
-    const fate = await ask(claimsOrdered ? node : nodes.current, claimedHeight, attemptMsLeft()).catch(recordFailure);
+    if (submit && !claimsOrdered) nodes.failOverFrom(node);
+    const fate = await queryFate(claimsOrdered ? node : nodes.current, claimedHeight, attemptMsLeft()).catch(
+      recordFailure,
+    );
     if (fate !== undefined && 'proof' in fate) return fate;
     if (fate?.status === 'unknown' && !submit) return fate;
 
     // The round has proved nothing. It counts against the node, unless the node was only unavailable or early.
-    nodes.leave(node);
+    nodes.failOverFrom(node);
     const isPruned = fate?.status === 'pruned';
     if (isPruned) prunedFate = fate;
     if (isPruned || failures.some(isRefusalOrLie)) futileRounds.set(node, futileRounds.get(node)! + 1);
@@ -84,6 +86,6 @@ function pickRootCause(failures: readonly Error[]): Error | undefined {
   return failures.find((failure) => failure instanceof ClientError && failure.action === 'fix-config') ?? failures[0];
 }
 
-function unknownFate({ transaction, bytes, id, expires }: ReadTransaction, error: Error | undefined): Fate {
+function unknownFate({ transaction, bytes, id, expires }: ParsedTransaction, error: Error | undefined): Fate {
   return { status: 'unknown', transaction, bytes, id, until: expires, ...(error && { error }) };
 }

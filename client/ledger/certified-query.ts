@@ -5,12 +5,19 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { type CertifiedAnswer, questionFields } from './answer-forms.ts';
-import { askEpochs, askNode, blame, type NodeAddress, NodeUnavailable, type Question } from './ask-node.ts';
-import { type CertifiedState, chainOf, type KnownHistory, stateIn } from './certified-state.ts';
-import { challengeFor, type FreshAnswer, isFresh, type ReadOptions } from './freshness.ts';
+import {
+  fetchCertifiedAnswer,
+  fetchEpochProofs,
+  type NodeAddress,
+  NodeUnavailable,
+  type Question,
+  throwRootCause,
+} from './ask-node.ts';
+import { type CertifiedState, chainOf, type KnownHistory, verifyCertifiedState } from './certified-state.ts';
+import { type FreshAnswer, newReadChallenge, type ReadOptions, verifyFreshness } from './freshness.ts';
 import { type LedgerOutcome, OWN_PATHS } from './outcome-log.ts';
-import { hashOfTransaction, soleOutcomeIn } from './proven-outcome.ts';
-import { isProved, keyQuestion } from './proven-value.ts';
+import { extractSoleOutcome, hashOfTransaction } from './proven-outcome.ts';
+import { encodeKeyQuery, isValueProved } from './proven-value.ts';
 import type { Refusal } from './refusal.ts';
 
 /** After one node has answered, the others get this long to prove a later epoch. */
@@ -31,22 +38,22 @@ export interface CertifiedQuery extends KnownHistory, ReadOptions {
 }
 
 /** Returns one node's answer, verified and as a file; or the refusal that the node claims. */
-export const askCertified: typeof askAndVerify = (node, question, chain, signal, ...rest) =>
-  askAndVerify(node, question, chain, signal, ...rest).catch((error) =>
-    error.action === 'distrust' ? blame(error, node, chain.last.chainId, signal) : Promise.reject(error),
+export const fetchVerifiedAnswer: typeof fetchAndVerify = (node, question, chain, signal, ...rest) =>
+  fetchAndVerify(node, question, chain, signal, ...rest).catch((error) =>
+    error.action === 'distrust' ? throwRootCause(error, node, chain.last.chainId, signal) : Promise.reject(error),
   );
 
-async function askAndVerify(
+async function fetchAndVerify(
   node: NodeAddress,
   question: Question,
   chain: EpochChain,
   signal: AbortSignal,
-  epochsKnown?: () => Promise<unknown>,
+  waitForEpochs?: () => Promise<unknown>,
 ): Promise<{ readonly state: CertifiedState; readonly file: CertifiedAnswer } | Refusal> {
-  const found = await askNode(node, question, chain, signal);
-  if ('refused' in found) return found;
-  await epochsKnown?.();
-  return verifyAnswer(found, question, chain);
+  const reply = await fetchCertifiedAnswer(node, question, chain, signal);
+  if ('refused' in reply) return reply;
+  await waitForEpochs?.();
+  return verifyAnswer(reply, question, chain);
 }
 
 /** Returns a node's answer, verified and as a file. `chain` must have the answer's epochs. */
@@ -57,15 +64,16 @@ export function verifyAnswer({ fresh, ...answer }: FreshAnswer, question: Questi
 
   // A file says nothing about freshness, because a later verifier has not chosen the challenge.
   const file = { ...answer, ...questionFields(question), epochs: chain.proofs.map(toHex) };
-  const state = stateIn(answer, chain);
-  if (!question.challenge || isFresh(chain.last, question.challenge, state.height, fresh)) return { state, file };
+  const state = verifyCertifiedState(answer, chain);
+  if (!question.challenge || verifyFreshness(chain.last, question.challenge, state.height, fresh))
+    return { state, file };
 
   if (fresh?.confirmations.some(({ epoch }) => epoch < chain.last.epoch))
     throw new NodeUnavailable('the epoch of its confirmations has ended');
   throw new ClientError('state-not-fresh', { height: state.height });
 }
 
-export const endsQuery = (error: unknown): boolean =>
+export const isFatalEpochError = (error: unknown): boolean =>
   error instanceof ClientError && (error.code === 'epoch-fork' || error.code === 'rules-unknown');
 
 /**
@@ -93,44 +101,44 @@ export const endsQuery = (error: unknown): boolean =>
 export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   const { genesis, path, data = new Uint8Array(), height = 0, check, timeoutMs = ANSWER_MS } = request;
   const nodes = request.urls.map((node) => (typeof node === 'string' ? { url: node } : node));
-  const challenge = challengeFor(request.consistency);
+  const challenge = newReadChallenge(request.consistency);
   const chain = chainOf(genesis, request);
 
-  const ending = new AbortController();
+  const cancellation = new AbortController();
   let fatal: unknown;
   // The quorum of an ended epoch must not hide the current members.
-  const learnt = Promise.all(
+  const epochFetches = Promise.all(
     (nodes.length > 1 ? nodes : []).map((node) =>
-      askEpochs(node, chain, ending.signal).catch((error) => {
-        if (endsQuery(error)) fatal = error;
+      fetchEpochProofs(node, chain, cancellation.signal).catch((error) => {
+        if (isFatalEpochError(error)) fatal = error;
       }),
     ),
   );
-  const epochsKnown = () => Promise.race([learnt, new Promise((resolve) => setTimeout(resolve, GRACE_MS))]);
+  const waitForEpochs = () => Promise.race([epochFetches, new Promise((resolve) => setTimeout(resolve, GRACE_MS))]);
 
   const failures: ClientError[] = [];
   for (const node of nodes) {
     try {
-      const found = await askCertified(
+      const reply = await fetchVerifiedAnswer(
         node,
         { path, data, height, challenge },
         chain,
         AbortSignal.timeout(timeoutMs),
-        epochsKnown,
+        waitForEpochs,
       );
       if (fatal !== undefined) break;
-      if ('refused' in found) throw new ClientError('query-refused', { because: found.refused });
-      if ((await check?.(found.state)) === false) throw new ClientError('value-unproven');
+      if ('refused' in reply) throw new ClientError('query-refused', { because: reply.refused });
+      if ((await check?.(reply.state)) === false) throw new ClientError('value-unproven');
 
-      ending.abort();
-      return JSON.stringify(found.file);
+      cancellation.abort();
+      return JSON.stringify(reply.file);
     } catch (error) {
-      if (endsQuery(error)) fatal = error;
+      if (isFatalEpochError(error)) fatal = error;
       failures.push(error instanceof ClientError ? error : new ClientError('value-unproven', { because: `${error}` }));
     }
     if (fatal !== undefined) break;
   }
-  ending.abort();
+  cancellation.abort();
 
   // One node that may answer later makes a retry worthwhile, whatever the others have said.
   const { code } = failures.find(({ action }) => action === 'retry') ?? failures[0] ?? { code: 'option-invalid' };
@@ -165,8 +173,8 @@ export function fetchValueProof({ key, ...request }: ValueRequest): Promise<stri
   return certifiedQuery({
     ...request,
     path: 'state',
-    data: keyQuestion(key),
-    check: (state) => isProved(state, key),
+    data: encodeKeyQuery(key),
+    check: (state) => isValueProved(state, key),
   });
 }
 
@@ -187,7 +195,7 @@ export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequ
   const data = hashOfTransaction(transaction);
   let outcomes: readonly LedgerOutcome[] = [];
   const check = (state: CertifiedState) => {
-    ({ outcomes } = soleOutcomeIn(state, data));
+    ({ outcomes } = extractSoleOutcome(state, data));
   };
 
   const text = await certifiedQuery({ ...request, consistency: 'stale', path: OWN_PATHS.outcome, data, check }).catch(

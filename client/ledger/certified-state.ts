@@ -27,12 +27,12 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asHash } from '../../protocol/base/types.ts';
-import { statementsLast } from '../../protocol/verify/in-force.ts';
+import { areStatementsStillValid } from '../../protocol/verify/in-force.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
-import { addInOrder, readGenesis } from '../genesis.ts';
+import { addEpochProofsInOrder, readGenesis } from '../genesis.ts';
 import { type CertifiedAnswer, savedAnswerSchema } from './answer-forms.ts';
-import { bytesOf, confirming, parseAs } from './state-statement.ts';
+import { filterValidStatements, hexToBytes, tryParseJsonAs } from './state-statement.ts';
 
 export interface CertifiedState {
   readonly height: number;
@@ -62,7 +62,7 @@ export interface KnownHistory {
 export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: KnownHistory): EpochChain {
   const genesis = readGenesis(native, document);
   const chain = new EpochChain({ genesis: { ...genesis, recoveries: recoveries.map(asHash) }, crypto: native });
-  refuseEpochs(addInOrder(chain, epochs));
+  throwIfEpochsRefused(addEpochProofsInOrder(chain, epochs));
   return chain;
 }
 
@@ -78,30 +78,34 @@ export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: Known
  *   followed.
  */
 export function verifyState(text: string, genesis: Bytes, known: KnownHistory = {}): CertifiedState {
-  return verifySaved(savedAnswerSchema, text, genesis, known).state;
+  return verifySavedAnswer(savedAnswerSchema, text, genesis, known).state;
 }
 
 /** Returns a file of this form, and the state that it certifies. The caller checks the fields of the file's kind. */
-export function verifySaved<File extends CertifiedAnswer>(
+export function verifySavedAnswer<File extends CertifiedAnswer>(
   form: z.ZodType<File>,
   text: string,
   genesis: Bytes,
   known: KnownHistory,
 ) {
   const chain = chainOf(genesis, known);
-  const file = parseAs(form, text);
+  const file = tryParseJsonAs(form, text);
   if (file === null)
     throw new ClientError('state-uncertified', { because: 'a field is unknown, missing or malformed' });
 
-  refuseEpochs(addInOrder(chain, file.epochs.map(bytesOf)));
-  return { file, state: stateIn(file, chain, chain.documents[file.statements[0]?.epoch ?? 0]) };
+  throwIfEpochsRefused(addEpochProofsInOrder(chain, file.epochs.map(hexToBytes)));
+  return { file, state: verifyCertifiedState(file, chain, chain.documents[file.statements[0]?.epoch ?? 0]) };
 }
 
 /** By epoch: the last statements that were checked, and their true signers. All outcomes of a block share them. */
 const lastChecked = new WeakMap<object, { readonly claim: string; readonly keys: Bytes[] }>();
 
 /** [PRF-3] Returns the state if a quorum of `signedIn` has signed it, and those signatures still count. */
-export function stateIn(answer: CertifiedAnswer, chain: EpochChain, signedIn = chain.last): CertifiedState {
+export function verifyCertifiedState(
+  answer: CertifiedAnswer,
+  chain: EpochChain,
+  signedIn = chain.last,
+): CertifiedState {
   const { epoch } = signedIn;
   const signers = verifySigners(answer, signedIn);
 
@@ -112,9 +116,9 @@ export function stateIn(answer: CertifiedAnswer, chain: EpochChain, signedIn = c
   const hasFalseStatement = signers.length < answer.statements.length;
   if (hasFalseStatement) throw new ClientError('state-uncertified', { because: 'a statement is false' });
 
-  if (!statementsLast(chain, epoch, answer.height, signers))
+  if (!areStatementsStillValid(chain, epoch, answer.height, signers))
     throw new ClientError('proof-outdated', { epoch, latest: chain.last.epoch });
-  return { ...factsIn(answer, chain), epoch };
+  return { ...readStateUnchecked(answer, chain), epoch };
 }
 
 /** Returns the keys of this epoch's members that have validly signed the answer's state. Caches the last result. */
@@ -124,21 +128,24 @@ function verifySigners(answer: CertifiedAnswer, signedIn: EpochChain['last']): B
   const cached = lastChecked.get(signedIn);
   if (cached?.claim === claim) return cached.keys;
 
-  const keys = confirming(native, signedIn, answer, statements).map(({ key }) => bytesOf(key));
+  const keys = filterValidStatements(native, signedIn, answer, statements).map(({ key }) => hexToBytes(key));
   lastChecked.set(signedIn, { claim, keys });
   return keys;
 }
 
 /** Returns what an answer says, without a check of its statements. Only for the node that has collected them. */
-export function factsIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
+export function readStateUnchecked(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
   const { epoch } = chain.last;
   const { height, time, blockHash, hash, value, proof } = answer;
-  const unverified = { value: value === null ? null : bytesOf(value), proof: proof === null ? null : bytesOf(proof) };
+  const unverified = {
+    value: value === null ? null : hexToBytes(value),
+    proof: proof === null ? null : hexToBytes(proof),
+  };
   return {
     height,
     time,
-    blockHash: bytesOf(blockHash),
-    hash: bytesOf(hash),
+    blockHash: hexToBytes(blockHash),
+    hash: hexToBytes(hash),
     epoch,
     trust: chain.trustUpTo(epoch),
     unverified,
@@ -146,7 +153,7 @@ export function factsIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedSt
 }
 
 /** Throws the error for the code with which an epoch proof was refused. Does nothing for null. */
-export function refuseEpochs(code: string | null): void {
+export function throwIfEpochsRefused(code: string | null): void {
   if (code === 'epoch-fork' || code === 'rules-unknown' || code === 'recovery-unknown') throw new ClientError(code);
   if (code !== null) throw new ClientError('state-uncertified', { because: code });
 }

@@ -23,7 +23,7 @@ import { equalBytes, fromHex } from '../../crypto/bytes.ts';
 import { ClientError } from '../errors.ts';
 import { type CertifiedQuery, certifiedQuery } from './certified-query.ts';
 import type { CertifiedState } from './certified-state.ts';
-import { accountIn } from './proven-account.ts';
+import { extractProvenAccount } from './proven-account.ts';
 
 export { type ProvenAccount, verifyAccountProof } from './proven-account.ts';
 
@@ -46,6 +46,6 @@ export async function fetchAccountProof({ address, slots = [], ...request }: Acc
   const data = fromHex((address.replace(/^0x/, '') + words.join('')).toLowerCase());
   if (data?.length !== 20 + 32 * slots.length) throw new ClientError('option-invalid', { option: 'address or slots' });
   const check = async (state: CertifiedState) =>
-    equalBytes(state.unverified.value ?? new Uint8Array(), data) && (await accountIn(state));
+    equalBytes(state.unverified.value ?? new Uint8Array(), data) && (await extractProvenAccount(state));
   return certifiedQuery({ ...request, path: 'account', data, check });
 }

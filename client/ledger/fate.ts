@@ -33,11 +33,11 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { ClientError } from '../errors.ts';
-import { findUse, type IdBucket, idName, settles, unusedSince } from './id-bucket.ts';
+import { findIdUse, hashSignerAndId, type IdBucket, isIdKeptAt, unusedSince } from './id-bucket.ts';
 import type { ProvedAt, ProvenOutcome } from './outcome-log.ts';
 import { bodyHashOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
 
-interface OfTransaction {
+interface TransactionIdentity {
   /** The SHA-256 of the transaction, in hex. */
   readonly transaction: string;
   /** The signed transaction. Submitting these bytes again is always safe. */
@@ -45,7 +45,7 @@ interface OfTransaction {
   readonly id: string;
 }
 
-interface Proved extends OfTransaction {
+interface Proved extends TransactionIdentity {
   /** A file for `synod verify` and {@link verifyFateProof}. */
   readonly proof: string;
 }
@@ -78,7 +78,7 @@ export interface NeverFate extends Proved {
 }
 
 /** The transaction may have been applied, or may still be. Ask again, or repeat its `id` and `firstAttemptAt`. */
-export interface UnknownFate extends OfTransaction {
+export interface UnknownFate extends TransactionIdentity {
   readonly status: 'unknown';
   /** The expiry, in milliseconds since 1970. After this time, an honest node with a quorum proves another fate. */
   readonly until: number;
@@ -87,7 +87,7 @@ export interface UnknownFate extends OfTransaction {
 }
 
 /** The transaction may have been applied, but the node says that it has dropped the outcome or the id. */
-export interface PrunedFate extends OfTransaction {
+export interface PrunedFate extends TransactionIdentity {
   readonly status: 'pruned';
 }
 
@@ -97,42 +97,42 @@ export type ProvenFate = ExecutedFate | ConflictFate | NeverFate;
 export type Fate = ProvenFate | UnknownFate | PrunedFate;
 
 /** A transaction, with what its reader has found in it. */
-export type ReadTransaction = OfTransaction & Signed;
+export type ParsedTransaction = TransactionIdentity & Signed;
 
 /** @throws ClientError `transaction-invalid` if the reader refuses the bytes */
-export function readTransaction(bytes: Bytes, chainId: Bytes, read: TransactionReader = readSigned): ReadTransaction {
+export function readTransaction(bytes: Bytes, chainId: Bytes, read: TransactionReader = readSigned): ParsedTransaction {
   const signed = bytes instanceof Uint8Array ? read(bytes, chainId) : { refused: 'give the signed bytes' };
   if ('refused' in signed) throw new ClientError('transaction-invalid', { because: signed.refused });
   return { ...signed, bytes, transaction: toHex(native.sha256(bytes)) };
 }
 
 /** Returns the data of the query `synod/fate`. */
-export const fateQuestion = (sent: ReadTransaction): Bytes =>
-  new TextEncoder().encode(`${sent.expires} ${idName(sent)} ${sent.transaction}`);
+export const fateQuestion = (sent: ParsedTransaction): Bytes =>
+  new TextEncoder().encode(`${sent.expires} ${hashSignerAndId(sent)} ${sent.transaction}`);
 
 /** Returns data for `synod/fate` that gets an id's bucket: no use settles the expiry 0, and no hash is all zeros. */
-export const bucketQuestion = (name: string): Bytes => new TextEncoder().encode(`0 ${name} ${'0'.repeat(64)}`);
+export const encodeBucketQuery = (name: string): Bytes => new TextEncoder().encode(`0 ${name} ${'0'.repeat(64)}`);
 
 /**
- * [FATE-4] Returns the fate that an outcome, or the bucket of the id, gives. `prove` makes the file of a proved fate.
+ * [FATE-4] Returns the fate that an outcome, or the bucket of the id, gives. `makeProofFile` makes the file of a proved fate.
  * @throws ClientError `outcome-unproven` if the outcome does not settle the transaction
  */
-export function fateOf(
-  sent: ReadTransaction,
+export function deriveFate(
+  sent: ParsedTransaction,
   evidence: ProvenOutcome | IdBucket,
   provedAt: ProvedAt,
-  prove: (shown: object) => string,
+  makeProofFile: (shown: object) => string,
 ): Fate {
   const { transaction, bytes, id, expires } = sent;
   const own = { transaction, bytes, id };
-  const withProof = (status: string) => ({ ...own, provedAt, proof: prove({ status, bytes: toHex(bytes) }) });
+  const withProof = (status: string) => ({ ...own, provedAt, proof: makeProofFile({ status, bytes: toHex(bytes) }) });
 
   const isBucket = 'records' in evidence;
   if (isBucket) {
-    const name = idName(sent);
-    const use = findUse(evidence, name);
+    const name = hashSignerAndId(sent);
+    const use = findIdUse(evidence, name);
     const mayHaveDroppedId = evidence.since > sent.start;
-    if (mayHaveDroppedId || (use && settles(use, expires))) return { status: 'pruned', ...own };
+    if (mayHaveDroppedId || (use && isIdKeptAt(use, expires))) return { status: 'pruned', ...own };
 
     const hasExpired = provedAt.time > expires;
     if (!hasExpired) return { status: 'unknown', ...own, until: expires };
@@ -141,7 +141,7 @@ export function fateOf(
 
   const outcome = evidence;
   const hasSameId = outcome.signer === sent.signer && outcome.id === id;
-  if (!hasSameId || !settles(outcome, expires)) throw new ClientError('outcome-unproven', { transaction });
+  if (!hasSameId || !isIdKeptAt(outcome, expires)) throw new ClientError('outcome-unproven', { transaction });
 
   // Only a refusal lacks the body's hash, so a missing hash cannot make another body look applied [FATE-8].
   const countsAsSameBody =

@@ -39,7 +39,7 @@ import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { ClientError } from '../errors.ts';
 import { randomBytes } from '../runtime.ts';
 import { certifiedAnswerSchema } from './answer-forms.ts';
-import { bytesOf, hexSchema, statementSchema } from './state-statement.ts';
+import { hexSchema, hexToBytes, statementSchema } from './state-statement.ts';
 
 /** The options of a read. docs/reference/reads.md says what each kind of read guarantees. */
 export interface ReadOptions {
@@ -68,7 +68,7 @@ export type FreshAnswer = z.output<typeof freshAnswerSchema>;
 export type Freshness = z.output<typeof freshnessSchema>;
 
 /** Returns a new challenge, or undefined for a stale read. @throws ClientError `option-invalid` */
-export function challengeFor(consistency: ReadOptions['consistency'] = 'linearizable'): Bytes | undefined {
+export function newReadChallenge(consistency: ReadOptions['consistency'] = 'linearizable'): Bytes | undefined {
   if (consistency === 'linearizable') return randomBytes(32);
   if (consistency === 'stale') return undefined;
   throw new ClientError('option-invalid', { option: 'consistency', need: 'linearizable or stale' });
@@ -81,22 +81,28 @@ export const confirmationsNeeded = (document: EpochDocument): number =>
   isByzantine(document.protocol) ? quorumsOf(document).quorum : 1;
 
 /** True if a member has signed the root in this epoch. */
-export function isConfirmed({ chainId, epoch, members }: EpochDocument, root: Bytes, by: SignedConfirmation): boolean {
+export function isValidConfirmation(
+  { chainId, epoch, members }: EpochDocument,
+  root: Bytes,
+  by: SignedConfirmation,
+): boolean {
   if (by.epoch !== epoch || !members.some(({ publicKey }) => toHex(publicKey) === by.key)) return false;
   const signed = frameSigningBytes(chainId, 'confirmation', confirmationPayload(root, by));
-  return native.verify(bytesOf(by.key), signed, bytesOf(by.signature));
+  return native.verify(hexToBytes(by.key), signed, hexToBytes(by.signature));
 }
 
 /** [FRESH-3] True if the members of this epoch have confirmed the challenge at `height` or below. */
-export function isFresh(document: EpochDocument, challenge: Bytes, height: number, fresh?: Freshness): boolean {
+export function verifyFreshness(document: EpochDocument, challenge: Bytes, height: number, fresh?: Freshness): boolean {
   if (fresh === undefined) return false;
 
   const { sha256 } = native;
-  const root = bytesOf(fresh.root);
+  const root = hexToBytes(fresh.root);
   const leaf = leafHash(sha256, challenge);
-  if (!verifyInclusion({ ...fresh, sha256, leaf, root, proof: fresh.siblings.map(bytesOf) })) return false;
+  if (!verifyInclusion({ ...fresh, sha256, leaf, root, proof: fresh.siblings.map(hexToBytes) })) return false;
 
   const byMember = new Map(fresh.confirmations.map((each) => [each.key, each]));
-  const valid = [...byMember.values()].filter((each) => each.height <= height && isConfirmed(document, root, each));
+  const valid = [...byMember.values()].filter(
+    (each) => each.height <= height && isValidConfirmation(document, root, each),
+  );
   return valid.length >= confirmationsNeeded(document);
 }

@@ -5,7 +5,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { textHash } from './merkle-map.ts';
 
 /** The key of a bucket is this and the bucket's prefix. */
-export const IDS = 'synod/id/';
+export const ID_KEY_PREFIX = 'synod/id/';
 const NAME_BYTES = 16;
 const RADIX = 36;
 
@@ -14,7 +14,7 @@ export interface IdBucket {
   readonly prefix: string;
   /** The bucket still has every id that was used at this block time or later. */
   readonly since: number;
-  /** Results of `recordOf`, the oldest first. They stay text, because a payment reads only one or two. */
+  /** Results of `encodeIdUse`, the oldest first. They stay text, because a payment reads only one or two. */
   readonly records: readonly string[];
 }
 
@@ -26,19 +26,19 @@ export interface IdUse {
 }
 
 /** Returns the name of a signer's id, in 32 digits of hex. */
-export const idName = ({ signer, id }: { readonly signer: string; readonly id: string }): string =>
+export const hashSignerAndId = ({ signer, id }: { readonly signer: string; readonly id: string }): string =>
   toHex(textHash(JSON.stringify([signer, id])).slice(0, NAME_BYTES));
 
 /** Returns the 128 binary digits of a name, or of the name with which a record begins. */
-export const bitsOf = (name: string): string =>
+export const toBitString = (name: string): string =>
   BigInt(`0x1${name.slice(0, 2 * NAME_BYTES)}`)
     .toString(2)
     .slice(1);
 
-export const recordOf = (name: string, { time, keptUntil, number }: IdUse): string =>
+export const encodeIdUse = (name: string, { time, keptUntil, number }: IdUse): string =>
   `${name} ${time.toString(RADIX)} ${(keptUntil - time).toString(RADIX)} ${number.toString(RADIX)}`;
 
-export function useIn(record: string): IdUse {
+export function parseIdUse(record: string): IdUse {
   const [time = 0, keptMs = 0, number = 0] = record
     .split(' ')
     .slice(1)
@@ -46,26 +46,28 @@ export function useIn(record: string): IdUse {
   return { time, keptUntil: time + keptMs, number };
 }
 
-export function findUse({ records }: IdBucket, name: string): IdUse | undefined {
+export function findIdUse({ records }: IdBucket, name: string): IdUse | undefined {
   const record = records.find((each) => each.startsWith(name));
-  return record === undefined ? undefined : useIn(record);
+  return record === undefined ? undefined : parseIdUse(record);
 }
 
 /** [FATE-10] Returns the block time from which the bucket proves that no transaction has used the id of this name. */
 export function unusedSince(bucket: IdBucket, name: string): number {
-  const use = findUse(bucket, name);
+  const use = findIdUse(bucket, name);
   return use === undefined ? bucket.since : Math.max(bucket.since, use.time + 1);
 }
 
 /** [FATE-4] True if this use of an id gives the fate of every transaction with that id and this expiry. */
-export const settles = ({ time, keptUntil = 0 }: { time: number; keptUntil?: number | undefined }, expires: number) =>
-  time <= expires && expires <= keptUntil;
+export const isIdKeptAt = (
+  { time, keptUntil = 0 }: { time: number; keptUntil?: number | undefined },
+  expires: number,
+) => time <= expires && expires <= keptUntil;
 
 /** Returns the bucket as a JSON string. */
-export const bucketText = ({ prefix, since, records }: IdBucket): string =>
+export const encodeIdBucket = ({ prefix, since, records }: IdBucket): string =>
   `"${[prefix, since, ...records].join(',')}"`;
 
-export function bucketIn(text: string): IdBucket {
+export function parseIdBucket(text: string): IdBucket {
   const parts = text.slice(1, -1).split(',');
   return { prefix: parts[0]!, since: Number(parts[1]), records: parts.slice(2) };
 }

@@ -7,27 +7,33 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type UserEnvelope, UserKey } from '../../keys/user-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { ClientError, refuseUnknown } from '../errors.ts';
+import { ClientError, refuseUnknownOptions } from '../errors.ts';
 import { HOLD_MS, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { awaitFate, type FateSource } from './await-fate.ts';
-import { askCertified, type verifyAnswer } from './certified-query.ts';
+import { fetchVerifiedAnswer, type verifyAnswer } from './certified-query.ts';
 import { chainOf, type KnownHistory } from './certified-state.ts';
-import { bucketQuestion, type Fate, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
-import { challengeFor, type ReadOptions } from './freshness.ts';
-import { type IdBucket, idName } from './id-bucket.ts';
+import { encodeBucketQuery, type Fate, fateQuestion, type ParsedTransaction, readTransaction } from './fate.ts';
+import { newReadChallenge, type ReadOptions } from './freshness.ts';
+import { hashSignerAndId, type IdBucket } from './id-bucket.ts';
 import type { StoredAt, Typed } from './ledger-types.ts';
 import type { ListRange } from './list-page.ts';
 import { NodeList } from './node-list.ts';
 import { OWN_PATHS, type ProvenOutcome } from './outcome-log.ts';
 import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
-import { fateIn, provedBucket } from './proven-fate.ts';
-import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
-import { hashOfTransaction, outcomesIn, soleOutcomeIn } from './proven-outcome.ts';
-import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
-import { demandSafeAttempt, demandStartAllowed, earliestStart, expiresInFirstHour, type Order } from './safe-repeat.ts';
-import { ProvedTime, paymentOf, type SendOptions, type Signer, type UserSender } from './sender.ts';
-import { Submissions } from './submissions.ts';
-import { isSameEnvelope, readChecked, type TransactionReader } from './user-transaction.ts';
+import { extractProvenBucket, extractProvenFate } from './proven-fate.ts';
+import { encodeListQuery, extractProvenList, type ProvenList } from './proven-list.ts';
+import { extractProvenOutcomes, extractSoleOutcome, hashOfTransaction } from './proven-outcome.ts';
+import { encodeKeyQuery, extractProvenValue, type ProvenValue } from './proven-value.ts';
+import {
+  earliestStart,
+  expiresInFirstHour,
+  type Order,
+  requireSafeAttempt,
+  requireStartAllowed,
+} from './safe-repeat.ts';
+import { ChainTimeCache, parseSendArguments, type SendOptions, type Signer, type UserSender } from './sender.ts';
+import { SubmissionBatcher } from './submissions.ts';
+import { isSameEnvelope, parseSignedTransaction, type TransactionReader } from './user-transaction.ts';
 
 export interface LedgerRequest extends Partial<NodeAddress>, KnownHistory {
   /**
@@ -47,7 +53,7 @@ export interface LedgerRequest extends Partial<NodeAddress>, KnownHistory {
 export type WithProof<Facts> = Facts & { readonly proof: string };
 
 type Verified = ReturnType<typeof verifyAnswer>;
-type HeldRead = ReadOptions & { readonly seen?: number | undefined };
+type LongPollRead = ReadOptions & { readonly seen?: number | undefined };
 type PrefixRange<Prefix> = ListRange & { readonly prefix?: Prefix | undefined };
 
 /** Further calls of one client wait for their turn, and their `timeoutMs` counts from then. */
@@ -58,7 +64,7 @@ const NO_DATA = new Uint8Array();
 const encoder = new TextEncoder();
 
 /** Reads what a `UserKey` has just signed in this process. Only the signature of a wallet needs a check. */
-const readOwnTransaction: TransactionReader = (transaction) => readChecked(transaction, true);
+const readOwnTransaction: TransactionReader = (transaction) => parseSignedTransaction(transaction, true);
 
 /**
  * Uses a `Ledger` through one node at a time, and verifies every answer.
@@ -86,10 +92,12 @@ export class LedgerClient<L = unknown> {
   height = 0;
   readonly #nodes: NodeList;
   readonly #reader: TransactionReader | undefined;
-  readonly #submissions: Submissions;
-  readonly #time = new ProvedTime(() => this.#proved(OWN_PATHS.time, NO_DATA, {}, ({ state }) => state.time));
-  readonly #payments = limiter(PAYMENTS_MAX);
-  readonly #fateQuestions = limiter(FATE_QUESTIONS_MAX);
+  readonly #submissions: SubmissionBatcher;
+  readonly #chainTime = new ChainTimeCache(() =>
+    this.#queryWithRetry(OWN_PATHS.time, NO_DATA, {}, ({ state }) => state.time),
+  );
+  readonly #withPaymentSlot = createConcurrencyLimiter(PAYMENTS_MAX);
+  readonly #withFateQuerySlot = createConcurrencyLimiter(FATE_QUESTIONS_MAX);
 
   /**
    * Reads the genesis document and the known epochs. Opens no connection.
@@ -100,7 +108,7 @@ export class LedgerClient<L = unknown> {
    */
   constructor(request: LedgerRequest) {
     const known = { epochs: true, recoveries: true, urls: true, read: true, ca: true } as const;
-    refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
+    refuseUnknownOptions(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
 
     const { url = [], urls = [], token, ca, key, timeoutMs = 60_000 } = request;
     const nodes = [url, urls].flat().map((node) => (typeof node === 'string' ? { url: node, token, ca, key } : node));
@@ -109,7 +117,7 @@ export class LedgerClient<L = unknown> {
     this.epochs = chainOf(request.genesis, request);
     this.chainId = this.epochs.last.chainId;
     this.#reader = request.read;
-    this.#submissions = new Submissions(this.epochs);
+    this.#submissions = new SubmissionBatcher(this.epochs);
   }
 
   /**
@@ -118,8 +126,8 @@ export class LedgerClient<L = unknown> {
    * @throws {@link ClientError} `option-invalid` if the client's URL is no HTTP address.
    */
   as(user: Signer): UserSender<L> {
-    this.#demandHttp();
-    return { send: (body, options) => this.#send(user, body, options) as never };
+    this.#requireHttpUrls();
+    return { send: (body, options) => this.#signAndSubmit(user, body, options) as never };
   }
 
   /**
@@ -130,9 +138,9 @@ export class LedgerClient<L = unknown> {
    *   `option-invalid` if the client's URL is no HTTP address.
    */
   async submit(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
-    this.#demandHttp();
-    const sent = this.#check(transaction);
-    return (await this.#payments(() => this.#submit(sent))) as never;
+    this.#requireHttpUrls();
+    const sent = this.#parseAndCheckSize(transaction);
+    return (await this.#withPaymentSlot(() => this.#submitAndAwaitFate(sent))) as never;
   }
 
   /**
@@ -142,7 +150,7 @@ export class LedgerClient<L = unknown> {
    * @throws {@link ClientError} `transaction-invalid`
    */
   async fate(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
-    return (await this.#awaitFate(this.#read(transaction))) as never;
+    return (await this.#awaitFate(this.#parseTransaction(transaction))) as never;
   }
 
   /**
@@ -161,8 +169,8 @@ export class LedgerClient<L = unknown> {
     { height = 0 } = {},
   ): Promise<Typed<WithProof<ProvenOutcome>, L, 'apply'>> {
     const hash = hashOfTransaction(transaction);
-    return await this.#proved(OWN_PATHS.outcome, hash, { height, consistency: 'stale' }, ({ state, file }) => {
-      const { outcomes, outcome } = soleOutcomeIn(state, hash);
+    return await this.#queryWithRetry(OWN_PATHS.outcome, hash, { height, consistency: 'stale' }, ({ state, file }) => {
+      const { outcomes, outcome } = extractSoleOutcome(state, hash);
       return { ...outcome, proof: JSON.stringify({ outcomes, ...file }) } as never;
     });
   }
@@ -177,24 +185,34 @@ export class LedgerClient<L = unknown> {
    * @throws {@link ClientError} with the action `fix-credential` or `fix-config` for a wrong setup.
    */
   outcomes(request: OutcomesRequest = {}): AsyncGenerator<Typed<WithProof<ProvenOutcome>, L>, void> {
-    refuseUnknown(request, { from: true, signal: true, onStatus: true });
+    refuseUnknownOptions(request, { from: true, signal: true, onStatus: true });
     const nodes = this.#nodes;
     const ask = (from: number, isHeartbeat: boolean, seen?: number) => {
       const read = { seen, consistency: isHeartbeat ? 'linearizable' : 'stale' } as const;
       const attempt = async (node: NodeAddress, signal: AbortSignal) => {
         const askedAt = performance.now();
-        const { state, file } = await this.#ask(node, OWN_PATHS.outcomes, encoder.encode(`${from}`), read, signal);
+        const { state, file } = await this.#queryNode(
+          node,
+          OWN_PATHS.outcomes,
+          encoder.encode(`${from}`),
+          read,
+          signal,
+        );
 
-        const { first, size, outcomes, proven } = outcomesIn(state);
+        const { first, size, outcomes, proven } = extractProvenOutcomes(state);
         // An empty page before the end would let a node stall the stream with true answers.
         if (first !== from || (proven.length === 0 && from < size))
           throw new ClientError('outcome-unproven', { number: from });
 
-        if (from + proven.length < size) nodes.noteBacklog(node, performance.now() - askedAt);
+        if (from + proven.length < size) nodes.recordBacklogWait(node, performance.now() - askedAt);
         const proof = JSON.stringify({ outcomes, ...file });
         return { size, height: state.height, outcomes: proven.map((each) => ({ ...each, proof })) };
       };
-      return nodes.round(attempt, () => nodes.readDeadline.ms + (seen === undefined ? 0 : HOLD_MS), request.signal);
+      return nodes.tryEachNode(
+        attempt,
+        () => nodes.readDeadline.ms + (seen === undefined ? 0 : HOLD_MS),
+        request.signal,
+      );
     };
 
     return streamOutcomes(ask, request, nodes.timeoutMs) as never;
@@ -214,8 +232,8 @@ export class LedgerClient<L = unknown> {
     key: Key,
     options: ReadOptions = {},
   ): Promise<WithProof<ProvenValue<StoredAt<L, Key, NoInfer<Value>>>>> {
-    return await this.#proved('state', keyQuestion(key), options, ({ state, file }) => ({
-      ...valueIn<never>(state, key),
+    return await this.#queryWithRetry('state', encodeKeyQuery(key), options, ({ state, file }) => ({
+      ...extractProvenValue<never>(state, key),
       proof: JSON.stringify(file),
     }));
   }
@@ -232,8 +250,8 @@ export class LedgerClient<L = unknown> {
     range: PrefixRange<Prefix> = {},
     options: ReadOptions = {},
   ): Promise<WithProof<ProvenList<StoredAt<L, `${Prefix}${string}`, NoInfer<Value>>>>> {
-    return await this.#proved(OWN_PATHS.list, listQuestion(range), options, ({ state, file }) => {
-      const list = listIn<never>(state, range);
+    return await this.#queryWithRetry(OWN_PATHS.list, encodeListQuery(range), options, ({ state, file }) => {
+      const list = extractProvenList<never>(state, range);
       return { ...list, proof: JSON.stringify({ entries: list.entries, next: list.next, ...file }) };
     });
   }
@@ -260,40 +278,40 @@ export class LedgerClient<L = unknown> {
   }
 
   /** [FATE-6] Signs a body with a proved block time, submits it, and returns its fate. */
-  async #send(user: Signer, given: unknown, options?: SendOptions): Promise<Fate> {
-    const { id, body, firstAttemptAt, lifetimeMs } = paymentOf(given, options);
-    return await this.#payments(async () => {
+  async #signAndSubmit(user: Signer, given: unknown, options?: SendOptions): Promise<Fate> {
+    const { id, body, firstAttemptAt, lifetimeMs } = parseSendArguments(given, options);
+    return await this.#withPaymentSlot(async () => {
       const envelope =
         firstAttemptAt === undefined
-          ? { id, ...(await this.#time.span(lifetimeMs)) }
-          : await this.#safeEnvelope({ signer: user.id, id, firstAttemptAt }, lifetimeMs);
+          ? { id, ...(await this.#chainTime.validityPeriod(lifetimeMs)) }
+          : await this.#prepareSafeEnvelope({ signer: user.id, id, firstAttemptAt }, lifetimeMs);
 
       const signsWithUserKey = user.sign === UserKey.prototype.sign;
       const reader = this.#reader ?? (signsWithUserKey ? readOwnTransaction : undefined);
-      const sent = this.#check(await user.sign(this.chainId, body, envelope), reader);
+      const sent = this.#parseAndCheckSize(await user.sign(this.chainId, body, envelope), reader);
       if (!isSameEnvelope(sent, { signer: user.id, ...envelope }))
         throw new ClientError('transaction-invalid', { because: 'sign the given id, start and expiry' });
 
-      const fate = await this.#submit(sent);
+      const fate = await this.#submitAndAwaitFate(sent);
 
       // Without an outcome, the chain's time may have jumped past the expiry. The next call then asks for it again.
       const hasOutcome = 'number' in fate;
-      if (!hasOutcome) this.#time.forget();
+      if (!hasOutcome) this.#chainTime.invalidate();
       return fate;
     });
   }
 
   /** [FATE-11] Returns the envelope of an order's next attempt, or throws if that attempt is not safe. */
-  async #safeEnvelope(order: Order, lifetimeMs: number): Promise<UserEnvelope> {
-    let span = await this.#time.span(lifetimeMs);
+  async #prepareSafeEnvelope(order: Order, lifetimeMs: number): Promise<UserEnvelope> {
+    let span = await this.#chainTime.validityPeriod(lifetimeMs);
     if (span.start < earliestStart(order.firstAttemptAt)) {
-      await this.#seekLaterTime(order);
-      span = await this.#time.span(lifetimeMs);
+      await this.#fetchLaterChainTime(order);
+      span = await this.#chainTime.validityPeriod(lifetimeMs);
     }
-    demandStartAllowed(span.start, order.firstAttemptAt);
+    requireStartAllowed(span.start, order.firstAttemptAt);
 
     const attempt = { ...order, ...span };
-    if (!expiresInFirstHour(attempt)) demandSafeAttempt(attempt, await this.#fetchBucket(idName(order)));
+    if (!expiresInFirstHour(attempt)) requireSafeAttempt(attempt, await this.#fetchIdBucket(hashSignerAndId(order)));
     return { id: order.id, ...span };
   }
 
@@ -301,31 +319,31 @@ export class LedgerClient<L = unknown> {
    * Asks each node once for the chain's time, until the order may start at that time.
    * On a quiet chain a faulty node can prove an old time, so one answer does not show that the caller's clock is ahead.
    */
-  async #seekLaterTime({ firstAttemptAt }: Order): Promise<void> {
+  async #fetchLaterChainTime({ firstAttemptAt }: Order): Promise<void> {
     const askTime = async (node: NodeAddress, signal: AbortSignal) => {
-      const { state } = await this.#ask(node, OWN_PATHS.time, NO_DATA, {}, signal);
-      this.#time.remember(state.time);
-      demandStartAllowed(state.time, firstAttemptAt);
+      const { state } = await this.#queryNode(node, OWN_PATHS.time, NO_DATA, {}, signal);
+      this.#chainTime.update(state.time);
+      requireStartAllowed(state.time, firstAttemptAt);
     };
-    await this.#nodes.round(askTime, () => this.#nodes.attemptMs);
+    await this.#nodes.tryEachNode(askTime, () => this.#nodes.attemptMs);
   }
 
   /** A stale read is enough, because this client accepts no older state than the one that has proved the start. */
-  #fetchBucket(name: string): Promise<IdBucket> {
-    return this.#nodes.patiently(async (node, signal) => {
-      const { state } = await this.#askFate(node, bucketQuestion(name), { consistency: 'stale' }, signal);
-      const bucket = provedBucket(name, state);
+  #fetchIdBucket(name: string): Promise<IdBucket> {
+    return this.#nodes.retryUntilTimeout(async (node, signal) => {
+      const { state } = await this.#queryFate(node, encodeBucketQuery(name), { consistency: 'stale' }, signal);
+      const bucket = extractProvenBucket(name, state);
       if (bucket === null)
         throw new ClientError('value-unproven', { because: 'the answer is not a bucket of this id' });
       return bucket;
     });
   }
 
-  #read(transaction: Bytes): ReadTransaction {
+  #parseTransaction(transaction: Bytes): ParsedTransaction {
     return readTransaction(transaction, this.chainId, this.#reader);
   }
 
-  #submit(sent: ReadTransaction): Promise<Fate> {
+  #submitAndAwaitFate(sent: ParsedTransaction): Promise<Fate> {
     return this.#awaitFate(sent, async (node, ms) => {
       const reply = await this.#submissions.submit(node, sent, ms);
       const isProvedFate = typeof reply === 'object' && 'provedAt' in reply;
@@ -334,46 +352,59 @@ export class LedgerClient<L = unknown> {
     });
   }
 
-  #awaitFate(sent: ReadTransaction, submit?: FateSource['submit']): Promise<Fate> {
-    const ask: FateSource['ask'] = async (node, height, ms) => {
+  #awaitFate(sent: ParsedTransaction, submit?: FateSource['submit']): Promise<Fate> {
+    const ask: FateSource['queryFate'] = async (node, height, ms) => {
       // An old proof of a fate is still true. Only `unknown` can be out of date, and a submission then asks again.
       const read = { height, consistency: submit ? 'stale' : 'linearizable' } as const;
-      const { state, file } = await this.#askFate(node, fateQuestion(sent), read, AbortSignal.timeout(ms));
-      return fateIn(sent, state, file);
+      const { state, file } = await this.#queryFate(node, fateQuestion(sent), read, AbortSignal.timeout(ms));
+      return extractProvenFate(sent, state, file);
     };
-    return awaitFate(sent, { nodes: this.#nodes, submit, ask });
+    return awaitFate(sent, { nodes: this.#nodes, submit, queryFate: ask });
   }
 
-  #askFate(node: NodeAddress, data: Bytes, read: ReadOptions, signal: AbortSignal): Promise<Verified> {
-    return this.#fateQuestions(async () => {
+  #queryFate(node: NodeAddress, data: Bytes, read: ReadOptions, signal: AbortSignal): Promise<Verified> {
+    return this.#withFateQuerySlot(async () => {
       if (signal.aborted) throw new NodeUnavailable('no answer in time', 'node-unreachable');
-      return await this.#ask(node, OWN_PATHS.fate, data, read, signal);
+      return await this.#queryNode(node, OWN_PATHS.fate, data, read, signal);
     });
   }
 
   /** Reads a transaction, and throws if no node could order it. */
-  #check(transaction: Bytes, reader = this.#reader): ReadTransaction {
+  #parseAndCheckSize(transaction: Bytes, reader = this.#reader): ParsedTransaction {
     const sent = readTransaction(transaction, this.chainId, reader);
     const max = this.epochs.last.parameters.transactionBytesMax;
     if (transaction.length > max) throw new ClientError('transaction-too-large', { bytes: transaction.length, max });
     return sent;
   }
 
-  #demandHttp(): void {
+  #requireHttpUrls(): void {
     if (!this.#nodes.all.every(({ url }) => url.startsWith('http')))
       throw new ClientError('option-invalid', { option: 'url', need: 'http' });
   }
 
   /** Returns what `verify` finds in a certified answer. If it throws, the next node is asked. */
-  #proved<Value>(path: string, data: Bytes, read: ReadOptions, verify: (found: Verified) => Value): Promise<Value> {
-    return this.#nodes.patiently((node, signal) => this.#ask(node, path, data, read, signal).then(verify));
+  #queryWithRetry<Value>(
+    path: string,
+    data: Bytes,
+    read: ReadOptions,
+    verify: (found: Verified) => Value,
+  ): Promise<Value> {
+    return this.#nodes.retryUntilTimeout((node, signal) =>
+      this.#queryNode(node, path, data, read, signal).then(verify),
+    );
   }
 
-  async #ask(node: NodeAddress, path: string, data: Bytes, read: HeldRead, signal: AbortSignal) {
+  async #queryNode(node: NodeAddress, path: string, data: Bytes, read: LongPollRead, signal: AbortSignal) {
     const { height = 0, consistency, seen } = read;
-    const question = { path, data, seen, height: Math.max(height, this.height), challenge: challengeFor(consistency) };
+    const question = {
+      path,
+      data,
+      seen,
+      height: Math.max(height, this.height),
+      challenge: newReadChallenge(consistency),
+    };
 
-    const answer = await askCertified(node, question, this.epochs, signal);
+    const answer = await fetchVerifiedAnswer(node, question, this.epochs, signal);
     if ('refused' in answer) throw errorForRefusedQuery(path, answer.refused);
 
     this.height = Math.max(this.height, answer.state.height);
@@ -387,7 +418,7 @@ function errorForRefusedQuery(path: string, because: string): ClientError {
 }
 
 /** Returns a function that runs at most `max` pieces of work at once, in the order of the calls. */
-function limiter(max: number) {
+function createConcurrencyLimiter(max: number) {
   const waiting = new Map<number, () => void>();
   let calls = 0;
   let admitted = max;

@@ -20,7 +20,7 @@
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
-import { compareKeys, leafOf, SENTINEL, textHash, verifyLeaves } from './merkle-map.ts';
+import { compareKeys, encodeLeaf, SENTINEL, textHash, verifyLeaves } from './merkle-map.ts';
 
 /** A page ends after `limit` entries, or earlier if its entries would pass `bytes`. Its first entry may be larger. */
 export const LIST_LIMITS = { entries: 256, entriesByDefault: 100, bytes: 48 << 10 } as const;
@@ -52,7 +52,10 @@ const HASH_BYTES = 32;
 const BOUNDS = ['prefix', 'from', 'to', 'after'];
 
 /** Returns the first field that makes a range invalid, with what that field needs. Null if the range is valid. */
-export function flawIn(range: object, limitMax: number = LIST_LIMITS.entries): { option: string; need: string } | null {
+export function findInvalidRangeOption(
+  range: object,
+  limitMax: number = LIST_LIMITS.entries,
+): { option: string; need: string } | null {
   for (const [option, value] of Object.entries(range)) {
     if (value === undefined) continue;
     if (option === 'limit') {
@@ -68,28 +71,28 @@ export function flawIn(range: object, limitMax: number = LIST_LIMITS.entries): {
 }
 
 /** Returns the range in the data of the query `synod/list`, or null. */
-export function rangeIn(data: Bytes): ListRange | null {
+export function parseListRange(data: Bytes): ListRange | null {
   try {
     const range = parseExact(decodeUtf8(data) ?? '');
-    return range instanceof Object && !Array.isArray(range) && flawIn(range) === null ? range : null;
+    return range instanceof Object && !Array.isArray(range) && findInvalidRangeOption(range) === null ? range : null;
   } catch {
     return null;
   }
 }
 
 /** Returns the least string that is not before the range. */
-export const startOf = ({ prefix = '', from = '', after }: KeyRange): string =>
+export const rangeLowerBound = ({ prefix = '', from = '', after }: KeyRange): string =>
   [prefix, from, after === undefined ? '' : `${after}\0`].sort(compareKeys)[2]!;
 
 /** True if a key that is not before the range lies inside it. */
-export const isInside = ({ prefix = '', to }: KeyRange, key: string): boolean =>
+export const isBeforeRangeEnd = ({ prefix = '', to }: KeyRange, key: string): boolean =>
   key.startsWith(prefix) && (to === undefined || compareKeys(key, to) < 0);
 
 /** Returns the page that the lines claim, without any check of a proof. @throws SyntaxError */
-export function pageIn<Value>(range: KeyRange, lines: readonly string[]): ListPage<Value> {
+export function parseListPage<Value>(range: KeyRange, lines: readonly string[]): ListPage<Value> {
   const entries = lines.slice(1, -1).map((line): [string, Value] => JSON.parse(`[${line.replace('\t', ',')}]`));
   const following: string | null = JSON.parse(lines.at(-1)!);
-  const hasMore = following !== null && isInside(range, following);
+  const hasMore = following !== null && isBeforeRangeEnd(range, following);
   return { entries, next: hasMore ? (entries.at(-1)?.[0] ?? null) : null };
 }
 
@@ -117,21 +120,21 @@ export function verifyListPage<Value>(
 
   // Each leaf is rebuilt with the key of the next line. The hash of the first leaf's value comes from the proof.
   const paths = rows.map(([name]) => (name === 'null' ? undefined : textHash(name!)));
-  const leaves = rows.slice(0, -1).map(([name, text], at) => leafOf(textHash(name!), text ?? '', paths[at + 1]));
+  const leaves = rows.slice(0, -1).map(([name, text], at) => encodeLeaf(textHash(name!), text ?? '', paths[at + 1]));
   leaves[0]!.set(proof.subarray(0, HASH_BYTES), HASH_BYTES);
   if (!verifyLeaves(root, leaves, proof.subarray(HASH_BYTES))) return null;
 
   // The lines are now known to be neighbours in the map, so only the ends are left to check.
   const [before, ...keys] = rows.map(([name]): string | null => JSON.parse(name!));
-  const start = startOf(range);
+  const start = rangeLowerBound(range);
   // The first line may also be one of synod's own keys, which are lists.
-  const isBefore = (key: unknown) => typeof key === 'string' && compareKeys(key, start) < 0;
-  const beginsBeforeRange = isBefore(before) || lines[0] === JSON.stringify(SENTINEL);
-  if (!beginsBeforeRange || isBefore(keys[0])) return null;
+  const isBeforeRange = (key: unknown) => typeof key === 'string' && compareKeys(key, start) < 0;
+  const beginsBeforeRange = isBeforeRange(before) || lines[0] === JSON.stringify(SENTINEL);
+  if (!beginsBeforeRange || isBeforeRange(keys[0])) return null;
 
-  const keysInRange = keys.filter((key) => key !== null && isInside(range, key)).length;
+  const keysInRange = keys.filter((key) => key !== null && isBeforeRangeEnd(range, key)).length;
   const entryCount = lines.length - 2;
   const hasEntryBeyondRange = keysInRange < entryCount;
   const withholdsFirstEntry = keysInRange > 0 && entryCount === 0;
-  return hasEntryBeyondRange || withholdsFirstEntry ? null : pageIn(range, lines);
+  return hasEntryBeyondRange || withholdsFirstEntry ? null : parseListPage(range, lines);
 }

@@ -89,22 +89,22 @@ export class MerkleMap {
   }
 
   set(key: string, value: string): void {
-    if (!this.#texts.has(key)) this.#keys.splice(this.#relink(key), 0, key);
+    if (!this.#texts.has(key)) this.#keys.splice(this.#markPredecessorChanged(key), 0, key);
     this.#texts.set(key, value);
     this.#changed.add(key);
   }
 
   delete(key: string): void {
-    if (this.#texts.delete(key)) this.#keys.splice(this.#relink(key), 1);
+    if (this.#texts.delete(key)) this.#keys.splice(this.#markPredecessorChanged(key), 1);
     this.#changed.add(key);
   }
 
   /** Returns the hash of the content. Only hashes the paths that have changed since the last call. */
   root(): Bytes {
     const changes = Array.from(this.#changed, (key) => {
-      const [text, at] = typeof key === 'string' ? [this.get(key), this.#rank(key) + 1] : [SENTINEL_TEXT, 0];
+      const [text, at] = typeof key === 'string' ? [this.get(key), this.#countKeysBefore(key) + 1] : [SENTINEL_TEXT, 0];
       const next = this.#keys[at];
-      return leafOf(pathOf(key), text, next === undefined ? undefined : pathOf(next));
+      return encodeLeaf(treePathOf(key), text, next === undefined ? undefined : treePathOf(next));
     });
     this.#changed.clear();
     return updateTree(this.#pages, changes);
@@ -113,7 +113,7 @@ export class MerkleMap {
   /** Returns a proof of the key's value, or of its absence. */
   prove(key: string): Bytes {
     this.root();
-    return provePath(this.#pages, pathOf(key));
+    return provePath(this.#pages, treePathOf(key));
   }
 
   /** Yields all entries, in the order of their keys' code points. */
@@ -122,14 +122,14 @@ export class MerkleMap {
   }
 
   /** Marks the leaf before the key as changed, and returns the key's rank. */
-  #relink(key: string): number {
-    const rank = this.#rank(key);
+  #markPredecessorChanged(key: string): number {
+    const rank = this.#countKeysBefore(key);
     this.#changed.add(this.#keys[rank - 1] ?? SENTINEL);
     return rank;
   }
 
   /** Returns the number of keys before this one. */
-  #rank(key: string): number {
+  #countKeysBefore(key: string): number {
     let low = 0;
     let high = this.#keys.length;
     while (low < high) {
@@ -154,13 +154,13 @@ export function compareKeys(a: string, b: string): number {
 }
 
 /** JSON escapes unpaired surrogates. In plain UTF-8, two such keys would have the same bytes. */
-export const pathOf = (key: MapKey): Bytes => textHash(JSON.stringify(key));
+export const treePathOf = (key: MapKey): Bytes => textHash(JSON.stringify(key));
 
 /**
  * Returns a leaf. Without a text, returns only the path, which as a change removes the leaf.
  * @param next the path of the next key
  */
-export function leafOf(path: Bytes, text: string | undefined, next = NO_HASH): Bytes {
+export function encodeLeaf(path: Bytes, text: string | undefined, next = NO_HASH): Bytes {
   if (text === undefined) return path;
   if (slab.used === slab.bytes.length) slab = { bytes: new Uint8Array(slab.used), used: 0 };
   const leaf = slab.bytes.subarray(slab.used, slab.used + LEAF_BYTES);
@@ -172,7 +172,7 @@ export function leafOf(path: Bytes, text: string | undefined, next = NO_HASH): B
 }
 
 /** Returns the path of the key after a leaf. Undefined if the argument is only a path. */
-export const nextIn = (leaf: Bytes): Bytes | undefined =>
+export const nextKeyPathOf = (leaf: Bytes): Bytes | undefined =>
   leaf.length === LEAF_BYTES ? leaf.slice(2 * HASH_BYTES) : undefined;
 
 /** Caches the hashes of very short values, because many keys hold the same small number. */
@@ -186,7 +186,7 @@ function valueHash(text: string): Bytes {
 }
 
 /**
- * Applies changes, which are results of `leafOf`, in order, and returns the hash of the page `id`.
+ * Applies changes, which are results of `encodeLeaf`, in order, and returns the hash of the page `id`.
  * A bucket that grows too large becomes an inner page.
  * @param bit the first bit that the page branches on
  */
@@ -198,51 +198,55 @@ export function updateTree(pages: TreePages, changes: readonly Bytes[], id = 1, 
   const isFull = Math.max(changes.length, page.length / LEAF_BYTES) > BUCKET_LEAVES_MAX && bit < PAGE_BIT_MAX;
   const mustSplit = page.length !== INNER_BYTES && isFull && changes.length > 0;
   if (mustSplit) {
-    below = [...leavesIn(page), ...changes];
+    below = [...splitIntoLeaves(page), ...changes];
     page = new Uint8Array(INNER_BYTES);
   }
 
   // A bucket takes the changes itself. An inner page passes them down, and hashes only the nodes on their way.
-  if (page.length !== INNER_BYTES) page = changes.reduce(withChange, page);
+  if (page.length !== INNER_BYTES) page = changes.reduce(applyToBucket, page);
   const updateNode = (node: number, at: number, own: readonly Bytes[]): Bytes => {
-    if (own.length === 0) return nodeIn(page, node);
+    if (own.length === 0) return nodeHashAt(page, node);
 
     let hash: Bytes;
     if (node < 16) {
-      const [left, right] = sidesOf(own, at);
-      hash = joined(at, updateNode(2 * node, at + 1, left), updateNode(2 * node + 1, at + 1, right));
+      const [left, right] = partitionByBit(own, at);
+      hash = combineChildHashes(at, updateNode(2 * node, at + 1, left), updateNode(2 * node + 1, at + 1, right));
     } else hash = updateTree(pages, own, 16 * id + node - 16, at);
     page.set(hash, HASH_BYTES * (node - 1));
     return hash;
   };
 
   const hash = page.length === INNER_BYTES ? updateNode(1, bit, below) : bucketHash(page, 0, page.length, bit);
-  if (changes.length > 0) pages.set(id, isEmpty(hash) ? NOTHING : page);
+  if (changes.length > 0) pages.set(id, isEmptyHash(hash) ? NOTHING : page);
   return hash;
 }
 
 /** True if a page agrees with itself, and has the hash that its parent names. The top page has no parent. */
-export function isPageSound(pages: TreePages, id: number, page: Bytes): boolean {
+export function isPageIntact(pages: TreePages, id: number, page: Bytes): boolean {
   const bit = 4 * (id.toString(16).length - 1);
   const isInner = page.length === INNER_BYTES;
   if (!isInner && page.length % LEAF_BYTES !== 0) return false;
 
   for (let node = 1; isInner && node < 16; node++) {
-    const hash = joined(bit + 31 - Math.clz32(node), nodeIn(page, 2 * node), nodeIn(page, 2 * node + 1));
-    if (!equalBytes(hash, nodeIn(page, node))) return false;
+    const hash = combineChildHashes(
+      bit + 31 - Math.clz32(node),
+      nodeHashAt(page, 2 * node),
+      nodeHashAt(page, 2 * node + 1),
+    );
+    if (!equalBytes(hash, nodeHashAt(page, node))) return false;
   }
 
   if (id === 1) return true;
   const parent = pages.get(Math.floor(id / 16));
-  const named = parent?.length === INNER_BYTES ? nodeIn(parent, 16 + (id % 16)) : NO_HASH;
-  return equalBytes(named, isInner ? nodeIn(page, 1) : bucketHash(page, 0, page.length, bit));
+  const named = parent?.length === INNER_BYTES ? nodeHashAt(parent, 16 + (id % 16)) : NO_HASH;
+  return equalBytes(named, isInner ? nodeHashAt(page, 1) : bucketHash(page, 0, page.length, bit));
 }
 
-/** Returns a view of the leaf with this path. If there is none, returns the path, as `leafOf` does. */
-export function leafAt(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes {
+/** Returns a view of the leaf with this path. If there is none, returns the path, as `encodeLeaf` does. */
+export function findLeaf(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes {
   const page = pages.get(id) ?? NOTHING;
   if (page.length === INNER_BYTES)
-    return leafAt(pages, path, 16 * id + ((path[bit >> 3]! >> (4 - (bit & 7))) & 15), bit + 4);
+    return findLeaf(pages, path, 16 * id + ((path[bit >> 3]! >> (4 - (bit & 7))) & 15), bit + 4);
   for (let at = 0; at < page.length; at += LEAF_BYTES)
     if (comparePaths(path, page, at) === 0) return page.subarray(at, at + LEAF_BYTES);
   return path;
@@ -256,9 +260,9 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
   if (page.length === INNER_BYTES) {
     let node = 1;
     for (; node < 16; bit++) {
-      const wanted = 2 * node + bitOf(path, bit);
-      node = isEmpty(nodeIn(page, wanted)) ? wanted ^ 1 : wanted;
-      if (!isEmpty(nodeIn(page, node ^ 1))) steps.unshift(Uint8Array.of(bit), nodeIn(page, node ^ 1));
+      const wanted = 2 * node + bitAt(path, bit);
+      node = isEmptyHash(nodeHashAt(page, wanted)) ? wanted ^ 1 : wanted;
+      if (!isEmptyHash(nodeHashAt(page, node ^ 1))) steps.unshift(Uint8Array.of(bit), nodeHashAt(page, node ^ 1));
     }
     return concat(provePath(pages, path, 16 * id + node - 16, bit), ...steps);
   }
@@ -266,8 +270,8 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
   let from = 0;
   let to = page.length;
   while (to - from > LEAF_BYTES) {
-    const { bit: at, middle } = branchOf(page, from, to, bit);
-    const isRight = bitOf(path, at) === 1;
+    const { bit: at, middle } = findBranchPoint(page, from, to, bit);
+    const isRight = bitAt(path, at) === 1;
     steps.unshift(Uint8Array.of(at), isRight ? bucketHash(page, from, middle, at) : bucketHash(page, middle, to, at));
     [from, to] = isRight ? [middle, to] : [from, middle];
   }
@@ -280,7 +284,7 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
  * The key's own bits choose each side, so a proof can only end at the one leaf that a search for the key finds.
  */
 export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {
-  const path = pathOf(key);
+  const path = treePathOf(key);
   const leaf = proof.subarray(0, LEAF_BYTES);
 
   const isLeafOfKey = comparePaths(path, leaf, 0) === 0;
@@ -288,24 +292,24 @@ export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, pr
   if (isLeafOfKey !== claimsPresence) return false;
   if (value !== null && !equalBytes(leaf.subarray(HASH_BYTES, 2 * HASH_BYTES), sha256(value))) return false;
 
-  return leadsTo(root, path, proof);
+  return proofLeadsToRoot(root, path, proof);
 }
 
 /** Returns the steps of a proof, upwards. */
-const stepsIn = (proof: Bytes) =>
+const decodeProofSteps = (proof: Bytes) =>
   Array.from({ length: (proof.length - LEAF_BYTES) / STEP_BYTES }, (_, step) => {
     const at = LEAF_BYTES + step * STEP_BYTES;
     return { bit: proof[at]!, sibling: proof.subarray(at + 1, at + STEP_BYTES) };
   });
 
 /** True if the proof's leaf and steps give the root, on the sides that the path chooses. */
-function leadsTo(root: Bytes, path: Bytes, proof: Bytes): boolean {
+function proofLeadsToRoot(root: Bytes, path: Bytes, proof: Bytes): boolean {
   const steps = (proof.length - LEAF_BYTES) / STEP_BYTES;
   if (!Number.isInteger(steps) || steps < 0 || steps > 256) return false;
 
   let hash = leafHash(proof);
-  for (const { bit, sibling } of stepsIn(proof))
-    hash = bitOf(path, bit) === 0 ? branchHash(bit, hash, sibling) : branchHash(bit, sibling, hash);
+  for (const { bit, sibling } of decodeProofSteps(proof))
+    hash = bitAt(path, bit) === 0 ? branchHash(bit, hash, sibling) : branchHash(bit, sibling, hash);
   return equalBytes(hash, root);
 }
 
@@ -316,18 +320,18 @@ function leadsTo(root: Bytes, path: Bytes, proof: Bytes): boolean {
 export function proveLeaves(pages: TreePages, paths: readonly Bytes[]): Bytes {
   const parts: Bytes[] = [];
   // A single proof ends with the step at the root, so the steps are read from its end.
-  const visit = (group: readonly Bytes[], depth: number): void => {
+  const encodeSubtree = (group: readonly Bytes[], depth: number): void => {
     const at = group[0]!.length - STEP_BYTES * depth;
     if (at < LEAF_BYTES) return void parts.push(Uint8Array.of(TAG.leaf));
     const bit = group[0]![at]!;
     parts.push(Uint8Array.of(TAG.branch, bit));
-    for (const side of sidesOf(group, bit)) {
-      if (side.length > 0) visit(side, depth + 1);
+    for (const side of partitionByBit(group, bit)) {
+      if (side.length > 0) encodeSubtree(side, depth + 1);
       else parts.push(group[0]!.subarray(at + 1, at + STEP_BYTES));
     }
   };
 
-  visit(
+  encodeSubtree(
     paths.map((path) => provePath(pages, path)),
     1,
   );
@@ -340,7 +344,7 @@ export function proveLeaves(pages: TreePages, paths: readonly Bytes[]): Bytes {
  */
 export function verifyLeaves(root: Bytes, leaves: readonly Bytes[], proof: Bytes): boolean {
   let at = 0;
-  const hashOf = (group: readonly Bytes[], fromBit: number): Bytes | null => {
+  const subtreeHash = (group: readonly Bytes[], fromBit: number): Bytes | null => {
     if (group.length === 0) {
       at += HASH_BYTES;
       return proof.subarray(at - HASH_BYTES, at);
@@ -351,11 +355,11 @@ export function verifyLeaves(root: Bytes, leaves: readonly Bytes[], proof: Bytes
 
     const bit = proof[at++] ?? -1;
     if (tag !== TAG.branch || bit < fromBit) return null;
-    const [left, right] = sidesOf(group, bit).map((side) => hashOf(side, bit + 1));
+    const [left, right] = partitionByBit(group, bit).map((side) => subtreeHash(side, bit + 1));
     return left && right ? branchHash(bit, left, right) : null;
   };
 
-  const hash = hashOf(leaves, 0);
+  const hash = subtreeHash(leaves, 0);
   return hash !== null && at === proof.length && equalBytes(hash, root);
 }
 
@@ -364,13 +368,13 @@ export function verifyLeaves(root: Bytes, leaves: readonly Bytes[], proof: Bytes
  * @param before the proof of the leaf before them, which is already verified; undefined at the start of the tree
  * @param proof the result of `provePath` for the last of the leaves
  */
-export function followLeaves(root: Bytes, before: Bytes | undefined, leaves: readonly Bytes[], proof: Bytes) {
+export function verifyNextLeaves(root: Bytes, before: Bytes | undefined, leaves: readonly Bytes[], proof: Bytes) {
   // The subtrees to the left of `last`, from the root down.
   const left =
     before === undefined
       ? []
-      : stepsIn(before)
-          .filter(({ bit }) => bitOf(before, bit) === 1)
+      : decodeProofSteps(before)
+          .filter(({ bit }) => bitAt(before, bit) === 1)
           .reverse();
 
   let last = before;
@@ -378,7 +382,7 @@ export function followLeaves(root: Bytes, before: Bytes | undefined, leaves: rea
     if (last !== undefined) {
       if (comparePaths(leaf, last, 0) <= 0) return 'wrong';
       let bit = 0;
-      while (bitOf(last, bit) === bitOf(leaf, bit)) bit++;
+      while (bitAt(last, bit) === bitAt(leaf, bit)) bit++;
       let sibling = leafHash(last);
       while ((left.at(-1)?.bit ?? -1) > bit) sibling = branchHash(left.at(-1)!.bit, left.pop()!.sibling, sibling);
       left.push({ bit, sibling });
@@ -386,31 +390,31 @@ export function followLeaves(root: Bytes, before: Bytes | undefined, leaves: rea
     last = leaf;
   }
 
-  if (last === undefined || !equalBytes(last, proof.subarray(0, LEAF_BYTES)) || !leadsTo(root, last, proof))
+  if (last === undefined || !equalBytes(last, proof.subarray(0, LEAF_BYTES)) || !proofLeadsToRoot(root, last, proof))
     return 'wrong';
 
-  const steps = stepsIn(proof).reverse();
-  const proved = steps.filter(({ bit }) => bitOf(proof, bit) === 1);
+  const steps = decodeProofSteps(proof).reverse();
+  const proved = steps.filter(({ bit }) => bitAt(proof, bit) === 1);
   if (proved.length !== left.length || proved.some(({ sibling }, at) => !equalBytes(sibling, left[at]!.sibling)))
     return 'wrong';
   return proved.length === steps.length ? 'last' : 'more';
 }
 
 /** Splits leaves, or anything else that begins with a path, by one bit. */
-function sidesOf(group: readonly Bytes[], bit: number): [Bytes[], Bytes[]] {
+function partitionByBit(group: readonly Bytes[], bit: number): [Bytes[], Bytes[]] {
   const sides: [Bytes[], Bytes[]] = [[], []];
-  for (const each of group) sides[bitOf(each, bit)].push(each);
+  for (const each of group) sides[bitAt(each, bit)].push(each);
   return sides;
 }
 
-const bitOf = (bytes: Bytes, bit: number, at = 0): 0 | 1 => (bytes[at + (bit >> 3)]! & (0x80 >> (bit & 7)) ? 1 : 0);
-const nodeIn = (page: Bytes, node: number): Bytes => page.slice(HASH_BYTES * (node - 1), HASH_BYTES * node);
-const isEmpty = (hash: Bytes): boolean => equalBytes(hash, NO_HASH);
+const bitAt = (bytes: Bytes, bit: number, at = 0): 0 | 1 => (bytes[at + (bit >> 3)]! & (0x80 >> (bit & 7)) ? 1 : 0);
+const nodeHashAt = (page: Bytes, node: number): Bytes => page.slice(HASH_BYTES * (node - 1), HASH_BYTES * node);
+const isEmptyHash = (hash: Bytes): boolean => equalBytes(hash, NO_HASH);
 
 /** Returns the hash of a node. If one side has no leaves, there is no branch at this bit. */
-function joined(bit: number, left: Bytes, right: Bytes): Bytes {
-  if (isEmpty(left)) return right;
-  return isEmpty(right) ? left : branchHash(bit, left, right);
+function combineChildHashes(bit: number, left: Bytes, right: Bytes): Bytes {
+  if (isEmptyHash(left)) return right;
+  return isEmptyHash(right) ? left : branchHash(bit, left, right);
 }
 
 function comparePaths(path: Bytes, page: Bytes, at: number): number {
@@ -418,14 +422,14 @@ function comparePaths(path: Bytes, page: Bytes, at: number): number {
   return 0;
 }
 
-function leavesIn(bucket: Bytes): Bytes[] {
+function splitIntoLeaves(bucket: Bytes): Bytes[] {
   const leaves: Bytes[] = [];
   for (let at = 0; at < bucket.length; at += LEAF_BYTES) leaves.push(bucket.subarray(at, at + LEAF_BYTES));
   return leaves;
 }
 
 /** Returns the bucket after the change. May change the given bytes. */
-function withChange(bucket: Bytes, change: Bytes): Bytes {
+function applyToBucket(bucket: Bytes, change: Bytes): Bytes {
   let at = 0;
   while (at < bucket.length && comparePaths(change, bucket, at) > 0) at += LEAF_BYTES;
 
@@ -441,17 +445,17 @@ function withChange(bucket: Bytes, change: Bytes): Bytes {
  * Returns the first bit, from `bit` on, in which two or more leaves differ,
  * and the offset of the first leaf that has it set.
  */
-function branchOf(bucket: Bytes, from: number, to: number, bit: number): { bit: number; middle: number } {
+function findBranchPoint(bucket: Bytes, from: number, to: number, bit: number): { bit: number; middle: number } {
   const last = to - LEAF_BYTES;
-  while (bit < 255 && bitOf(bucket, bit, from) === bitOf(bucket, bit, last)) bit++;
+  while (bit < 255 && bitAt(bucket, bit, from) === bitAt(bucket, bit, last)) bit++;
   let middle = from + LEAF_BYTES;
-  while (middle < last && bitOf(bucket, bit, middle) === 0) middle += LEAF_BYTES;
+  while (middle < last && bitAt(bucket, bit, middle) === 0) middle += LEAF_BYTES;
   return { bit, middle };
 }
 
 function bucketHash(bucket: Bytes, from: number, to: number, fromBit: number): Bytes {
   if (to - from <= LEAF_BYTES) return to === from ? new Uint8Array(HASH_BYTES) : leafHash(bucket, from);
-  const { bit, middle } = branchOf(bucket, from, to, fromBit);
+  const { bit, middle } = findBranchPoint(bucket, from, to, fromBit);
   return branchHash(bit, bucketHash(bucket, from, middle, bit), bucketHash(bucket, middle, to, bit));
 }
 

@@ -104,16 +104,16 @@ const HEAD_BYTES = 8 + 1 + 4;
 const { sha256 } = native;
 
 /** Returns the outcome with its status, its number in the log, and the facts of its proof. */
-export function provenOutcome(outcome: LedgerOutcome, number: number, provedAt: ProvedAt): ProvenOutcome {
+export function toProvenOutcome(outcome: LedgerOutcome, number: number, provedAt: ProvedAt): ProvenOutcome {
   return { status: outcome.refused === undefined ? 'applied' : 'refused', ...outcome, number, provedAt };
 }
 
-export const outcomeLeaf = (line: string): Bytes => textHash(`\0${line}`);
+export const outcomeLeafHash = (line: string): Bytes => textHash(`\0${line}`);
 
-export const headOf = ({ size, hashes }: FrontierState): string => JSON.stringify([size, ...hashes.map(toHex)]);
+export const encodeLogHead = ({ size, hashes }: FrontierState): string => JSON.stringify([size, ...hashes.map(toHex)]);
 
-/** The text must come from `headOf`. */
-export function frontierIn(head: string | undefined): Frontier {
+/** The text must come from `encodeLogHead`. */
+export function parseLogHead(head: string | undefined): Frontier {
   const [size, ...hashes] = JSON.parse(head || '[0]');
   return Frontier.restore(sha256, { size, hashes: hashes.map(fromHex) })!;
 }
@@ -152,9 +152,9 @@ export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
   if (!verifyMapProof(hash, LOG_KEY, storedHead, mapProof)) return null;
 
   // The second proof leads from the outcomes to that head. An empty page is true only beyond the end of the log.
-  const log = frontierIn(head);
+  const log = parseLogHead(head);
   const texts = lines.length === 0 ? [] : (decodeUtf8(lines) ?? '').split('\n');
-  const claim = { sha256, leaves: texts.map(outcomeLeaf), start: first, size: log.size, proof: range };
+  const claim = { sha256, leaves: texts.map(outcomeLeafHash), start: first, size: log.size, proof: range };
   const isProved = texts.length === 0 ? first >= log.size : verifyRange({ ...claim, root: log.root() });
   if (!isProved) return null;
 

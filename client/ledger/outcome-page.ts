@@ -13,12 +13,12 @@ import type { pageAnswerSchema } from './answer-forms.ts';
 import {
   decodeRangeProof,
   encodeRangeStart,
-  frontierIn,
   type LedgerOutcome,
   OWN_PATHS,
-  outcomeLeaf,
+  outcomeLeafHash,
+  parseLogHead,
 } from './outcome-log.ts';
-import { bytesOf } from './state-statement.ts';
+import { hexToBytes } from './state-statement.ts';
 
 export type PageAnswer = z.output<typeof pageAnswerSchema>;
 
@@ -31,32 +31,32 @@ export class ProofPage {
   readonly #answer: PageAnswer;
   /** The byte at which each outcome begins in the value, and at which one more would begin. */
   readonly #starts = [0];
-  readonly #prove: (start: number, end: number) => string;
+  readonly #encodeProofForRange: (start: number, end: number) => string;
 
   /** Throws if the answer is malformed, or has no outcome. */
   constructor(answer: PageAnswer) {
     this.#answer = answer;
-    const value = bytesOf(answer.value ?? '');
+    const value = hexToBytes(answer.value ?? '');
     const lines = (decodeUtf8(value) ?? '').split('\n');
     this.outcomes = lines.map((line) => Object(JSON.parse(line)));
     for (let at = value.indexOf(LINE_BREAK); at >= 0; at = value.indexOf(LINE_BREAK, at + 1)) this.#starts.push(at + 1);
     this.#starts.push(value.length + 1);
 
     const proof = answer.proof ?? '';
-    const { first, range, head } = decodeRangeProof(bytesOf(proof));
-    const { size } = frontierIn(head);
+    const { first, range, head } = decodeRangeProof(hexToBytes(proof));
+    const { size } = parseLogHead(head);
     this.endsLog = first + lines.length >= size;
 
     // The proofs of all parts end alike: with the head of the log, and the proof of that head.
     const sharedEnd = proof.slice(2 * encodeRangeStart({ first, range, head }).length);
     const proveRange = rangeProver({
       sha256: native.sha256,
-      leaves: lines.map(outcomeLeaf),
+      leaves: lines.map(outcomeLeafHash),
       start: first,
       size,
       proof: range,
     });
-    this.#prove = (start, end) =>
+    this.#encodeProofForRange = (start, end) =>
       toHex(encodeRangeStart({ first: first + start, range: proveRange(first + start, first + end), head })) +
       sharedEnd;
   }
@@ -65,11 +65,11 @@ export class ProofPage {
   slice(start: number, end: number): PageAnswer {
     const { height, time, blockHash, hash, value, statements } = this.#answer;
     const lines = value!.slice(2 * this.#starts[start]!, 2 * (this.#starts[end]! - 1));
-    return { height, time, blockHash, hash, value: lines, proof: this.#prove(start, end), statements };
+    return { height, time, blockHash, hash, value: lines, proof: this.#encodeProofForRange(start, end), statements };
   }
 
   /** Returns the same file as the query `synod/outcome` gives for the outcome at this offset. */
-  fileAt(offset: number, epochs: string[]) {
+  proofFileAt(offset: number, epochs: string[]) {
     const outcome = this.outcomes[offset]!;
     const question = { kind: 'outcomes' as const, path: OWN_PATHS.outcome, data: outcome.transaction ?? '' };
     return { outcomes: [outcome], ...question, ...this.slice(offset, offset + 1), epochs };

@@ -44,7 +44,7 @@ export interface OutcomePage<Outcome> {
 }
 
 /** Makes one request, which the node holds back while it is at the height `seen`. Returns an error that may pass. */
-type AskPage<Outcome> = (
+type FetchOutcomePage<Outcome> = (
   from: number,
   isHeartbeat: boolean,
   seen?: number,
@@ -52,7 +52,7 @@ type AskPage<Outcome> = (
 
 /** Yields every outcome from `from` on. */
 export async function* streamOutcomes<Outcome extends ProvenOutcome>(
-  ask: AskPage<Outcome>,
+  fetchPage: FetchOutcomePage<Outcome>,
   { from: next = 0, signal, onStatus }: OutcomesRequest,
   timeoutMs: number,
 ): AsyncGenerator<Outcome, void> {
@@ -65,7 +65,7 @@ export async function* streamOutcomes<Outcome extends ProvenOutcome>(
     const asOf = Date.now();
     const askedAt = performance.now();
     const isHeartbeat = askedAt >= heartbeatAt;
-    const page = await ask(next, isHeartbeat, seen);
+    const page = await fetchPage(next, isHeartbeat, seen);
 
     if (page instanceof ClientError) {
       seen = undefined;

@@ -6,7 +6,7 @@ import { keccak_256 } from '@noble/hashes/sha3.js';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { ClientError } from '../errors.ts';
 import { answerForms } from './answer-forms.ts';
-import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
+import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
 
 /** An absent account or slot is proved to be zero. `hash` is that of the EVM block. */
 export interface ProvenAccount extends Omit<CertifiedState, 'unverified'> {
@@ -27,7 +27,7 @@ export interface ProvenAccount extends Omit<CertifiedState, 'unverified'> {
 const HEADER = { stateRoot: 3, number: 8, timestamp: 11 } as const;
 const NOTHING = new Uint8Array(0);
 const EMPTY_TRIE = keccak_256(Uint8Array.of(0x80)); // the RLP of no bytes
-const numberOf = (bytes: Bytes = NOTHING): bigint => BigInt(`0x0${toHex(bytes)}`);
+const bytesToBigInt = (bytes: Bytes = NOTHING): bigint => BigInt(`0x0${toHex(bytes)}`);
 
 /**
  * [DRV-8] Verifies a proof offline, and returns the account that it shows.
@@ -42,25 +42,25 @@ export async function verifyAccountProof(
   address: string | null,
   known: KnownHistory = {},
 ) {
-  const { file, state } = verifySaved(answerForms.account, text, genesis, known);
-  const account = file.data === file.value && (await accountIn(state));
+  const { file, state } = verifySavedAnswer(answerForms.account, text, genesis, known);
+  const account = file.data === file.value && (await extractProvenAccount(state));
   if (account && (address === null || address.slice(-40).toLowerCase() === account.address.slice(2))) return account;
   throw new ClientError('value-unproven', { key: address ?? '' });
 }
 
-function missing(): never {
+function throwEvmMissing(): never {
   throw new ClientError('evm-missing');
 }
 
 /** Returns the account that the answer's Merkle proofs show, or false if they do not lead to the certified hash. */
-export async function accountIn({ unverified, ...facts }: CertifiedState): Promise<ProvenAccount | false> {
+export async function extractProvenAccount({ unverified, ...facts }: CertifiedState): Promise<ProvenAccount | false> {
   // `verifyProof` leads here from the main entry point. With `catch`, a bundler accepts that the packages are absent.
-  const { verifyMerkleProof } = await import('@ethereumjs/mpt').catch(missing);
-  const { RLP } = await import('@ethereumjs/rlp').catch(missing);
+  const { verifyMerkleProof } = await import('@ethereumjs/mpt').catch(throwEvmMissing);
+  const { RLP } = await import('@ethereumjs/rlp').catch(throwEvmMissing);
 
   const keys = unverified.value ?? NOTHING;
   if (keys.length % 32 !== 20) return false;
-  const leafOf = async (root: Bytes, key: Bytes, nodes: Bytes[] = []) =>
+  const verifyTrieLeaf = async (root: Bytes, key: Bytes, nodes: Bytes[] = []) =>
     equalBytes(root, EMPTY_TRIE) ? null : verifyMerkleProof(keccak_256(key), nodes, { root });
 
   try {
@@ -69,7 +69,7 @@ export async function accountIn({ unverified, ...facts }: CertifiedState): Promi
     if (!equalBytes(keccak_256(header), facts.hash)) return false;
     const fields = RLP.decode(header) as Bytes[];
 
-    const leaf = await leafOf(fields[HEADER.stateRoot]!, keys.subarray(0, 20), paths.shift());
+    const leaf = await verifyTrieLeaf(fields[HEADER.stateRoot]!, keys.subarray(0, 20), paths.shift());
     const [nonce, balance, root = EMPTY_TRIE, codeHash = keccak_256(NOTHING)] = leaf
       ? (RLP.decode(leaf) as Bytes[])
       : [];
@@ -77,17 +77,17 @@ export async function accountIn({ unverified, ...facts }: CertifiedState): Promi
     const storage = new Map<bigint, bigint>();
     for (let at = 20; at < keys.length; at += 32) {
       const slot = keys.subarray(at, at + 32);
-      const value = await leafOf(root, slot, paths.shift());
-      storage.set(numberOf(slot), value ? numberOf(RLP.decode(value) as Bytes) : 0n);
+      const value = await verifyTrieLeaf(root, slot, paths.shift());
+      storage.set(bytesToBigInt(slot), value ? bytesToBigInt(RLP.decode(value) as Bytes) : 0n);
     }
 
     return {
       ...facts,
       address: `0x${toHex(keys.subarray(0, 20))}`,
-      blockNumber: Number(numberOf(fields[HEADER.number])),
-      timestamp: Number(numberOf(fields[HEADER.timestamp])),
-      nonce: numberOf(nonce),
-      balance: numberOf(balance),
+      blockNumber: Number(bytesToBigInt(fields[HEADER.number])),
+      timestamp: Number(bytesToBigInt(fields[HEADER.timestamp])),
+      nonce: bytesToBigInt(nonce),
+      balance: bytesToBigInt(balance),
       codeHash,
       storage,
     };

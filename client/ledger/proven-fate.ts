@@ -7,31 +7,45 @@ import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { ClientError } from '../errors.ts';
 import { chainIdOf } from '../genesis.ts';
 import { answerForms } from './answer-forms.ts';
-import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
-import { type Fate, fateOf, fateQuestion, type ProvenFate, type ReadTransaction, readTransaction } from './fate.ts';
-import { bitsOf, bucketIn, IDS, type IdBucket, idName } from './id-bucket.ts';
-import { outcomesIn } from './proven-outcome.ts';
-import { isProved } from './proven-value.ts';
-import { bytesOf } from './state-statement.ts';
+import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
+import {
+  deriveFate,
+  type Fate,
+  fateQuestion,
+  type ParsedTransaction,
+  type ProvenFate,
+  readTransaction,
+} from './fate.ts';
+import { hashSignerAndId, ID_KEY_PREFIX, type IdBucket, parseIdBucket, toBitString } from './id-bucket.ts';
+import { extractProvenOutcomes } from './proven-outcome.ts';
+import { isValueProved } from './proven-value.ts';
+import { hexToBytes } from './state-statement.ts';
 import type { TransactionReader } from './user-transaction.ts';
 
 /**
  * Returns the fate that a certified answer proves. `file` is that answer as it is saved.
  * @throws ClientError `outcome-unproven`
  */
-export function fateIn(sent: ReadTransaction, state: CertifiedState, file: object): Fate {
+export function extractProvenFate(sent: ParsedTransaction, state: CertifiedState, file: object): Fate {
   const { height, time, epoch, trust, unverified } = state;
   // An outcome is a JSON object, and a bucket is a string.
-  const found = unverified.value?.[0] === 0x7b ? outcomesIn(state).proven[0]! : provedBucket(idName(sent), state);
-  if (found === null) throw new ClientError('outcome-unproven', { transaction: sent.transaction });
-  return fateOf(sent, found, { height, time, epoch, trust }, (fate) => JSON.stringify({ fate, ...file, kind: 'fate' }));
+  const evidence =
+    unverified.value?.[0] === 0x7b
+      ? extractProvenOutcomes(state).proven[0]!
+      : extractProvenBucket(hashSignerAndId(sent), state);
+  if (evidence === null) throw new ClientError('outcome-unproven', { transaction: sent.transaction });
+  return deriveFate(sent, evidence, { height, time, epoch, trust }, (fate) =>
+    JSON.stringify({ fate, ...file, kind: 'fate' }),
+  );
 }
 
 /** Returns the bucket of the id with this name, or null if the certified answer proves no such bucket. */
-export function provedBucket(name: string, state: CertifiedState): IdBucket | null {
+export function extractProvenBucket(name: string, state: CertifiedState): IdBucket | null {
   const { value } = state.unverified;
-  const bucket = value && bucketIn(decodeUtf8(value) ?? '');
-  return bucket && bitsOf(name).startsWith(bucket.prefix) && isProved(state, IDS + bucket.prefix) ? bucket : null;
+  const bucket = value && parseIdBucket(decodeUtf8(value) ?? '');
+  return bucket && toBitString(name).startsWith(bucket.prefix) && isValueProved(state, ID_KEY_PREFIX + bucket.prefix)
+    ? bucket
+    : null;
 }
 
 /**
@@ -58,12 +72,12 @@ export function verifyFateProof(
   transaction?: Bytes,
   known: KnownHistory & { readonly read?: TransactionReader } = {},
 ): ProvenFate {
-  const { file, state } = verifySaved(answerForms.fate, text, genesis, known);
+  const { file, state } = verifySavedAnswer(answerForms.fate, text, genesis, known);
   const { fate: shown, ...answer } = file;
-  const sent = readTransaction(transaction ?? bytesOf(shown.bytes), chainIdOf(genesis), known.read);
-  const fate = fateIn(sent, state, answer);
+  const sent = readTransaction(transaction ?? hexToBytes(shown.bytes), chainIdOf(genesis), known.read);
+  const fate = extractProvenFate(sent, state, answer);
 
-  const isAsked = file.data === toHex(fateQuestion(sent));
-  if (isAsked && 'proof' in fate && sortedJson(JSON.parse(fate.proof).fate) === sortedJson(shown)) return fate;
+  const matchesQuery = file.data === toHex(fateQuestion(sent));
+  if (matchesQuery && 'proof' in fate && sortedJson(JSON.parse(fate.proof).fate) === sortedJson(shown)) return fate;
   throw new ClientError('outcome-unproven', { transaction: fate.transaction });
 }

@@ -6,9 +6,9 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
 import { ClientError } from '../errors.ts';
 import { answerForms } from './answer-forms.ts';
-import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
-import { flawIn, type ListPage, type ListRange, rangeIn, verifyListPage } from './list-page.ts';
-import { bytesOf } from './state-statement.ts';
+import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
+import { findInvalidRangeOption, type ListPage, type ListRange, parseListRange, verifyListPage } from './list-page.ts';
+import { hexToBytes } from './state-statement.ts';
 
 export interface ProvenList<Value = unknown> extends ListPage<Value>, Omit<CertifiedState, 'unverified'> {}
 
@@ -17,12 +17,12 @@ const QUESTION_BYTES_MAX = 3_200;
 const NOTHING = new Uint8Array(0);
 
 function checkRange(range: ListRange): void {
-  const flaw = flawIn(range);
+  const flaw = findInvalidRangeOption(range);
   if (flaw !== null) throw new ClientError('option-invalid', flaw);
 }
 
 /** Returns the data of the query for a page. @throws ClientError `option-invalid` */
-export function listQuestion(range: ListRange): Bytes {
+export function encodeListQuery(range: ListRange): Bytes {
   checkRange(range);
   const data = new TextEncoder().encode(JSON.stringify(range));
   if (data.length <= QUESTION_BYTES_MAX) return data;
@@ -54,17 +54,21 @@ export function verifyListProof<Value = unknown>(
   known: KnownHistory = {},
 ): ProvenList<Value> {
   checkRange(range);
-  const { file, state } = verifySaved(answerForms.list, text, genesis, known);
+  const { file, state } = verifySavedAnswer(answerForms.list, text, genesis, known);
 
-  const named = rangeIn(bytesOf(file.data));
-  const page = named && listIn(state, named);
+  const named = parseListRange(hexToBytes(file.data));
+  const page = named && extractProvenList(state, named);
   const { entries = page?.entries, next = page?.next } = file;
-  if (page && sortedJson([entries, next]) === sortedJson([page.entries, page.next])) return listIn(state, range);
+  if (page && sortedJson([entries, next]) === sortedJson([page.entries, page.next]))
+    return extractProvenList(state, range);
   throw new ClientError('list-unproven', { because: 'the file shows other entries than it proves' });
 }
 
 /** Returns the page in a certified answer. @throws ClientError `list-unproven` */
-export function listIn<Value>({ unverified, ...facts }: CertifiedState, range: ListRange): ProvenList<Value> {
+export function extractProvenList<Value>(
+  { unverified, ...facts }: CertifiedState,
+  range: ListRange,
+): ProvenList<Value> {
   const page = verifyListPage<Value>(facts.hash, range, unverified.value ?? NOTHING, unverified.proof ?? NOTHING);
   if (page === null) throw new ClientError('list-unproven', { range: JSON.stringify(range) });
   return { ...facts, ...page };

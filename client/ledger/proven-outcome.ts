@@ -7,8 +7,8 @@ import { sortedJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
 import { ClientError } from '../errors.ts';
 import { answerForms } from './answer-forms.ts';
-import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
-import { OWN_PATHS, type ProvenOutcome, provenOutcome, verifyOutcomes } from './outcome-log.ts';
+import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
+import { OWN_PATHS, type ProvenOutcome, toProvenOutcome, verifyOutcomes } from './outcome-log.ts';
 
 /** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
 export function hashOfTransaction(transaction: Bytes | string): Bytes {
@@ -18,17 +18,24 @@ export function hashOfTransaction(transaction: Bytes | string): Bytes {
 }
 
 /** [OUT-2] Returns the outcomes in an answer, and the number of the first. @throws ClientError outcome-unproven */
-export function outcomesIn({ hash, height, time, epoch, trust, unverified: { value, proof } }: CertifiedState) {
+export function extractProvenOutcomes({
+  hash,
+  height,
+  time,
+  epoch,
+  trust,
+  unverified: { value, proof },
+}: CertifiedState) {
   const found = value && proof && verifyOutcomes(hash, value, proof);
   if (!found) throw new ClientError('outcome-unproven');
   const proven = found.outcomes.map((each, offset) =>
-    provenOutcome(each, found.first + offset, { height, time, epoch, trust }),
+    toProvenOutcome(each, found.first + offset, { height, time, epoch, trust }),
   );
   return { ...found, proven };
 }
 
 /** Returns the outcome of the transaction with this hash. @throws ClientError `outcome-unproven`. */
-function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutcome {
+function findOutcomeOrThrow(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutcome {
   const found = outcomes.find(({ transaction }) => transaction === toHex(hash));
   if (found === undefined) throw new ClientError('outcome-unproven', { transaction: toHex(hash) });
   return found;
@@ -38,9 +45,9 @@ function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutco
  * Returns the outcome in a node's answer about this transaction. @throws ClientError `outcome-unproven`
  * The answer must hold no other outcome, because a renewal would not prove that one again.
  */
-export function soleOutcomeIn(state: CertifiedState, hash: Bytes) {
-  const { outcomes, proven } = outcomesIn(state);
-  return { outcomes, outcome: outcomeOf(proven.length === 1 ? proven : [], hash) };
+export function extractSoleOutcome(state: CertifiedState, hash: Bytes) {
+  const { outcomes, proven } = extractProvenOutcomes(state);
+  return { outcomes, outcome: findOutcomeOrThrow(proven.length === 1 ? proven : [], hash) };
 }
 
 /**
@@ -50,14 +57,14 @@ export function soleOutcomeIn(state: CertifiedState, hash: Bytes) {
  *   verifyState}.
  */
 export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHistory = {}): ProvenOutcome[] {
-  const { file, state } = verifySaved(answerForms.outcomes, text, genesis, known);
-  const { first, outcomes, proven } = outcomesIn(state);
+  const { file, state } = verifySavedAnswer(answerForms.outcomes, text, genesis, known);
+  const { first, outcomes, proven } = extractProvenOutcomes(state);
 
-  const isAsked =
+  const matchesQuery =
     file.path === OWN_PATHS.outcomes
       ? file.data === toHex(ascii(`${first}`))
       : outcomes.length === 1 && file.data === outcomes[0]?.transaction;
-  if (isAsked && sortedJson(file.outcomes ?? outcomes) === sortedJson(outcomes)) return proven;
+  if (matchesQuery && sortedJson(file.outcomes ?? outcomes) === sortedJson(outcomes)) return proven;
   throw new ClientError('outcome-unproven', { because: 'the file shows other outcomes than it proves' });
 }
 
@@ -68,4 +75,4 @@ export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHi
  *   malformed hash, or a code of {@link verifyState}.
  */
 export const verifyOutcomeProof = (text: string, genesis: Bytes, transaction: Bytes | string, known?: KnownHistory) =>
-  outcomeOf(verifyOutcomesProof(text, genesis, known), hashOfTransaction(transaction));
+  findOutcomeOrThrow(verifyOutcomesProof(text, genesis, known), hashOfTransaction(transaction));

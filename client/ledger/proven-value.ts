@@ -8,7 +8,7 @@ import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { encodeUtf8, isWellFormed } from '../../crypto/utf8.ts';
 import { ClientError } from '../errors.ts';
 import { answerForms } from './answer-forms.ts';
-import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
+import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
 import { verifyMapProof } from './merkle-map.ts';
 
 export interface ProvenValue<Value> extends Omit<CertifiedState, 'unverified'> {
@@ -27,21 +27,21 @@ export function verifyValueProof<Value = unknown>(
   key: string,
   known: KnownHistory = {},
 ): ProvenValue<Value> {
-  const { file, state } = verifySaved(answerForms.value, text, genesisBytes, known);
+  const { file, state } = verifySavedAnswer(answerForms.value, text, genesisBytes, known);
   if (!isWellFormed(key) || file.data !== toHex(encodeUtf8(key))) throw new ClientError('value-unproven', { key });
-  return valueIn(state, key);
+  return extractProvenValue(state, key);
 }
 
 /** Returns the key's value in a certified answer. @throws ClientError `value-unproven`. */
-export function valueIn<Value>(state: CertifiedState, key: string): ProvenValue<Value> {
-  if (!isProved(state, key)) throw new ClientError('value-unproven', { key });
+export function extractProvenValue<Value>(state: CertifiedState, key: string): ProvenValue<Value> {
+  if (!isValueProved(state, key)) throw new ClientError('value-unproven', { key });
   const { unverified, ...facts } = state;
   const { value } = unverified;
-  return { ...facts, value: value === null ? undefined : (exactValue(value, key) as Value) };
+  return { ...facts, value: value === null ? undefined : (parseValueExactly(value, key) as Value) };
 }
 
 /** [EXACT-1] An application that is no `Ledger` may store JSON that `JSON.parse` would change. */
-function exactValue(bytes: Uint8Array, key: string): unknown {
+function parseValueExactly(bytes: Uint8Array, key: string): unknown {
   try {
     return parseExact(decodeUtf8(bytes) ?? '');
   } catch (error) {
@@ -50,11 +50,11 @@ function exactValue(bytes: Uint8Array, key: string): unknown {
 }
 
 /** [EXACT-1] Returns the data of the query `state`. @throws ClientError `option-invalid` */
-export function keyQuestion(key: string): Uint8Array {
+export function encodeKeyQuery(key: string): Uint8Array {
   if (typeof key === 'string' && isWellFormed(key)) return encodeUtf8(key);
   throw new ClientError('option-invalid', { option: 'key', need: 'a string without unpaired surrogates' });
 }
 
 /** True if the answer's Merkle proof shows the value of this key. */
-export const isProved = ({ hash, unverified }: CertifiedState, key: string): boolean =>
+export const isValueProved = ({ hash, unverified }: CertifiedState, key: string): boolean =>
   verifyMapProof(hash, key, unverified.value, unverified.proof ?? new Uint8Array(0));

@@ -35,7 +35,7 @@
 
 import { LIFETIME_MS, type UserEnvelope } from '../../keys/user-key.ts';
 import { ClientError } from '../errors.ts';
-import { findUse, type IdBucket, idName, unusedSince } from './id-bucket.ts';
+import { findIdUse, hashSignerAndId, type IdBucket, unusedSince } from './id-bucket.ts';
 
 /** The caller's clock may be this far ahead of the chain's time. */
 const CLOCK_AHEAD_MS_MAX = 1_800_000;
@@ -55,7 +55,7 @@ export const earliestStart = (firstAttemptAt: number): number => Math.max(0, fir
  * [FATE-11] Throws unless an attempt of this order may start at this block time.
  * @throws ClientError `first-attempt-ahead`
  */
-export function demandStartAllowed(chainTime: number, firstAttemptAt: number): void {
+export function requireStartAllowed(chainTime: number, firstAttemptAt: number): void {
   if (chainTime < earliestStart(firstAttemptAt))
     throw new ClientError('first-attempt-ahead', { firstAttemptAt, chainTime });
 }
@@ -69,13 +69,13 @@ export const expiresInFirstHour = ({ expires, firstAttemptAt }: Order & UserEnve
  * @param bucket the bucket of the attempt's id, in a state whose time is at least the attempt's start
  * @throws ClientError `first-attempt-ahead` or `repeat-unsafe`
  */
-export function demandSafeAttempt(attempt: Order & UserEnvelope, bucket: IdBucket): void {
+export function requireSafeAttempt(attempt: Order & UserEnvelope, bucket: IdBucket): void {
   const { id, start, expires, firstAttemptAt } = attempt;
-  demandStartAllowed(start, firstAttemptAt);
+  requireStartAllowed(start, firstAttemptAt);
   if (expiresInFirstHour(attempt)) return;
 
-  const name = idName(attempt);
-  const use = findUse(bucket, name);
+  const name = hashSignerAndId(attempt);
+  const use = findIdUse(bucket, name);
   const since = unusedSince(bucket, name);
   const isUnpaid = since <= earliestStart(firstAttemptAt);
   const isKeptUntilExpiry = use !== undefined && expires <= use.keptUntil;

@@ -12,8 +12,8 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { stringifyPortable } from '../../crypto/exact-json.ts';
-import { ID_BYTES_MAX, isId, LIFETIME_MS, type UserEnvelope } from '../../keys/user-key.ts';
-import { ClientError, refuseUnknown } from '../errors.ts';
+import { ID_BYTES_MAX, isValidTransactionId, LIFETIME_MS, type UserEnvelope } from '../../keys/user-key.ts';
+import { ClientError, refuseUnknownOptions } from '../errors.ts';
 import { randomBytes } from '../runtime.ts';
 import type { Fate } from './fate.ts';
 import type { BodyOf, Typed } from './ledger-types.ts';
@@ -67,11 +67,12 @@ const now = () => Date.now();
  * Returns the arguments of `send` with their defaults. The body is a copy, which the caller cannot change any more.
  * @throws ClientError `option-unknown` or `option-invalid`, also if JSON would change the body [EXACT-1]
  */
-export function paymentOf(body: unknown, options: SendOptions = {}) {
-  refuseUnknown(options, { id: true, firstAttemptAt: true, lifetimeMs: true });
+export function parseSendArguments(body: unknown, options: SendOptions = {}) {
+  refuseUnknownOptions(options, { id: true, firstAttemptAt: true, lifetimeMs: true });
   const { id = toHex(randomBytes(16)), firstAttemptAt, lifetimeMs = LIFETIME_MS.usual } = options;
   const { min, max } = LIFETIME_MS;
-  if (!isId(id)) throw new ClientError('option-invalid', { option: 'id', need: `1 to ${ID_BYTES_MAX} bytes of text` });
+  if (!isValidTransactionId(id))
+    throw new ClientError('option-invalid', { option: 'id', need: `1 to ${ID_BYTES_MAX} bytes of text` });
   if (!Number.isInteger(lifetimeMs) || lifetimeMs < min || lifetimeMs > max)
     throw new ClientError('option-invalid', { option: 'lifetimeMs', min, max });
 
@@ -90,34 +91,34 @@ export function paymentOf(body: unknown, options: SendOptions = {}) {
 }
 
 /** A recent block time, which all payments of a client share. */
-export class ProvedTime {
-  readonly #ask: () => Promise<number>;
-  #known: { readonly time: number; readonly at: number } | undefined;
-  #asking: Promise<{ readonly time: number; readonly at: number }> | undefined;
+export class ChainTimeCache {
+  readonly #fetchTime: () => Promise<number>;
+  #cached: { readonly time: number; readonly at: number } | undefined;
+  #pendingFetch: Promise<{ readonly time: number; readonly at: number }> | undefined;
 
-  constructor(ask: () => Promise<number>) {
-    this.#ask = ask;
+  constructor(fetchTime: () => Promise<number>) {
+    this.#fetchTime = fetchTime;
   }
 
-  /** [FATE-6] Returns the start and the expiry of a transaction that is signed now. Rejects if `ask` does. */
-  async span(lifetimeMs: number): Promise<Omit<UserEnvelope, 'id'>> {
-    if (this.#known === undefined || Math.abs(now() - this.#known.at) > TIME_KEPT_MS) {
-      this.#asking ??= this.#ask()
+  /** [FATE-6] Returns the start and the expiry of a transaction that is signed now. Rejects if `fetchTime` does. */
+  async validityPeriod(lifetimeMs: number): Promise<Omit<UserEnvelope, 'id'>> {
+    if (this.#cached === undefined || Math.abs(now() - this.#cached.at) > TIME_KEPT_MS) {
+      this.#pendingFetch ??= this.#fetchTime()
         .then((time) => ({ time, at: now() }))
-        .finally(() => (this.#asking = undefined));
-      this.#known = await this.#asking;
+        .finally(() => (this.#pendingFetch = undefined));
+      this.#cached = await this.#pendingFetch;
     }
 
-    const { time, at } = this.#known;
+    const { time, at } = this.#cached;
     return { start: time, expires: time + Math.min(LIFETIME_MS.max, Math.abs(now() - at) + lifetimeMs) };
   }
 
   /** Replaces the shared time with one that has just been proved. */
-  remember(time: number): void {
-    this.#known = { time, at: now() };
+  update(time: number): void {
+    this.#cached = { time, at: now() };
   }
 
-  forget(): void {
-    this.#known = undefined;
+  invalidate(): void {
+    this.#cached = undefined;
   }
 }

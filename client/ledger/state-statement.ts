@@ -1,7 +1,7 @@
 // A statement is a member's signature on the application hash after one block (docs/reference/wire.md, "Certified
 // state"). This file has the JSON form of statements, and the check of the signatures, for nodes and
 // clients. A signature covers the chain id, the epoch, the block's height, time and hash, and the application hash. So
-// it cannot be reused for another chain, epoch or history. `confirming` counts each member once.
+// it cannot be reused for another chain, epoch or history. `filterValidStatements` counts each member once.
 //
 // A number does not identify an epoch. A thief of retired keys can forge another epoch with the same number and keys,
 // which hides a patch or a recovery. So a statement names the hash of the epoch's document. It also names the block
@@ -42,10 +42,10 @@ export type StateAtHeight = z.output<typeof stateSchema>;
 export type StateStatement = z.output<typeof statementSchema>;
 
 /** Decodes text that `hexSchema` has accepted. */
-export const bytesOf = (hex: string): Bytes => fromHex(hex)!;
+export const hexToBytes = (hex: string): Bytes => fromHex(hex)!;
 
 /** Returns null if the text is not JSON of this form. */
-export function parseAs<Value>(schema: z.ZodType<Value>, text: string): Value | null {
+export function tryParseJsonAs<Value>(schema: z.ZodType<Value>, text: string): Value | null {
   try {
     return schema.parse(parseExact(text));
   } catch {
@@ -68,16 +68,16 @@ export const statementPayload = (stated: Omit<StateStatement, 'key' | 'signature
   encodeFlat({
     kind: 'app-statement',
     epoch: asEpoch(stated.epoch),
-    epochHash: asHash(bytesOf(stated.epochHash)),
-    epochStart: asHash(bytesOf(stated.epochStart)),
+    epochHash: asHash(hexToBytes(stated.epochHash)),
+    epochStart: asHash(hexToBytes(stated.epochStart)),
     height: asHeight(stated.height),
     time: asWallTime(stated.time),
-    blockHash: asHash(bytesOf(stated.blockHash)),
-    hash: asHash(bytesOf(stated.hash)),
+    blockHash: asHash(hexToBytes(stated.blockHash)),
+    hash: asHash(hexToBytes(stated.hash)),
   });
 
 /** [APP-6] Returns the statements by which members of this epoch confirm the state, one for each member. */
-export function confirming(
+export function filterValidStatements(
   crypto: Crypto,
   document: EpochDocument,
   state: StateAtHeight,
@@ -93,7 +93,7 @@ export function confirming(
   return members.flatMap(({ publicKey }) => {
     const own = toHex(publicKey);
     return (
-      equal.find(({ key, signature }) => key === own && crypto.verify(publicKey, signed, bytesOf(signature))) ?? []
+      equal.find(({ key, signature }) => key === own && crypto.verify(publicKey, signed, hexToBytes(signature))) ?? []
     );
   });
 }

@@ -10,13 +10,13 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { certifiedAnswerSchema, pageAnswerSchema, questionFields } from './answer-forms.ts';
-import { addProofs, callHttp, type NodeAddress } from './ask-node.ts';
+import { addEpochProofsOrThrow, callHttp, type NodeAddress } from './ask-node.ts';
 import { verifyAnswer } from './certified-query.ts';
-import { type Fate, fateOf, fateQuestion, type ReadTransaction } from './fate.ts';
+import { deriveFate, type Fate, fateQuestion, type ParsedTransaction } from './fate.ts';
 import { OUTCOMES_PER_REQUEST, OWN_PATHS } from './outcome-log.ts';
 import { type PageAnswer, ProofPage } from './outcome-page.ts';
-import { outcomesIn } from './proven-outcome.ts';
-import { bytesOf, hexSchema, parseAs } from './state-statement.ts';
+import { extractProvenOutcomes } from './proven-outcome.ts';
+import { hexSchema, hexToBytes, tryParseJsonAs } from './state-statement.ts';
 
 const answerSchema = z.object({
   height: z.int().min(0),
@@ -31,19 +31,19 @@ const OLDER_NODE_MS = 600_000;
 const FRAMING_BYTES = 256;
 
 /** By a transaction's SHA-256 in hex: makes the proved fate of that transaction. */
-type FateMakers = Map<string, (sent: ReadTransaction) => Fate>;
+type FateMakers = Map<string, (sent: ParsedTransaction) => Fate>;
 
 /** The height at which the node claims to have ordered a request, and the proved fates; or the node's refusal. */
 type Reply =
   | { readonly height: number; readonly fates: FateMakers }
   | { readonly code: string; readonly message: string };
 
-export class Submissions {
+export class SubmissionBatcher {
   readonly #epochs: EpochChain;
   /** The request that leaves in the next turn of the event loop. */
-  #next: { node: NodeAddress; ms: number; all: Bytes[]; bytes: number; reply: Promise<Reply> } | undefined;
+  #nextRequest: { node: NodeAddress; ms: number; all: Bytes[]; bytes: number; reply: Promise<Reply> } | undefined;
   /** The time until which a node is not asked for shared proofs. */
-  readonly #olderUntil = new WeakMap<NodeAddress, number>();
+  readonly #noSharedProofsUntil = new WeakMap<NodeAddress, number>();
 
   constructor(epochs: EpochChain) {
     this.#epochs = epochs;
@@ -53,23 +53,23 @@ export class Submissions {
    * Returns the proved fate, or else the height at which the node claims to have ordered the transaction.
    * Takes about `ms` at most. @throws NodeUnavailable, ClientError
    */
-  async submit(node: NodeAddress, sent: ReadTransaction, ms: number): Promise<Fate | number> {
+  async submit(node: NodeAddress, sent: ParsedTransaction, ms: number): Promise<Fate | number> {
     const { bytes, transaction } = sent;
-    const request = this.#join(node, bytes, ms);
+    const request = this.#addToNextRequest(node, bytes, ms);
     let reply = await request.reply;
 
     // One bad transaction makes a node refuse the whole request, so each transaction is then sent alone.
-    if ('code' in reply && request.all.length > 1) reply = await this.#post(node, [bytes], ms);
+    if ('code' in reply && request.all.length > 1) reply = await this.#postTransactions(node, [bytes], ms);
     if ('code' in reply) throw new ClientError('submit-refused', { because: `${reply.code}: ${reply.message}` });
     return reply.fates.get(transaction)?.(sent) ?? reply.height;
   }
 
   /** Adds the transaction to the next request if it fits there. Otherwise schedules a new request. */
-  #join(node: NodeAddress, transaction: Bytes, ms: number) {
+  #addToNextRequest(node: NodeAddress, transaction: Bytes, ms: number) {
     const { bundleBytesMax, bundleTransactionsMax } = this.#epochs.last.parameters;
     const bytes = transaction.length + FRAMING_BYTES;
 
-    const next = this.#next;
+    const next = this.#nextRequest;
     const hasSameNodeAndTimeout = next?.node === node && Math.abs(next.ms - ms) < ms / 4;
     const countMax = Math.min(OUTCOMES_PER_REQUEST, bundleTransactionsMax);
     if (hasSameNodeAndTimeout && next.all.length < countMax && next.bytes + bytes <= bundleBytesMax) {
@@ -80,39 +80,39 @@ export class Submissions {
 
     const all = [transaction];
     const reply = new Promise((resolve) => setTimeout(resolve)).then(() => {
-      if (this.#next?.all === all) this.#next = undefined;
-      return this.#post(node, all, ms);
+      if (this.#nextRequest?.all === all) this.#nextRequest = undefined;
+      return this.#postTransactions(node, all, ms);
     });
-    this.#next = { node, ms, all, bytes, reply };
-    return this.#next;
+    this.#nextRequest = { node, ms, all, bytes, reply };
+    return this.#nextRequest;
   }
 
-  async #post(node: NodeAddress, all: readonly Bytes[], ms: number): Promise<Reply> {
+  async #postTransactions(node: NodeAddress, all: readonly Bytes[], ms: number): Promise<Reply> {
     const query = `wait=outcome&receipts=none&epoch=${this.#epochs.last.epoch}&timeout=${Math.ceil(0.8 * ms) + 1}`;
     const body = all.length === 1 ? all[0] : JSON.stringify({ encoding: 'hex', transactions: all.map(toHex) });
     const signal = AbortSignal.timeout(ms);
-    const call = (more: string) => callHttp(node, `/v1/transactions?${query}${more}`, signal, body);
+    const postWithQuery = (more: string) => callHttp(node, `/v1/transactions?${query}${more}`, signal, body);
 
-    const asksShared = all.length > 1 && performance.now() >= (this.#olderUntil.get(node) ?? 0);
-    let text = await call(asksShared ? '&proofs=shared' : '');
+    const asksShared = all.length > 1 && performance.now() >= (this.#noSharedProofsUntil.get(node) ?? 0);
+    let text = await postWithQuery(asksShared ? '&proofs=shared' : '');
     if (asksShared && typeof text !== 'string' && text.code === 'query-invalid') {
-      this.#olderUntil.set(node, performance.now() + OLDER_NODE_MS);
-      text = await call('');
+      this.#noSharedProofsUntil.set(node, performance.now() + OLDER_NODE_MS);
+      text = await postWithQuery('');
     }
     if (typeof text !== 'string') return text;
 
-    const { height = 0, proof, sharedProof } = parseAs(answerSchema, text) ?? {};
-    addProofs(this.#epochs, (sharedProof ?? proof?.outcomes[0])?.epochs.map(bytesOf) ?? []);
+    const { height = 0, proof, sharedProof } = tryParseJsonAs(answerSchema, text) ?? {};
+    addEpochProofsOrThrow(this.#epochs, (sharedProof ?? proof?.outcomes[0])?.epochs.map(hexToBytes) ?? []);
     const pages = sharedProof?.outcomePages ?? proof?.outcomes ?? [];
     return { height, fates: new Map(pages.flatMap((page) => [...verifyPage(page, this.#epochs)])) };
   }
 }
 
-/** Verifies a page of outcomes. Its fates have the same files as those of `fateIn`. @throws ClientError */
+/** Verifies a page of outcomes. Its fates have the same files as those of `extractProvenFate`. @throws ClientError */
 function verifyPage(answer: PageAnswer, epochs: EpochChain): FateMakers {
   const question = { path: OWN_PATHS.fate, data: new Uint8Array(), height: 0 };
   const { state, file } = verifyAnswer({ ...questionFields(question), ...answer, epochs: [] }, question, epochs);
-  const { proven } = outcomesIn(state);
+  const { proven } = extractProvenOutcomes(state);
   const page = proven.length > 1 ? new ProofPage(answer) : null;
 
   // All files end with this one string, so a long history of epochs costs its time and memory once.
@@ -129,7 +129,12 @@ function verifyPage(answer: PageAnswer, epochs: EpochChain): FateMakers {
     fates.set(outcome.transaction ?? '', (sent) => {
       const { value, proof } = page?.slice(offset, offset + 1) ?? answer;
       const own = `"data":"${toHex(fateQuestion(sent))}","value":"${value}","proof":"${proof}"`;
-      return fateOf(sent, outcome, outcome.provedAt, (fate) => `{"fate":${JSON.stringify(fate)},${own},${sharedEnd}`);
+      return deriveFate(
+        sent,
+        outcome,
+        outcome.provedAt,
+        (fate) => `{"fate":${JSON.stringify(fate)},${own},${sharedEnd}`,
+      );
     });
   return fates;
 }

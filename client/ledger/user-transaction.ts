@@ -7,7 +7,14 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { parsePortable, sortedJson } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
-import { ENVELOPE_AT, ID_AT, ID_BYTES_MAX, isSpan, type UserEnvelope, userSigningBytes } from '../../keys/user-key.ts';
+import {
+  ENVELOPE_AT,
+  hasValidLifetime,
+  ID_AT,
+  ID_BYTES_MAX,
+  type UserEnvelope,
+  userSigningBytes,
+} from '../../keys/user-key.ts';
 import { LayoutReader } from '../../protocol/base/layout.ts';
 import { textHash } from './merkle-map.ts';
 import type { Refusal } from './refusal.ts';
@@ -23,10 +30,10 @@ export interface Signed extends UserEnvelope {
 export type TransactionReader = (transaction: Bytes, chainId: Bytes) => Signed | Refusal;
 
 /** Returns the bytes of the body, if the transaction has the layout of a `UserKey`. */
-export const bodyIn = (transaction: Bytes): Bytes => transaction.subarray(ID_AT + (transaction[ID_AT - 1] ?? 0));
+export const bodyBytesOf = (transaction: Bytes): Bytes => transaction.subarray(ID_AT + (transaction[ID_AT - 1] ?? 0));
 
 /** Returns the signer and the envelope, without a check of the signature. Null for another layout. */
-export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
+export function parseUserEnvelope(transaction: Bytes): Omit<Signed, 'body'> | null {
   const length = transaction[ID_AT - 1] ?? 0;
   // Only an object begins with a brace.
   if (transaction[ID_AT + length] !== 0x7b || length > ID_BYTES_MAX) return null;
@@ -34,14 +41,14 @@ export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
   const reader = new LayoutReader(transaction.subarray(ENVELOPE_AT, ID_AT));
   const id = decodeUtf8(transaction.subarray(ID_AT, ID_AT + length)) ?? '';
   const envelope = { signer: toHex(transaction.subarray(0, 32)), id, start: reader.u64(), expires: reader.u64() };
-  return id !== '' && isSpan(envelope) ? envelope : null;
+  return id !== '' && hasValidLifetime(envelope) ? envelope : null;
 }
 
 export const isSameEnvelope = (a: Omit<Signed, 'body'>, b: Omit<Signed, 'body'>): boolean =>
   a.signer === b.signer && a.id === b.id && a.start === b.start && a.expires === b.expires;
 
 export function hasValidSignature(transaction: Bytes, chainId: Bytes): boolean {
-  if (bodyIn(transaction)[0] !== 0x7b) return false;
+  if (bodyBytesOf(transaction)[0] !== 0x7b) return false;
   const signed = userSigningBytes(chainId, transaction.subarray(ENVELOPE_AT));
   return native.verify(transaction.subarray(0, 32), signed, transaction.subarray(32, ENVELOPE_AT));
 }
@@ -52,16 +59,18 @@ export function hasValidSignature(transaction: Bytes, chainId: Bytes): boolean {
  * Never throws. Anybody can submit a transaction again, so the ledger must refuse repeats.
  */
 export const readSigned = (transaction: Bytes, chainId: Bytes): Signed | Refusal =>
-  readChecked(transaction, hasValidSignature(transaction, chainId));
+  parseSignedTransaction(transaction, hasValidSignature(transaction, chainId));
 
 /** Like `readSigned`, given the result of `hasValidSignature`. */
-export function readChecked(transaction: Bytes, isValid: boolean): Signed | Refusal {
-  const envelope = envelopeIn(transaction);
+export function parseSignedTransaction(transaction: Bytes, isValid: boolean): Signed | Refusal {
+  const envelope = parseUserEnvelope(transaction);
   if (envelope === null) return { refused: 'malformed' };
   if (!isValid) return { refused: 'bad-signature' };
 
   try {
-    return Object.assign(envelope, { body: parsePortable(decodeUtf8(bodyIn(transaction)) ?? '') as Signed['body'] });
+    return Object.assign(envelope, {
+      body: parsePortable(decodeUtf8(bodyBytesOf(transaction)) ?? '') as Signed['body'],
+    });
   } catch {
     return { refused: 'malformed' };
   }

@@ -24,10 +24,10 @@ import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame, encodePayload, type Frame } from '../../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage, type HandshakeStep } from '../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import { type SignedPart, signedPartsOf } from '../../protocol/wire/signed-part.ts';
+import { createQueryBinder, type SignedPart } from '../../protocol/wire/signed-part.ts';
 import { randomBytes } from '../runtime.ts';
 
-export interface CallerOptions {
+export interface ClientAuthenticatorOptions {
   readonly crypto: Crypto;
   /** The latest epoch that the client knows. */
   readonly document: EpochDocument;
@@ -42,16 +42,16 @@ export interface CallerOptions {
 
 export type Query = Exclude<ClientMessage, { kind: 'submit' }>;
 
-export class Caller {
+export class ClientAuthenticator {
   /** Null until the handshake has succeeded. */
   keys: ConnectionKeys | null = null;
-  readonly #options: CallerOptions;
+  readonly #options: ClientAuthenticatorOptions;
   readonly #signer: ClientSigner;
   readonly #handshake: Handshake;
-  readonly #own;
+  readonly #identity;
   #signedPart: SignedPart = (payload) => payload;
 
-  constructor(options: CallerOptions) {
+  constructor(options: ClientAuthenticatorOptions) {
     const { crypto, document, expected, binding } = options;
     const { chainId, epoch } = document;
 
@@ -61,9 +61,9 @@ export class Caller {
     this.#options = options;
     this.#signer = signer ?? clientSigner(SecretKey.generate(), chainId);
 
-    this.#own = { crypto, chainId, epoch, side: 'initiator', key: this.#signer.publicKey } as const;
+    this.#identity = { crypto, chainId, epoch, side: 'initiator', key: this.#signer.publicKey } as const;
     this.#handshake = new Handshake({
-      ...this.#own,
+      ...this.#identity,
       members: null,
       role: 'client',
       nonce: randomBytes(32),
@@ -77,14 +77,14 @@ export class Caller {
   }
 
   /** Takes a frame of the handshake, and sends the answer. */
-  greet(frame: Frame): HandshakeStep {
+  onHandshakeFrame(frame: Frame): HandshakeStep {
     const step = this.#handshake.receive(frame);
     if ('refused' in step) return step;
 
     for (const message of step.send) this.send(message);
     if (step.peer !== null) {
-      this.keys = new ConnectionKeys(this.#own, step.peer);
-      this.#signedPart = signedPartsOf(step.peer);
+      this.keys = new ConnectionKeys(this.#identity, step.peer);
+      this.#signedPart = createQueryBinder(step.peer);
     }
     return step;
   }

@@ -5,7 +5,7 @@
 
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { proofOf, quorumsOf } from '../../protocol/base/modes.ts';
+import { proofKindOf, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Quorums } from '../../protocol/base/quorum.ts';
 import {
   asHeight,
@@ -17,7 +17,7 @@ import {
   type View,
 } from '../../protocol/base/types.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
-import { primaryIn } from '../../protocol/epoch/document.ts';
+import { primaryOfView } from '../../protocol/epoch/document.ts';
 import {
   decodeEpochProof,
   type EpochChain,
@@ -38,7 +38,7 @@ export class ChainView {
   #head: CertifiedHead = { height: asHeight(0), hash: null, certificate: null };
   #view: View = asView(0);
   /** The highest view that each replica claimed; one entry for each member. */
-  #claimed: number[];
+  #claimedViews: number[];
   #document: EpochDocument;
   #quorums: Quorums;
 
@@ -46,8 +46,8 @@ export class ChainView {
     this.#epochs = epochs;
     this.#document = epochs.last;
     this.#quorums = quorumsOf(this.#document);
-    this.#claimed = this.#document.members.map(() => 0);
-    this.#headOfEpoch();
+    this.#claimedViews = this.#document.members.map(() => 0);
+    this.#moveHeadToEpochStart();
   }
 
   /** The epoch whose members the client connects to. */
@@ -68,23 +68,23 @@ export class ChainView {
    * Enters the latest known epoch, at view 0.
    * If the end of an epoch shows that the previous head is not in the chain, returns that head.
    */
-  enter(): Certificate | null {
+  enterLatestEpoch(): Certificate | null {
     this.#document = this.#epochs.last;
     this.#quorums = quorumsOf(this.#document);
-    this.#claimed = this.#document.members.map(() => 0);
+    this.#claimedViews = this.#document.members.map(() => 0);
     this.#view = asView(0);
-    return this.#headOfEpoch();
+    return this.#moveHeadToEpochStart();
   }
 
   /** [EPO-30] Replaces a head of an earlier epoch with the end of the last finished epoch. */
-  #headOfEpoch(): Certificate | null {
+  #moveHeadToEpochStart(): Certificate | null {
     const before = this.#head.certificate;
     const proof = decodeEpochProof(native.sha256, this.#epochs.proofs.at(-1) ?? new Uint8Array(0));
     if ('refused' in proof || before?.epoch === this.epoch) return null; // epoch 0 has no epoch proof
 
     const { certificate } = proof;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };
-    return before !== null && this.#epochs.rulesOut(before) ? before : null;
+    return before !== null && this.#epochs.rulesOutBlock(before) ? before : null;
   }
 
   get head(): CertifiedHead {
@@ -97,47 +97,47 @@ export class ChainView {
     return this.#view;
   }
   get primary(): ReplicaId {
-    return primaryIn(this.#document, this.#view);
+    return primaryOfView(this.#document, this.#view);
   }
 
   /** Records the head that a replica reports. Returns an error code if no honest replica would send this report. */
-  hear(from: ReplicaId, { epoch, view, primary, height, certificate }: Head): string | undefined {
+  recordReportedHead(from: ReplicaId, { epoch, view, primary, height, certificate }: Head): string | undefined {
     // The epoch is unknown or over. The report is useless, but it is no lie.
     if (epoch !== this.epoch) return undefined;
-    if (primary !== primaryIn(this.#document, view)) return 'head-primary';
+    if (primary !== primaryOfView(this.#document, view)) return 'head-primary';
 
-    const code = this.hearCertificate({ height, certificate });
+    const code = this.verifyAndRecordHead({ height, certificate });
     if (code !== undefined) return code;
 
-    this.#claimed[from] = view;
+    this.#claimedViews[from] = view;
     // One of `oneHonest` replicas is honest. So if all of them have reached a view, an honest replica has.
-    const sorted = [...this.#claimed].sort((a, b) => b - a);
-    this.#enter(asView(sorted[this.quorums.oneHonest - 1] ?? 0));
+    const sorted = [...this.#claimedViews].sort((a, b) => b - a);
+    this.#maybeAdvanceView(asView(sorted[this.quorums.oneHonest - 1] ?? 0));
     return undefined;
   }
 
   /** Records the certificate in any node's head. Returns an error code if no honest node would send it. */
-  hearCertificate({ height, certificate }: Pick<Head, 'height' | 'certificate'>): string | undefined {
+  verifyAndRecordHead({ height, certificate }: Pick<Head, 'height' | 'certificate'>): string | undefined {
     if (certificate === null) return undefined;
     if (certificate.height > height) return 'head-certificate';
 
     // Verify the certificate only if it is above the known head.
     if (certificate.height <= this.height) return undefined;
     const signers = this.#epochs.signersOf(certificate.epoch);
-    if (signers === undefined || certificate.phase !== proofOf(signers).phase) return 'head-certificate';
+    if (signers === undefined || certificate.phase !== proofKindOf(signers).phase) return 'head-certificate';
     if (verifyCertificate(certificate, signers) !== null) return 'head-certificate';
-    this.certified(certificate);
+    this.recordCertificate(certificate);
     return undefined;
   }
 
   /** Records a verified commit certificate, which also proves that a quorum was in its view. */
-  certified(certificate: Certificate): void {
+  recordCertificate(certificate: Certificate): void {
     if (certificate.height <= this.height) return;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };
-    if (certificate.epoch === this.epoch) this.#enter(certificate.view);
+    if (certificate.epoch === this.epoch) this.#maybeAdvanceView(certificate.view);
   }
 
-  #enter(view: View): void {
+  #maybeAdvanceView(view: View): void {
     if (view > this.#view) this.#view = view;
   }
 }

@@ -17,10 +17,10 @@ import { FRAME_BYTES_MAX, storedParameters } from '../../protocol/chain/genesis.
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodePayload, type Frame, isGatewayKind, isRefusal } from '../../protocol/wire/codec.ts';
-import { Caller, type Query } from './caller.ts';
+import { ClientAuthenticator, type Query } from './caller.ts';
 import type { MessageSocket, OpenSocket } from './socket.ts';
 
-export interface ConversationRequest {
+export interface QueryConnectionOptions {
   readonly url: string;
   /** The epochs that the caller knows. */
   readonly epochs: EpochChain;
@@ -59,7 +59,7 @@ const FRAME_BYTES_MIN = 16 << 10;
 /** A node pings every two seconds. A ping that follows another one sooner than this counts as a frame. */
 const PING_MS_MIN = 1_000;
 
-export class Conversation {
+export class QueryConnection {
   /** The build that the node named in the handshake, even if the builds refused each other. */
   build: Build | null = null;
   isOpen = true;
@@ -67,19 +67,19 @@ export class Conversation {
   code = 'closed';
   /** Resolves after the handshake, or at the end if that comes first. */
   readonly ready: Promise<void>;
-  readonly #request: ConversationRequest;
+  readonly #request: QueryConnectionOptions;
   /** The messages that the reader has not taken yet. The allowance bounds them. */
   readonly #inbox: Received[] = [];
   #resolveReady = () => {};
   #wakeReader = () => {};
   readonly #socket: MessageSocket;
-  #caller: Caller | null = null;
+  #authenticator: ClientAuthenticator | null = null;
   #timer: ReturnType<typeof setTimeout> | undefined;
-  #allowance = ALLOWANCE_BYTES;
+  #allowanceBytes = ALLOWANCE_BYTES;
   #pingedAt = Number.NEGATIVE_INFINITY;
 
   /** Dials the node. */
-  constructor(request: ConversationRequest) {
+  constructor(request: QueryConnectionOptions) {
     this.#request = request;
     this.ready = new Promise((resolve) => {
       this.#resolveReady = resolve;
@@ -87,9 +87,9 @@ export class Conversation {
 
     this.#restartTimer();
     this.#socket = request.openSocket(request.url, {
-      open: (binding) => this.#greet(binding ?? null),
-      message: (bytes) => this.#received(bytes),
-      pinged: () => this.#pinged(),
+      open: (binding) => this.#startHandshake(binding ?? null),
+      message: (bytes) => this.#onFrame(bytes),
+      pinged: () => this.#onPing(),
       closed: (reason) => this.#close(reason === '' ? 'closed' : reason),
     });
 
@@ -129,8 +129,8 @@ export class Conversation {
   send(question: Query, due = 1): void {
     if (!this.isOpen) return;
     this.#restartTimer();
-    this.#allowance = ALLOWANCE_BYTES + Math.max(0, due - 1) * FRAME_BYTES_MAX;
-    this.#caller?.send(question);
+    this.#allowanceBytes = ALLOWANCE_BYTES + Math.max(0, due - 1) * FRAME_BYTES_MAX;
+    this.#authenticator?.send(question);
   }
 
   /** Closes the connection, and drops the messages that were not taken. */
@@ -153,30 +153,30 @@ export class Conversation {
     this.#wakeReader();
   }
 
-  #greet(binding: Bytes | null): void {
+  #startHandshake(binding: Bytes | null): void {
     const { crypto, epochs, signer, expected = null } = this.#request;
     const send = (frame: Bytes) => this.#socket.send(frame);
-    this.#caller = new Caller({ crypto, document: epochs.last, signer, expected, binding, send });
+    this.#authenticator = new ClientAuthenticator({ crypto, document: epochs.last, signer, expected, binding, send });
   }
 
-  #pinged(): void {
+  #onPing(): void {
     const now = performance.now();
-    if (now - this.#pingedAt < PING_MS_MIN) this.#allowance -= FRAME_BYTES_MIN;
+    if (now - this.#pingedAt < PING_MS_MIN) this.#allowanceBytes -= FRAME_BYTES_MIN;
     this.#pingedAt = now;
-    if (this.#allowance < 0) this.#close('frames-unasked');
+    if (this.#allowanceBytes < 0) this.#close('frames-unasked');
     if (this.#request.staysOpen && this.isOpen) this.#restartTimer();
   }
 
-  #received(bytes: Bytes): void {
+  #onFrame(bytes: Bytes): void {
     if (!this.isOpen) return;
-    this.#allowance -= Math.max(bytes.length, FRAME_BYTES_MIN);
-    if (this.#allowance < 0) return this.#close('frames-unasked');
+    this.#allowanceBytes -= Math.max(bytes.length, FRAME_BYTES_MIN);
+    if (this.#allowanceBytes < 0) return this.#close('frames-unasked');
 
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) return this.#close(frame.refused);
 
-    if (this.#caller?.keys === null) {
-      const step = this.#caller.greet(frame);
+    if (this.#authenticator?.keys === null) {
+      const step = this.#authenticator.onHandshakeFrame(frame);
       this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
       if ('refused' in step) return this.#close(step.refused);
       if (step.peer !== null) this.#resolveReady();

@@ -30,7 +30,7 @@ const SOURCES_PER_MISS = 10;
 export const LATE_MESSAGE =
   'a download was too slow: the link is thin, or the source withholds; the retry gets more time';
 
-export class Deadline {
+export class AdaptiveDeadline {
   readonly #firstMs: number;
   readonly #maxMs: number;
   #ms: number;
@@ -55,14 +55,14 @@ export class Deadline {
   }
 
   /** Doubles the deadline. `sourceCount` is the number of sources that take turns. */
-  noteMiss(sourceCount = 1): void {
+  recordMiss(sourceCount = 1): void {
     const missesPerDoubling = Math.max(1, Math.ceil(sourceCount / SOURCES_PER_MISS));
     this.#ms = Math.min(this.#ms * 2 ** (1 / missesPerDoubling), this.#maxMs);
     this.#fastTurns = 0;
   }
 
   /** Notes a turn in which a source has delivered without a miss, and the longest wait of that turn. */
-  noteTurn(longestWaitMs: number): void {
+  recordSuccess(longestWaitMs: number): void {
     const isFast = longestWaitMs <= FAST_PART * this.#ms;
     this.#fastTurns = isFast ? this.#fastTurns + 1 : 0;
     if (this.#fastTurns >= FAST_TURNS) this.reset();
@@ -79,20 +79,22 @@ export class Deadline {
  * Asks all nodes at once, and returns their last answers in the order of `nodes`. While most nodes are late, asks
  * those again with a doubled deadline, up to its cap. A minority causes no retry, so liars cannot prolong the call.
  */
-export async function askAll<Node, Answer>(
+export async function queryAllWithRetry<Node, Answer>(
   nodes: readonly Node[],
-  deadline: Deadline,
-  ask: (node: Node, timeoutMs: number) => Promise<Answer>,
+  deadline: AdaptiveDeadline,
+  queryNode: (node: Node, timeoutMs: number) => Promise<Answer>,
   isLate: (answer: Answer) => boolean,
 ): Promise<Answer[]> {
-  let answers: Answer[] = await Promise.all(nodes.map((node) => ask(node, deadline.ms)));
+  let answers: Answer[] = await Promise.all(nodes.map((node) => queryNode(node, deadline.ms)));
 
   while (answers.filter(isLate).length > nodes.length / 2) {
     const missedMs = deadline.ms;
-    deadline.noteMiss();
+    deadline.recordMiss();
     if (deadline.ms === missedMs) break;
 
-    answers = await Promise.all(answers.map((last, index) => (isLate(last) ? ask(nodes[index]!, deadline.ms) : last)));
+    answers = await Promise.all(
+      answers.map((last, index) => (isLate(last) ? queryNode(nodes[index]!, deadline.ms) : last)),
+    );
   }
   return answers;
 }

@@ -11,16 +11,16 @@ import { decodeEpochProof, type EpochChain } from '../../protocol/verify/verify.
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX } from '../../protocol/wire/limits.ts';
 import { ClientError } from '../errors.ts';
 import type { Settings } from '../options.ts';
-import { Conversation, type ConversationRequest } from './conversation.ts';
-import { ANSWER_MS_MAX, Deadline } from './deadline.ts';
+import { QueryConnection, type QueryConnectionOptions } from './conversation.ts';
+import { AdaptiveDeadline, ANSWER_MS_MAX } from './deadline.ts';
 
 /** The first and the last answers are short, and so is the news of an epoch that begins meanwhile. */
 const SHORT_ANSWERS_MAX = 6;
 
 /** Learned epochs are added to the request's `epochs`. */
-export type LearnRequest = ConversationRequest;
+export type LearnRequest = QueryConnectionOptions;
 
-export interface Learnt {
+export interface EpochSyncResult {
   /** The number of epochs learned. */
   readonly epochs: number;
   /** Why the exchange ended early; null if it was complete. The epochs learned until then are still proved. */
@@ -33,50 +33,54 @@ export interface Learnt {
  * [EPO-18] Asks one node for epoch proofs until it has no more. Never rejects.
  * [EPO-31] The first query is for the last proof already known, to detect a node with a different history.
  */
-export async function learnEpochs(request: LearnRequest): Promise<Learnt> {
+export async function learnEpochs(request: LearnRequest): Promise<EpochSyncResult> {
   const { epochs } = request;
   const before = epochs.last.epoch;
-  const talk = new Conversation(request);
-  const end = (code: string | null, fork: Epoch | null = null): Learnt => {
-    talk.end();
+  const connection = new QueryConnection(request);
+  const closeWithResult = (code: string | null, fork: Epoch | null = null): EpochSyncResult => {
+    connection.end();
     return { epochs: epochs.last.epoch - before, code, fork };
   };
 
   let from = Math.max(1, before);
   let mayStartOver = before > 1;
   for (let asked = 0; asked < answersMax(epochs); asked++) {
-    const answer = await talk.ask({ kind: 'query-epochs', from: asEpoch(from) });
-    if (answer === null) return end(talk.code);
+    const answer = await connection.ask({ kind: 'query-epochs', from: asEpoch(from) });
+    if (answer === null) return closeWithResult(connection.code);
     // [WIRE-35] An epoch proof needs no signature of its sender.
-    if (answer.message.kind !== 'epochs') return end('frame-kind');
+    if (answer.message.kind !== 'epochs') return closeWithResult('frame-kind');
 
     const { proofs } = answer.message;
     const known = epochs.last.epoch;
-    const refused = learnProofs(epochs, proofs);
+    const refused = addNewEpochProofs(epochs, proofs);
 
     // The histories may have forked earlier. The first epoch proof that differs shows that.
     const isUnclear = mayStartOver && (proofs.length === 0 || refused?.code === 'certificate-epoch');
     mayStartOver = false;
     if (isUnclear) from = 1;
-    else if (refused !== null) return end(refused.code, refused.code === 'epoch-fork' ? refused.epoch : null);
+    else if (refused !== null)
+      return closeWithResult(refused.code, refused.code === 'epoch-fork' ? refused.epoch : null);
     else if (epochs.last.epoch > known) from = epochs.last.epoch + 1;
     else if (proofs.length > 0 && from + proofs.length <= known) from += proofs.length;
-    else return end(null);
+    else return closeWithResult(null);
   }
-  return end('withholding');
+  return closeWithResult('withholding');
 }
 
 /** True if the node's handshake or answer has missed its deadline. */
-export const isLate = ({ code }: Pick<Learnt, 'code'>): boolean => code === 'silent';
+export const isLate = ({ code }: Pick<EpochSyncResult, 'code'>): boolean => code === 'silent';
 
 /** [NET-8] Works like `learnEpochs`, for a caller that asks one node after another under one deadline. */
-export async function learnEpochsInTurn(request: Omit<LearnRequest, 'timeoutMs'>, deadline: Deadline): Promise<Learnt> {
+export async function learnEpochsWithDeadline(
+  request: Omit<LearnRequest, 'timeoutMs'>,
+  deadline: AdaptiveDeadline,
+): Promise<EpochSyncResult> {
   const beganAt = performance.now();
-  const learnt = await learnEpochs({ ...request, timeoutMs: deadline.ms });
+  const result = await learnEpochs({ ...request, timeoutMs: deadline.ms });
 
-  if (isLate(learnt)) deadline.noteMiss();
-  else if (learnt.code === null) deadline.noteTurn(performance.now() - beganAt);
-  return learnt;
+  if (isLate(result)) deadline.recordMiss();
+  else if (result.code === null) deadline.recordSuccess(performance.now() - beganAt);
+  return result;
 }
 
 /**
@@ -89,8 +93,11 @@ function answersMax({ proofs }: EpochChain): number {
 }
 
 /** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */
-export async function isRecovered(urls: readonly string[], talk: Omit<LearnRequest, 'url'>): Promise<boolean> {
-  const answers = await Promise.all(urls.map((url) => learnEpochs({ ...talk, url })));
+export async function detectUnknownRecovery(
+  urls: readonly string[],
+  connection: Omit<LearnRequest, 'url'>,
+): Promise<boolean> {
+  const answers = await Promise.all(urls.map((url) => learnEpochs({ ...connection, url })));
   return answers.some(({ code }) => code === 'recovery-unknown');
 }
 
@@ -104,9 +111,9 @@ export interface RefusedProof {
  * Adds the proofs in order, and stops at the first invalid one. Returns that one, or null.
  * Skips known proofs, since every replica sends them.
  */
-export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): RefusedProof | null {
+export function addNewEpochProofs(epochs: EpochChain, proofs: readonly Bytes[]): RefusedProof | null {
   for (const bytes of proofs) {
-    if (epochs.knows(bytes)) continue;
+    if (epochs.hasProof(bytes)) continue;
     const known = epochs.add(bytes);
     if (!('refused' in known)) continue;
 
@@ -118,71 +125,71 @@ export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): Refus
 }
 
 /** Returns a new deadline for each step of an exchange. It begins within the time for a whole `connect`. */
-export const learnDeadline = ({ connectTimeoutMs }: Settings, maxMs = ANSWER_MS_MAX): Deadline =>
-  new Deadline(Math.min(5_000, connectTimeoutMs), maxMs);
+export const newEpochQueryDeadline = ({ connectTimeoutMs }: Settings, maxMs = ANSWER_MS_MAX): AdaptiveDeadline =>
+  new AdaptiveDeadline(Math.min(5_000, connectTimeoutMs), maxMs);
 
 /** Addresses whose last query time is kept: enough for a few epochs of the largest network. */
 const addressesMax = 1_024;
 
 type Target = Pick<LearnRequest, 'url' | 'signer' | 'expected'>;
 
-export interface LearnerWorld extends Omit<LearnRequest, keyof Target | 'timeoutMs'> {
-  readonly deadline: Deadline;
+export interface EpochLearnerContext extends Omit<LearnRequest, keyof Target | 'timeoutMs'> {
+  readonly deadline: AdaptiveDeadline;
   /** The pause between two queries to one address. */
   readonly pauseMs: number;
   /** More epochs are known, or one with unknown rules. */
-  readonly grown: () => void;
+  readonly onEpochsLearned: () => void;
   /** A node gave an answer that no honest node sends. */
-  readonly refused: (name: string, code: string) => void;
+  readonly onInvalidProof: (name: string, code: string) => void;
 }
 
 /** Sends one query at a time, and none to an address that was asked a moment ago. */
 export class EpochLearner {
-  readonly #world: LearnerWorld;
+  readonly #context: EpochLearnerContext;
   readonly #askedAt = new Map<string, number>();
-  readonly #waiting = new Map<string, { readonly name: string; readonly target: Target }>();
+  readonly #queuedRequests = new Map<string, { readonly name: string; readonly target: Target }>();
   #busy = false;
   #closed = false;
 
-  constructor(world: LearnerWorld) {
-    this.#world = world;
+  constructor(context: EpochLearnerContext) {
+    this.#context = context;
   }
 
   /** Asks the node at this address for later epochs. */
-  ask(name: string, target: Target): void {
+  requestEpochs(name: string, target: Target): void {
     const { url } = target;
     const now = performance.now();
     const before = this.#askedAt.get(url);
-    if (this.#closed || (before !== undefined && now - before < this.#world.pauseMs)) return;
+    if (this.#closed || (before !== undefined && now - before < this.#context.pauseMs)) return;
 
     if (this.#askedAt.size >= addressesMax) this.#askedAt.clear();
     this.#askedAt.set(url, now);
-    this.#waiting.set(url, { name, target });
-    void this.#next();
+    this.#queuedRequests.set(url, { name, target });
+    void this.#runQueuedRequests();
   }
 
   close(): void {
     this.#closed = true;
-    this.#waiting.clear();
+    this.#queuedRequests.clear();
   }
 
-  async #next(): Promise<void> {
+  async #runQueuedRequests(): Promise<void> {
     if (this.#busy) return;
     this.#busy = true;
 
-    for (const [url, { name, target }] of this.#waiting) {
-      this.#waiting.delete(url);
-      const { epochs, code } = await learnEpochsInTurn({ ...this.#world, ...target }, this.#world.deadline);
+    for (const [url, { name, target }] of this.#queuedRequests) {
+      this.#queuedRequests.delete(url);
+      const { epochs, code } = await learnEpochsWithDeadline({ ...this.#context, ...target }, this.#context.deadline);
       if (this.#closed) return;
-      if (epochs > 0 || code === 'rules-unknown') this.#world.grown();
-      if (code !== null && isLie(code)) this.#world.refused(name, code);
+      if (epochs > 0 || code === 'rules-unknown') this.#context.onEpochsLearned();
+      if (code !== null && isInvalidProofCode(code)) this.#context.onInvalidProof(name, code);
     }
     this.#busy = false;
   }
 }
 
 /** True for invalid epoch proofs. False if the node is only unreachable or behind. */
-const isLie = (code: string): boolean =>
+const isInvalidProofCode = (code: string): boolean =>
   code === 'epoch-control' || code === 'epoch-fork' || code.startsWith('certificate-') || code.startsWith('payload-');
 
 /** [VER-8] Returns the error of a closed client. A client closes by itself at an epoch whose rules it does not know. */

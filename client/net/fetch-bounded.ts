@@ -3,7 +3,7 @@
 // or its connection would stay open. http.ts sends the request, or http-web.ts in a browser.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { readWhole, type SizeLimit } from '../read-whole.ts';
+import { readAllUpTo, type SizeLimit } from '../read-whole.ts';
 import { fetchFromNode, type NodeRequest } from './http.ts';
 
 export interface BoundedAnswer {
@@ -33,7 +33,7 @@ async function readBounded({ status, body }: Response, limit: SizeLimit): Promis
     for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) yield part.value;
   }
 
-  const whole = await readWhole(readChunks(), limit);
+  const whole = await readAllUpTo(readChunks(), limit);
   if (whole === null) await reader?.cancel();
   return { status, body: whole };
 }

@@ -12,7 +12,7 @@ export const KEY_HINT_MARK = 'synod-knock.';
 
 export interface HintSigner {
   readonly key: Bytes;
-  readonly nonce: () => Bytes;
+  readonly newNonce: () => Bytes;
   readonly signStatement: (kind: string, payload: Bytes) => Bytes;
 }
 
@@ -21,8 +21,8 @@ export const keyHintPayload = (called: Bytes, nonce: Bytes): Bytes =>
   concat(new TextEncoder().encode(KEY_HINT_MARK), called, nonce);
 
 /** [NET-3] Returns the text that goes into the first bytes of a connection to the node with this key. */
-export function keyHintFor(called: Bytes, { key, nonce, signStatement }: HintSigner): string {
-  const fresh = nonce();
+export function keyHintFor(called: Bytes, { key, newNonce, signStatement }: HintSigner): string {
+  const fresh = newNonce();
   const base64 = toBase64(concat(key, fresh, signStatement('hello', keyHintPayload(called, fresh))));
   return KEY_HINT_MARK + base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 }

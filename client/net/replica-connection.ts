@@ -23,7 +23,7 @@ import type { ClientSigner } from '../../keys/client-key.ts';
 import { asReplicaId, type Height, type Member, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { type GatewayMessage, type Head, provesItself } from '../../protocol/wire/client-messages.ts';
+import { type GatewayMessage, type Head, needsNoSignature } from '../../protocol/wire/client-messages.ts';
 import {
   decodeFrame,
   decodeMessage,
@@ -36,7 +36,7 @@ import {
 import type { Settings } from '../options.ts';
 import { randomBytes } from '../runtime.ts';
 import { backoffMs, withJitter } from './backoff.ts';
-import { Caller, type Query } from './caller.ts';
+import { ClientAuthenticator, type Query } from './caller.ts';
 import { HANDSHAKE_MS } from './dial-times.ts';
 import { keyHintFor } from './key-hint.ts';
 import type { MessageSocket, SocketEvents } from './socket.ts';
@@ -44,15 +44,15 @@ import type { MessageSocket, SocketEvents } from './socket.ts';
 export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
 
 export interface ConnectionEvents {
-  opened(connection: ReplicaConnection): void;
+  onOpened(connection: ReplicaConnection): void;
   /** An open connection has ended. */
-  ended(connection: ReplicaConnection, code: string): void;
+  onEnded(connection: ReplicaConnection, code: string): void;
   /** The connection never opened: the node is not the expected replica, or belongs to another chain. */
-  refused(connection: ReplicaConnection, code: string): void;
-  suspected(connection: ReplicaConnection, code: string): void;
-  message(connection: ReplicaConnection, message: GatewayMessage): void;
+  onRefused(connection: ReplicaConnection, code: string): void;
+  onSuspected(connection: ReplicaConnection, code: string): void;
+  onMessage(connection: ReplicaConnection, message: GatewayMessage): void;
   /** The node reports a later epoch, or is not the expected member. It may have new epoch proofs. */
-  outdated(connection: ReplicaConnection): void;
+  onNewerEpoch(connection: ReplicaConnection): void;
 }
 
 export interface ReplicaStatus {
@@ -74,7 +74,7 @@ export interface ReplicaStatus {
 
 export interface ConnectionOptions {
   /** Called at each use, since the epoch changes. */
-  readonly epoch: () => EpochDocument;
+  readonly currentEpoch: () => EpochDocument;
   readonly settings: Settings;
   readonly crypto: Crypto;
   /** If absent, each connection uses a temporary key. */
@@ -102,8 +102,8 @@ const refusalDoublings = 3;
 
 const noKey = new Uint8Array(0);
 
-let connections = 0;
-let strangers = 0;
+let lastSerial = 0;
+let nonMemberCount = 0;
 
 export class ReplicaConnection {
   readonly name: string;
@@ -115,10 +115,10 @@ export class ReplicaConnection {
    * or the key that a non-member has proved on this connection.
    */
   #key: Bytes | null;
-  readonly #stranger: ReplicaId;
+  readonly #nonMemberId: ReplicaId;
   #state: ConnectionState = 'closed';
   #socket: MessageSocket | null = null;
-  #caller: Caller | null = null;
+  #authenticator: ClientAuthenticator | null = null;
   /** [EPO-23] When the client began to wait for a proof of #key. Null if the key is proved. */
   #unprovedSince: number | null = null;
   /** Key changes since the connection or the epoch began. */
@@ -130,7 +130,7 @@ export class ReplicaConnection {
   #suspectedUntil = Number.NEGATIVE_INFINITY;
   #claim: Head | null = null;
   #claimedAt = 0;
-  #askedAt: number | null = null;
+  #headQueriedAt: number | null = null;
   #lastAskedAt = Number.NEGATIVE_INFINITY;
   /** When blocks last arrived. The head waits behind them, so they show that the replica lives. */
   #streamedAt = Number.NEGATIVE_INFINITY;
@@ -145,13 +145,13 @@ export class ReplicaConnection {
     this.#key = options.member?.publicKey ?? null;
     this.name = options.name;
     this.url = options.url;
-    strangers += 1;
-    this.#stranger = asReplicaId(MEMBERS_MAX + strangers);
+    nonMemberCount += 1;
+    this.#nonMemberId = asReplicaId(MEMBERS_MAX + nonMemberCount);
   }
 
   /** The member's number in the current epoch. A non-member gets a number that no member has. */
   get id(): ReplicaId {
-    return this.#member?.id ?? this.#stranger;
+    return this.#member?.id ?? this.#nonMemberId;
   }
   get member(): Member | null {
     return this.#member;
@@ -164,14 +164,14 @@ export class ReplicaConnection {
    * [EPO-22] [EPO-23] Updates the member's number and key for the next epoch. An open connection continues as soon as
    * the other end has proved that key. Returns true if this object can still be used.
    */
-  enter(member: Member): boolean {
+  tryUpdateMember(member: Member): boolean {
     const isSameKey = equalBytes(this.#key ?? noKey, member.publicKey);
     if (!isSameKey && this.#state !== 'open') return false;
 
     this.#member = member;
     this.#key = member.publicKey;
     this.#rekeys = 0;
-    if (!isSameKey) this.#believe();
+    if (!isSameKey) this.#recheckPeerKey();
     return true;
   }
 
@@ -239,36 +239,36 @@ export class ReplicaConnection {
   close(): void {
     clearTimeout(this.#timer);
     this.#state = 'closed';
-    this.#drop();
+    this.#discardSocket();
   }
 
   /** Gives the replica the lowest priority for a while. Keeps the connection, since the replica may only be slow. */
-  distrust(code: string): void {
+  deprioritize(code: string): void {
     const { settings, events } = this.#options;
     this.#suspectedUntil = performance.now() + settings.suspicionMs;
-    events.suspected(this, code);
+    events.onSuspected(this, code);
   }
 
   /** Distrusts the replica and ends the connection. For behaviour that an honest replica never shows. */
-  suspect(code: string): void {
-    this.distrust(code);
-    this.end(code);
+  disconnectAsFaulty(code: string): void {
+    this.deprioritize(code);
+    this.disconnect(code);
   }
 
   /** Ends the present connection; the next one is tried after a pause. */
-  end(code: string): void {
+  disconnect(code: string): void {
     if (this.#state === 'closed' || this.#state === 'waiting') return;
 
     const wasOpen = this.#state === 'open';
     this.#lastCode = code;
-    this.#drop();
-    this.#wait();
-    if (wasOpen) this.#options.events.ended(this, code);
+    this.#discardSocket();
+    this.#scheduleReconnect();
+    if (wasOpen) this.#options.events.onEnded(this, code);
   }
 
   /** Signs and sends a message. A submit has its own signature and uses sendFrame. */
   send(message: Query): void {
-    this.#caller?.send(message);
+    this.#authenticator?.send(message);
   }
 
   sendFrame(frame: Bytes): void {
@@ -277,167 +277,167 @@ export class ReplicaConnection {
 
   /** Asks for the head, unless such a query is still unanswered. */
   queryHead(now: number): void {
-    if (!this.open || this.#askedAt !== null) return;
-    this.#askedAt = now;
+    if (!this.open || this.#headQueriedAt !== null) return;
+    this.#headQueriedAt = now;
     this.#lastAskedAt = now;
     this.send({ kind: 'query-head' });
   }
 
   /** Called every few milliseconds. Polls the head, and ends a silent connection. */
   tick(now: number, headIntervalMs: number, silenceMsMax = this.#options.settings.silenceMsMax): void {
-    if (this.#unprovedSince !== null && now - this.#unprovedSince > rekeyMsMax) return this.end('rekey-missing');
+    if (this.#unprovedSince !== null && now - this.#unprovedSince > rekeyMsMax) return this.disconnect('rekey-missing');
     if (!this.open) return;
 
-    if (this.#askedAt !== null && now - Math.max(this.#askedAt, this.#streamedAt) > silenceMsMax) {
-      this.end('silent');
+    if (this.#headQueriedAt !== null && now - Math.max(this.#headQueriedAt, this.#streamedAt) > silenceMsMax) {
+      this.disconnect('silent');
       return;
     }
     if (now >= this.#lastAskedAt + headIntervalMs || this.distanceMs === null) this.queryHead(now);
   }
 
   #dial(): void {
-    const { settings, epoch, crypto, signer } = this.#options;
+    const { settings, currentEpoch, crypto, signer } = this.#options;
     this.#state = 'connecting';
-    connections += 1;
-    const serial = connections;
+    lastSerial += 1;
+    const serial = lastSerial;
     this.#serial = serial;
 
     // Ignore the events of an abandoned socket.
-    const current = (then: () => void) => {
+    const ifCurrentSocket = (then: () => void) => {
       if (this.#serial === serial && this.#state !== 'closed' && this.#state !== 'waiting') then();
     };
 
-    this.#timer = setTimeout(() => this.#fail('handshake-timeout'), HANDSHAKE_MS);
+    this.#timer = setTimeout(() => this.#failConnection('handshake-timeout'), HANDSHAKE_MS);
     const events: SocketEvents = {
       open: (binding = null) =>
-        current(() => {
+        ifCurrentSocket(() => {
           this.#state = 'handshake';
           const send = (frame: Bytes) => this.sendFrame(frame);
-          this.#caller = new Caller({
+          this.#authenticator = new ClientAuthenticator({
             crypto,
-            document: epoch(),
+            document: currentEpoch(),
             signer,
             expected: this.expected ?? null,
             binding,
             send,
           });
         }),
-      message: (bytes) => current(() => this.#received(bytes)),
-      closed: (reason) => current(() => this.end(reason === '' ? 'closed' : reason)),
+      message: (bytes) => ifCurrentSocket(() => this.#onFrame(bytes)),
+      closed: (reason) => ifCurrentSocket(() => this.disconnect(reason === '' ? 'closed' : reason)),
     };
 
-    this.#socket = settings.openSocket(this.url, events, this.#keyHint());
+    this.#socket = settings.openSocket(this.url, events, this.#makeKeyHint());
   }
 
   /**
    * [NET-3] Returns a key hint if an earlier attempt has ended.
    * The first attempt has none, because a key hint shows the client's key to the path.
    */
-  #keyHint(): string | undefined {
+  #makeKeyHint(): string | undefined {
     const { signer } = this.#options;
     if (this.#attempts === 0 || signer === undefined || this.expected === undefined) return undefined;
     const signStatement = (kind: string, payload: Bytes) => signer.signStatement(kind, payload);
-    return keyHintFor(this.expected, { key: signer.publicKey, nonce: () => randomBytes(32), signStatement });
+    return keyHintFor(this.expected, { key: signer.publicKey, newNonce: () => randomBytes(32), signStatement });
   }
 
-  #received(bytes: Bytes): void {
+  #onFrame(bytes: Bytes): void {
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) {
-      this.#fail(frame.refused);
+      this.#failConnection(frame.refused);
       return;
     }
 
-    if (this.#caller?.keys === null) {
-      this.#greet(this.#caller, frame);
+    if (this.#authenticator?.keys === null) {
+      this.#onHandshakeFrame(this.#authenticator, frame);
       return;
     }
-    if (frame.kind === 'rekey') return this.#rekeyed(frame);
+    if (frame.kind === 'rekey') return this.#onRekey(frame);
 
-    const { epoch, crypto } = this.#options;
-    if (!equalBytes(frame.sender, this.#caller?.keys?.peer.key ?? noKey)) {
-      this.suspect('frame-sender');
+    const { currentEpoch, crypto } = this.#options;
+    if (!equalBytes(frame.sender, this.#authenticator?.keys?.peer.key ?? noKey)) {
+      this.disconnectAsFaulty('frame-sender');
       return;
     }
     // A kind of a later version, or one that is not for clients.
     if (!isGatewayKind(frame.kind)) {
-      this.suspect('frame-kind');
+      this.disconnectAsFaulty('frame-kind');
       return;
     }
 
     // Blocks of a stream may belong to earlier epochs. The follower checks the limits of those epochs.
     const message = decodeMessage(frame, { sha256: crypto.sha256, parameters: storedParameters });
     if (isRefusal(message)) {
-      this.suspect(message.refused);
+      this.disconnectAsFaulty(message.refused);
       return;
     }
     if (!isGatewayMessage(message)) {
-      this.suspect('frame-kind');
+      this.disconnectAsFaulty('frame-kind');
       return;
     }
 
     // [EPO-23] Until the member's key is proved, accept only epoch proofs and other messages that need no signature.
-    if (!this.open && message.kind !== 'epochs' && !provesItself(message)) return;
-    if (!provesItself(message) && !this.#signed(frame)) {
-      this.end('frame-signature');
+    if (!this.open && message.kind !== 'epochs' && !needsNoSignature(message)) return;
+    if (!needsNoSignature(message) && !this.#hasValidSignature(frame)) {
+      this.disconnect('frame-signature');
       return;
     }
 
     if (message.kind === 'follow-blocks') this.#streamedAt = performance.now();
     if (message.kind === 'head') {
-      if (this.#askedAt !== null) this.#noteTrip(performance.now() - this.#askedAt);
-      this.#askedAt = null;
+      if (this.#headQueriedAt !== null) this.#recordRoundTrip(performance.now() - this.#headQueriedAt);
+      this.#headQueriedAt = null;
       this.#claim = message;
       this.#claimedAt = performance.now();
-      if (message.epoch > epoch().epoch) this.#options.events.outdated(this);
+      if (message.epoch > currentEpoch().epoch) this.#options.events.onNewerEpoch(this);
     }
 
-    this.#options.events.message(this, message);
+    this.#options.events.onMessage(this, message);
   }
 
-  #noteTrip(ms: number): void {
+  #recordRoundTrip(ms: number): void {
     this.#roundTripMs = ms;
     this.#trips = { count: this.#trips.count + 1, shortestMs: Math.min(this.#trips.shortestMs, ms) };
   }
 
-  #signed({ kind, payload, signature, sender }: Frame): boolean {
-    const { crypto, epoch } = this.#options;
-    return crypto.verify(sender, frameSigningBytes(epoch().chainId, kind, payload), signature);
+  #hasValidSignature({ kind, payload, signature, sender }: Frame): boolean {
+    const { crypto, currentEpoch } = this.#options;
+    return crypto.verify(sender, frameSigningBytes(currentEpoch().chainId, kind, payload), signature);
   }
 
   /**
    * [EPO-23] Handles the proof of a new key. Only the epoch proofs, which follow, show that the key is the member's.
    */
-  #rekeyed(frame: Frame): void {
+  #onRekey(frame: Frame): void {
     // Do not suspect the member: somebody else may hold its replaced key.
-    const refusal = this.#caller?.keys?.receive(frame) ?? null;
-    if (refusal !== null) return this.end(refusal.refused);
+    const refusal = this.#authenticator?.keys?.receive(frame) ?? null;
+    if (refusal !== null) return this.disconnect(refusal.refused);
 
     this.#rekeys += 1;
-    if (this.#rekeys > rekeysMax) return this.end('rekeys-max');
+    if (this.#rekeys > rekeysMax) return this.disconnect('rekeys-max');
 
     // A non-member may use any key that it proves.
-    if (this.#member === null) this.#key = this.#caller?.keys?.peer.key ?? null;
-    this.#believe();
+    if (this.#member === null) this.#key = this.#authenticator?.keys?.peer.key ?? null;
+    this.#recheckPeerKey();
   }
 
   /** Compares the expected key with the proved key, after one of them has changed. */
-  #believe(): void {
+  #recheckPeerKey(): void {
     const wasOpen = this.open;
-    const isProved = equalBytes(this.#caller?.keys?.peer.key ?? noKey, this.#key ?? noKey);
+    const isProved = equalBytes(this.#authenticator?.keys?.peer.key ?? noKey, this.#key ?? noKey);
     this.#unprovedSince = isProved ? null : (this.#unprovedSince ?? performance.now());
     if (!isProved || wasOpen) return;
 
     // Answers that arrived meanwhile may have been dropped.
-    this.#askedAt = null;
+    this.#headQueriedAt = null;
     this.queryHead(performance.now());
   }
 
-  #greet(caller: Caller, frame: Frame): void {
-    const step = caller.greet(frame);
+  #onHandshakeFrame(caller: ClientAuthenticator, frame: Frame): void {
+    const step = caller.onHandshakeFrame(frame);
     if ('refused' in step) {
-      this.#fail(step.refused);
+      this.#failConnection(step.refused);
       // The member may have a new key, or another node may have its address.
-      if (step.refused === 'handshake-unexpected-peer') this.#options.events.outdated(this);
+      if (step.refused === 'handshake-unexpected-peer') this.#options.events.onNewerEpoch(this);
       return;
     }
     if (step.peer === null) return;
@@ -448,34 +448,34 @@ export class ReplicaConnection {
     this.#attempts = 0;
     this.#lastCode = null;
 
-    this.#options.events.opened(this);
+    this.#options.events.onOpened(this);
     this.queryHead(performance.now());
-    if (step.peer.epoch > this.#options.epoch().epoch) this.#options.events.outdated(this);
+    if (step.peer.epoch > this.#options.currentEpoch().epoch) this.#options.events.onNewerEpoch(this);
   }
 
   /** Ends the connection. If it was not open yet, reports a refusal and pauses longer. */
-  #fail(code: string): void {
+  #failConnection(code: string): void {
     const refused = this.#state !== 'open';
     if (refused) this.#attempts += refusalDoublings;
-    this.end(code);
-    if (refused) this.#options.events.refused(this, code);
+    this.disconnect(code);
+    if (refused) this.#options.events.onRefused(this, code);
   }
 
-  #drop(): void {
+  #discardSocket(): void {
     clearTimeout(this.#timer);
     const socket = this.#socket;
     this.#socket = null;
-    this.#caller = null;
+    this.#authenticator = null;
     this.#unprovedSince = null;
     this.#rekeys = 0;
     this.#claim = null;
     this.#trips = { count: 0, shortestMs: Number.POSITIVE_INFINITY };
-    this.#askedAt = null;
+    this.#headQueriedAt = null;
     this.#lastAskedAt = Number.NEGATIVE_INFINITY;
     socket?.close();
   }
 
-  #wait(): void {
+  #scheduleReconnect(): void {
     const { reconnectMs, reconnectMsMax } = this.#options.settings;
     this.#state = 'waiting';
     const pause = backoffMs({ firstMs: reconnectMs, maxMs: reconnectMsMax }, this.#attempts);

@@ -17,14 +17,14 @@ export const openWebSocket: OpenSocket = (url, events) => {
 
   let ended = false;
   // Do not wait for the closing handshake, since a faulty replica may never answer.
-  const end = (reason: string) => {
+  const closeAndReport = (reason: string) => {
     if (ended) return;
     ended = true;
     clearTimeout(timer);
     socket.close();
     queueMicrotask(() => events.closed(reason));
   };
-  const timer = setTimeout(() => end('the handshake timed out'), HANDSHAKE_MS);
+  const timer = setTimeout(() => closeAndReport('the handshake timed out'), HANDSHAKE_MS);
 
   socket.binaryType = 'arraybuffer';
   socket.onopen = () => {
@@ -34,9 +34,9 @@ export const openWebSocket: OpenSocket = (url, events) => {
   socket.onmessage = ({ data }) => {
     if (ended) return;
     if (data instanceof ArrayBuffer && data.byteLength <= FRAME_BYTES_MAX) events.message(new Uint8Array(data));
-    else end('the message is not a frame');
+    else closeAndReport('the message is not a frame');
   };
-  socket.onclose = ({ reason }) => end(NODE_REASONS.includes(reason) ? reason : 'closed');
+  socket.onclose = ({ reason }) => closeAndReport(NODE_REASONS.includes(reason) ? reason : 'closed');
 
   return {
     send(bytes) {
@@ -45,6 +45,6 @@ export const openWebSocket: OpenSocket = (url, events) => {
     get bufferedBytes() {
       return socket.bufferedAmount;
     },
-    close: () => end('closed'),
+    close: () => closeAndReport('closed'),
   };
 };

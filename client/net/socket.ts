@@ -9,7 +9,7 @@ import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import { dialOptions } from './dial-options.ts';
 import { HANDSHAKE_MS } from './dial-times.ts';
 import { NODE_REASONS } from './setup-fault.ts';
-import { bindingOf, directTls, isProxied, tlsUrl } from './tls.ts';
+import { directTls, isProxied, tlsChannelBinding, tlsUrl } from './tls.ts';
 
 export interface SocketEvents {
   /**
@@ -46,7 +46,7 @@ export type OpenSocket = (url: string, events: SocketEvents, keyHint?: string) =
  */
 export const openWebSocket: OpenSocket = (url, events, keyHint) => {
   let ended = false;
-  const end = (reason: string) => {
+  const reportClosed = (reason: string) => {
     if (ended) return;
     ended = true;
     events.closed(reason);
@@ -71,10 +71,10 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
       ...boundedReceiver,
     });
     socket.once('upgrade', (response) => {
-      if (isDirect) binding = bindingOf(response.socket);
+      if (isDirect) binding = tlsChannelBinding(response.socket);
     });
   } catch (error) {
-    queueMicrotask(() => end(error instanceof Error ? error.message : 'address'));
+    queueMicrotask(() => reportClosed(error instanceof Error ? error.message : 'address'));
     return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
   }
 
@@ -93,7 +93,9 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
   socket.on('error', ({ message, code = '' }: NodeJS.ErrnoException) => {
     reason = message || code;
   });
-  socket.on('close', (_, said) => end(NODE_REASONS.includes(String(said)) ? String(said) : reason));
+  socket.on('close', (_, closeReason) =>
+    reportClosed(NODE_REASONS.includes(String(closeReason)) ? String(closeReason) : reason),
+  );
 
   // Frames that are sent in the same task share one write.
   let corked = false;

@@ -26,7 +26,7 @@ export function tlsUrl(url: string): string {
  * [NET-1] Returns the channel binding of RFC 9266: both ends of one TLS connection get the same, and nobody else.
  * Null: plain text, or closed.
  */
-export function bindingOf(socket: Socket): Bytes | null {
+export function tlsChannelBinding(socket: Socket): Bytes | null {
   if (!(socket instanceof TLSSocket) || socket.destroyed) return null;
   return socket.exportKeyingMaterial(32, 'EXPORTER-Channel-Binding', Buffer.alloc(0));
 }

@@ -24,12 +24,12 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import { certificateLasts } from '../../protocol/verify/in-force.ts';
+import { isCertificateStillValid } from '../../protocol/verify/in-force.ts';
 import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
-import { decodeFollowed } from '../../protocol/wire/client-payloads.ts';
+import { decodeFollowBlocks } from '../../protocol/wire/client-payloads.ts';
 import { EPOCH_PROOF_BYTES_MAX, LINKS_MAX } from '../../protocol/wire/limits.ts';
 import { isRefusal } from '../../protocol/wire/refusal.ts';
-import { CHAIN_TAG, SORTS } from './chain-records.ts';
+import { CHAIN_TAG, RECORD_TYPES } from './chain-records.ts';
 import { LeadingProofs } from './file-proofs.ts';
 
 const CHAIN_ID_BYTES = 32;
@@ -65,7 +65,7 @@ export async function* readChain(
   chunks: Chunks,
   genesis: Genesis,
   epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
-  open: OpenVerifier = verifierFrom,
+  openVerifier: OpenVerifier = createChainVerifier,
 ): AsyncGenerator<ProvenBlock | ChainFileProblem> {
   const malformed = (problem: string): ChainFileProblem => ({ refused: 'chain-file-malformed', problem });
   // The epoch is not known yet. The verifier enforces its limits.
@@ -75,7 +75,7 @@ export async function* readChain(
   let height = 0;
   let certificate: Certificate | null = null;
 
-  for await (const record of records(chunks)) {
+  for await (const record of readRecords(chunks)) {
     if ('problem' in record) return yield malformed(`${record.problem} after block ${height}`);
 
     if (record.first) {
@@ -89,12 +89,12 @@ export async function* readChain(
 
     if (record.sort === 'proof') {
       if (verifier !== undefined) return yield malformed(`an epoch proof after block ${height}`);
-      const problem = proofs.take(record.bytes);
+      const problem = proofs.verifyNext(record.bytes);
       if (problem !== null) return yield problem;
       continue;
     }
 
-    const message = decodeFollowed(record.bytes, context);
+    const message = decodeFollowBlocks(record.bytes, context);
     if (isRefusal(message)) return yield malformed(`${message.refused} ${message.field} after block ${height}`);
     const block = message.blocks.length === 1 ? message.blocks[0] : undefined;
     const header = block === undefined ? undefined : decodeHeader(block.headerBytes);
@@ -106,11 +106,11 @@ export async function* readChain(
     const isNeeded =
       proofs.count === 0 ||
       proofs.count === header.epoch ||
-      (proofs.count > header.epoch && isRecovered(epochs, proofs));
-    if (verifier === undefined && open === verifierFrom && !isNeeded)
+      (proofs.count > header.epoch && endsWithRecovery(epochs, proofs));
+    if (verifier === undefined && openVerifier === createChainVerifier && !isNeeded)
       return yield malformed(`${proofs.count} epoch proofs before a block of epoch ${header.epoch}`);
 
-    verifier ??= open(epochs, header);
+    verifier ??= openVerifier(epochs, header);
     const proven = verifier.feed(block);
     if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
 
@@ -122,19 +122,19 @@ export async function* readChain(
 
   if (verifier === undefined) yield malformed('no block in it');
   else if (verifier.pending > 0) yield malformed(`the last ${verifier.pending} blocks have no certificate`);
-  else if (verifier.lacksInclusion && !(certificate && certificateLasts(epochs, certificate)))
+  else if (verifier.lacksInclusion && !(certificate && isCertificateStillValid(epochs, certificate)))
     yield { refused: 'inclusion-unproven', problem: `block ${height} is of an epoch that has ended since` };
 }
 
 /** [WIRE-37] True if the last epoch proof is a recovery, which no block proves. */
-const isRecovered = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
-  epochs.endOf(asEpoch(count - 1))?.recovery !== undefined;
+const endsWithRecovery = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
+  epochs.endBlockOf(asEpoch(count - 1))?.recovery !== undefined;
 
 /**
  * Returns the verifier for a file that begins with this header. From height 1 on, the chain must extend the genesis
  * block. A file that begins later is trusted by its first certificate, whose epoch must be known.
  */
-function verifierFrom(epochs: EpochChain, header: BlockHeader): ChainVerifier {
+function createChainVerifier(epochs: EpochChain, header: BlockHeader): ChainVerifier {
   const initial = epochs.at(asEpoch(0))!; // always known
   const { parameters } = epochs.at(header.epoch) ?? initial;
   const trusted = header.height <= 1 ? initial.start : { height: asHeight(header.height - 1), hash: header.parent };
@@ -143,35 +143,35 @@ function verifierFrom(epochs: EpochChain, header: BlockHeader): ChainVerifier {
 }
 
 type Record =
-  | { readonly first: boolean; readonly sort: keyof typeof SORTS; readonly bytes: Bytes }
+  | { readonly first: boolean; readonly sort: keyof typeof RECORD_TYPES; readonly bytes: Bytes }
   | { readonly problem: string };
 
-function sortOf(byte: number): keyof typeof SORTS | undefined {
-  if (byte === SORTS.block) return 'block';
-  return byte === SORTS.proof ? 'proof' : undefined;
+function recordTypeOf(byte: number): keyof typeof RECORD_TYPES | undefined {
+  if (byte === RECORD_TYPES.block) return 'block';
+  return byte === RECORD_TYPES.proof ? 'proof' : undefined;
 }
 
-async function* records(chunks: Chunks): AsyncGenerator<Record> {
-  let held: Bytes = new Uint8Array(0);
+async function* readRecords(chunks: Chunks): AsyncGenerator<Record> {
+  let buffered: Bytes = new Uint8Array(0);
   let first = true;
   for await (const chunk of chunks) {
-    held = concat(held, chunk);
+    buffered = concat(buffered, chunk);
     for (;;) {
-      if (first && held.length < PREFIX_BYTES) break;
-      if (!first && held.length < RECORD_HEAD_BYTES) break;
+      if (first && buffered.length < PREFIX_BYTES) break;
+      if (!first && buffered.length < RECORD_HEAD_BYTES) break;
 
       const start = first ? 0 : RECORD_HEAD_BYTES;
-      const sort = first ? 'block' : sortOf(held[0]!); // four bytes are here
-      const length = first ? PREFIX_BYTES : new DataView(held.buffer, held.byteOffset).getUint32(0) % 2 ** 24;
+      const sort = first ? 'block' : recordTypeOf(buffered[0]!); // four bytes are here
+      const length = first ? PREFIX_BYTES : new DataView(buffered.buffer, buffered.byteOffset).getUint32(0) % 2 ** 24;
       if (sort === undefined) return yield { problem: 'a record of an unknown type' };
       if (length > RECORD_BYTES_MAX[sort]) return yield { problem: `a record of ${length} bytes` };
-      if (held.length < start + length) break;
+      if (buffered.length < start + length) break;
 
       // A copy: proven blocks must not pin the chunk.
-      yield { first, sort, bytes: Uint8Array.from(held.subarray(start, start + length)) };
-      held = held.subarray(start + length);
+      yield { first, sort, bytes: Uint8Array.from(buffered.subarray(start, start + length)) };
+      buffered = buffered.subarray(start + length);
       first = false;
     }
   }
-  if (held.length > 0) yield { problem: 'it ends in the middle of a record' };
+  if (buffered.length > 0) yield { problem: 'it ends in the middle of a record' };
 }

@@ -8,18 +8,18 @@
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
-import { encodeFollowed } from '../../protocol/wire/client-payloads.ts';
+import { encodeFollowBlocks } from '../../protocol/wire/client-payloads.ts';
 
 export const CHAIN_TAG = domainTag('synod-v1:chain');
 /** Each record has a prefix: one byte for its type, and three for its length. */
-export const SORTS = { block: 0, proof: 1 } as const;
+export const RECORD_TYPES = { block: 0, proof: 1 } as const;
 
-const recordOf = (sort: keyof typeof SORTS, bytes: Bytes): Bytes =>
-  concat(new LayoutWriter(4).u32(SORTS[sort] * 2 ** 24 + bytes.length).done(), bytes);
+const encodeRecord = (sort: keyof typeof RECORD_TYPES, bytes: Bytes): Bytes =>
+  concat(new LayoutWriter(4).u32(RECORD_TYPES[sort] * 2 ** 24 + bytes.length).done(), bytes);
 
-export const proofRecord = (proof: Bytes): Bytes => recordOf('proof', proof);
+export const encodeProofRecord = (proof: Bytes): Bytes => encodeRecord('proof', proof);
 
-export function blockRecord({ headerBytes, bundles, certificate, inclusion }: StreamedBlock): Bytes {
+export function encodeChainBlockRecord({ headerBytes, bundles, certificate, inclusion }: StreamedBlock): Bytes {
   if (bundles === null) throw new Error('export: a block without its body');
-  return recordOf('block', encodeFollowed([{ headerBytes, bundles, certificate, inclusion }]));
+  return encodeRecord('block', encodeFollowBlocks([{ headerBytes, bundles, certificate, inclusion }]));
 }

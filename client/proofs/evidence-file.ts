@@ -43,10 +43,10 @@ const HEAD_BYTES = 1 + 4;
 export const EVIDENCE_FILE_BYTES_MAX = 256 << 20;
 
 /** Epoch proofs (`proof`) come first in a file, because the other records depend on them. */
-const SORTS = { evidence: 1, frame: 2, proof: 3 } as const;
+const RECORD_TYPES = { evidence: 1, frame: 2, proof: 3 } as const;
 
 export interface EvidenceRecord {
-  readonly sort: keyof typeof SORTS;
+  readonly sort: keyof typeof RECORD_TYPES;
   readonly bytes: Bytes;
 }
 
@@ -66,7 +66,7 @@ export const isEvidenceFile = (start: Bytes): boolean => equalBytes(start.subarr
 
 export function encodeEvidenceFile(chainId: Hash, records: readonly EvidenceRecord[]): Bytes {
   const parts = records.flatMap(({ sort, bytes }) => [
-    new LayoutWriter(HEAD_BYTES).u8(SORTS[sort]).u32(bytes.length).done(),
+    new LayoutWriter(HEAD_BYTES).u8(RECORD_TYPES[sort]).u32(bytes.length).done(),
     bytes,
   ]);
   return concatAll([tag, chainId, ...parts]);
@@ -91,7 +91,7 @@ export function decodeEvidenceFile(bytes: Bytes, chainId: Hash): readonly Eviden
     const head = new LayoutReader(bytes.subarray(at, at + HEAD_BYTES));
     const number = head.u8();
     const length = head.u32();
-    const sort = sortOf(number);
+    const sort = recordTypeOf(number);
     if (sort === undefined) return malformed(`record ${records.length + 1} has an unknown type`);
     if (length > left) return malformed(`it ends in the middle of record ${records.length + 1}`);
     // Millions of empty records would take far more memory than their file.
@@ -104,8 +104,8 @@ export function decodeEvidenceFile(bytes: Bytes, chainId: Hash): readonly Eviden
   return records.length === 0 ? malformed('nothing is in it') : records;
 }
 
-const sortOf = (number: number): EvidenceRecord['sort'] | undefined =>
-  (['evidence', 'frame', 'proof'] as const).find((sort) => SORTS[sort] === number);
+const recordTypeOf = (number: number): EvidenceRecord['sort'] | undefined =>
+  (['evidence', 'frame', 'proof'] as const).find((sort) => RECORD_TYPES[sort] === number);
 
 /** Returns the epoch of a piece or a statement. Null if the record has none or is malformed. */
 export function epochOfRecord({ sort, bytes }: EvidenceRecord, { sha256 }: Crypto): Epoch | null {
@@ -164,7 +164,7 @@ export function readEvidenceFile(
     if (record.sort === 'proof') {
       if (index > proofs.count)
         return refuse({ refused: 'witness-file-malformed', field: 'an epoch proof after other records' });
-      const problem = proofs.take(record.bytes);
+      const problem = proofs.verifyNext(record.bytes);
       if (problem !== null) return refuse({ refused: problem.refused, field: problem.problem });
       continue;
     }
@@ -178,7 +178,7 @@ export function readEvidenceFile(
 
     const frame = decodeFrame(record.bytes);
     if (isRefusal(frame)) return refuse(frame);
-    const signed = verifyFrame(frame, contextOf(record, epochs, crypto));
+    const signed = verifyFrame(frame, verifyContextFor(record, epochs, crypto));
     if (isRefusal(signed)) return refuse(signed);
     statements.push({ frame: record.bytes, signed });
   }
@@ -189,7 +189,7 @@ export function readEvidenceFile(
  * Returns the context of the statement's epoch.
  * If that is unknown, returns the first epoch's, which refuses the statement.
  */
-function contextOf(record: EvidenceRecord, epochs: EpochChain, crypto: Crypto): VerifyContext {
+function verifyContextFor(record: EvidenceRecord, epochs: EpochChain, crypto: Crypto): VerifyContext {
   const epoch = epochOfRecord(record, crypto);
   const document = (epoch === null ? epochs.last : epochs.at(epoch)) ?? epochs.at(asEpoch(0))!; // always known
   return { ...signersOf(document, crypto), parameters: document.parameters, document };

@@ -10,7 +10,7 @@ import type { Epoch } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 
 /** [EPO-11] Returns the epoch proofs from the genesis document to this epoch. Null if they are not known. */
-export const proofsTo = (epochs: EpochChain, epoch: Epoch): readonly Bytes[] | null =>
+export const epochProofsUpTo = (epochs: EpochChain, epoch: Epoch): readonly Bytes[] | null =>
   epochs.last.epoch < epoch ? null : epochs.proofs.slice(0, epoch);
 
 /** Verifies the epoch proofs of one file in order, from epoch 1 and without a gap. */
@@ -29,7 +29,7 @@ export class LeadingProofs {
   }
 
   /** [WIRE-37] Returns null if the proof is accepted. Otherwise returns its refusal. */
-  take(proof: Bytes): { readonly refused: string; readonly problem: string } | null {
+  verifyNext(proof: Bytes): { readonly refused: string; readonly problem: string } | null {
     const epoch = this.#count + 1;
     const known = this.#epochs.add(proof);
     if ('refused' in known) return { refused: known.refused, problem: `the proof of epoch ${epoch}: ${known.field}` };

@@ -12,7 +12,7 @@ import { checkpointQuorum, type OfProtocol, quorumsOf, type Trust } from '../../
 import { asEpoch, type Epoch, type Hash, type Member } from '../../protocol/base/types.ts';
 import type { Bundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { certificateLasts } from '../../protocol/verify/in-force.ts';
+import { isCertificateStillValid } from '../../protocol/verify/in-force.ts';
 import {
   type EpochChain,
   type EpochDocument,
@@ -24,7 +24,7 @@ import { epochNeeded } from '../../protocol/verify/verify-receipt.ts';
 import { type Chunks, readChain } from './chain-file.ts';
 import { decodeEpochsFile } from './epochs-file.ts';
 import { readEvidenceFile } from './evidence-file.ts';
-import { notProved } from './not-proved.ts';
+import { invalidProofError } from './not-proved.ts';
 import { describeOffence } from './offences.ts';
 import { type blockSchema, verifyServedBlock } from './served-block.ts';
 
@@ -37,12 +37,12 @@ export interface Verifier {
 }
 
 /** True if no transaction is expected, or if one of these bundles holds it. */
-const holds = (bundles: readonly Bundle[], expected: string | undefined): boolean =>
+const containsTransaction = (bundles: readonly Bundle[], expected: string | undefined): boolean =>
   expected === undefined ||
   bundles.some(({ transactions }) => transactions.some((bytes) => toHex(native.sha256(bytes)) === expected));
 
 /** Returns the facts of a proof that rests on the members of this epoch, and adds the limits of that trust. */
-export function restingOn<Fields extends { readonly epoch: number }>(
+export function withTrustAssumptions<Fields extends { readonly epoch: number }>(
   epoch: Epoch,
   { genesis, epochs }: Verifier,
   lines: readonly string[],
@@ -54,66 +54,87 @@ export function restingOn<Fields extends { readonly epoch: number }>(
 
   const chain = `in epoch ${fields.epoch} of chain "${genesis.name}" ${chainId}`;
   const inForce = epoch > fields.epoch ? [`and it still counts in epoch ${epoch}`] : [];
-  const said = [...lines, chain, ...inForce, ...(trust === 'byzantine' ? [] : [TRUSTED])];
+  const clauses = [...lines, chain, ...inForce, ...(trust === 'byzantine' ? [] : [TRUSTED])];
   return {
-    text: [`proved: ${said.join('\n  ')}`, ...describeRecoveries(epochs, recoveries)].join('\n'),
+    text: [`proved: ${clauses.join('\n  ')}`, ...describeRecoveries(epochs, recoveries)].join('\n'),
     fields: { ...fields, chainId, trust, recoveries: recoveries.map(toHex) },
   };
 }
 
-export function blockFacts(form: z.output<typeof blockSchema>, verifier: Verifier) {
+export function verifyBlockProof(form: z.output<typeof blockSchema>, verifier: Verifier) {
   const block = verifyServedBlock(form, { ...verifier, isSaved: true });
-  if ('refused' in block) throw notProved(block.refused, block.field);
-  if (!holds(block.bundles, verifier.expected)) throw notProved('transaction-other');
+  if ('refused' in block) throw invalidProofError(block.refused, block.field);
+  if (!containsTransaction(block.bundles, verifier.expected)) throw invalidProofError('transaction-other');
 
   const { epoch, height, time, transactionCount: transactions } = block.header;
   const hash = toHex(block.hash);
   const line = `block ${height} ${hash} with these ${transactions} transactions was decided`;
   const fields = { kind: 'block' as const, epoch, height, time, hash, transactions };
-  return restingOn(asEpoch(Math.max(block.restsOn, epochNeeded(form.certificate))), verifier, [line], fields);
+  return withTrustAssumptions(
+    asEpoch(Math.max(block.restsOn, epochNeeded(form.certificate))),
+    verifier,
+    [line],
+    fields,
+  );
 }
 
-export function checkpointFacts(note: string, verifier: Verifier) {
+export function verifyCheckpointProof(note: string, verifier: Verifier) {
   const { epochs } = verifier;
   const signers = epochs.signersOf(asEpoch(Number(/^epoch (\d{1,15})$/m.exec(note)?.[1] ?? 0)));
-  if (signers === undefined) throw notProved('certificate-epoch');
+  if (signers === undefined) throw invalidProofError('certificate-epoch');
 
-  const needed = (of: OfProtocol & Pick<EpochDocument, 'members'>) => checkpointQuorum(of, quorumsOf(of).quorum);
+  const signaturesNeeded = (of: OfProtocol & Pick<EpochDocument, 'members'>) =>
+    checkpointQuorum(of, quorumsOf(of).quorum);
   const { start, end } = signers.span;
-  const checkpoint = importCheckpointNote(note, { ...signers, span: { start, end: null }, quorum: needed(signers) });
-  if ('refused' in checkpoint) throw notProved(checkpoint.refused);
+  const checkpoint = importCheckpointNote(note, {
+    ...signers,
+    span: { start, end: null },
+    quorum: signaturesNeeded(signers),
+  });
+  if ('refused' in checkpoint) throw invalidProofError(checkpoint.refused);
   if (note.split('\n\u2014 ').length - 1 > checkpoint.signatures.length)
-    throw notProved('proof-malformed', "a signature line is not a member's");
+    throw invalidProofError('proof-malformed', "a signature line is not a member's");
 
   const { epoch, height } = checkpoint;
-  if (height > (end?.height ?? height) || !certificateLasts(epochs, checkpoint, needed))
-    throw notProved('checkpoint-epoch');
+  if (height > (end?.height ?? height) || !isCertificateStillValid(epochs, checkpoint, signaturesNeeded))
+    throw invalidProofError('checkpoint-epoch');
 
   const hash = toHex(checkpoint.hash);
   const logRoot = toHex(checkpoint.logRoot);
   const line = `the log up to block ${height} ${hash} has the root ${logRoot},`;
-  return restingOn(epochs.last.epoch, verifier, [line], { kind: 'checkpoint' as const, epoch, height, hash, logRoot });
+  return withTrustAssumptions(epochs.last.epoch, verifier, [line], {
+    kind: 'checkpoint' as const,
+    epoch,
+    height,
+    hash,
+    logRoot,
+  });
 }
 
-export function epochsFacts(bytes: Bytes, verifier: Verifier) {
+export function verifyEpochsProof(bytes: Bytes, verifier: Verifier) {
   const epochs = decodeEpochsFile(bytes, verifier.genesis, verifier.epochs);
-  if ('refused' in epochs) throw notProved(epochs.refused, epochs.problem);
+  if ('refused' in epochs) throw invalidProofError(epochs.refused, epochs.problem);
   const { epoch, start } = epochs.last;
   const members = epochs.last.members.map(({ name, publicKey }) => ({ name, publicKey: toHex(publicKey) }));
   const line = `after block ${start.height}, the members were ${members.map(({ name }) => name).join(', ')},`;
-  return restingOn(epoch, verifier, [line], { kind: 'epochs' as const, epoch, height: start.height, members });
+  return withTrustAssumptions(epoch, verifier, [line], {
+    kind: 'epochs' as const,
+    epoch,
+    height: start.height,
+    members,
+  });
 }
 
-export function receiptFacts(text: string, { genesis, epochs }: Verifier) {
+export function verifyReceiptProof(text: string, { genesis, epochs }: Verifier) {
   const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });
-  if ('refused' in proven) throw notProved(proven.refused, proven.field);
+  if ('refused' in proven) throw invalidProofError(proven.refused, proven.field);
   const receipt = parseReceipt(text);
-  if ('refused' in receipt) throw notProved(receipt.refused, receipt.field);
+  if ('refused' in receipt) throw invalidProofError(receipt.refused, receipt.field);
 
   const { height, index, time, transaction, blockHash } = proven;
   const { view, signatures, epoch } = receipt.certificate;
   const document = epochs.at(asEpoch(epoch))!; // the receipt has been checked by its members
-  const signers = namesOf(document.members, signatures);
+  const signers = signerNames(document.members, signatures);
   const sha256 = toHex(native.sha256(transaction));
 
   return {
@@ -145,7 +166,7 @@ export function receiptFacts(text: string, { genesis, epochs }: Verifier) {
 }
 
 /** [EPO-11] The members of later epochs come out of the blocks themselves, or of the file of epochs. */
-export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: Verifier) {
+export async function verifyChainProof(chunks: Chunks, { genesis, epochs, expected }: Verifier) {
   let first = 0;
   let height = 0;
   let hash = '';
@@ -157,8 +178,8 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
   let hasExpected = false;
 
   for await (const block of readChain(chunks, genesis, epochs)) {
-    if ('refused' in block) throw notProved(block.refused, block.problem);
-    hasExpected ||= holds(block.bundles ?? [], expected);
+    if ('refused' in block) throw invalidProofError(block.refused, block.problem);
+    hasExpected ||= containsTransaction(block.bundles ?? [], expected);
     first ||= block.header.height;
     height = block.header.height;
     hash = toHex(block.hash);
@@ -167,11 +188,11 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
 
     certificates += 1;
     last = block.header.epoch;
-    isIncluded = block.inclusion !== null || height === epochs.endOf(last)?.height;
+    isIncluded = block.inclusion !== null || height === epochs.endBlockOf(last)?.height;
     const members = epochs.at(last)?.members ?? genesis.initial.members;
-    for (const name of namesOf(members, block.certificate.signatures)) everySigner.add(name);
+    for (const name of signerNames(members, block.certificate.signatures)) everySigner.add(name);
   }
-  if (!hasExpected) throw notProved('transaction-other');
+  if (!hasExpected) throw invalidProofError('transaction-other');
 
   const signers = [...everySigner].sort();
   const trust: Trust = epochs.trustUpTo(isIncluded ? last : epochs.last.epoch); // PRF-5
@@ -209,9 +230,9 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
 }
 
 /** [EVD-4] Returns the culprits and their offences, or reports that the file holds only harmless statements. */
-export function evidenceFacts(bytes: Bytes, { genesis, epochs }: Verifier) {
+export function verifyEvidenceProof(bytes: Bytes, { genesis, epochs }: Verifier) {
   const evidence = readEvidenceFile(bytes, genesis, native, epochs);
-  if ('refused' in evidence) throw notProved(evidence.refused, evidence.problem);
+  if ('refused' in evidence) throw invalidProofError(evidence.refused, evidence.problem);
 
   const { pieces, statements } = evidence;
   const lines = pieces.map(({ proven: { culprit, conflict } }) => `  ${culprit.name} ${describeOffence(conflict)}`);
@@ -242,7 +263,7 @@ export function evidenceFacts(bytes: Bytes, { genesis, epochs }: Verifier) {
 /** [REC-23] Returns the warnings for a proof that depends on a recovery. */
 function describeRecoveries(epochs: EpochChain, recoveries: readonly Hash[]): string[] {
   return epochs.documents.flatMap(({ epoch }) => {
-    const end = epochs.endOf(epoch);
+    const end = epochs.endBlockOf(epoch);
     const isMeant = end?.recovery !== undefined && recoveries.includes(end.recovery);
     return isMeant
       ? [
@@ -255,7 +276,7 @@ function describeRecoveries(epochs: EpochChain, recoveries: readonly Hash[]): st
 /** [CFT-PR-1] Printed with every proof in crash-fault mode. */
 const TRUSTED = 'no proof against a member that lies, because this chain trusts its members';
 
-const namesOf = (members: readonly Member[], signatures: readonly { readonly replica: number }[]): string[] =>
+const signerNames = (members: readonly Member[], signatures: readonly { readonly replica: number }[]): string[] =>
   signatures.map(({ replica }) => members[replica]?.name ?? `#${replica}`);
 
 const epochText = ({ epoch }: EpochDocument): string => (epoch === 0 ? '' : `epoch ${epoch}, `);

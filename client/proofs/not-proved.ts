@@ -28,7 +28,7 @@ const remedies: Readonly<Record<string, string>> = {
 };
 
 /** Returns the error `proof-invalid`. `reason` is a stable code, and `at` names the part of the file that failed. */
-export function notProved(reason: string, at = ''): ClientError {
+export function invalidProofError(reason: string, at = ''): ClientError {
   const remedy = remedies[reason] ?? 'Do not trust it. Is this the genesis document of the right network?';
   return new ClientError('proof-invalid', { reason, at, remedy });
 }

@@ -13,20 +13,20 @@ import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { parseReceipt } from '../../protocol/verify/verify.ts';
 import type { Client } from '../client.ts';
 import { ClientError } from '../errors.ts';
-import { addInOrder } from '../genesis.ts';
+import { addEpochProofsInOrder } from '../genesis.ts';
 import { type CertifiedAnswer, NO_CLAIM, savedAnswerSchema } from '../ledger/answer-forms.ts';
 import { type CertifiedQuery, certifiedQuery } from '../ledger/certified-query.ts';
 import {
   type CertifiedState,
   chainOf,
   type KnownHistory,
-  refuseEpochs,
+  throwIfEpochsRefused,
   verifyState,
 } from '../ledger/certified-state.ts';
 import { readTransaction } from '../ledger/fate.ts';
-import { fateIn } from '../ledger/proven-fate.ts';
-import { outcomesIn } from '../ledger/proven-outcome.ts';
-import { bytesOf, parseAs } from '../ledger/state-statement.ts';
+import { extractProvenFate } from '../ledger/proven-fate.ts';
+import { extractProvenOutcomes } from '../ledger/proven-outcome.ts';
+import { hexToBytes, tryParseJsonAs } from '../ledger/state-statement.ts';
 import { submissionSchema, verifyProof } from './verify-proof.ts';
 
 export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check' | 'urls'> {
@@ -57,10 +57,10 @@ export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
  * ```
  */
 export async function renewProof(text: string, request: RenewRequest): Promise<string> {
-  const answer = parseAs(savedAnswerSchema, text);
+  const answer = tryParseJsonAs(savedAnswerSchema, text);
   if (answer !== null) return renewAnswer(text, answer, request);
 
-  const submission = parseAs(submissionSchema, text);
+  const submission = tryParseJsonAs(submissionSchema, text);
   if (submission !== null) {
     const renew = async (part: unknown) => JSON.parse(await renewProof(JSON.stringify(part), request));
     const receipts = await Promise.all(submission.receipts.map(renew));
@@ -82,27 +82,37 @@ async function renewAnswer(text: string, old: CertifiedAnswer, { client: _, urls
   const { genesis, recoveries = [] } = request;
   const { path, data, height, statements } = old;
   const chain = chainOf(genesis, request);
-  refuseEpochs(addInOrder(chain, old.epochs.map(bytesOf)));
+  throwIfEpochsRefused(addEpochProofsInOrder(chain, old.epochs.map(hexToBytes)));
 
   // A recovery may have dropped the old height.
   const reached = chain.lastRecovered > (statements[0]?.epoch ?? 0) ? 0 : height;
   const from = { height: Math.max(reached, request.height ?? 0), epochs: chain.proofs };
-  const asked = await certifiedQuery({ ...request, ...from, urls, path, data: bytesOf(data) });
+  const asked = await certifiedQuery({ ...request, ...from, urls, path, data: hexToBytes(data) });
   const file: CertifiedAnswer = JSON.parse(asked);
-  const renewed = showing(JSON.parse(text), file, verifyState(asked, genesis, { recoveries }), chain.last.chainId);
+  const renewed = formatRenewedFile(
+    JSON.parse(text),
+    file,
+    verifyState(asked, genesis, { recoveries }),
+    chain.last.chainId,
+  );
 
-  const epochsThen = file.epochs.slice(0, statements[0]?.epoch).map(bytesOf);
-  const before = await claimsOf({ ...old, epochs: [] }, genesis, { epochs: epochsThen, recoveries });
-  const claims = await claimsOf(JSON.parse(renewed), genesis, { recoveries });
+  const epochsThen = file.epochs.slice(0, statements[0]?.epoch).map(hexToBytes);
+  const before = await verifiedClaimsOf({ ...old, epochs: [] }, genesis, { epochs: epochsThen, recoveries });
+  const claims = await verifiedClaimsOf(JSON.parse(renewed), genesis, { recoveries });
   if (before.every((claim) => claims.includes(claim))) return renewed;
   throw new ClientError('proof-changed', { height: file.height });
 }
 
 /** Returns the new file with its outcomes or its fate, if the old one showed them. */
-function showing(old: Record<string, unknown>, file: CertifiedAnswer, state: CertifiedState, chainId: Bytes): string {
-  if ('outcomes' in old) return JSON.stringify({ outcomes: outcomesIn(state).outcomes, ...file });
+function formatRenewedFile(
+  old: Record<string, unknown>,
+  file: CertifiedAnswer,
+  state: CertifiedState,
+  chainId: Bytes,
+): string {
+  if ('outcomes' in old) return JSON.stringify({ outcomes: extractProvenOutcomes(state).outcomes, ...file });
   if (!('fate' in old)) return JSON.stringify(file);
-  const fate = fateIn(readTransaction(bytesOf(Object(old.fate).bytes), chainId), state, file);
+  const fate = extractProvenFate(readTransaction(hexToBytes(Object(old.fate).bytes), chainId), state, file);
   if ('proof' in fate) return fate.proof;
   throw new ClientError('no-outcome', { because: `the node's answer is: ${fate.status}` });
 }
@@ -111,12 +121,12 @@ function showing(old: Record<string, unknown>, file: CertifiedAnswer, state: Cer
 const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber blockHash timestamp'.split(' ');
 
 /** Returns the facts of a proof in a form that stays equal when the proof is renewed. */
-async function claimsOf(file: CertifiedAnswer, genesis: Bytes, known: KnownHistory): Promise<string[]> {
+async function verifiedClaimsOf(file: CertifiedAnswer, genesis: Bytes, known: KnownHistory): Promise<string[]> {
   const { kind, value } = file;
   const facts = await verifyProof(JSON.stringify({ ...file, ...(kind === 'state' && NO_CLAIM) }), genesis, known);
   if (facts.kind === 'state') return [String(value)];
   // Each line is an outcome. A later page may have more of them.
-  if (facts.kind === 'outcomes') return (decodeUtf8(bytesOf(value ?? '')) ?? String(value)).split('\n');
+  if (facts.kind === 'outcomes') return (decodeUtf8(hexToBytes(value ?? '')) ?? String(value)).split('\n');
   if (facts.kind === 'fate') return [facts.status === 'never' ? 'never' : String(value)];
   return [JSON.stringify(Object.entries(facts).filter(([name]) => !CIRCUMSTANCES.includes(name)))];
 }

@@ -12,14 +12,19 @@ import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
-import { certificateOf, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
-import { inclusionOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { certificateFromJson, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
+import { inclusionFromJson, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { decodeBundle, encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
-import { bytesOf, hexSchema } from '../ledger/state-statement.ts';
-import { systemIndexes } from '../system.ts';
+import { hexSchema, hexToBytes } from '../ledger/state-statement.ts';
+import { systemTransactionIndexes } from '../system.ts';
 
 const { links, certificate, inclusion } = receiptSchema.shape;
-export const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, inclusion });
+export const servedHeaderSchema = z.object({
+  headerBytes: hexSchema,
+  links: links.default([]),
+  certificate,
+  inclusion,
+});
 const count = z.int().min(0);
 const bundleSchema = z.strictObject({
   digest: hexSchema.length(64).describe('SHA-256 of the signed payload.'),
@@ -35,7 +40,7 @@ const bundleSchema = z.strictObject({
     .optional()
     .describe("The indexes of synod's own transactions, if any: changes, grants and no-ops."),
 });
-export const blockSchema = headedSchema.strict().extend({
+export const blockSchema = servedHeaderSchema.strict().extend({
   kind: z.literal('block'),
   header: z.unknown(),
   links,
@@ -48,7 +53,7 @@ const fromLowerHex = (text: string) => (/[A-F]/.test(text) ? undefined : fromHex
 type ServedContext = { readonly genesis: Genesis; readonly epochs: EpochChain; readonly isSaved?: boolean };
 
 /** Returns a header's fields for people to read. */
-export function headerForm(header: BlockHeader, hash: Hash) {
+export function headerToJson(header: BlockHeader, hash: Hash) {
   return {
     height: header.height,
     hash: toHex(hash),
@@ -70,13 +75,13 @@ export function headerForm(header: BlockHeader, hash: Hash) {
 }
 
 /** Returns the header if it is decided, or a refusal of `verifyDecided`. */
-export function verifyServedHeader(form: z.output<typeof headedSchema>, context: ServedContext) {
+export function verifyServedHeader(form: z.output<typeof servedHeaderSchema>, context: ServedContext) {
   const { genesis, epochs } = context;
   const streamed = {
-    headerBytes: bytesOf(form.headerBytes),
-    links: form.links.map(bytesOf),
-    certificate: certificateOf(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
-    inclusion: form.inclusion === undefined ? null : inclusionOf(form.inclusion),
+    headerBytes: hexToBytes(form.headerBytes),
+    links: form.links.map(hexToBytes),
+    certificate: certificateFromJson(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
+    inclusion: form.inclusion === undefined ? null : inclusionFromJson(form.inclusion),
   };
   const decided = verifyDecided(streamed, { ...context, crypto });
   return 'refused' in decided ? decided : { streamed, ...decided };
@@ -86,7 +91,7 @@ export function verifyServedHeader(form: z.output<typeof headedSchema>, context:
 export function verifyServedBlock(form: z.output<typeof blockSchema>, context: ServedContext) {
   const decided = verifyServedHeader(form, context);
   if ('refused' in decided) return decided;
-  if (sortedJson(form.header) !== sortedJson(headerForm(decided.header, decided.hash)))
+  if (sortedJson(form.header) !== sortedJson(headerToJson(decided.header, decided.hash)))
     return { refused: 'proof-malformed', field: 'header' } as const;
 
   const mismatch = { refused: 'block-body-mismatch', field: 'bundles' } as const;
@@ -96,11 +101,12 @@ export function verifyServedBlock(form: z.output<typeof blockSchema>, context: S
     const transactions = texts.map(form.encoding === 'hex' ? fromLowerHex : fromBase64);
     if (!transactions.every((bytes) => bytes !== undefined)) return mismatch;
 
-    const parts = { client: bytesOf(client), validUntil: asHeight(validUntil), transactions };
+    const parts = { client: hexToBytes(client), validUntil: asHeight(validUntil), transactions };
     const payload = encodeBundlePayload({ ...numbers, ...parts });
-    const bundle = decodeBundle({ payload, signature: bytesOf(signature) }, limits);
+    const bundle = decodeBundle({ payload, signature: hexToBytes(signature) }, limits);
     if ('refused' in bundle) return bundle;
-    if (toHex(bundle.digest) !== digest || system?.join() !== systemIndexes(transactions)?.join()) return mismatch;
+    if (toHex(bundle.digest) !== digest || system?.join() !== systemTransactionIndexes(transactions)?.join())
+      return mismatch;
     bundles.push(bundle);
   }
 

@@ -12,7 +12,7 @@ import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { pageAnswerSchema } from '../ledger/answer-forms.ts';
 import { parsePage } from '../ledger/outcome-page.ts';
 import { hexSchema } from '../ledger/state-statement.ts';
-import { notProved } from './not-proved.ts';
+import { invalidProofError } from './not-proved.ts';
 
 const OWN_FIELDS = { index: true, proof: true, transaction: true } as const;
 
@@ -31,14 +31,14 @@ export const sharedProofSchema = z.object({
  */
 export function splitSharedProof(sharedProof: unknown): { readonly receipts: string[]; readonly outcomes: string[] } {
   const { data: shared } = sharedProofSchema.safeParse(sharedProof);
-  if (shared === undefined) throw notProved('proof-malformed', 'the field "sharedProof"');
+  if (shared === undefined) throw invalidProofError('proof-malformed', 'the field "sharedProof"');
 
   const receipts = shared.receipts.map((own) => JSON.stringify({ ...shared.receiptBase, ...own }));
 
   const epochs = [...(shared.receiptBase?.epochs ?? []), ...shared.epochs];
   const outcomes = shared.outcomePages.map(parsePage).flatMap((page) => {
-    if (page === null) throw notProved('proof-malformed', 'the field "outcomePages"');
-    return page.outcomes.map((_, offset) => JSON.stringify(page.fileAt(offset, epochs)));
+    if (page === null) throw invalidProofError('proof-malformed', 'the field "outcomePages"');
+    return page.outcomes.map((_, offset) => JSON.stringify(page.proofFileAt(offset, epochs)));
   });
   return { receipts, outcomes };
 }

@@ -2,7 +2,7 @@
 // audit asks who signed it. So an audit also accepts blocks that old keys certified after their epoch ended, and a
 // second end of one epoch. Signatures and hash links are still verified.
 //
-// Never use `Testimony` to decide whether a block is in the chain. `Runs` keeps the few headers and certificates that
+// Never use `AuditChainReader` to decide whether a block is in the chain. `AuditBlockRuns` keeps the few headers and certificates that
 // the audit needs later, so that a long file is not held in memory.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -24,7 +24,7 @@ import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 
 /** Checks each block by the members of the epoch that it names, and does not ask whether that epoch has ended. */
-export class Testimony {
+export class AuditChainReader {
   readonly #epochs: EpochChain;
   #verifier: ChainVerifier;
   /** An audit requires no proof that a block is in the chain: it looks for blocks that are not. */
@@ -35,7 +35,7 @@ export class Testimony {
     const epochZero = epochs.documents[0]!; // always known
     const isWhole = first.height <= 1;
     const below = isWhole ? epochZero.start : { height: asHeight(first.height - 1), hash: first.parent };
-    this.#verifier = verifierOf(epochs.at(first.epoch) ?? epochZero, below);
+    this.#verifier = createAuditVerifier(epochs.at(first.epoch) ?? epochZero, below);
   }
 
   get pending(): number {
@@ -49,7 +49,7 @@ export class Testimony {
     if ('refused' in proven) return proven;
 
     const last = proven.at(-1);
-    const control = controlOf(last);
+    const control = controlTransactionOf(last);
     if (last === undefined || last.certificate === null || control === null) return proven;
 
     const { headerBytes, certificate } = last;
@@ -63,11 +63,11 @@ export class Testimony {
     const next = header === undefined ? undefined : this.#epochs.at(header.epoch);
     if (next === undefined || head === null || pending > 0) return;
     if (next.start.height === head.height && equalBytes(next.start.hash, head.hash))
-      this.#verifier = verifierOf(next, head);
+      this.#verifier = createAuditVerifier(next, head);
   }
 }
 
-const verifierOf = (document: EpochDocument, trusted: TrustedHead): ChainVerifier =>
+const createAuditVerifier = (document: EpochDocument, trusted: TrustedHead): ChainVerifier =>
   new ChainVerifier({
     ...signersOf(document, native),
     parameters: document.parameters,
@@ -76,7 +76,7 @@ const verifierOf = (document: EpochDocument, trusted: TrustedHead): ChainVerifie
     goesPastEnd: true,
   });
 
-const controlOf = (block: ProvenBlock | undefined): Bytes | null =>
+const controlTransactionOf = (block: ProvenBlock | undefined): Bytes | null =>
   block === undefined || block.bundles === null ? null : controlIn(block.bundles);
 
 /** Headers that are kept of a run: enough to reach the first certificate above the end of an epoch (EVD-6). */
@@ -92,7 +92,7 @@ export interface BlockRun {
  * The blocks that an audit keeps: a file's first ones, and those after each possible end of an epoch.
  * The size does not grow with the file.
  */
-export class Runs {
+export class AuditBlockRuns {
   readonly all: BlockRun[] = [{ headers: [], certificates: [] }];
   /** The blocks with a control transaction. */
   readonly ends: Continuation['end'][] = [];
@@ -113,7 +113,7 @@ export class Runs {
       if (certificate !== null) run.certificates.push(certificate);
     }
 
-    const control = controlOf(block);
+    const control = controlTransactionOf(block);
     if (control === null) return;
     this.#endedEpoch = header.epoch;
     this.ends.push({ headerBytes, control });

@@ -21,38 +21,38 @@
 import * as z from 'zod';
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
-import { decodeUtf8, visibleJson } from '../../crypto/exact-text.ts';
+import { decodeUtf8, jsonForDisplay } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { epochsFileLimit, isEpochsFile } from '../epochs-reader.ts';
-import { ClientError, refuseUnknown } from '../errors.ts';
-import { addInOrder, readGenesis } from '../genesis.ts';
+import { ClientError, refuseUnknownOptions } from '../errors.ts';
+import { addEpochProofsInOrder, readGenesis } from '../genesis.ts';
 import { answerForms, savedAnswerSchema } from '../ledger/answer-forms.ts';
-import { chainOf, type KnownHistory, refuseEpochs } from '../ledger/certified-state.ts';
+import { chainOf, type KnownHistory, throwIfEpochsRefused } from '../ledger/certified-state.ts';
 import { hashOfTransaction } from '../ledger/proven-outcome.ts';
-import { bytesOf } from '../ledger/state-statement.ts';
-import { readWhole, type SizeLimit } from '../read-whole.ts';
-import { answerFacts } from './answer-kinds.ts';
+import { hexToBytes } from '../ledger/state-statement.ts';
+import { readAllUpTo, type SizeLimit } from '../read-whole.ts';
+import { answerVerifiers } from './answer-kinds.ts';
 import { type Chunks, isChainFile } from './chain-file.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile } from './evidence-file.ts';
 import {
-  blockFacts,
-  chainFacts,
-  checkpointFacts,
-  epochsFacts,
-  evidenceFacts,
-  receiptFacts,
-  restingOn,
   type Verifier,
+  verifyBlockProof,
+  verifyChainProof,
+  verifyCheckpointProof,
+  verifyEpochsProof,
+  verifyEvidenceProof,
+  verifyReceiptProof,
+  withTrustAssumptions,
 } from './log-kinds.ts';
-import { notProved } from './not-proved.ts';
+import { invalidProofError } from './not-proved.ts';
 import { blockSchema } from './served-block.ts';
 
 /** What a proof shows. Look at `kind` first: the other fields depend on it. `text` says the same in sentences. */
-export type ProvenFacts = Awaited<ReturnType<typeof factsOf>>['fields'] & { readonly text: string };
+export type ProvenFacts = Awaited<ReturnType<typeof verifyByKind>>['fields'] & { readonly text: string };
 
-type Fields = Awaited<ReturnType<typeof factsOf>>['fields'];
+type Fields = Awaited<ReturnType<typeof verifyByKind>>['fields'];
 
 /** The domain tag at the start of a binary file. */
 const TAG_BYTES = 16;
@@ -100,7 +100,7 @@ export async function verifyProof(
   genesis: Bytes,
   known: KnownHistory & { readonly transaction?: Bytes | string | undefined } = {},
 ): Promise<ProvenFacts> {
-  refuseUnknown(known, { epochs: true, recoveries: true, transaction: true });
+  refuseUnknownOptions(known, { epochs: true, recoveries: true, transaction: true });
   const { recoveries = [], transaction } = known;
   const verifier = {
     genesis: readGenesis(native, genesis),
@@ -111,110 +111,118 @@ export async function verifyProof(
   };
 
   const bytes = typeof file === 'string' ? new TextEncoder().encode(file) : file;
-  const { text, fields } = await factsOf(Symbol.asyncIterator in bytes ? bytes : [bytes], verifier).catch((error) => {
-    const isOfAnswer = error instanceof ClientError && error.code !== 'proof-invalid' && error.code !== 'evm-missing';
-    throw isOfAnswer ? notProved(error.code, String(error.details.because ?? '')) : error;
-  });
+  const { text, fields } = await verifyByKind(Symbol.asyncIterator in bytes ? bytes : [bytes], verifier).catch(
+    (error) => {
+      const isOfAnswer = error instanceof ClientError && error.code !== 'proof-invalid' && error.code !== 'evm-missing';
+      throw isOfAnswer ? invalidProofError(error.code, String(error.details.because ?? '')) : error;
+    },
+  );
 
-  if (!isAbout(fields, verifier.expected)) throw notProved('transaction-other');
+  if (!concernsTransaction(fields, verifier.expected)) throw invalidProofError('transaction-other');
   return { ...fields, text };
 }
 
 /** True if no transaction is expected, or if these facts are about it. */
-function isAbout(facts: Fields, expected: string | undefined): boolean {
+function concernsTransaction(facts: Fields, expected: string | undefined): boolean {
   if (expected === undefined) return true;
   if (facts.kind === 'receipt') return facts.transactionSha256 === expected;
   if (facts.kind === 'fate') return facts.transaction === expected;
   if (facts.kind === 'outcomes') return facts.outcomes.some(({ transaction }) => transaction === expected);
-  if (facts.kind === 'submission') return facts.parts.some((part) => isAbout(part, expected));
+  if (facts.kind === 'submission') return facts.parts.some((part) => concernsTransaction(part, expected));
   // The facts of blocks list no transactions, so their verifiers have looked for the expected one.
   return facts.kind === 'block' || facts.kind === 'chain';
 }
 
-async function factsOf(file: Chunks, verifier: FileVerifier) {
-  const [start, chunks] = await peek(file);
-  if (isChainFile(start)) return chainFacts(chunks, verifier);
+async function verifyByKind(file: Chunks, verifier: FileVerifier) {
+  const [start, chunks] = await peekFirstBytes(file);
+  if (isChainFile(start)) return verifyChainProof(chunks, verifier);
   if (isEvidenceFile(start))
-    return evidenceFacts(await whole(chunks, EVIDENCE_FILE_BYTES_MAX, 'witness-file-malformed'), verifier);
+    return verifyEvidenceProof(
+      await readAllOrThrow(chunks, EVIDENCE_FILE_BYTES_MAX, 'witness-file-malformed'),
+      verifier,
+    );
   if (isEpochsFile(start)) {
     const limit = epochsFileLimit(verifier.epochs);
-    return epochsFacts(await whole(chunks, limit, 'epochs-file-malformed'), verifier);
+    return verifyEpochsProof(await readAllOrThrow(chunks, limit, 'epochs-file-malformed'), verifier);
   }
 
-  const bytes = await whole(chunks, JSON_CHARS_MAX, 'proof-malformed');
+  const bytes = await readAllOrThrow(chunks, JSON_CHARS_MAX, 'proof-malformed');
   const text = decodeUtf8(bytes)?.replace(/^\ufeff/, '') ?? '';
-  if (isProofTooLarge(text)) throw notProved('proof-malformed', TOO_LARGE);
-  if (text.startsWith('synod/')) return checkpointFacts(text, verifier);
+  if (isProofTooLarge(text)) throw invalidProofError('proof-malformed', TOO_LARGE);
+  if (text.startsWith('synod/')) return verifyCheckpointProof(text, verifier);
 
-  const proof = proofIn(text);
-  if (proof.kind === 'block') return blockFacts(proof, verifier);
-  return proof.kind === 'submission' ? submissionFacts(proof, verifier) : partFacts(proof, verifier);
+  const proof = parseProofJson(text);
+  if (proof.kind === 'block') return verifyBlockProof(proof, verifier);
+  return proof.kind === 'submission' ? verifySubmission(proof, verifier) : verifyReceiptOrAnswer(proof, verifier);
 }
 
 /** Returns the JSON if it has exactly the form of the kind that it names. */
-function proofIn(text: string) {
+function parseProofJson(text: string) {
   let json: Record<string, unknown>;
   try {
     json = Object(parseExact(text));
   } catch {
-    throw notProved('proof-malformed', 'no JSON, or a repeated field, or an inexact number');
+    throw invalidProofError('proof-malformed', 'no JSON, or a repeated field, or an inexact number');
   }
 
   const { data, error } = proofSchema.safeParse(json);
   if (error === undefined) return data;
   if (Object(json.proof).kind || json.sharedProof || json.fresh)
-    throw notProved('claim-unchecked', 'an answer, with more than its proof');
+    throw invalidProofError('claim-unchecked', 'an answer, with more than its proof');
   const issue = error.issues[0]!;
   const path = [...issue.path, ...(issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : [])];
-  throw notProved('proof-malformed', `the field ${visibleJson(path.join('.').slice(0, FIELD_CHARS_MAX))}`);
+  throw invalidProofError('proof-malformed', `the field ${jsonForDisplay(path.join('.').slice(0, FIELD_CHARS_MAX))}`);
 }
 
 /** Verifies every part. Beside receipts, an outcome must belong to one of them, since a reader would assume that. */
-async function submissionFacts({ receipts, outcomes }: z.output<typeof submissionSchema>, verifier: FileVerifier) {
-  const proven: Awaited<ReturnType<typeof partFacts>>[] = [];
-  for (const part of [...receipts, ...outcomes]) proven.push(await partFacts(part, verifier));
-  if (proven.length === 0) throw notProved('proof-malformed', 'it holds no proof');
+async function verifySubmission({ receipts, outcomes }: z.output<typeof submissionSchema>, verifier: FileVerifier) {
+  const proven: Awaited<ReturnType<typeof verifyReceiptOrAnswer>>[] = [];
+  for (const part of [...receipts, ...outcomes]) proven.push(await verifyReceiptOrAnswer(part, verifier));
+  if (proven.length === 0) throw invalidProofError('proof-malformed', 'it holds no proof');
 
   const ordered = new Set(proven.map(({ fields }) => fields.kind === 'receipt' && fields.transactionSha256));
   if (receipts.length > 0 && !outcomes.every(({ data }) => ordered.has(data)))
-    throw notProved('proof-malformed', 'an outcome belongs to none of the receipts');
+    throw invalidProofError('proof-malformed', 'an outcome belongs to none of the receipts');
 
-  const parts: typeof proven = proven.filter(({ fields }): boolean => isAbout(fields, verifier.expected));
+  const parts: typeof proven = proven.filter(({ fields }): boolean => concernsTransaction(fields, verifier.expected));
   const fields = { kind: 'submission' as const, parts: parts.map((part) => part.fields) };
   return { text: parts.map((part) => part.text).join('\n'), fields };
 }
 
 /** Verifies a receipt or a certified answer. */
-async function partFacts(file: z.output<typeof receiptSchema | typeof savedAnswerSchema>, verifier: FileVerifier) {
+async function verifyReceiptOrAnswer(
+  file: z.output<typeof receiptSchema | typeof savedAnswerSchema>,
+  verifier: FileVerifier,
+) {
   const text = JSON.stringify(file);
-  if (file.kind === 'receipt') return receiptFacts(text, verifier);
+  if (file.kind === 'receipt') return verifyReceiptProof(text, verifier);
 
   const { epochs, recoveries } = verifier;
-  refuseEpochs(addInOrder(epochs, file.epochs.map(bytesOf)));
+  throwIfEpochsRefused(addEpochProofsInOrder(epochs, file.epochs.map(hexToBytes)));
   const known = { epochs: epochs.proofs, recoveries };
-  const { lines, fields } = await answerFacts[file.kind]({ ...verifier, file, text, known });
-  return restingOn(epochs.last.epoch, verifier, [...lines, 'signed by a quorum'], fields);
+  const { lines, fields } = await answerVerifiers[file.kind]({ ...verifier, file, text, known });
+  return withTrustAssumptions(epochs.last.epoch, verifier, [...lines, 'signed by a quorum'], fields);
 }
 
 /** Returns the first bytes of a file, which tell its kind, and the whole file. */
-async function peek(file: Chunks): Promise<[Bytes, Chunks]> {
-  const rest = joined(file);
+async function peekFirstBytes(file: Chunks): Promise<[Bytes, Chunks]> {
+  const rest = concatStreams(file);
   let start: Bytes = new Uint8Array(0);
   while (start.length < TAG_BYTES) {
     const { done, value } = await rest.next();
     if (done) break;
     start = concat(start, value);
   }
-  return [start, joined([start], rest)];
+  return [start, concatStreams([start], rest)];
 }
 
-async function* joined(...files: readonly Chunks[]): AsyncGenerator<Bytes> {
+async function* concatStreams(...files: readonly Chunks[]): AsyncGenerator<Bytes> {
   for (const file of files) yield* file;
 }
 
 /** Returns all bytes of a file. Refuses with this code as soon as they exceed the limit. */
-async function whole(chunks: Chunks, limit: SizeLimit, code: string): Promise<Bytes> {
-  const bytes = await readWhole(chunks, limit);
-  if (bytes === null) throw notProved(code, TOO_LARGE);
+async function readAllOrThrow(chunks: Chunks, limit: SizeLimit, code: string): Promise<Bytes> {
+  const bytes = await readAllUpTo(chunks, limit);
+  if (bytes === null) throw invalidProofError(code, TOO_LARGE);
   return bytes;
 }

@@ -1,6 +1,6 @@
 // Puts proved values into words, for a terminal and for the page.
 
-import { visibleJson } from '../../crypto/exact-text.ts';
+import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import type { LedgerOutcome } from '../ledger/outcome-log.ts';
 
 /** [FATE-10] Says for which time the proof of the fate `never` also covers other transactions with the same id. */
@@ -10,11 +10,11 @@ export function describeUnusedId(unusedSince: number): string {
 }
 
 export function describeOutcome({ refused, value, events }: LedgerOutcome): string {
-  if (refused !== undefined) return `refused ${visibleJson(refused)}`;
+  if (refused !== undefined) return `refused ${jsonForDisplay(refused)}`;
   return [
     'applied',
-    value === undefined ? [] : `value ${visibleJson(value)}`,
-    events ? `events ${visibleJson(events)}` : [],
+    value === undefined ? [] : `value ${jsonForDisplay(value)}`,
+    events ? `events ${jsonForDisplay(events)}` : [],
   ]
     .flat()
     .join(', ');

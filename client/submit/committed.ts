@@ -14,7 +14,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { type EpochChain, type VerifyCode, verifyDecided } from '../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../protocol/wire/client-messages.ts';
 import type { ChainView } from '../net/chain-view.ts';
-import { keyOf } from './digest-key.ts';
+import { digestKey } from './digest-key.ts';
 
 /** A decided block, proved by a commit certificate for it or for a descendant. */
 export interface CertifiedHeader {
@@ -48,7 +48,7 @@ export interface BundleClaim {
    * Returns the transactions as signed.
    * Called only if `transactions` do not fit the proof, since the caller may have changed them.
    */
-  readonly signed: () => readonly Bytes[];
+  readonly readSignedTransactions: () => readonly Bytes[];
 }
 
 /** Why a receipt is refused. An honest replica sends no such receipt. */
@@ -57,13 +57,13 @@ export type ReceiptRefusal = VerifyCode | 'receipt-other-bundle' | 'receipt-proo
 /** Decided blocks kept: about 2 KiB each. */
 const blocksMax = 512;
 
-export class BlockTrust {
+export class ReceiptVerifier {
   readonly #genesis: Genesis;
   readonly #crypto: Crypto;
   readonly #chain: ChainView;
   readonly #epochs: EpochChain;
-  #blocks = new BoundedCache<CertifiedHeader>(blocksMax);
-  #last: CertifiedHeader | null = null;
+  #verifiedBlocks = new BoundedCache<CertifiedHeader>(blocksMax);
+  #lastBlock: CertifiedHeader | null = null;
   /** The last epoch that was known when these blocks were proven. */
   #epoch: Epoch;
 
@@ -76,28 +76,28 @@ export class BlockTrust {
   }
 
   /** Returns the bundle with its fully verified proof, or a refusal. */
-  committed(claim: BundleClaim): CommittedBundle | { readonly refused: ReceiptRefusal } {
-    const { receipt, digest, transactions, signed, signedAt } = claim;
+  verifyReceipt(claim: BundleClaim): CommittedBundle | { readonly refused: ReceiptRefusal } {
+    const { receipt, digest, transactions, readSignedTransactions, signedAt } = claim;
     const namesBundle = equalBytes(receipt.digest, digest) && receipt.transactionCount === transactions.length;
     if (!namesBundle) return { refused: 'receipt-other-bundle' };
 
-    const block = this.#block(receipt);
+    const block = this.#verifyBlock(receipt);
     if ('refused' in block) return block;
 
     // The proof covers only the transactions' bytes, which an earlier bundle may have had too.
     if (block.header.height <= signedAt) return { refused: 'receipt-other-bundle' };
 
     const common = { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs, block, receipt };
-    if (this.#proves(receipt, block, transactions)) return { ...common, transactions };
+    if (this.#provesInclusion(receipt, block, transactions)) return { ...common, transactions };
 
     // The caller may have changed its bytes since the submission, which is no fault of the replica.
-    const original = signed();
-    return this.#proves(receipt, block, original)
+    const original = readSignedTransactions();
+    return this.#provesInclusion(receipt, block, original)
       ? { ...common, transactions: original }
       : { refused: 'receipt-proof' };
   }
 
-  #proves(
+  #provesInclusion(
     { firstTransaction, proof }: WireReceipt,
     { header }: CertifiedHeader,
     transactions: readonly Bytes[],
@@ -109,18 +109,18 @@ export class BlockTrust {
   }
 
   /** Returns the receipt's block if a certificate proves it. A newly proved block may raise the client's head. */
-  #block(receipt: WireReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
+  #verifyBlock(receipt: WireReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
     const { headerBytes, links, certificate, inclusion } = receipt;
-    this.#forget();
+    this.#clearCacheIfEpochChanged();
 
     // The receipts of one block arrive together, so most of them do not even need the header's hash.
-    if (this.#last !== null && equalBytes(this.#last.headerBytes, headerBytes)) return this.#last;
+    if (this.#lastBlock !== null && equalBytes(this.#lastBlock.headerBytes, headerBytes)) return this.#lastBlock;
 
     const hash = blockHash(this.#crypto.sha256, headerBytes);
-    const key = keyOf(hash);
-    const cached = this.#blocks.get(key);
+    const key = digestKey(hash);
+    const cached = this.#verifiedBlocks.get(key);
     if (cached !== undefined) {
-      this.#last = cached;
+      this.#lastBlock = cached;
       return cached;
     }
 
@@ -131,19 +131,19 @@ export class BlockTrust {
     if ('refused' in decided) return { refused: decided.refused };
 
     const { header } = decided;
-    this.#chain.certified(certificate);
+    this.#chain.recordCertificate(certificate);
     const block: CertifiedHeader = { header, headerBytes, hash, links, certificate };
-    this.#blocks.set(key, block);
-    this.#last = block;
+    this.#verifiedBlocks.set(key, block);
+    this.#lastBlock = block;
     return block;
   }
 
   /** [EPO-30] Clears the cache when an epoch has ended: then a certificate alone no longer proves a block. */
-  #forget(): void {
+  #clearCacheIfEpochChanged(): void {
     const epoch = this.#epochs.last.epoch;
     if (epoch === this.#epoch) return;
     this.#epoch = epoch;
-    this.#last = null;
-    this.#blocks = new BoundedCache(blocksMax);
+    this.#lastBlock = null;
+    this.#verifiedBlocks = new BoundedCache(blocksMax);
   }
 }

@@ -4,6 +4,6 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 
 /** A digest as a map key: one character for each byte, a tenth of the price of hex. */
-export function keyOf(digest: Bytes): string {
+export function digestKey(digest: Bytes): string {
   return String.fromCharCode(...digest);
 }

@@ -15,11 +15,11 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { asHeight, type ReplicaId } from '../../protocol/base/types.ts';
 import type { QueryAnswer } from '../../protocol/wire/client-messages.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
-import { randomQuestion } from '../runtime.ts';
-import type { Doubt, DoubtCode, InFlight } from './in-flight.ts';
-import { isForbidden } from './session-rules.ts';
+import { randomQueryId } from '../runtime.ts';
+import type { FinalRefusalCode, InFlightBundle, RefusalClaim } from './in-flight.ts';
+import { isGrantRefusal } from './session-rules.ts';
 
-const codes: readonly DoubtCode[] = [
+const codes: readonly FinalRefusalCode[] = [
   'bundle-invalid',
   'app-refused',
   'not-granted',
@@ -30,7 +30,7 @@ const codes: readonly DoubtCode[] = [
 ];
 
 /** The nodes whose refusals count: the members, or the open sources of a client that was given no member. */
-export interface Judges {
+export interface RefusalQuorum {
   readonly nodes: readonly ReplicaConnection[];
   /** This many must agree. */
   readonly needed: number;
@@ -38,123 +38,129 @@ export interface Judges {
   readonly areMembers: boolean;
 }
 
-export interface DoubtsWorld {
-  readonly judges: () => Judges;
+export interface RefusalTrackerContext {
+  readonly refusalQuorum: () => RefusalQuorum;
   /** The pause before a replica is asked about a bundle again, if its answer was inconclusive. */
-  readonly askAgainMs: () => number;
+  readonly queryIntervalMs: () => number;
   /** After this time an unanswered query is abandoned, and another may be sent. */
   readonly answerMsMax: number;
-  readonly reject: (bundle: InFlight, code: DoubtCode) => void;
+  readonly rejectBundle: (bundle: InFlightBundle, code: FinalRefusalCode) => void;
 }
 
 interface Question {
   readonly number: number;
   readonly serial: number;
-  readonly bundle: InFlight;
+  readonly bundle: InFlightBundle;
   readonly askedAt: number;
 }
 
-export class Doubts {
-  readonly #world: DoubtsWorld;
+export class RefusalTracker {
+  readonly #context: RefusalTrackerContext;
   /** Bundles in flight that, according to some replica, can never be ordered. */
-  readonly #doubted = new Set<InFlight>();
+  readonly #refusedBundles = new Set<InFlightBundle>();
   /** The one open question of each replica. */
-  readonly #questions = new Map<ReplicaId, Question>();
+  readonly #openQueries = new Map<ReplicaId, Question>();
 
-  constructor(world: DoubtsWorld) {
-    this.#world = world;
+  constructor(context: RefusalTrackerContext) {
+    this.#context = context;
   }
 
   /**
    * Records a replica's claim, made at its own `height`, that the bundle can never be ordered.
    * True if this is the first such claim.
    */
-  claim(connection: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
-    bundle.doubts ??= new Map();
-    const before = bundle.doubts.get(connection.id);
-    if (before === undefined) bundle.doubts.set(connection.id, { code, height, askAt: 0, conclusion: null });
-    else if (isOpen(before)) Object.assign(before, { code, height });
+  recordRefusal(
+    connection: ReplicaConnection,
+    bundle: InFlightBundle,
+    { code, height }: Pick<RefusalClaim, 'code' | 'height'>,
+  ): boolean {
+    bundle.refusals ??= new Map();
+    const before = bundle.refusals.get(connection.id);
+    if (before === undefined) bundle.refusals.set(connection.id, { code, height, nextQueryAt: 0, conclusion: null });
+    else if (isInconclusive(before)) Object.assign(before, { code, height });
 
-    if (this.#doubted.has(bundle)) return false;
-    this.#doubted.add(bundle);
+    if (this.#refusedBundles.has(bundle)) return false;
+    this.#refusedBundles.add(bundle);
     return true;
   }
 
   /**
    * Called once the certified head has reached valid-until. Every replica that has reached it too knows the outcome.
    */
-  expire(bundle: InFlight): void {
-    for (const connection of this.#world.judges().nodes) {
+  recordExpiry(bundle: InFlightBundle): void {
+    for (const connection of this.#context.refusalQuorum().nodes) {
       const height = connection.claim?.height ?? asHeight(0);
-      if (connection.open && height >= bundle.lastHeight && bundle.doubts?.has(connection.id) !== true)
-        this.claim(connection, bundle, { code: 'expired', height });
+      if (connection.open && height >= bundle.lastHeight && bundle.refusals?.has(connection.id) !== true)
+        this.recordRefusal(connection, bundle, { code: 'expired', height });
     }
   }
 
   /** Called every few milliseconds. */
   tick(now: number): void {
-    for (const bundle of this.#doubted) {
-      for (const connection of this.#world.judges().nodes) {
-        const doubt = bundle.doubts?.get(connection.id);
-        if (doubt !== undefined && isOpen(doubt) && now >= doubt.askAt) this.ask(connection, bundle, now);
+    for (const bundle of this.#refusedBundles) {
+      for (const connection of this.#context.refusalQuorum().nodes) {
+        const refusal = bundle.refusals?.get(connection.id);
+        if (refusal !== undefined && isInconclusive(refusal) && now >= refusal.nextQueryAt)
+          this.maybeQueryReceipt(connection, bundle, now);
       }
     }
   }
 
   /** Asks for the stored receipt, unless another question is open on this connection. */
-  ask(connection: ReplicaConnection, bundle: InFlight, now: number): void {
-    const open = this.#questions.get(connection.id);
-    const waits = open?.serial === connection.serial && now - open.askedAt < this.#world.answerMsMax;
+  maybeQueryReceipt(connection: ReplicaConnection, bundle: InFlightBundle, now: number): void {
+    const open = this.#openQueries.get(connection.id);
+    const waits = open?.serial === connection.serial && now - open.askedAt < this.#context.answerMsMax;
     if (!connection.open || waits) return;
 
-    const number = randomQuestion();
-    this.#questions.set(connection.id, { number, serial: connection.serial, bundle, askedAt: now });
-    const doubt = bundle.doubts?.get(connection.id);
-    if (doubt !== undefined) doubt.askAt = now + this.#world.askAgainMs();
+    const number = randomQueryId();
+    this.#openQueries.set(connection.id, { number, serial: connection.serial, bundle, askedAt: now });
+    const refusal = bundle.refusals?.get(connection.id);
+    if (refusal !== undefined) refusal.nextQueryAt = now + this.#context.queryIntervalMs();
     connection.send({ kind: 'query-bundle', question: number, digest: bundle.digest });
   }
 
   /** Closes the query, because the replica sent a receipt. The caller verifies the receipt. */
-  answered(connection: ReplicaConnection, bundle: InFlight): void {
-    if (this.#questions.get(connection.id)?.bundle === bundle) this.#questions.delete(connection.id);
+  closeQuery(connection: ReplicaConnection, bundle: InFlightBundle): void {
+    if (this.#openQueries.get(connection.id)?.bundle === bundle) this.#openQueries.delete(connection.id);
   }
 
   /** Handles a replica's signed answer that it has no receipt. */
-  denied(connection: ReplicaConnection, answer: QueryAnswer): void {
-    const open = this.#questions.get(connection.id);
+  onNoReceipt(connection: ReplicaConnection, answer: QueryAnswer): void {
+    const open = this.#openQueries.get(connection.id);
     // Ignore a replay of an old answer, or of an answer to another client.
     if (open?.number !== answer.question || !equalBytes(open.bundle.digest, answer.digest)) return;
-    this.#questions.delete(connection.id);
+    this.#openQueries.delete(connection.id);
 
     const { bundle } = open;
-    const doubt = bundle.doubts?.get(connection.id);
-    if (doubt === undefined || !isOpen(doubt) || !this.#doubted.has(bundle)) return;
+    const refusal = bundle.refusals?.get(connection.id);
+    if (refusal === undefined || !isInconclusive(refusal) || !this.#refusedBundles.has(bundle)) return;
 
-    doubt.conclusion = conclusionOf(bundle, doubt, answer) ?? doubt.conclusion;
-    const code = this.#shown(bundle);
-    if (code !== null) this.#world.reject(bundle, code);
+    refusal.conclusion = refusalProvedBy(bundle, refusal, answer) ?? refusal.conclusion;
+    const code = this.#confirmedRefusal(bundle);
+    if (code !== null) this.#context.rejectBundle(bundle, code);
   }
 
   /** Returns the conclusion that enough judges share. Among f+1 members, one is honest. Null if there is none. */
-  #shown({ doubts }: InFlight): DoubtCode | null {
-    const { nodes, needed } = this.#world.judges();
-    const conclusions = nodes.map(({ id }) => doubts?.get(id)?.conclusion);
-    const enough = (code: DoubtCode) => conclusions.filter((conclusion) => conclusion === code).length >= needed;
-    return codes.find(enough) ?? null;
+  #confirmedRefusal({ refusals }: InFlightBundle): FinalRefusalCode | null {
+    const { nodes, needed } = this.#context.refusalQuorum();
+    const conclusions = nodes.map(({ id }) => refusals?.get(id)?.conclusion);
+    const hasQuorum = (code: FinalRefusalCode) =>
+      conclusions.filter((conclusion) => conclusion === code).length >= needed;
+    return codes.find(hasQuorum) ?? null;
   }
 
   /**
    * Forgets all conclusions when an epoch begins. Members and their numbers may differ, so the client must ask again.
    */
-  enter(): void {
-    for (const bundle of this.#doubted) bundle.doubts = null;
-    this.#doubted.clear();
-    this.#questions.clear();
+  resetForNewEpoch(): void {
+    for (const bundle of this.#refusedBundles) bundle.refusals = null;
+    this.#refusedBundles.clear();
+    this.#openQueries.clear();
   }
 
   /** Forgets a bundle whose outcome is known. */
-  drop(bundle: InFlight): void {
-    this.#doubted.delete(bundle);
+  forgetBundle(bundle: InFlightBundle): void {
+    this.#refusedBundles.delete(bundle);
   }
 }
 
@@ -163,27 +169,31 @@ export class Doubts {
  * up to `height`, and those from `lowest` on do not hold the bundle.
  * Blocks decided before the bundle was signed cannot hold it either.
  */
-function conclusionOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnswer): DoubtCode | null {
+function refusalProvedBy(
+  bundle: InFlightBundle,
+  refusal: RefusalClaim,
+  { lowest, height }: QueryAnswer,
+): FinalRefusalCode | null {
   // No honest replica calls a bundle of this client invalid, so this conclusion needs no blocks.
-  if (doubt.code === 'bundle-invalid') return 'bundle-invalid';
-  if (doubt.code === 'app-refused') return 'app-refused';
+  if (refusal.code === 'bundle-invalid') return 'bundle-invalid';
+  if (refusal.code === 'app-refused') return 'app-refused';
 
   const over = height >= bundle.lastHeight;
-  // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is
+  // If the session had passed the sequence, the block that advanced it is at or below `refusal.height`. A replica that is
   // behind may mean an earlier session with the same number, which was forgotten since.
-  const passed = doubt.code === 'sequence-passed' && doubt.height >= bundle.signedAt && height >= doubt.height;
-  const forbidden = isForbidden(doubt.code) && height >= doubt.height;
+  const passed = refusal.code === 'sequence-passed' && refusal.height >= bundle.signedAt && height >= refusal.height;
+  const forbidden = isGrantRefusal(refusal.code) && height >= refusal.height;
   if (!passed && !over && !forbidden) return null;
 
   // The replica cannot know the content of blocks that it has pruned or never had.
   if (lowest > bundle.signedAt + 1) return 'outcome-unknown';
-  return over ? 'expired' : doubt.code;
+  return over ? 'expired' : refusal.code;
 }
 
 /**
  * True if another query may change the conclusion.
  * A session past the sequence may still be forgotten, but expiry is final.
  */
-function isOpen({ conclusion }: Doubt): boolean {
+function isInconclusive({ conclusion }: RefusalClaim): boolean {
   return conclusion === null || conclusion === 'sequence-passed';
 }

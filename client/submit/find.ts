@@ -11,8 +11,8 @@ import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
 import { ClientError } from '../errors.ts';
 import type { FollowRequest, FollowStream } from '../follow/follow.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
-import type { Judges } from './doubts.ts';
-import { isForbidden } from './session-rules.ts';
+import type { RefusalQuorum } from './doubts.ts';
+import { isGrantRefusal } from './session-rules.ts';
 
 /** Only blocks above `signedAt`, up to `validUntil`, can hold the bundle. */
 export interface Validity {
@@ -43,31 +43,36 @@ interface ChainAccess {
 }
 
 /** Sends prepared bundles, and counts the replicas that refuse them. */
-export class Sender {
-  readonly listeners = new Set<Sender['admission']>();
+export class PreparedBundleSender {
+  readonly listeners = new Set<PreparedBundleSender['onAdmission']>();
 
-  admission(connection: ReplicaConnection, admission: BundleAdmission): void {
+  onAdmission(connection: ReplicaConnection, admission: BundleAdmission): void {
     for (const listener of this.listeners) listener(connection, admission);
   }
 
   /** Retransmits the bundle to all nodes until the search ends, or f+1 of them refuse the bundle. */
-  async send(client: ChainAccess, prepared: Prepared, judges: () => Judges, retryMs: number): Promise<OrderStatus> {
+  async send(
+    client: ChainAccess,
+    prepared: Prepared,
+    refusalQuorum: () => RefusalQuorum,
+    retryMs: number,
+  ): Promise<OrderStatus> {
     const { digest, validUntil } = prepared;
-    check(digest, prepared);
+    checkDigestAndValidity(digest, prepared);
     const frame = fromHex(String(prepared.frame));
     if (frame === undefined) throw new ClientError('option-invalid', { option: 'frame' });
 
     const answers = new Map<ReplicaConnection, BundleAdmission>();
     const refusal = new AbortController();
     let refusedAt = 0;
-    const listener: Sender['admission'] = (connection, admission) => {
+    const listener: PreparedBundleSender['onAdmission'] = (connection, admission) => {
       const { code } = admission;
-      if (isForbidden(code) && admission.height < prepared.signedAt) return;
-      const isFinalRefusal = code === 'app-refused' || code === 'bundle-invalid' || isForbidden(code);
+      if (isGrantRefusal(code) && admission.height < prepared.signedAt) return;
+      const isFinalRefusal = code === 'app-refused' || code === 'bundle-invalid' || isGrantRefusal(code);
       if (!isFinalRefusal || toHex(admission.digest) !== digest) return;
 
       answers.set(connection, admission);
-      const { nodes, needed, areMembers } = judges();
+      const { nodes, needed, areMembers } = refusalQuorum();
       const equal = nodes.flatMap((each) => answers.get(each) ?? []).filter((each) => each.code === code);
       if (equal.length < needed) return;
 
@@ -76,14 +81,14 @@ export class Sender {
       refusal.abort(new ClientError(code, { digest, validUntil }));
     };
 
-    const transmit = () => {
+    const sendToAllNodes = () => {
       for (const connection of client.nodes) if (connection.open) connection.sendFrame(frame);
     };
     this.listeners.add(listener);
-    const timer = setInterval(transmit, retryMs);
+    const timer = setInterval(sendToAllNodes, retryMs);
     try {
-      transmit();
-      return await search(client, digest, prepared, validUntil, refusal.signal);
+      sendToAllNodes();
+      return await searchLogForBundle(client, digest, prepared, validUntil, refusal.signal);
     } catch (error) {
       if (error !== refusal.signal.reason) throw error;
     } finally {
@@ -93,14 +98,14 @@ export class Sender {
 
     // Replicas also refuse a bundle that is already in the log. A refusal is never the outcome `never`:
     // a faulty primary may ignore it.
-    const outcome = await search(client, digest, prepared, Math.max(refusedAt, client.head().height));
+    const outcome = await searchLogForBundle(client, digest, prepared, Math.max(refusedAt, client.head().height));
     if (outcome.status === 'pending') throw refusal.signal.reason;
     return outcome;
   }
 }
 
 /** A database may return heights as text. Arithmetic on those would skip blocks, and end in a false `never`. */
-function check(digest: string, { signedAt, validUntil }: Validity): void {
+function checkDigestAndValidity(digest: string, { signedAt, validUntil }: Validity): void {
   if (!/^[0-9a-f]{64}$/.test(digest)) throw new ClientError('option-invalid', { option: 'digest' });
   if (!Number.isSafeInteger(signedAt) || signedAt < 0) throw new ClientError('option-invalid', { option: 'signedAt' });
   if (typeof validUntil !== 'number' || !(signedAt < validUntil))
@@ -108,14 +113,14 @@ function check(digest: string, { signedAt, validUntil }: Validity): void {
 }
 
 /** [SES-9] Searches the blocks up to `height`, and waits for those that are not decided yet. */
-export async function search(
+export async function searchLogForBundle(
   client: ChainAccess,
   digest: string,
   { signedAt, validUntil }: Validity,
   height: number,
   signal?: AbortSignal,
 ): Promise<OrderStatus> {
-  check(digest, { signedAt, validUntil });
+  checkDigestAndValidity(digest, { signedAt, validUntil });
 
   const to = Math.min(height, validUntil);
   let from = signedAt + 1;
@@ -141,7 +146,8 @@ export async function search(
       // The bundle may be in a pruned block, so waiting for new blocks might never end.
       const last = Math.min(to, client.head().height);
       if (last < to) {
-        const rest = from > last ? null : await search(client, digest, { signedAt: from - 1, validUntil }, last);
+        const rest =
+          from > last ? null : await searchLogForBundle(client, digest, { signedAt: from - 1, validUntil }, last);
         return rest?.status === 'ordered' ? rest : { status: 'outcome-unknown' };
       }
     }

@@ -3,7 +3,7 @@
 // `ByteWindow` limits the bytes in flight, and sets the size of a bundle. It allows as many bytes as the network orders
 // in the time of a lone bundle plus one second. More would only wait in queues, and cause retransmissions.
 //
-// `Carriers` matters when the links are full. The member that gets a bundle must send it to all others, so one member's
+// `CarrierBalancer` matters when the links are full. The member that gets a bundle must send it to all others, so one member's
 // uplink would limit the whole network. The client then spreads its bundles over all members, and gives a smaller share
 // to a member for which it has had to wait. For example, two more seconds of waiting halve a member's share.
 //
@@ -29,12 +29,12 @@ export class ByteWindow {
   #baseMs = Number.POSITIVE_INFINITY;
 
   /** Returns the size for a new bundle, in bytes. */
-  bundleBytes(areLinksFull: boolean): number {
+  targetBundleBytes(areLinksFull: boolean): number {
     return Math.max(BUNDLE_BYTES_MIN, this.bytesMax / (areLinksFull ? WINDOW_BUNDLES : 2));
   }
 
   /** Notes a receipt that took `ms`. `ahead` is the bytes that were already in flight when its bundle was sent. */
-  committed(bytes: number, ahead: number, ms: number): void {
+  recordReceipt(bytes: number, ahead: number, ms: number): void {
     // A bundle that waited behind almost nothing shows the present path, even if that has become longer.
     this.#baseMs = ahead < WINDOW_BYTES_MIN ? ms : Math.min(this.#baseMs, ms);
 
@@ -62,7 +62,7 @@ const HALVINGS_MAX = 16;
  * of all others too. Therefore only the wait for the oldest bundle counts.
  * The shares settle when the client waits equally long for each member.
  */
-export class Carriers<Member extends { readonly id: number }> {
+export class CarrierBalancer<Member extends { readonly id: number }> {
   /** By member number. `credit` is the bytes that are due to the member. */
   readonly #accounts = new Map<number, { blameMs: number; credit: number }>();
 
@@ -70,13 +70,17 @@ export class Carriers<Member extends { readonly id: number }> {
    * Returns the member that carries the next `bytes`, by smooth weighted round robin.
    * Undefined if there are no members.
    */
-  pick(members: readonly Member[], bytes: number, queuedAt: (member: Member) => number = () => 0): Member | undefined {
+  pickCarrier(
+    members: readonly Member[],
+    bytes: number,
+    countQueuedAt: (member: Member) => number = () => 0,
+  ): Member | undefined {
     if (members.length === 0) return undefined;
 
-    const accounts = members.map((member) => this.#account(member));
+    const accounts = members.map((member) => this.#getOrCreateAccount(member));
     const weights = accounts.map(
       ({ blameMs }, at) =>
-        2 ** -(blameMs / HALVING_MS + Math.min(queuedAt(members[at]!) / HALVING_QUEUED, HALVINGS_MAX)),
+        2 ** -(blameMs / HALVING_MS + Math.min(countQueuedAt(members[at]!) / HALVING_QUEUED, HALVINGS_MAX)),
     );
 
     const total = weights.reduce((sum, weight) => sum + weight);
@@ -87,20 +91,20 @@ export class Carriers<Member extends { readonly id: number }> {
   }
 
   /** Notes that the oldest bundle was with this member for `ms`. `members` are all that could have carried it. */
-  waited(member: Member, ms: number, members: readonly Member[]): void {
-    this.#account(member).blameMs += ms;
-    const least = Math.min(...[member, ...members].map((each) => this.#account(each).blameMs));
+  recordWait(member: Member, ms: number, members: readonly Member[]): void {
+    this.#getOrCreateAccount(member).blameMs += ms;
+    const least = Math.min(...[member, ...members].map((each) => this.#getOrCreateAccount(each).blameMs));
     for (const account of this.#accounts.values())
       account.blameMs = Math.max(0, Math.min(account.blameMs - least, HALVINGS_MAX * HALVING_MS));
   }
 
-  failed(member: Member, fault: keyof typeof FAULT_HALVINGS): void {
-    const account = this.#account(member);
+  penalize(member: Member, fault: keyof typeof FAULT_HALVINGS): void {
+    const account = this.#getOrCreateAccount(member);
     account.blameMs = Math.min(account.blameMs + FAULT_HALVINGS[fault] * HALVING_MS, HALVINGS_MAX * HALVING_MS);
     account.credit = Math.min(account.credit, 0);
   }
 
-  #account({ id }: Member) {
+  #getOrCreateAccount({ id }: Member) {
     // In a new account the credit is a random byte, so that different clients begin with different members.
     const account = this.#accounts.get(id) ?? { blameMs: 0, credit: Math.random() };
     this.#accounts.set(id, account);

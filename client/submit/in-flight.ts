@@ -15,11 +15,11 @@ import {
   type WireContext,
 } from '../../protocol/wire/codec.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
-import { keyOf } from './digest-key.ts';
+import { digestKey } from './digest-key.ts';
 import type { QueuedBundle } from './queue.ts';
 
 /** Why a bundle can never be ordered; `outcome-unknown`: nobody can tell any more whether it was. */
-export type DoubtCode =
+export type FinalRefusalCode =
   | 'expired'
   | 'sequence-passed'
   | 'bundle-invalid'
@@ -29,17 +29,17 @@ export type DoubtCode =
   | 'outcome-unknown';
 
 /** One replica's claim that a bundle can never be ordered, and what it has shown since. */
-export interface Doubt {
-  code: Exclude<DoubtCode, 'outcome-unknown'>;
+export interface RefusalClaim {
+  code: Exclude<FinalRefusalCode, 'outcome-unknown'>;
   /** The height that the replica reported with the claim. */
   height: Height;
   /** The earliest time for the next query, on the client's clock. */
-  askAt: number;
+  nextQueryAt: number;
   /** The result of the replica's answer to a query. Null if there is none yet. */
-  conclusion: DoubtCode | null;
+  conclusion: FinalRefusalCode | null;
 }
 
-export interface InFlight {
+export interface InFlightBundle {
   readonly batch: QueuedBundle;
   readonly session: number;
   readonly sequence: number;
@@ -68,7 +68,7 @@ export interface InFlight {
   /** True if an answer may have been lost at the end of an epoch. Then `sentOn` does not say who holds the bundle. */
   mayBeLost: boolean;
   /** At most one for each replica. Null until the first claim. */
-  doubts: Map<ReplicaId, Doubt> | null;
+  refusals: Map<ReplicaId, RefusalClaim> | null;
 }
 
 export interface SignRequest {
@@ -87,7 +87,7 @@ export function signBundle(
   { batch, session, sequence, validUntil, signedAt, sentAt }: SignRequest,
   signer: ClientSigner,
   { sha256 }: Crypto,
-): InFlight {
+): InFlightBundle {
   const { transactions } = batch;
   const client = signer.publicKey;
   const payload = encodeBundlePayload({ client, session, sequence, validUntil, transactions });
@@ -103,19 +103,19 @@ export function signBundle(
     signedAt,
     sentAt,
     digest,
-    key: keyOf(digest),
+    key: digestKey(digest),
     frame,
     sentOn: [],
     bytesAhead: 0,
     carrier: null,
     isQueued: null,
     mayBeLost: false,
-    doubts: null,
+    refusals: null,
   };
 }
 
 /** Returns the signed transactions from the frame, since the caller may have changed its own bytes. */
-export function signedTransactions({ frame }: InFlight, context: WireContext): readonly Bytes[] {
+export function signedTransactions({ frame }: InFlightBundle, context: WireContext): readonly Bytes[] {
   const decoded = decodeFrame(frame);
   if (isRefusal(decoded)) return [];
   const message = decodeMessage(decoded, context);

@@ -23,7 +23,7 @@ interface Measured {
   readonly distanceMs: number | null;
 }
 
-export class Nearest<Member extends Measured> {
+export class NearMemberSelector<Member extends Measured> {
   /** The member that gets the bundles. Null if the primary does. */
   member: Member | null = null;
   readonly #settings: Pick<Settings, 'nearMs' | 'suspicionMs'>;
@@ -36,7 +36,7 @@ export class Nearest<Member extends Measured> {
   }
 
   /** Chooses a member if one is much nearer than the primary, through which receipts take `directMs` now. */
-  choose(primary: Member, members: readonly Member[], directMs: number, now: number): void {
+  maybeChooseMember(primary: Member, members: readonly Member[], directMs: number, now: number): void {
     if (now < this.#pause.until) return;
 
     let limitMs = ((primary.distanceMs ?? 0) - this.#settings.nearMs) / 2;
@@ -52,7 +52,7 @@ export class Nearest<Member extends Measured> {
    * Gives the member up if it has failed.
    * Receipts take `meanMs`, and the oldest bundle has waited for `waitedMs`.
    */
-  judge(meanMs: number, waitedMs: number, now: number): void {
+  maybeDropMember(meanMs: number, waitedMs: number, now: number): void {
     if (this.member === null) return;
     if (this.member.trusted && meanMs <= MEAN_MAX * this.#directMs && waitedMs <= WAIT_MAX * this.#directMs) return;
 

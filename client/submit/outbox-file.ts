@@ -47,7 +47,7 @@ export class FileStorage implements OutboxStorage {
   readonly #path: string;
   readonly #values = new Map<string, string>();
   #offset = 0;
-  #last: Promise<unknown> = Promise.resolve();
+  #lastUpdate: Promise<unknown> = Promise.resolve();
 
   constructor(path: string) {
     this.#path = resolve(path);
@@ -60,7 +60,7 @@ export class FileStorage implements OutboxStorage {
    *   too.
    */
   async get(key: string): Promise<string | undefined> {
-    await this.#enqueue('');
+    await this.#enqueueUpdate('');
     return this.#values.get(key);
   }
 
@@ -71,23 +71,23 @@ export class FileStorage implements OutboxStorage {
    */
   async putIfAbsent(key: string, value: string): Promise<string> {
     const pair = JSON.stringify([key, value]);
-    await this.#enqueue(`\n${checksum(pair)}${pair}\t\n`);
+    await this.#enqueueUpdate(`\n${checksum(pair)}${pair}\t\n`);
     const first = this.#values.get(key);
-    if (first === undefined) throw this.#error('incomplete write');
+    if (first === undefined) throw this.#storageError('incomplete write');
     return first;
   }
 
-  #error(problem: string): ClientError {
+  #storageError(problem: string): ClientError {
     return new ClientError('outbox-storage', { path: this.#path, problem });
   }
 
   /** A failure is permanent: after a failed sync, a later sync may succeed without the data. */
-  #enqueue(record: string): Promise<unknown> {
-    this.#last = this.#last.then(() => this.#update(record));
-    return this.#last.catch((error: unknown) => Promise.reject(this.#error(String(error))));
+  #enqueueUpdate(record: string): Promise<unknown> {
+    this.#lastUpdate = this.#lastUpdate.then(() => this.#appendAndReload(record));
+    return this.#lastUpdate.catch((error: unknown) => Promise.reject(this.#storageError(String(error))));
   }
 
-  async #update(record: string): Promise<void> {
+  async #appendAndReload(record: string): Promise<void> {
     const file = await open(this.#path, 'a+', 0o600);
     try {
       if (record !== '') await file.write(record);
@@ -106,7 +106,7 @@ export class FileStorage implements OutboxStorage {
       await file.read(bytes, 0, bytes.length, this.#offset);
       let start = 0;
       for (let end = bytes.indexOf('\n'); end >= 0; end = bytes.indexOf('\n', start)) {
-        this.#take(bytes.toString('utf8', start, end));
+        this.#loadRecord(bytes.toString('utf8', start, end));
         start = end + 1;
       }
       this.#offset += start;
@@ -115,7 +115,7 @@ export class FileStorage implements OutboxStorage {
     }
   }
 
-  #take(line: string): void {
+  #loadRecord(line: string): void {
     const pair = line.slice(64, -1);
     if (checksum(pair) === line.slice(0, 64)) {
       const [key, value]: [string, string] = JSON.parse(pair);

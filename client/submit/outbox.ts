@@ -44,7 +44,7 @@ export interface OutboxStorage {
 export class Outbox {
   readonly #client: Client;
   readonly #storage: OutboxStorage;
-  #last: Promise<unknown> = Promise.resolve();
+  #lastSubmission: Promise<unknown> = Promise.resolve();
 
   constructor(client: Client, storage: OutboxStorage) {
     this.#client = client;
@@ -64,35 +64,37 @@ export class Outbox {
    */
   submit(id: string, transaction: Bytes): Promise<Ordered> {
     const copy = new Uint8Array(transaction);
-    const result = this.#last.then(() => this.#submit(id, copy));
-    this.#last = result.catch(() => undefined);
+    const result = this.#lastSubmission.then(() => this.#submitExactlyOnce(id, copy));
+    this.#lastSubmission = result.catch(() => undefined);
     return result;
   }
 
   /** [SES-9] An attempt is durable before it is sent. The next one exists only if this one can never be ordered. */
-  async #submit(id: string, transaction: Bytes): Promise<Ordered> {
+  async #submitExactlyOnce(id: string, transaction: Bytes): Promise<Ordered> {
     if (typeof id !== 'string' || id === '') throw new ClientError('option-invalid', { option: 'id' });
 
     const client = this.#client;
     const storage = this.#storage;
     const content = toHex(portable.sha256(concat(client.genesis.chainId, transaction)));
-    const read = <T>(text: string): T => {
+    const parseRecord = <T>(text: string): T => {
       const record: { content: string; value: T } = JSON.parse(text);
       if (record.content !== content) throw new ClientError('outbox-id-reused', { id });
       return record.value;
     };
-    const put = (key: string, value: Prepared | Ordered) =>
+    const storeIfAbsent = (key: string, value: Prepared | Ordered) =>
       storage.putIfAbsent(key, JSON.stringify({ content, value }));
 
     for (let attempt = 0; ; attempt++) {
       const done = await storage.get(`done:${id}`);
-      if (done !== undefined) return read(done);
+      if (done !== undefined) return parseRecord(done);
       if ((await storage.get(`${attempt + 1}:${id}`)) !== undefined) continue;
 
       const key = `${attempt}:${id}`;
-      const prepared = read<Prepared>((await storage.get(key)) ?? (await put(key, client.prepare(transaction))));
+      const prepared = parseRecord<Prepared>(
+        (await storage.get(key)) ?? (await storeIfAbsent(key, client.prepare(transaction))),
+      );
       const outcome = await client.send(prepared);
-      if (outcome.status === 'ordered') return read(await put(`done:${id}`, outcome));
+      if (outcome.status === 'ordered') return parseRecord(await storeIfAbsent(`done:${id}`, outcome));
 
       const { digest, signedAt, validUntil } = prepared;
       if (outcome.status !== 'never') throw new ClientError('outcome-unknown', { id, digest, signedAt, validUntil });

@@ -38,16 +38,22 @@ import { Backoff, backoffMs, withJitter } from '../net/backoff.ts';
 import type { ChainView } from '../net/chain-view.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
-import { randomSession, soon } from '../runtime.ts';
-import type { BlockTrust, CommittedBundle } from './committed.ts';
-import { keyOf } from './digest-key.ts';
-import { Doubts, type Judges } from './doubts.ts';
+import { randomSessionId, runAtEndOfTurn } from '../runtime.ts';
+import type { CommittedBundle, ReceiptVerifier } from './committed.ts';
+import { digestKey } from './digest-key.ts';
+import { type RefusalQuorum, RefusalTracker } from './doubts.ts';
 import type { Prepared } from './find.ts';
-import { ByteWindow, Carriers } from './flow.ts';
-import { type Doubt, type DoubtCode, type InFlight, signBundle, signedTransactions } from './in-flight.ts';
-import { Nearest } from './nearest.ts';
+import { ByteWindow, CarrierBalancer } from './flow.ts';
+import {
+  type FinalRefusalCode,
+  type InFlightBundle,
+  type RefusalClaim,
+  signBundle,
+  signedTransactions,
+} from './in-flight.ts';
+import { NearMemberSelector } from './nearest.ts';
 import { type QueuedBundle, SubmitQueue } from './queue.ts';
-import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
+import { bundleValidityBlocks, isCapacityRefusal, isGrantRefusal, isSessionNearExpiry } from './session-rules.ts';
 
 /** Bundles retransmitted while there is no progress. The rest follows when progress resumes. */
 const retryBundlesMax = 16;
@@ -69,40 +75,40 @@ const fullRetryEvery = 3;
 const fullRetries = 16;
 const fullPatienceRetries = 8;
 
-export interface PipelineWorld {
+export interface PipelineContext {
   readonly settings: Settings;
   readonly crypto: Crypto;
   readonly signer: ClientSigner;
   readonly chain: ChainView;
-  readonly trust: BlockTrust;
+  readonly receiptVerifier: ReceiptVerifier;
   /** All given replicas, in the order of the member list. */
   readonly connections: readonly ReplicaConnection[];
   /** Observers, which get bundles if too few members are connected. */
   readonly sources: readonly ReplicaConnection[];
-  readonly judges: () => Judges;
-  readonly newSession: (session: number) => void;
+  readonly refusalQuorum: () => RefusalQuorum;
+  readonly onNewSession: (session: number) => void;
   /** Reports a receipt of an unknown epoch. */
-  readonly outdated: (connection: ReplicaConnection) => void;
+  readonly onNewerEpoch: (connection: ReplicaConnection) => void;
 }
 
 export class Pipeline {
   readonly queue: SubmitQueue;
   /** When the last valid receipt came. */
   receiptAt = Number.NEGATIVE_INFINITY;
-  readonly #world: PipelineWorld;
+  readonly #context: PipelineContext;
   /** By digest, in the order of their sequences; at most bundlesInFlightMax. */
-  readonly #flight = new Map<string, InFlight>();
-  readonly #doubts: Doubts;
-  readonly #latency = new Latency();
-  readonly #nearest: Nearest<ReplicaConnection>;
+  readonly #inFlight = new Map<string, InFlightBundle>();
+  readonly #refusals: RefusalTracker;
+  readonly #latency = new LatencyEstimator();
+  readonly #nearest: NearMemberSelector<ReplicaConnection>;
   /**
    * `used` is true once this client has signed a bundle in the session, and `begun` once it has a receipt.
    * `validUntil` is that of the last bundle.
    */
   #session: { readonly id: number; next: number; validUntil: Height; used: boolean; begun?: true };
-  readonly #bytes = new ByteWindow();
+  readonly #byteWindow = new ByteWindow();
   #bytesInFlight = 0;
-  #carriers = new Carriers<ReplicaConnection>();
+  #carriers = new CarrierBalancer<ReplicaConnection>();
   /**
    * When a member last said that its uplink is full, when receipts were last slow,
    * and when a target last refused an early bundle.
@@ -113,48 +119,48 @@ export class Pipeline {
   /** Since when the oldest bundle is the oldest, and with its present carrier. */
   #oldestSince = 0;
   /** Bundles that may be in flight now: halved when replicas lack room, grown by one with each receipt. */
-  #window: number;
+  #bundleWindow: number;
   /** Set while nothing is sent, since a replica has no room. */
   #pauseTimer: ReturnType<typeof setTimeout> | undefined;
   readonly #refusalBackoff = new Backoff(REFUSAL_BACKOFF);
   /** The time of the last check of the oldest bundle, and the oldest bundle then. */
   #watchedAt = Number.NEGATIVE_INFINITY;
-  #watched: InFlight | undefined;
+  #watched: InFlightBundle | undefined;
   /** When the oldest bundles are sent again; each time without progress doubles the wait. */
   #retryAt = Number.POSITIVE_INFINITY;
   #retries = 0;
-  #pumping = false;
+  #isSendScheduled = false;
   #closed = false;
 
-  constructor(world: PipelineWorld) {
-    this.#world = world;
-    const { settings, chain, judges } = world;
-    this.#doubts = new Doubts({
-      judges,
-      askAgainMs: () => chain.parameters.viewTimeoutMs,
+  constructor(context: PipelineContext) {
+    this.#context = context;
+    const { settings, chain, refusalQuorum } = context;
+    this.#refusals = new RefusalTracker({
+      refusalQuorum,
+      queryIntervalMs: () => chain.parameters.viewTimeoutMs,
       answerMsMax: settings.silenceMsMax,
-      reject: (bundle, code) => this.#reject(bundle, code),
+      rejectBundle: (bundle, code) => this.#rejectBundle(bundle, code),
     });
-    this.#nearest = new Nearest(settings);
+    this.#nearest = new NearMemberSelector(settings);
 
-    const { id, firstSequence } = settings.session ?? { id: randomSession(), firstSequence: 1 };
+    const { id, firstSequence } = settings.session ?? { id: randomSessionId(), firstSequence: 1 };
     this.#session = { id, next: firstSequence, validUntil: chain.height, used: false };
-    this.#window = settings.bundlesInFlightMax;
-    this.queue = new SubmitQueue(chain.parameters, settings, () => this.schedule());
+    this.#bundleWindow = settings.bundlesInFlightMax;
+    this.queue = new SubmitQueue(chain.parameters, settings, () => this.scheduleSend());
   }
 
   /** Switches to the members and limits of a new epoch. Bundles in flight go to the new members unchanged. */
-  enter(): void {
-    const { chain } = this.#world;
-    this.queue.enter(chain.parameters);
+  enterEpoch(): void {
+    const { chain } = this.#context;
+    this.queue.setParameters(chain.parameters);
 
     // [EPO-2] A control transaction for the finished epoch cannot be in any later block.
-    for (const bundle of this.#flight.values())
-      if (bundle.batch.transactions.some(isControl)) bundle.lastHeight = lower(bundle.lastHeight, chain.height);
-    for (const bundle of this.#flight.values()) Object.assign(bundle, { mayBeLost: true, carrier: null });
+    for (const bundle of this.#inFlight.values())
+      if (bundle.batch.transactions.some(isControl)) bundle.lastHeight = minHeight(bundle.lastHeight, chain.height);
+    for (const bundle of this.#inFlight.values()) Object.assign(bundle, { mayBeLost: true, carrier: null });
 
-    this.#doubts.enter();
-    this.#progress(performance.now());
+    this.#refusals.resetForNewEpoch();
+    this.#resetRetryTimer(performance.now());
     this.enterView();
   }
 
@@ -163,29 +169,29 @@ export class Pipeline {
   }
 
   get inFlight(): number {
-    return this.#flight.size;
+    return this.#inFlight.size;
   }
 
   /** Signs and sends at the end of this turn, so that all submissions of the turn go together. */
-  schedule(): void {
-    if (this.#pumping || this.#closed) return;
-    this.#pumping = true;
-    soon(() => {
-      this.#pumping = false;
-      this.#pump();
+  scheduleSend(): void {
+    if (this.#isSendScheduled || this.#closed) return;
+    this.#isSendScheduled = true;
+    runAtEndOfTurn(() => {
+      this.#isSendScheduled = false;
+      this.#sendQueuedBundles();
     });
   }
 
   /** Signs a bundle in its own session, so that its outcome depends on no other bundle. */
   prepare(transaction: Bytes): Prepared {
-    this.queue.check(transaction);
+    this.queue.checkTransaction(transaction);
     if (isControl(transaction)) throw new ClientError('control-refused');
 
-    const { chain, signer, crypto } = this.#world;
-    const validity = { signedAt: chain.height, validUntil: plus.height(chain.height, this.#validBlocks(1)) };
+    const { chain, signer, crypto } = this.#context;
+    const validity = { signedAt: chain.height, validUntil: plus.height(chain.height, this.#validityInBlocks(1)) };
     const batch = { transactions: [transaction], waiters: [], bytes: transaction.length };
     const { digest, frame } = signBundle(
-      { batch, session: randomSession(), sequence: 1, sentAt: 0, ...validity },
+      { batch, session: randomSessionId(), sequence: 1, sentAt: 0, ...validity },
       signer,
       crypto,
     );
@@ -193,24 +199,24 @@ export class Pipeline {
   }
 
   /** Signs and sends queued bundles, until the queue is empty or a window is full. */
-  #pump(): void {
+  #sendQueuedBundles(): void {
     const now = performance.now();
-    const targets = this.#targets();
+    const targets = this.#targetConnections();
     const isPaused = this.#pauseTimer !== undefined;
     if (this.#closed || targets.length === 0 || isPaused) return;
 
     const carriers = this.#possibleCarriers(now);
-    const queued = carriers.length === 0 ? [] : [...this.#flight.values()].filter(({ isQueued }) => isQueued);
+    const queued = carriers.length === 0 ? [] : [...this.#inFlight.values()].filter(({ isQueued }) => isQueued);
     const countQueuedAt = (member: ReplicaConnection) => queued.filter(({ carrier }) => carrier === member).length;
 
     while (this.#canSendMore(targets)) {
-      const isIdle = this.#flight.size === 0;
-      const batch = this.queue.take(isIdle, this.#bytes.bundleBytes(this.#areLinksFull(now)));
+      const isIdle = this.#inFlight.size === 0;
+      const batch = this.queue.takeBundle(isIdle, this.#byteWindow.targetBundleBytes(this.#areLinksFull(now)));
       if (batch === undefined) return;
 
-      const lastHeight = this.#lastHeight(batch.transactions);
+      const lastHeight = this.#lastOrderableHeight(batch.transactions);
       if (lastHeight === 'invalid-control') {
-        for (const waiter of batch.waiters) waiter.failed(new ClientError('control-refused'));
+        for (const waiter of batch.waiters) waiter.onFailed(new ClientError('control-refused'));
         continue;
       }
 
@@ -218,31 +224,32 @@ export class Pipeline {
       this.#addInFlight(bundle, now);
 
       // Members refuse the early bundles of a session that has not begun, so those get no carrier [LINK-40].
-      if (this.#session.begun) bundle.carrier = this.#carriers.pick(carriers, batch.bytes, countQueuedAt) ?? null;
+      if (this.#session.begun)
+        bundle.carrier = this.#carriers.pickCarrier(carriers, batch.bytes, countQueuedAt) ?? null;
       const recipients = bundle.carrier === null ? targets : [bundle.carrier];
-      for (const connection of recipients) this.#send(connection, bundle);
-      this.#broadcastChange(bundle);
+      for (const connection of recipients) this.#sendBundle(connection, bundle);
+      this.#maybeBroadcastChange(bundle);
     }
   }
 
   /** True if the window of bundles, the window of bytes and each target's socket all have room. */
   #canSendMore(targets: readonly ReplicaConnection[]): boolean {
     return (
-      this.#flight.size < Math.floor(this.#window) &&
-      this.#bytesInFlight < this.#bytes.bytesMax &&
+      this.#inFlight.size < Math.floor(this.#bundleWindow) &&
+      this.#bytesInFlight < this.#byteWindow.bytesMax &&
       targets.every((connection) => connection.unsentBytes <= unsentBytesMax)
     );
   }
 
   /** Signs the transactions under the session's next sequence number, and uses that number up. */
-  #signNextBundle(batch: QueuedBundle, lastHeight: Height, now: number): InFlight {
-    const { chain, signer, crypto } = this.#world;
-    const { id: session, next: sequence } = this.#sessionFor();
-    const validUntil = plus.height(chain.height, this.#validBlocks(sequence));
+  #signNextBundle(batch: QueuedBundle, lastHeight: Height, now: number): InFlightBundle {
+    const { chain, signer, crypto } = this.#context;
+    const { id: session, next: sequence } = this.#getOrRenewSession();
+    const validUntil = plus.height(chain.height, this.#validityInBlocks(sequence));
 
     const request = { batch, session, sequence, validUntil, signedAt: chain.height, sentAt: now };
     const bundle = signBundle(request, signer, crypto);
-    bundle.lastHeight = lower(lastHeight, validUntil);
+    bundle.lastHeight = minHeight(lastHeight, validUntil);
 
     this.#session.next += 1;
     this.#session.validUntil = validUntil;
@@ -251,24 +258,24 @@ export class Pipeline {
   }
 
   /** Tracks a signed bundle. If no other bundle is in flight, also starts the timers for the oldest one. */
-  #addInFlight(bundle: InFlight, now: number): void {
-    if (this.#flight.size === 0) this.#oldestSince = now;
-    this.#flight.set(bundle.key, bundle);
+  #addInFlight(bundle: InFlightBundle, now: number): void {
+    if (this.#inFlight.size === 0) this.#oldestSince = now;
+    this.#inFlight.set(bundle.key, bundle);
 
     bundle.bytesAhead = this.#bytesInFlight;
     this.#bytesInFlight += bundle.batch.bytes;
-    if (this.#flight.size === 1) this.#progress(now);
+    if (this.#inFlight.size === 1) this.#resetRetryTimer(now);
   }
 
   /**
    * [EPO-7] Returns the last height at which these transactions can be ordered, unless they contain an invalid control
    * transaction. That bundle must get no sequence number: replicas would always refuse it, and order nothing after it.
    */
-  #lastHeight(transactions: readonly Bytes[]): Height | 'invalid-control' {
+  #lastOrderableHeight(transactions: readonly Bytes[]): Height | 'invalid-control' {
     const control = transactions.find(isControl);
     if (control === undefined) return asHeight(Number.MAX_SAFE_INTEGER);
 
-    const { crypto, chain } = this.#world;
+    const { crypto, chain } = this.#context;
     const verdict = controlVerdict({ transactions }, crypto, chain.document, plus.height(chain.height, 1));
     if (verdict !== 'valid') return 'invalid-control';
 
@@ -277,36 +284,39 @@ export class Pipeline {
   }
 
   /** Returns the session for the next bundle. An idle session that replicas will soon forget is replaced first. */
-  #sessionFor(): { readonly id: number; readonly next: number } {
+  #getOrRenewSession(): { readonly id: number; readonly next: number } {
     const { validUntil, next } = this.#session;
-    const soonForgotten = isSoonForgotten(validUntil - this.#world.chain.height, this.#validBlocks(next - 1));
-    if (this.#session.used && this.#flight.size === 0 && soonForgotten) this.#begin();
+    const soonForgotten = isSessionNearExpiry(
+      validUntil - this.#context.chain.height,
+      this.#validityInBlocks(next - 1),
+    );
+    if (this.#session.used && this.#inFlight.size === 0 && soonForgotten) this.#startNewSession();
     return this.#session;
   }
 
-  #validBlocks(sequence: number): number {
-    const { chain, settings } = this.#world;
-    return validBlocksOf(sequence, settings.validBlocks, chain.parameters);
+  #validityInBlocks(sequence: number): number {
+    const { chain, settings } = this.#context;
+    return bundleValidityBlocks(sequence, settings.validBlocks, chain.parameters);
   }
 
-  #begin(): void {
-    this.#session = { id: randomSession(), next: 1, validUntil: this.#world.chain.height, used: false };
-    this.#world.newSession(this.#session.id);
+  #startNewSession(): void {
+    this.#session = { id: randomSessionId(), next: 1, validUntil: this.#context.chain.height, used: false };
+    this.#context.onNewSession(this.#session.id);
   }
 
   /**
    * Returns the near member, or else the primary.
    * If the primary is unreachable or suspected, returns f+1 others, the next leaders first.
    */
-  #targets(): ReplicaConnection[] {
-    const primary = this.#primary();
+  #targetConnections(): ReplicaConnection[] {
+    const primary = this.#primaryConnection();
     const near = this.#nearest.member;
     if (primary?.trusted === true) return [near?.trusted ? near : primary];
-    return this.#others().slice(0, this.#world.chain.quorums.oneHonest);
+    return this.#backupConnections().slice(0, this.#context.chain.quorums.oneHonest);
   }
 
-  #primary(): ReplicaConnection | undefined {
-    const { chain, connections } = this.#world;
+  #primaryConnection(): ReplicaConnection | undefined {
+    const { chain, connections } = this.#context;
     return connections.find(({ id }) => id === chain.primary);
   }
 
@@ -314,27 +324,28 @@ export class Pipeline {
    * Looks for a near member after a receipt from the primary.
    * Raft's followers hear of decisions from the leader, so they save nothing.
    */
-  #chooseNearest(from: ReplicaConnection, ms: number, now: number): void {
-    const { chain, connections } = this.#world;
-    if (this.#nearest.member !== null || from !== this.#primary() || chain.document.protocol === 'raft') return;
-    this.#nearest.choose(from, connections, Math.max(ms, this.#latency.meanMs), now);
-    if (this.#nearest.member !== null) soon(() => this.retarget());
+  #maybeChooseNearMember(from: ReplicaConnection, ms: number, now: number): void {
+    const { chain, connections } = this.#context;
+    if (this.#nearest.member !== null || from !== this.#primaryConnection() || chain.document.protocol === 'raft')
+      return;
+    this.#nearest.maybeChooseMember(from, connections, Math.max(ms, this.#latency.meanMs), now);
+    if (this.#nearest.member !== null) runAtEndOfTurn(() => this.updateTargetsAndResend());
   }
 
   /** If the near member has failed, the primary gets all bundles at once. */
-  #judgeNearest(now: number): void {
+  #maybeDropNearMember(now: number): void {
     if (this.#nearest.member === null) return;
-    this.#nearest.judge(this.#latency.meanMs, now - (this.#oldest()?.sentAt ?? now), now);
-    if (this.#nearest.member === null) this.retarget();
+    this.#nearest.maybeDropMember(this.#latency.meanMs, now - (this.#oldestBundle()?.sentAt ?? now), now);
+    if (this.#nearest.member === null) this.updateTargetsAndResend();
   }
 
   #areLinksFull(now: number): boolean {
-    return now - this.#fullAt < fullRetries * this.#world.settings.retryMs;
+    return now - this.#fullAt < fullRetries * this.#context.settings.retryMs;
   }
 
   /** Returns the members over which bundles are spread now. None if bundles go to the targets. */
   #possibleCarriers(now: number): ReplicaConnection[] {
-    const { chain, connections, settings } = this.#world;
+    const { chain, connections, settings } = this.#context;
     if (!this.#areLinksFull(now) || !isByzantine(chain.document.protocol)) return [];
 
     const since = now - fullRetries * settings.retryMs;
@@ -347,22 +358,22 @@ export class Pipeline {
    * Returns the open connections to backups, in the order in which they would lead. Suspected ones come last.
    * [RLY-7] If fewer than f+1 members are connected, the sources count as backups.
    */
-  #others(): ReplicaConnection[] {
-    const { chain, connections } = this.#world;
+  #backupConnections(): ReplicaConnection[] {
+    const { chain, connections } = this.#context;
     const isShort = connections.filter(({ open }) => open).length < chain.quorums.oneHonest;
     const viewsAhead = ({ id }: ReplicaConnection) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
-    return [...connections, ...(isShort ? this.#sources() : [])]
+    return [...connections, ...(isShort ? this.#preferredSources() : [])]
       .filter((connection) => connection.open && connection.id !== chain.primary)
       .sort((a, b) => Number(b.trusted) - Number(a.trusted) || viewsAhead(a) - viewsAhead(b));
   }
 
   /** Returns the sources that reach the members directly (RLY-2), or else all. One that is cut off answers `busy`. */
-  #sources(): readonly ReplicaConnection[] {
-    const direct = this.#world.sources.filter(({ claim }) => claim?.quarantined === false);
-    return direct.length > 0 ? direct : this.#world.sources;
+  #preferredSources(): readonly ReplicaConnection[] {
+    const direct = this.#context.sources.filter(({ claim }) => claim?.quarantined === false);
+    return direct.length > 0 ? direct : this.#context.sources;
   }
 
-  #send(connection: ReplicaConnection, bundle: InFlight): void {
+  #sendBundle(connection: ReplicaConnection, bundle: InFlightBundle): void {
     if (!bundle.sentOn.includes(connection.serial)) bundle.sentOn.push(connection.serial);
     connection.sendFrame(bundle.frame);
   }
@@ -371,12 +382,12 @@ export class Pipeline {
    * Sends each target, in order, the bundles in flight that were not sent on its current connection,
    * and that no carrier holds.
    */
-  #catchUp(targets: readonly ReplicaConnection[]): void {
+  #sendMissingBundles(targets: readonly ReplicaConnection[]): void {
     for (const connection of targets) {
-      for (const bundle of this.#flight.values()) {
+      for (const bundle of this.#inFlight.values()) {
         const isHeldByCarrier = bundle.carrier?.trusted && bundle.sentOn.includes(bundle.carrier.serial);
         if (!isHeldByCarrier) bundle.carrier = null;
-        if (bundle.carrier === null && !bundle.sentOn.includes(connection.serial)) this.#send(connection, bundle);
+        if (bundle.carrier === null && !bundle.sentOn.includes(connection.serial)) this.#sendBundle(connection, bundle);
       }
     }
   }
@@ -385,113 +396,115 @@ export class Pipeline {
    * If the bundle opens its session with a change of the network, sends it to every connected member that lacks it.
    * The change may remove the very member that would otherwise be the only one to get it.
    */
-  #broadcastChange(bundle: InFlight): void {
+  #maybeBroadcastChange(bundle: InFlightBundle): void {
     if (bundle.sequence !== 1 || !bundle.batch.transactions.some(isControl)) return;
-    for (const connection of this.#world.connections)
-      if (connection.open && !bundle.sentOn.includes(connection.serial)) this.#send(connection, bundle);
+    for (const connection of this.#context.connections)
+      if (connection.open && !bundle.sentOn.includes(connection.serial)) this.#sendBundle(connection, bundle);
   }
 
   /** Restarts the retry timer after progress. */
-  #progress(now: number): void {
+  #resetRetryTimer(now: number): void {
     this.#retries = 0;
-    this.#retryAt = now + this.#patienceMs(this.#world.settings.retryMs);
+    this.#retryAt = now + this.#receiptTimeoutMs(this.#context.settings.retryMs);
   }
 
   /** Returns the larger of `leastMs` and the time that a receipt may take now. */
-  #patienceMs(leastMs: number): number {
-    const { chain, settings } = this.#world;
-    const { usualMs } = this.#latency;
+  #receiptTimeoutMs(leastMs: number): number {
+    const { chain, settings } = this.#context;
+    const { timeoutMs } = this.#latency;
 
     if (this.#areLinksFull(performance.now())) {
       const mostMs = fullPatienceRetries * settings.retryMs;
-      return Math.max(leastMs, settings.retryMs, Math.min(usualMs ?? mostMs, mostMs));
+      return Math.max(leastMs, settings.retryMs, Math.min(timeoutMs ?? mostMs, mostMs));
     }
 
     return Math.max(
       leastMs,
-      Math.min(usualMs ?? transferMs(this.#bytesInFlight), TIMEOUTS_MAX * chain.parameters.viewTimeoutMs),
+      Math.min(timeoutMs ?? transferMs(this.#bytesInFlight), TIMEOUTS_MAX * chain.parameters.viewTimeoutMs),
     );
   }
 
   /** Called when the view changes. The members that carried bundles then were not to blame for the wait. */
   enterView(): void {
-    this.#carriers = new Carriers();
+    this.#carriers = new CarrierBalancer();
     this.#nearest.member = null;
-    this.retarget();
+    this.updateTargetsAndResend();
   }
 
   /** Updates the targets after a change of connections or of the leader. */
-  retarget(): void {
+  updateTargetsAndResend(): void {
     if (this.#closed) return;
-    if (this.#pauseTimer === undefined) this.#catchUp(this.#targets());
-    const oldest = this.#oldest();
-    if (oldest !== undefined) this.#broadcastChange(oldest);
-    this.schedule();
+    if (this.#pauseTimer === undefined) this.#sendMissingBundles(this.#targetConnections());
+    const oldest = this.#oldestBundle();
+    if (oldest !== undefined) this.#maybeBroadcastChange(oldest);
+    this.scheduleSend();
   }
 
   /** Called by the client every few milliseconds. */
   tick(now: number): void {
-    this.#judgeNearest(now);
-    if (this.#flight.size === 0) return;
+    this.#maybeDropNearMember(now);
+    if (this.#inFlight.size === 0) return;
 
-    for (const bundle of this.#flight.values()) {
-      if (bundle.lastHeight > this.#world.chain.height) break;
-      this.#doubts.expire(bundle);
+    for (const bundle of this.#inFlight.values()) {
+      if (bundle.lastHeight > this.#context.chain.height) break;
+      this.#refusals.recordExpiry(bundle);
     }
-    this.#doubts.tick(now);
+    this.#refusals.tick(now);
 
     // On full links a retry would only add copies.
-    const mayRetry = !this.#areLinksFull(now) || this.#oldest()?.mayBeLost === true;
-    if (mayRetry && now >= this.#retryAt) this.#retry(now);
-    else if (now >= this.#watchedAt + this.#patienceMs(this.#world.settings.escalateMs)) this.#escalate(now);
+    const mayRetry = !this.#areLinksFull(now) || this.#oldestBundle()?.mayBeLost === true;
+    if (mayRetry && now >= this.#retryAt) this.#retransmitOldest(now);
+    else if (now >= this.#watchedAt + this.#receiptTimeoutMs(this.#context.settings.escalateMs))
+      this.#maybeEscalateToBackups(now);
   }
 
-  #oldest(): InFlight | undefined {
-    return this.#flight.values().next().value;
+  #oldestBundle(): InFlightBundle | undefined {
+    return this.#inFlight.values().next().value;
   }
 
   /**
    * Sends a bundle to backups, once, if it was also the oldest at the last check.
    * Backups cannot time a bundle that only the primary has.
    */
-  #escalate(now: number): void {
-    const oldest = this.#oldest();
+  #maybeEscalateToBackups(now: number): void {
+    const oldest = this.#oldestBundle();
     const before = this.#watched;
     this.#watched = oldest;
     this.#watchedAt = now;
 
     const isStuck = oldest !== undefined && oldest === before;
-    if (!isStuck || this.#move(oldest, now)) return;
+    if (!isStuck || this.#tryReassignCarrier(oldest, now)) return;
 
-    for (const connection of this.#others().slice(0, this.#world.chain.quorums.oneHonest))
-      if (!oldest.sentOn.includes(connection.serial)) this.#send(connection, oldest);
+    for (const connection of this.#backupConnections().slice(0, this.#context.chain.quorums.oneHonest))
+      if (!oldest.sentOn.includes(connection.serial)) this.#sendBundle(connection, oldest);
   }
 
   /**
    * Gives all bundles of the oldest bundle's carrier to one other member.
    * Returns false if there is no such member.
    */
-  #move({ carrier, sentOn }: InFlight, now: number): boolean {
+  #tryReassignCarrier({ carrier, sentOn }: InFlightBundle, now: number): boolean {
     const untried = this.#possibleCarriers(now).filter(({ serial }) => !sentOn.includes(serial));
-    const bundles = [...this.#flight.values()].filter((bundle) => bundle.carrier === carrier);
-    const next = this.#carriers.pick(
+    const bundles = [...this.#inFlight.values()].filter((bundle) => bundle.carrier === carrier);
+    const next = this.#carriers.pickCarrier(
       untried,
       bundles.reduce((sum, { batch }) => sum + batch.bytes, 0),
     );
     if (next === undefined) return false;
 
-    for (const failed of carrier === null ? this.#targets() : [carrier]) this.#carriers.failed(failed, 'kept');
+    for (const failed of carrier === null ? this.#targetConnections() : [carrier])
+      this.#carriers.penalize(failed, 'kept');
     this.#oldestSince = now;
     for (const bundle of bundles) {
       bundle.carrier = next;
-      if (!bundle.sentOn.includes(next.serial)) this.#send(next, bundle);
+      if (!bundle.sentOn.includes(next.serial)) this.#sendBundle(next, bundle);
     }
     return true;
   }
 
   /** Retries after a short pause, since the replica must first decide the end of the epoch. */
   #retrySoon(): void {
-    this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#retryPauseMs(this.#world.settings.escalateMs));
+    this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#retryPauseMs(this.#context.settings.escalateMs));
   }
 
   #retryPauseMs(firstMs: number): number {
@@ -502,48 +515,50 @@ export class Pipeline {
    * Sends the oldest bundles to replicas that lack them.
    * A replica that drops a bundle reports that (REQ-3), or loses its connection.
    */
-  #retry(now: number): void {
-    const { settings, chain } = this.#world;
+  #retransmitOldest(now: number): void {
+    const { settings, chain } = this.#context;
     this.#retries += 1;
-    this.#retryAt = now + this.#retryPauseMs(this.#patienceMs(settings.retryMs));
+    this.#retryAt = now + this.#retryPauseMs(this.#receiptTimeoutMs(settings.retryMs));
 
-    const others = this.#others();
-    const primary = this.#world.connections.filter((connection) => connection.open && connection.id === chain.primary);
+    const others = this.#backupConnections();
+    const primary = this.#context.connections.filter(
+      (connection) => connection.open && connection.id === chain.primary,
+    );
     const recipients = [...primary, ...(this.#retries === 1 ? others.slice(0, chain.quorums.oneHonest) : others)];
 
     let count = 0;
-    for (const bundle of this.#flight.values()) {
+    for (const bundle of this.#inFlight.values()) {
       const isFullRetry = bundle.mayBeLost || this.#retries % fullRetryEvery === 0;
       const lacking = recipients.filter((connection) => isFullRetry || !bundle.sentOn.includes(connection.serial));
 
       // The oldest bundle may be ordered already, with only its receipt lost.
-      if (count === 0) for (const connection of lacking) this.#doubts.ask(connection, bundle, now);
+      if (count === 0) for (const connection of lacking) this.#refusals.maybeQueryReceipt(connection, bundle, now);
       count += 1;
       if (count > retryBundlesMax) return;
-      for (const connection of lacking) this.#send(connection, bundle);
+      for (const connection of lacking) this.#sendBundle(connection, bundle);
     }
   }
 
   // ---- answers of replicas ------------------------------------------------------------------------------------------
 
-  admission(connection: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
-    const bundle = this.#flight.get(keyOf(digest));
+  onAdmission(connection: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
+    const bundle = this.#inFlight.get(digestKey(digest));
     if (bundle === undefined) return;
 
     const isAccepted = code === 'pooled' || code === 'known' || code === 'queued';
     if (connection === bundle.carrier && !isAccepted) {
       // The targets get the bundle, and their answer counts as if there had been no carrier.
-      this.#carriers.failed(connection, 'refused');
+      this.#carriers.penalize(connection, 'refused');
       bundle.carrier = null;
-      this.retarget();
+      this.updateTargetsAndResend();
     }
 
-    if (code === 'busy' || lacksRoom(code)) return this.#pause(connection, bundle, true);
+    if (code === 'busy' || isCapacityRefusal(code)) return this.#backOffAfterRefusal(connection, bundle, true);
     switch (code) {
       case 'queued':
         // This answer counts once for each bundle, so that no member can postpone the client's retries for ever.
         if (bundle.isQueued !== null) return;
-        if (connection !== bundle.carrier && !this.#targets().includes(connection)) return;
+        if (connection !== bundle.carrier && !this.#targetConnections().includes(connection)) return;
         bundle.isQueued = true;
         this.#fullAt = performance.now();
         return;
@@ -551,78 +566,84 @@ export class Pipeline {
       case 'known':
         bundle.isQueued &&= false;
         for (const waiter of bundle.batch.waiters) {
-          waiter.accepted?.(connection.name);
-          waiter.accepted = null;
+          waiter.onAccepted?.(connection.name);
+          waiter.onAccepted = null;
         }
         return;
       case 'sequence-gap':
         // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
-        for (const earlier of this.#flight.values()) forget(earlier, connection.serial);
-        if (this.#targets().includes(connection)) {
+        for (const earlier of this.#inFlight.values()) markNotSentOn(earlier, connection.serial);
+        if (this.#targetConnections().includes(connection)) {
           // The primary has no room for early bundles.
           this.#gapAt = performance.now();
-          for (const each of this.#flight.values()) each.carrier = null;
+          for (const each of this.#inFlight.values()) each.carrier = null;
         }
-        this.#pause(connection, bundle, false);
+        this.#backOffAfterRefusal(connection, bundle, false);
         return;
       case 'control-refused':
         // This depends on the replica's epoch and height, so it is not final.
         // Retries end at the bundle's valid-until at the latest.
-        this.#pause(connection, bundle, false);
+        this.#backOffAfterRefusal(connection, bundle, false);
         return;
       case 'valid-until-too-far':
         // The chain's head is certified, so this replica is far behind; others are not.
-        forget(bundle, connection.serial);
+        markNotSentOn(bundle, connection.serial);
         return;
       case 'sequence-taken':
         // Somebody else signs with this key and session. Which of the two is ordered is not decided yet.
-        this.#pause(connection, bundle, false);
+        this.#backOffAfterRefusal(connection, bundle, false);
         return;
       case 'expired':
         // Only a replica that has reached the bundle's last height can know that the bundle has expired.
-        if (height >= bundle.lastHeight) this.#doubt(connection, bundle, { code, height });
+        if (height >= bundle.lastHeight) this.#onFinalRefusal(connection, bundle, { code, height });
         return;
       case 'not-granted':
       case 'grant-refused':
         // A replica that is behind may not know the grant yet.
-        if (height < bundle.signedAt) this.#pause(connection, bundle, false);
-        else this.#doubt(connection, bundle, { code, height });
+        if (height < bundle.signedAt) this.#backOffAfterRefusal(connection, bundle, false);
+        else this.#onFinalRefusal(connection, bundle, { code, height });
         return;
       case 'sequence-passed':
       case 'app-refused':
       case 'bundle-invalid':
-        this.#doubt(connection, bundle, { code, height });
+        this.#onFinalRefusal(connection, bundle, { code, height });
         return;
     }
   }
 
-  #pause(connection: ReplicaConnection, bundle: InFlight, crowded: boolean): void {
-    forget(bundle, connection.serial);
+  #backOffAfterRefusal(connection: ReplicaConnection, bundle: InFlightBundle, shrinksWindow: boolean): void {
+    markNotSentOn(bundle, connection.serial);
 
     // Only a current target may slow the client down.
-    if (this.#pauseTimer !== undefined || !this.#targets().includes(connection)) return;
+    if (this.#pauseTimer !== undefined || !this.#targetConnections().includes(connection)) return;
     this.#pauseTimer = setTimeout(() => {
       this.#pauseTimer = undefined;
-      this.retarget();
+      this.updateTargetsAndResend();
     }, withJitter(this.#refusalBackoff.takePauseMs()));
-    if (crowded) this.#window = Math.max(1, this.#window / 2);
+    if (shrinksWindow) this.#bundleWindow = Math.max(1, this.#bundleWindow / 2);
   }
 
   /** Verifies a replica's receipts, and resolves the submissions that they prove. */
-  receipts(connection: ReplicaConnection, { answer, receipts }: Receipts): void {
+  onReceipts(connection: ReplicaConnection, { answer, receipts }: Receipts): void {
     const deniesReceipt = answer !== null && receipts.length === 0;
-    if (deniesReceipt) return this.#doubts.denied(connection, answer);
+    if (deniesReceipt) return this.#refusals.onNoReceipt(connection, answer);
 
     for (const receipt of receipts) {
       // If the bundle is no longer in flight, another replica's receipt has usually arrived first.
-      const bundle = this.#flight.get(keyOf(receipt.digest));
+      const bundle = this.#inFlight.get(digestKey(receipt.digest));
       if (bundle === undefined) continue;
-      this.#doubts.answered(connection, bundle);
+      this.#refusals.closeQuery(connection, bundle);
 
       const { batch, digest, signedAt } = bundle;
       const { transactions } = batch;
-      const signed = () => signedTransactions(bundle, this.#wire());
-      const result = this.#world.trust.committed({ receipt, digest, transactions, signed, signedAt });
+      const signed = () => signedTransactions(bundle, this.#decodeContext());
+      const result = this.#context.receiptVerifier.verifyReceipt({
+        receipt,
+        digest,
+        transactions,
+        readSignedTransactions: signed,
+        signedAt,
+      });
       if (!('refused' in result)) {
         this.#onBundleCommitted(connection, bundle, result);
         continue;
@@ -630,7 +651,7 @@ export class Pipeline {
       bundle.mayBeLost = true;
 
       // The signers are not known yet. The client asks again after it has learned their epoch.
-      if (result.refused === 'certificate-epoch') return this.#world.outdated(connection);
+      if (result.refused === 'certificate-epoch') return this.#context.onNewerEpoch(connection);
 
       // The replica has made the receipt before it knew the end of the epoch, which is no fault.
       // The client asks that replica again, and others too [EPO-28].
@@ -639,110 +660,115 @@ export class Pipeline {
         continue;
       }
 
-      return connection.suspect(result.refused);
+      return connection.disconnectAsFaulty(result.refused);
     }
 
-    this.schedule();
+    this.scheduleSend();
   }
 
   /** Ends a bundle whose receipt is valid: updates flow control, and then resolves the callers' promises. */
-  #onBundleCommitted(connection: ReplicaConnection, bundle: InFlight, committed: CommittedBundle): void {
-    const { chain, settings } = this.#world;
+  #onBundleCommitted(connection: ReplicaConnection, bundle: InFlightBundle, committed: CommittedBundle): void {
+    const { chain, settings } = this.#context;
     const { batch, carrier } = bundle;
     const now = performance.now();
 
     // Later bundles wait for the oldest one, so only the wait for that one counts against a carrier.
-    if (bundle === this.#oldest()) {
-      if (carrier !== null) this.#carriers.waited(carrier, now - this.#oldestSince, this.#possibleCarriers(now));
+    if (bundle === this.#oldestBundle()) {
+      if (carrier !== null) this.#carriers.recordWait(carrier, now - this.#oldestSince, this.#possibleCarriers(now));
       this.#oldestSince = now;
     }
 
-    this.#settle(bundle);
+    this.#removeInFlight(bundle);
     if (bundle.session === this.#session.id) this.#session.begun = true;
 
     // The latency decides how many bytes may be in flight, and which members get the next bundles.
     const latencyMs = now - bundle.sentAt;
-    this.#bytes.committed(batch.bytes, bundle.bytesAhead, latencyMs);
+    this.#byteWindow.recordReceipt(batch.bytes, bundle.bytesAhead, latencyMs);
     this.receiptAt = now;
-    const meanMs = this.#latency.add(latencyMs);
+    const meanMs = this.#latency.addSample(latencyMs);
     if (meanMs >= chain.parameters.viewTimeoutMs / 2) this.#slowAt = now;
-    this.#chooseNearest(connection, latencyMs, now);
+    this.#maybeChooseNearMember(connection, latencyMs, now);
 
     // A receipt is progress, so both backoffs start over, and one more bundle may be in flight.
-    this.#progress(now);
-    this.#window = Math.min(this.#window + 1, settings.bundlesInFlightMax);
+    this.#resetRetryTimer(now);
+    this.#bundleWindow = Math.min(this.#bundleWindow + 1, settings.bundlesInFlightMax);
     this.#refusalBackoff.reset();
 
-    for (const [position, waiter] of batch.waiters.entries()) waiter.committed(committed, position);
+    for (const [position, waiter] of batch.waiters.entries()) waiter.onCommitted(committed, position);
   }
 
   /** Returns lenient limits for decoding, since the bundle may have been signed in an earlier epoch. */
-  #wire(): WireContext {
-    return { sha256: this.#world.crypto.sha256, parameters: storedParameters };
+  #decodeContext(): WireContext {
+    return { sha256: this.#context.crypto.sha256, parameters: storedParameters };
   }
 
-  #settle(bundle: InFlight): void {
-    if (this.#flight.delete(bundle.key)) this.#bytesInFlight -= bundle.batch.bytes;
-    this.#doubts.drop(bundle);
-    if (this.#flight.size === 0) this.#retryAt = Number.POSITIVE_INFINITY;
+  #removeInFlight(bundle: InFlightBundle): void {
+    if (this.#inFlight.delete(bundle.key)) this.#bytesInFlight -= bundle.batch.bytes;
+    this.#refusals.forgetBundle(bundle);
+    if (this.#inFlight.size === 0) this.#retryAt = Number.POSITIVE_INFINITY;
   }
 
   // ---- final refusals -----------------------------------------------------------------------------------------------
 
-  #doubt(connection: ReplicaConnection, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
-    if (!this.#doubts.claim(connection, bundle, claim)) return;
+  #onFinalRefusal(
+    connection: ReplicaConnection,
+    bundle: InFlightBundle,
+    claim: Pick<RefusalClaim, 'code' | 'height'>,
+  ): void {
+    if (!this.#refusals.recordRefusal(connection, bundle, claim)) return;
     // One claim proves nothing. The other replicas either accept the bundle or confirm the claim.
-    for (const other of this.#others()) if (!bundle.sentOn.includes(other.serial)) this.#send(other, bundle);
+    for (const other of this.#backupConnections())
+      if (!bundle.sentOn.includes(other.serial)) this.#sendBundle(other, bundle);
   }
 
   /** Fails a bundle whose refusal enough nodes have confirmed, and all bundles that depend on it. */
-  #reject(bundle: InFlight, code: DoubtCode): void {
+  #rejectBundle(bundle: InFlightBundle, code: FinalRefusalCode): void {
     const { session, sequence, validUntil } = bundle;
-    const mayStillBeOrdered = code === 'app-refused' || isForbidden(code);
+    const mayStillBeOrdered = code === 'app-refused' || isGrantRefusal(code);
     const endsSession = code === 'expired' || code === 'bundle-invalid' || mayStillBeOrdered;
     const later = endsSession
-      ? [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence)
+      ? [...this.#inFlight.values()].filter((other) => other.session === session && other.sequence > sequence)
       : [];
-    this.#settle(bundle);
+    this.#removeInFlight(bundle);
 
     // Only members can show that a bundle will never be ordered, because all sources may lie [RLY-7].
-    const isProved = !mayStillBeOrdered && this.#world.judges().areMembers;
+    const isProved = !mayStillBeOrdered && this.#context.refusalQuorum().areMembers;
     const reportedCode = isProved || mayStillBeOrdered ? code : 'outcome-unknown';
     const error = new ClientError(reportedCode, { session, sequence, validUntil });
-    for (const waiter of bundle.batch.waiters) waiter.failed(error);
+    for (const waiter of bundle.batch.waiters) waiter.onFailed(error);
 
     // If another bundle has this sequence, the session continues. If none ever will, no later bundle of the session can
     // be ordered. Queued transactions were meant to follow this bundle, so they fail too, and the caller decides.
     if (endsSession) {
       const ended = new ClientError('session-ended', { session, sequence, because: code });
       for (const other of later) {
-        this.#settle(other);
+        this.#removeInFlight(other);
         // A faulty primary may still order a bundle that the application refuses, and then the later ones too.
-        for (const waiter of other.batch.waiters) waiter.failed(isProved ? ended : error);
+        for (const waiter of other.batch.waiters) waiter.onFailed(isProved ? ended : error);
       }
 
-      this.queue.fail(ended);
-      if (this.#session.id === session) this.#begin();
+      this.queue.failAll(ended);
+      if (this.#session.id === session) this.#startNewSession();
     }
 
-    this.schedule();
+    this.scheduleSend();
   }
 
   close(error: ClientError): void {
     this.#closed = true;
     clearTimeout(this.#pauseTimer);
 
-    for (const bundle of [...this.#flight.values()]) {
-      this.#settle(bundle);
-      for (const waiter of bundle.batch.waiters) waiter.failed(error);
+    for (const bundle of [...this.#inFlight.values()]) {
+      this.#removeInFlight(bundle);
+      for (const waiter of bundle.batch.waiters) waiter.onFailed(error);
     }
-    this.queue.fail(error);
+    this.queue.failAll(error);
   }
 }
 
-const lower = (a: Height, b: Height): Height => (a < b ? a : b);
+const minHeight = (a: Height, b: Height): Height => (a < b ? a : b);
 
-function forget(bundle: InFlight, serial: number): void {
+function markNotSentOn(bundle: InFlightBundle, serial: number): void {
   bundle.sentOn = bundle.sentOn.filter((other) => other !== serial);
 }
 
@@ -753,12 +779,12 @@ const TIMEOUTS_MAX = 8;
  * How long receipts currently take, smoothed as RFC 6298 smooths round-trip times. On a busy network all receipts are
  * slow. Retransmitting after a fixed time would then triple a load that is already too high.
  */
-class Latency {
+class LatencyEstimator {
   #meanMs: number | null = null;
   #deviationMs = 0;
 
   /** Returns the new mean. */
-  add(ms: number): number {
+  addSample(ms: number): number {
     if (this.#meanMs === null) {
       this.#meanMs = ms;
       this.#deviationMs = ms / 2;
@@ -775,7 +801,7 @@ class Latency {
   }
 
   /** Returns the time in ms after which a receipt is late; null before the first receipt. */
-  get usualMs(): number | null {
+  get timeoutMs(): number | null {
     return this.#meanMs === null ? null : this.#meanMs + 4 * this.#deviationMs;
   }
 }

@@ -27,27 +27,27 @@ export class SubmitQueue {
   /** The parameters of the current epoch. */
   #parameters: Parameters;
   readonly #settings: Settings;
-  /** Called when `take` may return a batch. */
-  readonly #ready: () => void;
-  #closed: QueuedBundle[] = [];
-  /** The index of the first batch in `#closed` that was not taken. */
-  #first = 0;
-  #open: QueuedBundle | null = null;
+  /** Called when `takeBundle` may return a batch. */
+  readonly #onBundleReady: () => void;
+  #closedBundles: QueuedBundle[] = [];
+  /** The index of the first batch in `#closedBundles` that was not taken. */
+  #firstUntaken = 0;
+  #openBundle: QueuedBundle | null = null;
   /** The open bundle has waited long enough. */
-  #ripe = false;
+  #hasDelayPassed = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #transactions = 0;
   #bytes = 0;
   #drained: { readonly promise: Promise<void>; readonly resolve: () => void } | null = null;
 
-  constructor(parameters: Parameters, settings: Settings, ready: () => void) {
+  constructor(parameters: Parameters, settings: Settings, onBundleReady: () => void) {
     this.#parameters = parameters;
     this.#settings = settings;
-    this.#ready = ready;
+    this.#onBundleReady = onBundleReady;
   }
 
   /** Applies the limits of a new epoch. Existing batches stay unchanged, and the replicas check them. */
-  enter(parameters: Parameters): void {
+  setParameters(parameters: Parameters): void {
     this.#parameters = parameters;
   }
 
@@ -64,7 +64,7 @@ export class SubmitQueue {
 
   /** Resolves when the queue is at most half full; at once if it is. */
   drained(): Promise<void> {
-    if (this.#halfEmpty()) return Promise.resolve();
+    if (this.#isHalfEmpty()) return Promise.resolve();
 
     if (this.#drained === null) {
       let resolve = () => {};
@@ -78,25 +78,26 @@ export class SubmitQueue {
 
   /** Throws ClientError: transaction-empty, transaction-too-large, client-queue-full. */
   push(transaction: Bytes, waiter: Waiter): void {
-    this.check(transaction);
+    this.checkTransaction(transaction);
 
     // A control transaction gets its own bundle. Otherwise the rest of the bundle would be refused with it [EPO-8].
     if (isControl(transaction) || isGrant(transaction)) return this.pushBundle([transaction], waiter);
-    this.#room(1, transaction.length);
+    this.#throwIfFull(1, transaction.length);
 
     const addedBytes = transaction.length + transactionOverheadBytes;
-    const wouldOverflow = this.#open !== null && this.#open.bytes + addedBytes > this.#parameters.bundleBytesMax;
-    if (wouldOverflow) this.#close();
+    const wouldOverflow =
+      this.#openBundle !== null && this.#openBundle.bytes + addedBytes > this.#parameters.bundleBytesMax;
+    if (wouldOverflow) this.#closeOpenBundle();
 
-    this.#open ??= this.#begin();
-    const bundle = this.#open;
+    this.#openBundle ??= this.#startBundle();
+    const bundle = this.#openBundle;
     bundle.transactions.push(transaction);
     bundle.waiters.push(waiter);
     bundle.bytes += addedBytes;
-    this.#count(1, transaction.length);
+    this.#addToTotals(1, transaction.length);
 
     const transactionsMax = Math.min(this.#settings.bundleTransactionsMax, this.#parameters.bundleTransactionsMax);
-    if (bundle.transactions.length >= transactionsMax) this.#close();
+    if (bundle.transactions.length >= transactionsMax) this.#closeOpenBundle();
   }
 
   /**
@@ -108,36 +109,36 @@ export class SubmitQueue {
 
     let bytes = bundleOverheadBytes;
     for (const transaction of transactions) {
-      this.check(transaction);
+      this.checkTransaction(transaction);
       bytes += transaction.length + transactionOverheadBytes;
     }
     const { bundleBytesMax, bundleTransactionsMax } = this.#parameters;
     if (bytes > bundleBytesMax || transactions.length > bundleTransactionsMax)
       throw new ClientError('bundle-too-large', { transactions: transactions.length, bytes, bundleBytesMax });
-    this.#room(transactions.length, bytes);
+    this.#throwIfFull(transactions.length, bytes);
 
-    if (this.#open !== null) this.#close();
-    this.#closed.push({ transactions: [...transactions], waiters: [waiter], bytes });
-    this.#count(transactions.length, sumOf(transactions));
-    this.#ready();
+    if (this.#openBundle !== null) this.#closeOpenBundle();
+    this.#closedBundles.push({ transactions: [...transactions], waiters: [waiter], bytes });
+    this.#addToTotals(transactions.length, totalBytes(transactions));
+    this.#onBundleReady();
   }
 
   /**
    * Returns the next bundle to sign, or undefined. If `idle`, nothing is in flight, and the open bundle does not wait.
    * The bundle ends with the transaction that reaches `bytesWanted`, unless the caller made the bundle.
    */
-  take(idle: boolean, bytesWanted = Number.POSITIVE_INFINITY): QueuedBundle | undefined {
-    const mayTakeOpen = idle || this.#ripe;
-    const oldest = this.#closed[this.#first] ?? (mayTakeOpen ? this.#open : null);
+  takeBundle(idle: boolean, bytesWanted = Number.POSITIVE_INFINITY): QueuedBundle | undefined {
+    const mayTakeOpen = idle || this.#hasDelayPassed;
+    const oldest = this.#closedBundles[this.#firstUntaken] ?? (mayTakeOpen ? this.#openBundle : null);
     if (oldest === null) return undefined;
 
     // If only a part is taken, the rest stays at the front of the queue.
-    const batch = cut(oldest, bytesWanted);
-    if (batch === this.#open) this.#reset();
+    const batch = splitOffFront(oldest, bytesWanted);
+    if (batch === this.#openBundle) this.#clearOpenBundle();
     else if (batch === oldest) this.#dropOldestClosed();
-    this.#count(-batch.transactions.length, -sumOf(batch.transactions));
+    this.#addToTotals(-batch.transactions.length, -totalBytes(batch.transactions));
 
-    if (this.#drained !== null && this.#halfEmpty()) {
+    if (this.#drained !== null && this.#isHalfEmpty()) {
       this.#drained.resolve();
       this.#drained = null;
     }
@@ -146,21 +147,21 @@ export class SubmitQueue {
 
   /** Advances an index, and compacts the array only rarely, because `shift` would move a long array every time. */
   #dropOldestClosed(): void {
-    this.#first += 1;
-    if (this.#first >= 1024 || this.#first === this.#closed.length) {
-      this.#closed = this.#closed.slice(this.#first);
-      this.#first = 0;
+    this.#firstUntaken += 1;
+    if (this.#firstUntaken >= 1024 || this.#firstUntaken === this.#closedBundles.length) {
+      this.#closedBundles = this.#closedBundles.slice(this.#firstUntaken);
+      this.#firstUntaken = 0;
     }
   }
 
   /** Empties the queue and fails all its waiters. */
-  fail(error: ClientError): void {
-    for (let batch = this.take(true); batch !== undefined; batch = this.take(true)) {
-      for (const waiter of batch.waiters) waiter.failed(error);
+  failAll(error: ClientError): void {
+    for (let batch = this.takeBundle(true); batch !== undefined; batch = this.takeBundle(true)) {
+      for (const waiter of batch.waiters) waiter.onFailed(error);
     }
   }
 
-  check(transaction: Bytes): void {
+  checkTransaction(transaction: Bytes): void {
     const { transactionBytesMax } = this.#parameters;
     // [EXACT-1] JavaScript callers may pass a string or an array, whose items would be converted silently.
     if (!(transaction instanceof Uint8Array))
@@ -170,7 +171,7 @@ export class SubmitQueue {
       throw new ClientError('transaction-too-large', { bytes: transaction.length, transactionBytesMax });
   }
 
-  #room(transactions: number, bytes: number): void {
+  #throwIfFull(transactions: number, bytes: number): void {
     const { queueTransactionsMax, queueBytesMax } = this.#settings;
     // An empty queue takes anything that fits into a bundle, or a small maximum would refuse it for ever.
     if (this.#transactions === 0) return;
@@ -178,40 +179,40 @@ export class SubmitQueue {
       throw new ClientError('client-queue-full', { queueTransactionsMax, queueBytesMax });
   }
 
-  #count(transactions: number, bytes: number): void {
+  #addToTotals(transactions: number, bytes: number): void {
     this.#transactions += transactions;
     this.#bytes += bytes;
   }
 
-  #halfEmpty(): boolean {
+  #isHalfEmpty(): boolean {
     const { queueTransactionsMax, queueBytesMax } = this.#settings;
     return this.#transactions <= queueTransactionsMax / 2 && this.#bytes <= queueBytesMax / 2;
   }
 
-  #begin(): QueuedBundle {
+  #startBundle(): QueuedBundle {
     const { bundleDelayMs } = this.#settings;
-    if (bundleDelayMs === 0) this.#ripe = true;
+    if (bundleDelayMs === 0) this.#hasDelayPassed = true;
     else
       this.#timer = setTimeout(() => {
-        this.#ripe = true;
-        this.#ready();
+        this.#hasDelayPassed = true;
+        this.#onBundleReady();
       }, bundleDelayMs);
 
     // If nothing is in flight, the bundle leaves at the end of the turn.
-    this.#ready();
+    this.#onBundleReady();
     return { transactions: [], waiters: [], bytes: bundleOverheadBytes };
   }
 
-  #close(): void {
-    if (this.#open === null) return;
-    this.#closed.push(this.#open);
-    this.#reset();
-    this.#ready();
+  #closeOpenBundle(): void {
+    if (this.#openBundle === null) return;
+    this.#closedBundles.push(this.#openBundle);
+    this.#clearOpenBundle();
+    this.#onBundleReady();
   }
 
-  #reset(): void {
-    this.#open = null;
-    this.#ripe = false;
+  #clearOpenBundle(): void {
+    this.#openBundle = null;
+    this.#hasDelayPassed = false;
     clearTimeout(this.#timer);
   }
 }
@@ -220,7 +221,7 @@ export class SubmitQueue {
  * Removes the first transactions from the batch, and returns them.
  * Returns the batch itself if nothing would be left.
  */
-function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
+function splitOffFront(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
   const { transactions, waiters } = batch;
   if (batch.bytes <= bytesWanted) return batch;
 
@@ -240,7 +241,7 @@ function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
   };
 }
 
-function sumOf(transactions: readonly Bytes[]): number {
+function totalBytes(transactions: readonly Bytes[]): number {
   let bytes = 0;
   for (const transaction of transactions) bytes += transaction.length;
   return bytes;

@@ -8,14 +8,14 @@ import { assert } from '../../protocol/base/assert.ts';
 import type { Hash, Height, WallTime } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import {
+  buildTransactionReceipt,
   EpochChain,
   type ProvenTransaction,
   type TransactionReceipt,
-  transactionReceipt,
   type VerifyRefusal,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
-import { positionsIn } from '../position.ts';
+import { positionFormatter } from '../position.ts';
 import type { CommittedBundle } from './committed.ts';
 
 /**
@@ -60,7 +60,7 @@ export class Receipt {
   }
   /** The transaction's position, as `Client.deliver` and the HTTP API give and take it. */
   get position(): string {
-    return positionsIn(this.#bundle.block)(this.index + 1);
+    return positionFormatter(this.#bundle.block)(this.index + 1);
   }
   get transaction(): Bytes {
     // The client chose an index within the bundle.
@@ -76,7 +76,7 @@ export class Receipt {
    */
   toJSON(): TransactionReceipt {
     const { receipt, genesis, crypto, epochs, transactions } = this.#bundle;
-    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);
+    const file = buildTransactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);
     // The receipt was verified on arrival. This fails only if the caller has changed the transaction's bytes since.
     assert(!('refused' in file), 'a receipt was verified before it was handed out');
     return file;
@@ -88,7 +88,7 @@ export class Receipt {
    */
   verify(): ProvenTransaction | undefined {
     const { genesis, crypto, epochs, receipt, transactions } = this.#bundle;
-    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);
+    const file = buildTransactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);
     if ('refused' in file) return undefined;
     const proven = verifyTransactionReceipt(JSON.stringify(file), { genesis, crypto, epochs });
     return 'refused' in proven ? undefined : proven;

@@ -5,44 +5,44 @@ import type { ClientError } from '../errors.ts';
 import type { CommittedBundle } from './committed.ts';
 import { BundleReceipt, Receipt } from './receipt.ts';
 
-/** Exactly one of `committed` and `failed` is called, once. */
+/** Exactly one of `onCommitted` and `onFailed` is called, once. */
 export interface Waiter {
-  /** Called at most once, before `committed`. Null if the caller does not wait for acceptance. */
-  accepted: ((replica: string) => void) | null;
+  /** Called at most once, before `onCommitted`. Null if the caller does not wait for acceptance. */
+  onAccepted: ((replica: string) => void) | null;
   /**
    * `position` is the waiter's index in its bundle.
    * That is the transaction's index, unless the waiter is for the whole bundle.
    */
-  committed(bundle: CommittedBundle, position: number): void;
-  failed(error: ClientError): void;
+  onCommitted(bundle: CommittedBundle, position: number): void;
+  onFailed(error: ClientError): void;
 }
 
 /** Makes the caller's result from a committed bundle. */
-export type Shape<R> = (bundle: CommittedBundle, position: number) => R;
-export const receiptOf: Shape<Receipt> = (bundle, position) => new Receipt(bundle, position);
-export const bundleReceiptOf: Shape<BundleReceipt> = (bundle) => new BundleReceipt(bundle);
+export type ReceiptFactory<R> = (bundle: CommittedBundle, position: number) => R;
+export const receiptOf: ReceiptFactory<Receipt> = (bundle, position) => new Receipt(bundle, position);
+export const bundleReceiptOf: ReceiptFactory<BundleReceipt> = (bundle) => new BundleReceipt(bundle);
 
 /**
  * A class instead of closures:
  * each transaction in flight has one waiter, and fewer objects mean less garbage collection.
  */
 export class CommittedWaiter<R> implements Waiter {
-  accepted: ((replica: string) => void) | null = null;
-  readonly #view: Shape<R>;
+  onAccepted: ((replica: string) => void) | null = null;
+  readonly #makeReceipt: ReceiptFactory<R>;
   readonly #resolve: (receipt: R) => void;
   readonly #reject: (error: ClientError) => void;
 
-  constructor(view: Shape<R>, resolve: (receipt: R) => void, reject: (error: ClientError) => void) {
-    this.#view = view;
+  constructor(makeReceipt: ReceiptFactory<R>, resolve: (receipt: R) => void, reject: (error: ClientError) => void) {
+    this.#makeReceipt = makeReceipt;
     this.#resolve = resolve;
     this.#reject = reject;
   }
 
-  committed(bundle: CommittedBundle, position: number): void {
-    this.#resolve(this.#view(bundle, position));
+  onCommitted(bundle: CommittedBundle, position: number): void {
+    this.#resolve(this.#makeReceipt(bundle, position));
   }
 
-  failed(error: ClientError): void {
+  onFailed(error: ClientError): void {
     this.#reject(error);
   }
 }

@@ -1,4 +1,4 @@
-// Decides who may use the routes of the HTTP API (`admit`), and who may read through the client API (`mayRead`). The
+// Decides who may use the routes of the HTTP API (`authorize`), and who may read through the client API (`mayRead`). The
 // right to write is a different matter: grants on the chain decide it, see gateway/write-access.ts.
 //
 // The defaults follow the chain. While the chain has no issuers, everything is open. Once it has issuers, it is a
@@ -19,13 +19,13 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type AccessSettings, accessOf, isReadingClosed, SettingsWatcher } from './openness.ts';
+import { type AccessSettings, accessModeOf, isReadingClosed, SettingsWatcher } from './openness.ts';
 import { OWN_TOKEN_PREFIX } from './own-reader.ts';
 import type { AccessRole } from './roles.ts';
-import { type Bearer, Tokens } from './tokens.ts';
+import { type TokenHolder, TokenStore } from './tokens.ts';
 
 /** True for the messages that only a reader may send. Grants decide about `submit`. */
-export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
+export const needsReadPermission: Readonly<Record<ClientMessage['kind'], boolean>> = {
   submit: false,
   'query-head': false,
   'query-epochs': false,
@@ -45,7 +45,7 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
 export const hasIssuers = ({ issuers }: Pick<EpochDocument, 'issuers'>): boolean => (issuers?.length ?? 0) > 0;
 
 /** [EPO-16] Returns the members' keys of all earlier epochs, in hex. */
-export function keysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string> {
+export function memberKeysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string> {
   const earlier = epochs.documents.filter((document) => document.epoch < epoch);
   return new Set(earlier.flatMap(({ members }) => members.map(({ publicKey }) => toHex(publicKey))));
 }
@@ -74,18 +74,18 @@ export class Access {
   readonly #watcher: SettingsWatcher | null;
   readonly #replica: ReplicaPort;
   readonly #epochs: EpochChain;
-  readonly #named: ReadonlySet<string>;
-  readonly #tokens: Tokens;
+  readonly #namedKeys: ReadonlySet<string>;
+  readonly #tokens: TokenStore;
   /** The members' keys of all epochs before this one, in hex. */
-  #former: { readonly epoch: Epoch; readonly keys: ReadonlySet<string> } | undefined;
+  #formerMembers: { readonly epoch: Epoch; readonly keys: ReadonlySet<string> } | undefined;
 
   constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain) {
     this.#config = config;
     this.#watcher = config.file === undefined ? null : new SettingsWatcher(config.file, config);
     this.#replica = replica;
     this.#epochs = epochs;
-    this.#named = new Set(Object.values(config.clients));
-    this.#tokens = new Tokens(config.dataDir, config.ownToken);
+    this.#namedKeys = new Set(Object.values(config.clients));
+    this.#tokens = new TokenStore(config.dataDir, config.ownToken);
   }
 
   /** True if the current or the latest known epoch has issuers. So a node that is behind closes early. */
@@ -101,32 +101,33 @@ export class Access {
     return this.#watcher?.settings ?? this.#config;
   }
 
-  get #isClosed(): boolean {
+  get #isReadingClosed(): boolean {
     return isReadingClosed(this.#config, this.#hasIssuers) || isReadingClosed(this.#settingsInFile, this.#hasIssuers);
   }
 
   /** [AUTH-5] [AUTH-11] True if the client may read now. */
   mayRead({ readsAs: key, isBound }: Reader): boolean {
-    if (!this.#isClosed) return true;
+    if (!this.#isReadingClosed) return true;
     if (!isBound) return false;
 
     const { epoch, members } = this.#epochs.last;
     if (members.some(({ publicKey }) => equalBytes(publicKey, key))) return true;
 
-    if (this.#former?.epoch !== epoch) this.#former = { epoch, keys: keysBefore(this.#epochs, epoch) };
+    if (this.#formerMembers?.epoch !== epoch)
+      this.#formerMembers = { epoch, keys: memberKeysBefore(this.#epochs, epoch) };
     // A member that joined later may still have the entry in `clients` with which it caught up.
-    if (this.#former.keys.has(toHex(key))) return false;
+    if (this.#formerMembers.keys.has(toHex(key))) return false;
 
-    if (this.#named.has(toHex(key))) return true;
+    if (this.#namedKeys.has(toHex(key))) return true;
     return hasIssuers(this.#replica.document) && this.#replica.grantOf(key) !== null;
   }
 
   /** [AUTH-1] Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
-  admit(role: AccessRole | 'public', authorization = ''): Bearer | Refusal | null {
+  authorize(role: AccessRole | 'public', authorization = ''): TokenHolder | Refusal | null {
     if (role === 'public') return null;
 
-    const isOpen = this.#isOpen(role);
-    const token = tokenIn(authorization);
+    const isOpen = this.#isRoleOpen(role);
+    const token = parseBearerToken(authorization);
 
     // A submission with an operator's token must never be ordered under the anonymous key, even if the role is open.
     const submitsWithToken = token !== undefined && role === 'submit' && !token.startsWith(OWN_TOKEN_PREFIX);
@@ -135,7 +136,7 @@ export class Access {
     const remedy = `ask this node's operator for a token with the role ${role} (synod node token create)`;
     if (token === undefined) return { code: 'token-missing', message: `send "Authorization: Bearer TOKEN"; ${remedy}` };
 
-    const bearer = this.#tokens.find(token);
+    const bearer = this.#tokens.authenticate(token);
     if (bearer === null)
       return { code: 'token-unknown', message: `the token has ended, is revoked, or is not from this node; ${remedy}` };
 
@@ -145,16 +146,17 @@ export class Access {
   }
 
   /** Returns the holder of a request's token, whatever its roles. Null if the request has no valid token. */
-  holderOf(authorization = ''): Bearer | null {
-    const token = tokenIn(authorization);
-    return token === undefined ? null : this.#tokens.find(token);
+  findTokenHolder(authorization = ''): TokenHolder | null {
+    const token = parseBearerToken(authorization);
+    return token === undefined ? null : this.#tokens.authenticate(token);
   }
 
-  #isOpen(role: AccessRole): boolean {
-    const isOpenIn = (settings: AccessSettings) => accessOf(settings, role, this.#hasIssuers) === 'open';
+  #isRoleOpen(role: AccessRole): boolean {
+    const isOpenIn = (settings: AccessSettings) => accessModeOf(settings, role, this.#hasIssuers) === 'open';
     return isOpenIn(this.#config) && isOpenIn(this.#settingsInFile);
   }
 }
 
 /** Returns a token of synod, and ignores other credentials, which may be meant for a proxy. */
-const tokenIn = (authorization: string): string | undefined => /^Bearer +(synod_.*)$/i.exec(authorization)?.[1];
+const parseBearerToken = (authorization: string): string | undefined =>
+  /^Bearer +(synod_.*)$/i.exec(authorization)?.[1];

@@ -13,7 +13,7 @@
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
 //   - A known key counts as an address of its own, weighted by the share in its grant. On a permissioned
 //     chain, all strangers together count as one address.
-//   - Each kind of reading has a time account of its own (`READS`), so no payment waits behind reads. Inside a time
+//   - Each kind of reading has a time account of its own (`READ_QUEUE_LIMITS`), so no payment waits behind reads. Inside a time
 //     account, connections take turns by cost (turns.ts).
 //
 // Debts are used instead of one queue, so that an expensive request delays only its sender. Time is divided by address
@@ -47,7 +47,7 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { calibrate, type Prices } from './prices.ts';
-import { ABANDONED, type Owner, Turns } from './turns.ts';
+import { ABANDONED, CheapestFirstQueue, type RequestScope } from './turns.ts';
 
 export const BUDGET_LIMITS = {
   /** The share of the event loop for all time accounts together, while blocks are being decided. */
@@ -70,21 +70,21 @@ export const BUDGET_LIMITS = {
 export const QUEUE_MAX = 256;
 const NO_MAX = Number.POSITIVE_INFINITY;
 const UNBOUNDED = { creditMicros: BUDGET_LIMITS.creditMicros, stepsMax: NO_MAX, jobsMax: NO_MAX };
-const SHORT = { ...UNBOUNDED, stepsMax: QUEUE_MAX, jobsMax: QUEUE_MAX };
+const BOUNDED = { ...UNBOUNDED, stepsMax: QUEUE_MAX, jobsMax: QUEUE_MAX };
 
 /** [BUD-7] The time accounts beside that of submissions. The number of connections bounds a queue without a maximum. */
-const READS = {
+const READ_QUEUE_LIMITS = {
   /** The questions that a payment needs. */
-  fate: SHORT,
+  fate: BOUNDED,
   /** One block wakes all subscribers. With so little credit they are answered in slices, between the votes. */
-  feed: { ...SHORT, creditMicros: 1_000, stepsMax: NO_MAX },
-  read: SHORT,
+  feed: { ...BOUNDED, creditMicros: 1_000, stepsMax: NO_MAX },
+  read: BOUNDED,
   /** Blocks and states, for the SDK and for other nodes. */
   history: UNBOUNDED,
   /** The answer `busy` to a read. */
   refusal: UNBOUNDED,
 };
-export type ReadKind = keyof typeof READS;
+export type ReadKind = keyof typeof READ_QUEUE_LIMITS;
 
 interface Debt {
   readonly now: () => number;
@@ -98,8 +98,8 @@ interface Debt {
   /** True if the debt is cut to the credit, so that the time account never waits. */
   isCapped: boolean;
   /** The steps that wait until the time account may go on, and the jobs that wait for the running one. */
-  readonly waiting: Turns;
-  readonly jobs: Turns;
+  readonly stepQueue: CheapestFirstQueue;
+  readonly jobQueue: CheapestFirstQueue;
   hasJob: boolean;
   /** The cost of each connection, and the cost of an even share. No connection counts as cheaper than that share. */
   readonly costs: WeakMap<object, number>;
@@ -125,7 +125,7 @@ export interface BudgetOptions {
   readonly now?: () => number;
 }
 
-export class Budget {
+export class TimeBudget {
   readonly prices: Prices;
   readonly #options: BudgetOptions;
   readonly #now: () => number;
@@ -143,17 +143,17 @@ export class Budget {
     this.#paidIdleMs = options.idleMs?.() ?? 0;
   }
 
-  isNamed(key: Bytes): boolean {
+  isNamedInConfig(key: Bytes): boolean {
     return this.#options.named?.has(toHex(key)) === true;
   }
 
   /** True if the key is known: named, granted, a member's or an issuer's. */
-  hasOwnShare(key: Bytes): boolean {
+  isKnownKey(key: Bytes): boolean {
     return this.#weightOf(key) !== null;
   }
 
   #weightOf(key: Bytes): number | null {
-    return this.#options.shareOf?.(key) ?? (this.isNamed(key) || this.#options.isKnown?.(key) ? 1 : null);
+    return this.#options.shareOf?.(key) ?? (this.isNamedInConfig(key) || this.#options.isKnown?.(key) ? 1 : null);
   }
 
   /**
@@ -161,9 +161,9 @@ export class Budget {
    * caller can name its key. That time account never waits, because a known key may be behind the address. Its debt
    * only slows the address's other time accounts.
    */
-  ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'https' | 'metrics'): TimeAccount {
-    return this.#account((reading) =>
-      Object.assign(this.#debt(address, purpose, reading), { isCapped: purpose === 'handshakes' }),
+  accountOfAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'https' | 'metrics'): TimeAccount {
+    return this.#createAccount((reading) =>
+      Object.assign(this.#getOrCreateDebt(address, purpose, reading), { isCapped: purpose === 'handshakes' }),
     );
   }
 
@@ -171,66 +171,68 @@ export class Budget {
    * [BUD-3] Returns the time account of a connection that has just proved this key. `hasToken`:
    * the operator has given the key a token.
    */
-  ofClient(address: string, key: Bytes, hasToken = false): TimeAccount {
+  accountOfClient(address: string, key: Bytes, hasToken = false): TimeAccount {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
 
-    return this.#account((reading) => {
+    return this.#createAccount((reading) => {
       // A grant may begin or end while the connection lasts.
       const weight = this.#weightOf(key) ?? (hasToken ? 1 : null);
-      if (weight === null) return this.#debt(address, this.#now() < ownFrom ? '' : name, reading);
-      return Object.assign(this.#debt(name, name, reading, NO_MAX), { weight, isKnown: true });
+      if (weight === null) return this.#getOrCreateDebt(address, this.#now() < ownFrom ? '' : name, reading);
+      return Object.assign(this.#getOrCreateDebt(name, name, reading, NO_MAX), { weight, isKnown: true });
     });
   }
 
-  #account(debt: (reading?: ReadKind) => Debt): TimeAccount {
-    return new TimeAccount(this.prices, debt, () => this.#wakeSoon());
+  #createAccount(debt: (reading?: ReadKind) => Debt): TimeAccount {
+    return new TimeAccount(this.prices, debt, () => this.#scheduleResume());
   }
 
-  #debt(address: string, user: string, reading?: ReadKind, room: number = BUDGET_LIMITS.addressesMax): Debt {
-    this.#pay();
-    const debts = entryOf(this.#debts, address, room, () => new Map<string, Debt>());
+  #getOrCreateDebt(address: string, user: string, reading?: ReadKind, room: number = BUDGET_LIMITS.addressesMax): Debt {
+    this.#payDownDebts();
+    const debts = getOrCreateBounded(this.#debts, address, room, () => new Map<string, Debt>());
     const name = reading ? `${user} ${reading}` : user;
-    const limits = reading && debts.size < BUDGET_LIMITS.keysPerAddressMax ? READS[reading] : UNBOUNDED;
-    return entryOf(debts, name, BUDGET_LIMITS.keysPerAddressMax, () => noDebt(`${address} ${name}`, limits, this.#now));
+    const limits = reading && debts.size < BUDGET_LIMITS.keysPerAddressMax ? READ_QUEUE_LIMITS[reading] : UNBOUNDED;
+    return getOrCreateBounded(debts, name, BUDGET_LIMITS.keysPerAddressMax, () =>
+      createEmptyDebt(`${address} ${name}`, limits, this.#now),
+    );
   }
 
   /** [BUD-2] Pays with the time that has passed, and forgets time accounts that owe nothing. */
-  #pay(): void {
+  #payDownDebts(): void {
     const { payEveryMs, share, surcharge } = BUDGET_LIMITS;
     const ms = this.#now() - this.#paidAt;
     if (ms < payEveryMs) return;
     this.#paidAt += ms;
 
     const { isBusy, shareOf, isClosed = () => shareOf !== undefined } = this.#options;
-    const addresses = [...this.#debts.values()].map((accounts) => groupOf([...accounts.values()]));
-    const strangers = groupOf(addresses.filter(({ isKnown }) => !isKnown));
+    const addresses = [...this.#debts.values()].map((accounts) => groupDebtors([...accounts.values()]));
+    const strangers = groupDebtors(addresses.filter(({ isKnown }) => !isKnown));
     const debtors = isClosed() ? [strangers, ...addresses.filter(({ isKnown }) => isKnown)] : addresses;
 
     const idleMs = (this.#options.idleMs?.() ?? 0) - this.#paidIdleMs;
     this.#paidIdleMs += idleMs;
     // An idle node pays so fast that even surcharged work may take the whole event loop.
     const freeMs = isBusy() ? Math.min(idleMs, ms) : ms;
-    payTo(groupOf(debtors), 1_000 * (freeMs * surcharge + (ms - freeMs) * share));
+    distributePayment(groupDebtors(debtors), 1_000 * (freeMs * surcharge + (ms - freeMs) * share));
 
     for (const [address, debts] of this.#debts) {
-      for (const [name, { micros, waiting, hasJob }] of debts)
-        if (micros < 1 && waiting.size === 0 && !hasJob) debts.delete(name);
+      for (const [name, { micros, stepQueue, hasJob }] of debts)
+        if (micros < 1 && stepQueue.size === 0 && !hasJob) debts.delete(name);
       if (debts.size === 0) this.#debts.delete(address);
     }
   }
 
-  #wakeSoon(): void {
-    this.#timer ??= setTimeout(() => this.#wake(), BUDGET_LIMITS.payEveryMs).unref();
+  #scheduleResume(): void {
+    this.#timer ??= setTimeout(() => this.#resumeSolventAccounts(), BUDGET_LIMITS.payEveryMs).unref();
   }
 
-  #wake(): void {
+  #resumeSolventAccounts(): void {
     this.#timer = null;
-    this.#pay();
+    this.#payDownDebts();
 
     for (const debt of [...this.#debts.values()].flatMap((debts) => [...debts.values()])) {
-      while (isSolvent(debt) && debt.waiting.next());
-      if (debt.waiting.size > 0) this.#wakeSoon();
+      while (isSolvent(debt) && debt.stepQueue.resumeNext());
+      if (debt.stepQueue.size > 0) this.#scheduleResume();
     }
   }
 }
@@ -238,37 +240,37 @@ export class Budget {
 export class TimeAccount {
   readonly prices: Prices;
   /** Without an owner, steps wait for as long as it takes. */
-  readonly owner: Owner | undefined;
-  readonly #debt: (reading?: ReadKind) => Debt;
-  readonly #wakeSoon: () => void;
+  readonly owner: RequestScope | undefined;
+  readonly #resolveDebt: (reading?: ReadKind) => Debt;
+  readonly #scheduleResume: () => void;
 
-  constructor(prices: Prices, debt: (reading?: ReadKind) => Debt, wakeSoon: () => void, owner?: Owner) {
+  constructor(prices: Prices, debt: (reading?: ReadKind) => Debt, scheduleResume: () => void, owner?: RequestScope) {
     this.owner = owner;
     this.prices = prices;
-    this.#debt = debt;
-    this.#wakeSoon = wakeSoon;
+    this.#resolveDebt = debt;
+    this.#scheduleResume = scheduleResume;
   }
 
   /** Returns this time account, or its sibling for a kind of reading, for the work of one owner. */
-  for(owner: Owner, reading?: ReadKind): TimeAccount {
-    return new TimeAccount(this.prices, (other = reading) => this.#debt(other), this.#wakeSoon, owner);
+  scopedTo(owner: RequestScope, reading?: ReadKind): TimeAccount {
+    return new TimeAccount(this.prices, (other = reading) => this.#resolveDebt(other), this.#scheduleResume, owner);
   }
 
   /** [APP-37] The name and the weight of this time account, for other resources that are divided by shares. */
   get share(): { readonly name: string; readonly weight: number } {
-    return this.#debt();
+    return this.#resolveDebt();
   }
 
   /** Steps that wait until this time account may go on. */
-  get waiting(): number {
-    return this.#debt().waiting.size;
+  get queuedSteps(): number {
+    return this.#resolveDebt().stepQueue.size;
   }
 
   /** Adds to the debt at the plain price. Use it for work that orders a bundle, or hands out a new block. */
   charge(micros: number): void {
-    const debt = this.#debt();
+    const debt = this.#resolveDebt();
     debt.micros += micros;
-    this.#addCost(debt, micros);
+    this.#addConnectionCost(debt, micros);
     if (debt.isCapped) debt.micros = Math.min(debt.micros, BUDGET_LIMITS.creditMicros);
   }
 
@@ -277,12 +279,13 @@ export class TimeAccount {
     this.charge(BUDGET_LIMITS.surcharge * micros);
   }
 
-  /** Returns true if the time account owes too much. Then `goOn` is called once, when enough is paid. */
-  defers(goOn: () => void): boolean {
-    const debt = this.#debt();
+  /** Returns true if the time account owes too much. Then `resume` is called once, when enough is paid. */
+  deferIfOverdrawn(resume: () => void): boolean {
+    const debt = this.#resolveDebt();
     if (isSolvent(debt)) return false;
-    if (!debt.waiting.has(goOn)) debt.waiting.add({ cost: this.#cost(debt), owner: this.owner, goOn });
-    this.#wakeSoon();
+    if (!debt.stepQueue.has(resume))
+      debt.stepQueue.add({ cost: this.#connectionCost(debt), owner: this.owner, resume });
+    this.#scheduleResume();
     return true;
   }
 
@@ -290,63 +293,65 @@ export class TimeAccount {
    * Runs a step in its turn. The step must charge the time account at once, before the next one is let through.
    * @throws ABANDONED if the owner leaves first, or if the queue is full
    */
-  inTurn<Result>(step: () => Result): Promise<Awaited<Result>> {
-    const debt = this.#debt();
-    return this.#whenSolvent(debt, this.#cost(debt), step);
+  runWhenSolvent<Result>(step: () => Result): Promise<Awaited<Result>> {
+    const debt = this.#resolveDebt();
+    return this.#runOrQueueStep(debt, this.#connectionCost(debt), step);
   }
 
   /**
    * Runs a job whose price is not known in advance.
    * A time account runs one such job at a time, so it overdraws by at most one job.
-   * @throws ABANDONED as `inTurn` does
+   * @throws ABANDONED as `runWhenSolvent` does
    */
-  async run<Result>(job: () => Promise<Result>): Promise<Result> {
+  async runExclusive<Result>(job: () => Promise<Result>): Promise<Result> {
     const { owner } = this;
-    const debt = this.#debt();
-    const cost = this.#cost(debt);
+    const debt = this.#resolveDebt();
+    const cost = this.#connectionCost(debt);
 
     if (debt.hasJob)
-      await new Promise<void>((goOn, abandon) => debt.jobs.add({ cost, owner, goOn, abandon }, debt.limits.jobsMax));
+      await new Promise<void>((resume, abandon) =>
+        debt.jobQueue.add({ cost, owner, resume, abandon }, debt.limits.jobsMax),
+      );
     debt.hasJob = true;
 
     try {
       // The job has had its turn, so it goes before the steps.
-      return await this.#whenSolvent(debt, -1, () => {
+      return await this.#runOrQueueStep(debt, -1, () => {
         // A job that only waits pays nothing, but it holds up the others.
-        const began = debt.now();
-        return job().finally(() => this.#addCost(debt, 1_000 * (debt.now() - began)));
+        const startedAt = debt.now();
+        return job().finally(() => this.#addConnectionCost(debt, 1_000 * (debt.now() - startedAt)));
       });
     } finally {
-      debt.hasJob = debt.jobs.next();
+      debt.hasJob = debt.jobQueue.resumeNext();
     }
   }
 
-  #whenSolvent<Result>(debt: Debt, cost: number, step: () => Result): Promise<Awaited<Result>> {
+  #runOrQueueStep<Result>(debt: Debt, cost: number, step: () => Result): Promise<Awaited<Result>> {
     const { owner } = this;
-    const take = async (): Promise<Awaited<Result>> => await step();
-    if (owner?.isGone) return Promise.reject(ABANDONED);
+    const runStep = async (): Promise<Awaited<Result>> => await step();
+    if (owner?.isCancelled) return Promise.reject(ABANDONED);
 
     // A job that has had its turn comes with a negative cost, and skips the queue.
-    const isNext = debt.waiting.size === 0 || cost < 0;
-    if (isSolvent(debt) && isNext) return take();
+    const isNext = debt.stepQueue.size === 0 || cost < 0;
+    if (isSolvent(debt) && isNext) return runStep();
 
-    this.#wakeSoon();
+    this.#scheduleResume();
     return new Promise((resolve, abandon) =>
-      debt.waiting.add({ cost, owner, abandon, goOn: () => resolve(take()) }, debt.limits.stepsMax),
+      debt.stepQueue.add({ cost, owner, abandon, resume: () => resolve(runStep()) }, debt.limits.stepsMax),
     );
   }
 
-  #addCost(debt: Debt, micros: number): void {
-    if (this.owner) debt.costs.set(this.owner.connection, this.#cost(debt) + micros);
-    debt.evenCost += micros / (1 + debt.waiting.size + debt.jobs.size);
+  #addConnectionCost(debt: Debt, micros: number): void {
+    if (this.owner) debt.costs.set(this.owner.connection, this.#connectionCost(debt) + micros);
+    debt.evenCost += micros / (1 + debt.stepQueue.size + debt.jobQueue.size);
   }
 
-  #cost({ costs, evenCost }: Debt): number {
+  #connectionCost({ costs, evenCost }: Debt): number {
     return Math.max(evenCost, (this.owner && costs.get(this.owner.connection)) ?? 0);
   }
 }
 
-const noDebt = (name: string, limits: Debt['limits'], now: () => number): Debt => ({
+const createEmptyDebt = (name: string, limits: Debt['limits'], now: () => number): Debt => ({
   now,
   limits,
   name,
@@ -354,8 +359,8 @@ const noDebt = (name: string, limits: Debt['limits'], now: () => number): Debt =
   weight: 1,
   isKnown: false,
   isCapped: false,
-  waiting: new Turns(),
-  jobs: new Turns(),
+  stepQueue: new CheapestFirstQueue(),
+  jobQueue: new CheapestFirstQueue(),
   hasJob: false,
   costs: new WeakMap(),
   evenCost: 0,
@@ -363,7 +368,12 @@ const noDebt = (name: string, limits: Debt['limits'], now: () => number): Debt =
 const isSolvent = ({ micros, limits }: Debt): boolean => micros <= limits.creditMicros;
 
 /** Returns the entry of this name, or makes it. If the map is full, returns the entry that all others share. */
-function entryOf<Entry>(map: Map<string, Entry>, name: string, entriesMax: number, make: () => Entry): Entry {
+function getOrCreateBounded<Entry>(
+  map: Map<string, Entry>,
+  name: string,
+  entriesMax: number,
+  make: () => Entry,
+): Entry {
   const key = map.has(name) || map.size < entriesMax ? name : '';
   const entry = map.get(key) ?? make();
   map.set(key, entry);
@@ -376,18 +386,18 @@ function entryOf<Entry>(map: Map<string, Entry>, name: string, entriesMax: numbe
  */
 type Debtor = Pick<Debt, 'micros' | 'weight' | 'isKnown'> & { readonly parts?: Debtor[] };
 
-function groupOf(parts: Debtor[]): Debtor {
+function groupDebtors(parts: Debtor[]): Debtor {
   const { weight = 1, isKnown = false } = parts[0] ?? {};
   return { parts, weight, isKnown, micros: parts.reduce((sum, { micros }) => sum + micros, 0) };
 }
 
-function payTo(debtor: Debtor, micros: number): void {
+function distributePayment(debtor: Debtor, micros: number): void {
   debtor.micros -= micros;
-  for (const [part, paid] of evenly(micros, debtor.parts ?? [])) payTo(part, paid);
+  for (const [part, paid] of divideByWeight(micros, debtor.parts ?? [])) distributePayment(part, paid);
 }
 
 /** Divides an amount by weight. A debtor gets no more than it owes, and the others share the rest. */
-function evenly(amount: number, debtors: Debtor[]): [Debtor, number][] {
+function divideByWeight(amount: number, debtors: Debtor[]): [Debtor, number][] {
   let left = amount;
   let weights = debtors.reduce((sum, { weight }) => sum + weight, 0);
 
@@ -404,7 +414,7 @@ function evenly(amount: number, debtors: Debtor[]): [Debtor, number][] {
 let lastTurn = Promise.resolve();
 
 /** Resolves in a turn of the event loop that no other caller gets. Votes are read between two long steps. */
-export function ownTurn(): Promise<void> {
+export function yieldToEventLoop(): Promise<void> {
   lastTurn = lastTurn.then(() => new Promise((resolve) => setImmediate(resolve)));
   return lastTurn;
 }

@@ -6,21 +6,21 @@
 
 import { statSync } from 'node:fs';
 import { loadConfig } from '../config.ts';
-import type { AccessRole, Listening } from './roles.ts';
+import type { AccessRole, ListenSettings } from './roles.ts';
 
 /** A running node notices a changed config file within this time. */
 export const CONFIG_CHECK_MS = 100;
 
 export interface AccessSettings {
   readonly reading?: 'open' | 'closed' | undefined;
-  readonly http: Listening | null;
+  readonly http: ListenSettings | null;
 }
 
 export const isReadingClosed = ({ reading }: AccessSettings, isPermissioned: boolean): boolean =>
   reading === undefined ? isPermissioned : reading === 'closed';
 
 /** Returns the role's `access`, with the default filled in. */
-export function accessOf(settings: AccessSettings, role: AccessRole, isPermissioned: boolean) {
+export function accessModeOf(settings: AccessSettings, role: AccessRole, isPermissioned: boolean) {
   const isClosed = isReadingClosed(settings, isPermissioned) || (role !== 'read' && isPermissioned);
   return settings.http?.roles?.[role]?.access ?? (isClosed && role !== 'probe' ? 'token' : 'open');
 }
@@ -40,14 +40,14 @@ const lastValidSettings = new Map<string, AccessSettings>();
  */
 export class SettingsWatcher {
   readonly #file: string;
-  readonly #timer = setInterval(() => this.#reload(), CONFIG_CHECK_MS).unref();
+  readonly #timer = setInterval(() => this.#reloadIfChanged(), CONFIG_CHECK_MS).unref();
   readonly #atStart: AccessSettings;
   #loadedVersion = '';
 
   constructor(file: string, atStart: AccessSettings) {
     this.#file = file;
     this.#atStart = atStart;
-    this.#reload();
+    this.#reloadIfChanged();
   }
 
   get settings(): AccessSettings {
@@ -58,8 +58,8 @@ export class SettingsWatcher {
     clearInterval(this.#timer);
   }
 
-  #reload(): void {
-    const version = readVersion(this.#file);
+  #reloadIfChanged(): void {
+    const version = readFileVersion(this.#file);
     if (version === null || version === this.#loadedVersion) return;
 
     const config = loadConfig(this.#file);
@@ -70,7 +70,7 @@ export class SettingsWatcher {
 }
 
 /** Returns a text that changes with each write to the file. Null unless the path leads to a regular file. */
-function readVersion(file: string): string | null {
+function readFileVersion(file: string): string | null {
   try {
     const stats = statSync(file);
     return stats.isFile() ? `${stats.ino} ${stats.size} ${stats.ctimeMs}` : null;

@@ -14,14 +14,14 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { bytesOf, hexSchema, parseAs } from '../../client/ledger/state-statement.ts';
+import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { SEED_BYTES, SecretKey } from '../../keys/keypair.ts';
-import { type ReaderKey, withPasses } from '../../keys/reader-pass.ts';
+import { attachReaderPasses, type ReaderKey } from '../../keys/reader-pass.ts';
 import type { Hash } from '../../protocol/base/types.ts';
-import { reasonOf } from '../../storage/errors.ts';
-import { writeWhole } from '../../storage/files.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
+import { writeFileAtomically } from '../../storage/files.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 
@@ -38,27 +38,35 @@ const schema = z.object({
   appOptions: z.array(z.string()).optional(),
   appSocket: z.string().optional(),
 });
-const fileOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'reader.json');
+const readerFilePath = ({ dataDir }: NodeConfig): string => join(dataDir, 'reader.json');
 
 /** Writes the file. Returns the config with the new key among its clients, and with the new token. */
-export async function addOwnReader(config: NodeConfig, keys: readonly SecretKey[], chainId: Hash, logger: Logger) {
+export async function createLocalCredentials(
+  config: NodeConfig,
+  keys: readonly SecretKey[],
+  chainId: Hash,
+  logger: Logger,
+) {
   const seed = randomBytes(SEED_BYTES);
   const token = toHex(randomBytes(32));
-  const { publicKey, passes } = withPasses(SecretKey.fromSeed(seed), keys, chainId);
+  const { publicKey, passes } = attachReaderPasses(SecretKey.fromSeed(seed), keys, chainId);
 
   const [app, appSocket] = [config.app, config.appSocket].map((path) => path && resolve(path));
   const content = { seed: toHex(seed), passes: toHex(passes), token, app, appOptions: config.appOptions, appSocket };
-  await writeWhole(fileOf(config), Buffer.from(JSON.stringify(content))).catch((error) =>
-    logger.warn({ error: reasonOf(error) }, 'until a restart, commands may need a token, and no backup gets the state'),
+  await writeFileAtomically(readerFilePath(config), Buffer.from(JSON.stringify(content))).catch((error) =>
+    logger.warn(
+      { error: errorMessageOf(error) },
+      'until a restart, commands may need a token, and no backup gets the state',
+    ),
   );
 
   const clients = { ...config.clients, [OWN_READER]: toHex(publicKey) };
   return { ...config, clients, ownToken: OWN_TOKEN_PREFIX + token };
 }
 
-function read(config: NodeConfig) {
+function readReaderFile(config: NodeConfig) {
   try {
-    return parseAs(schema, readFileSync(fileOf(config), 'utf8'));
+    return tryParseJsonAs(schema, readFileSync(readerFilePath(config), 'utf8'));
   } catch (error) {
     // The node has never run, or belongs to another user.
     if (['ENOENT', 'ENOTDIR', 'EACCES'].includes(errnoOf(error) ?? '')) return null;
@@ -66,18 +74,18 @@ function read(config: NodeConfig) {
   }
 }
 
-export function ownReaderKey(config: NodeConfig): ReaderKey | null {
-  const found = read(config);
-  return found && Object.assign(SecretKey.fromSeed(bytesOf(found.seed)), { passes: bytesOf(found.passes) });
+export function readOwnReaderKey(config: NodeConfig): ReaderKey | null {
+  const stored = readReaderFile(config);
+  return stored && Object.assign(SecretKey.fromSeed(hexToBytes(stored.seed)), { passes: hexToBytes(stored.passes) });
 }
 
-export function ownToken(config: NodeConfig): string | null {
-  const found = read(config);
-  return found && OWN_TOKEN_PREFIX + found.token;
+export function readOwnToken(config: NodeConfig): string | null {
+  const stored = readReaderFile(config);
+  return stored && OWN_TOKEN_PREFIX + stored.token;
 }
 
 /** Returns the config, with the application of the node's last start if it names none. */
-export function withLastApp(config: NodeConfig): NodeConfig {
-  const { app, appOptions, appSocket } = read(config) ?? {};
+export function withLastStartedApp(config: NodeConfig): NodeConfig {
+  const { app, appOptions, appSocket } = readReaderFile(config) ?? {};
   return config.app || config.appSocket ? config : { ...config, app, appOptions, appSocket };
 }

@@ -42,8 +42,8 @@ export function calibrate(): Prices {
   const signature = signer.signBundle(digest);
   const bytes = new Uint8Array(32 << 10);
 
-  const check = microsOf(() => native.verify(signer.publicKey, signed, signature));
-  const hashes = microsOf(() => {
+  const check = measureMicros(() => native.verify(signer.publicKey, signed, signature));
+  const hashes = measureMicros(() => {
     for (let i = 0; i < HASHES; i++) native.sha256(digest);
   });
 
@@ -56,11 +56,11 @@ export function calibrate(): Prices {
     handshake: 20 * check,
     tls: 20 * check,
     transaction: (2 * hashes) / HASHES,
-    byte: microsOf(() => native.sha256(bytes)) / bytes.length,
+    byte: measureMicros(() => native.sha256(bytes)) / bytes.length,
   };
 }
 
-function microsOf(work: () => unknown): number {
+function measureMicros(work: () => unknown): number {
   let least = Number.POSITIVE_INFINITY;
   for (let i = 0; i < TRIES; i++) {
     const began = performance.now();

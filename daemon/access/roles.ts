@@ -24,23 +24,23 @@ export const roleSettingsSchema = z.partialRecord(
 );
 export type RoleSettings = z.output<typeof roleSettingsSchema>;
 
-export interface Listening {
+export interface ListenSettings {
   readonly host: string;
   readonly port: number;
   readonly roles?: RoleSettings | undefined;
 }
 
 /** Returns the address at which a role is served. */
-export const addressOfRole = (http: Listening, role: AccessRole) => ({
+export const addressOfRole = (http: ListenSettings, role: AccessRole) => ({
   host: http.roles?.[role]?.host ?? http.host,
   port: http.roles?.[role]?.port ?? http.port,
 });
 
 /** True if this address speaks plain HTTP despite `http.tls`. All its roles must say so, and the main port never does. */
-export function isExemptFromTls(http: Listening, { host, port }: Listening): boolean {
-  const isHere = (address: Listening) => address.host === host && address.port === port;
-  const served = roles.filter((role) => isHere(addressOfRole(http, role)));
-  return !isHere(http) && served.every((role) => http.roles?.[role]?.tls === false);
+export function isExemptFromTls(http: ListenSettings, { host, port }: ListenSettings): boolean {
+  const isSameAddress = (address: ListenSettings) => address.host === host && address.port === port;
+  const served = roles.filter((role) => isSameAddress(addressOfRole(http, role)));
+  return !isSameAddress(http) && served.every((role) => http.roles?.[role]?.tls === false);
 }
 
 export interface HttpListener {
@@ -50,7 +50,7 @@ export interface HttpListener {
 }
 
 /** Returns the addresses to listen on, the main one first. */
-export function listenersOf(http: Listening): HttpListener[] {
+export function httpListenersOf(http: ListenSettings): HttpListener[] {
   const listeners: HttpListener[] = [{ host: http.host, port: http.port, serves: new Set(['public']) }];
   for (const role of roles) {
     if (http.roles?.[role]?.access === 'off') continue;

@@ -21,12 +21,12 @@ import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { parseAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
-import { createFirst } from '../../keys/first-file.ts';
+import { createFileExclusively } from '../../keys/first-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { contentOf, makeDirectory, syncDirectory, writeWhole } from '../../storage/files.ts';
+import { listFolderContent, makeDirectory, syncDirectory, writeFileAtomically } from '../../storage/files.ts';
 import { type AccessRole, roles } from './roles.ts';
 
 export const TOKENS_MAX = 256;
@@ -55,16 +55,16 @@ type TokenSet = z.output<typeof tokenSetSchema>;
 const REVOKED = 'revoked.';
 
 /** The holder of a valid token. */
-export interface Bearer {
+export interface TokenHolder {
   readonly name: string;
   readonly roles: readonly AccessRole[];
-  /** The public half of `secret`, in hex. */
+  /** The public half of `deriveSecretKey`, in hex. */
   readonly clientKey: string;
-  secret(): SecretKey;
+  deriveSecretKey(): SecretKey;
 }
 
 /** The hash also covers what the token stands for, so a damaged file cannot give its holder another key. */
-const hashOf = (
+const hashToken = (
   token: string,
   { salt, clientKey, until = '' }: Pick<TokenRecord, 'salt' | 'clientKey' | 'until'>,
 ): Buffer => createHash('sha256').update(`${token} ${salt} ${clientKey}${until}`).digest();
@@ -73,43 +73,43 @@ const hashOf = (
  * Returns a token's client key.
  * The holder lacks the salt and the disk lacks the token, so neither can sign alone.
  */
-const keyOf = (token: string, salt: string): SecretKey =>
+const deriveClientKey = (token: string, salt: string): SecretKey =>
   SecretKey.fromSeed(createHmac('sha256', salt).update(token).digest());
 
-function recordOf(token: string, given: readonly AccessRole[], until?: string): TokenRecord {
+function createTokenRecord(token: string, given: readonly AccessRole[], until?: string): TokenRecord {
   const salt = toHex(randomBytes(32));
-  const clientKey = toHex(keyOf(token, salt).publicKey);
-  const hash = toHex(hashOf(token, { salt, clientKey, until }));
+  const clientKey = toHex(deriveClientKey(token, salt).publicKey);
+  const hash = toHex(hashToken(token, { salt, clientKey, until }));
   return { roles: [...given], created: new Date().toISOString(), until, hash, salt, clientKey };
 }
 
-export class Tokens {
+export class TokenStore {
   readonly #directory: string;
   /** The running node's token for the commands in its folder. It has no file here. */
-  readonly #own: TokenRecord | null;
+  readonly #ownRecord: TokenRecord | null;
 
   constructor(dataDir: string, ownToken?: string) {
     this.#directory = join(dataDir, 'tokens');
-    this.#own = ownToken === undefined ? null : recordOf(ownToken, ['read', 'submit']);
+    this.#ownRecord = ownToken === undefined ? null : createTokenRecord(ownToken, ['read', 'submit']);
   }
 
   /** [AUTH-3] Returns null unless the token is valid now. */
-  find(token: string): Bearer | null {
+  authenticate(token: string): TokenHolder | null {
     const name = TOKEN.exec(token)?.[1] ?? '';
-    const record = this.read(name) ?? this.#own;
-    if (record === null || !timingSafeEqual(hashOf(token, record), Buffer.from(record.hash, 'hex'))) return null;
+    const record = this.readRecord(name) ?? this.#ownRecord;
+    if (record === null || !timingSafeEqual(hashToken(token, record), Buffer.from(record.hash, 'hex'))) return null;
     if (this.#isRevoked(record) || Date.parse(record.until ?? '') <= Date.now()) return null;
 
     return {
       name: name || 'operator',
       roles: record.roles,
       clientKey: record.clientKey,
-      secret: () => keyOf(token, record.salt),
+      deriveSecretKey: () => deriveClientKey(token, record.salt),
     };
   }
 
-  names(): string[] {
-    return contentOf(this.#directory)
+  listNames(): string[] {
+    return listFolderContent(this.#directory)
       .filter((name) => TOKEN_NAME.test(name))
       .sort();
   }
@@ -118,10 +118,10 @@ export class Tokens {
    * Returns null if the file is missing or damaged.
    * The read is synchronous, to keep strangers out of the threads that write the log.
    */
-  read(name: string): TokenRecord | null {
+  readRecord(name: string): TokenRecord | null {
     if (!TOKEN_NAME.test(name)) return null;
     try {
-      return parseAs(recordSchema, readFileSync(join(this.#directory, name), 'utf8'));
+      return tryParseJsonAs(recordSchema, readFileSync(join(this.#directory, name), 'utf8'));
     } catch (error) {
       if (errnoOf(error) === 'ENOENT') return null;
       throw error;
@@ -135,19 +135,19 @@ export class Tokens {
     until?: Date,
   ): Promise<{ token: string; clientKey: string }> {
     const token = `synod_${name}_${toHex(randomBytes(32))}`;
-    const record = recordOf(token, given, until?.toISOString());
+    const record = createTokenRecord(token, given, until?.toISOString());
 
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    await createFirst(join(this.#directory, name), `${JSON.stringify(record)}\n`);
+    await createFileExclusively(join(this.#directory, name), `${JSON.stringify(record)}\n`);
     await syncDirectory(dirname(this.#directory));
     return { token, clientKey: record.clientKey };
   }
 
   /** Returns false if there is no such token. */
   async revoke(name: string): Promise<boolean> {
-    if (!this.names().includes(name)) return false;
+    if (!this.listNames().includes(name)) return false;
 
-    const record = this.read(name);
+    const record = this.readRecord(name);
     if (record !== null) await this.addRevoked([record.hash]);
     await rm(join(this.#directory, name));
     await syncDirectory(this.#directory);
@@ -159,20 +159,20 @@ export class Tokens {
   }
 
   async addRevoked(hashes: readonly string[]): Promise<void> {
-    for (const hash of hashes) await this.#write(REVOKED + hash, '');
+    for (const hash of hashes) await this.#writeFile(REVOKED + hash, '');
   }
 
-  async #write(file: string, text: string): Promise<void> {
+  async #writeFile(file: string, text: string): Promise<void> {
     await makeDirectory(this.#directory);
-    await writeWhole(join(this.#directory, file), Buffer.from(text));
+    await writeFileAtomically(join(this.#directory, file), Buffer.from(text));
   }
 
   export(): TokenSet {
-    const records = this.names().map((name) => [name, this.read(name)]);
+    const records = this.listNames().map((name) => [name, this.readRecord(name)]);
     return {
       at: new Date().toISOString(),
       tokens: Object.fromEntries(records.filter(([, record]) => record !== null)),
-      revoked: contentOf(this.#directory).flatMap((file) => /^revoked\.(\w{64})$/.exec(file)?.[1] ?? []),
+      revoked: listFolderContent(this.#directory).flatMap((file) => /^revoked\.(\w{64})$/.exec(file)?.[1] ?? []),
     };
   }
 
@@ -181,17 +181,19 @@ export class Tokens {
     const restored = `${this.#directory}-restored`;
     if (existsSync(restored) && at < readFileSync(restored, 'utf8')) return 'it is older than the restore of this node';
 
-    const isLive = ([, record]: [string, TokenRecord]) => !this.#isRevoked(record) && !revoked.includes(record.hash);
+    const isUnrevoked = ([, record]: [string, TokenRecord]) =>
+      !this.#isRevoked(record) && !revoked.includes(record.hash);
     const own = Object.entries(this.export().tokens);
-    const given = new Map(Object.entries(tokens).filter(isLive));
+    const given = new Map(Object.entries(tokens).filter(isUnrevoked));
 
-    const clash = own.filter(isLive).find(([name, { hash }]) => hash !== (given.get(name)?.hash ?? hash));
+    const clash = own.filter(isUnrevoked).find(([name, { hash }]) => hash !== (given.get(name)?.hash ?? hash));
     if (clash !== undefined) return `this node has another token named ${clash[0]}`;
-    if (new Map([...own.filter(isLive), ...given]).size > TOKENS_MAX) return `a node has at most ${TOKENS_MAX} tokens`;
+    if (new Map([...own.filter(isUnrevoked), ...given]).size > TOKENS_MAX)
+      return `a node has at most ${TOKENS_MAX} tokens`;
 
     await this.addRevoked(revoked);
-    for (const [name] of own.filter((each) => !isLive(each))) await this.revoke(name);
-    for (const [name, record] of given) await this.#write(name, `${JSON.stringify(record)}\n`);
+    for (const [name] of own.filter((each) => !isUnrevoked(each))) await this.revoke(name);
+    for (const [name, record] of given) await this.#writeFile(name, `${JSON.stringify(record)}\n`);
     await rm(`${this.#directory}-lost`, { force: true });
     return null;
   }
@@ -203,6 +205,6 @@ export class Tokens {
 
   async markLost(): Promise<void> {
     for (const mark of ['restored', 'lost'])
-      await writeWhole(`${this.#directory}-${mark}`, Buffer.from(new Date().toISOString()));
+      await writeFileAtomically(`${this.#directory}-${mark}`, Buffer.from(new Date().toISOString()));
   }
 }

@@ -12,33 +12,33 @@ import { deferred } from '../deferred.ts';
 export const ABANDONED = new Error('the work has no owner, or no place in its queue');
 
 /** The lifetime of a request or a connection. Work that it owns is cancelled with it. */
-export class Owner {
+export class RequestScope {
   /** The owners of one connection share their turns. */
   readonly connection: object;
   /** Each function takes one step out of its queue. */
-  readonly waits = new Set<() => void>();
-  isGone = false;
-  readonly #gone = deferred<void>();
+  readonly cancelCallbacks = new Set<() => void>();
+  isCancelled = false;
+  readonly #cancelled = deferred<void>();
 
   constructor(connection: object) {
     this.connection = connection;
   }
 
-  get gone(): Promise<void> {
-    return this.#gone.promise;
+  get cancelled(): Promise<void> {
+    return this.#cancelled.promise;
   }
 
-  readonly leave = (): void => {
-    this.isGone = true;
-    this.#gone.resolve();
-    for (const drop of this.waits) drop();
+  readonly cancel = (): void => {
+    this.isCancelled = true;
+    this.#cancelled.resolve();
+    for (const drop of this.cancelCallbacks) drop();
   };
 
   /** Returns the result of the work. Leaves after `ms`, and throws `ABANDONED` as soon as this owner has left. */
-  async within<Result>(ms: number, work: Promise<Result>): Promise<Result> {
-    const timer = setTimeout(this.leave, ms);
+  async withTimeout<Result>(ms: number, work: Promise<Result>): Promise<Result> {
+    const timer = setTimeout(this.cancel, ms);
     try {
-      return await Promise.race([work, this.gone.then(() => Promise.reject(ABANDONED))]);
+      return await Promise.race([work, this.cancelled.then(() => Promise.reject(ABANDONED))]);
     } finally {
       clearTimeout(timer);
     }
@@ -48,12 +48,12 @@ export class Owner {
 interface Step {
   /** The connection's cost when the step arrived. */
   readonly cost: number;
-  readonly owner: Owner | undefined;
-  readonly goOn: () => void;
+  readonly owner: RequestScope | undefined;
+  readonly resume: () => void;
   readonly abandon?: (reason: Error) => void;
 }
 
-export class Turns {
+export class CheapestFirstQueue {
   /** The cheapest first, and equal ones in order of arrival. */
   readonly #steps: (Step & { readonly drop: () => void })[] = [];
 
@@ -61,8 +61,8 @@ export class Turns {
     return this.#steps.length;
   }
 
-  has(goOn: () => void): boolean {
-    return this.#steps.some((step) => step.goOn === goOn);
+  has(resume: () => void): boolean {
+    return this.#steps.some((step) => step.resume === resume);
   }
 
   /** Adds a step. If more than `max` wait then, drops the last one, which may be this one. */
@@ -70,22 +70,22 @@ export class Turns {
     const steps = this.#steps;
     const drop = () => {
       steps.splice(steps.lastIndexOf(step), 1);
-      step.owner?.waits.delete(drop);
+      step.owner?.cancelCallbacks.delete(drop);
       step.abandon?.(ABANDONED);
     };
     const step = { ...given, drop };
 
     steps.splice(steps.findLastIndex(({ cost }) => cost <= step.cost) + 1, 0, step);
-    step.owner?.waits.add(drop);
-    if (step.owner?.isGone) drop();
+    step.owner?.cancelCallbacks.add(drop);
+    if (step.owner?.isCancelled) drop();
     else if (steps.length > max) steps.at(-1)!.drop();
   }
 
   /** Lets the first step go on. Returns false if none waits. */
-  next(): boolean {
+  resumeNext(): boolean {
     const step = this.#steps.shift();
-    step?.owner?.waits.delete(step.drop);
-    step?.goOn();
+    step?.owner?.cancelCallbacks.delete(step.drop);
+    step?.resume();
     return step !== undefined;
   }
 }
@@ -94,18 +94,18 @@ export class Turns {
  * The submissions of one time account, whose cost is known before their turn. Connections get equal shares, and each
  * keeps its order (self-clocked fair queueing: Golestani, INFOCOM 1994).
  */
-export class SubmissionTurns<Item> {
+export class FairSubmissionQueue<Item> {
   /** By `due`: the cost that each connection will have had when the item is done. */
   readonly #waiting: { readonly item: Item; readonly due: number }[] = [];
   readonly #lastDue = new WeakMap<object, number>();
-  #round = 0;
+  #virtualTime = 0;
 
   get first(): Item | undefined {
     return this.#waiting[0]?.item;
   }
 
   add(item: Item, cost: number, connection: object = this): void {
-    const due = Math.max(this.#round, this.#lastDue.get(connection) ?? 0) + cost;
+    const due = Math.max(this.#virtualTime, this.#lastDue.get(connection) ?? 0) + cost;
     this.#lastDue.set(connection, due);
     this.#waiting.splice(this.#waiting.findLastIndex((each) => each.due <= due) + 1, 0, { item, due });
   }
@@ -113,7 +113,7 @@ export class SubmissionTurns<Item> {
   /** Returns false if the item does not wait here. */
   delete(item: Item): boolean {
     const index = this.#waiting.findIndex((each) => each.item === item);
-    if (index === 0) this.#round = this.#waiting.shift()!.due;
+    if (index === 0) this.#virtualTime = this.#waiting.shift()!.due;
     if (index > 0) this.#waiting.splice(index, 1);
     return index >= 0;
   }

@@ -24,15 +24,15 @@ import type { StateAtHeight, StateStatement } from '../../client/ledger/state-st
 import type { SigningInput } from '../../protocol/app/signing.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { deferred } from '../deferred.ts';
 import { sampledHeights } from '../inspect/why/hash-samples.ts';
 import type { AppProgress } from '../inspect/why/schema.ts';
 import { proofOverdueMs } from '../inspect/why/service.ts';
-import { groupsOf } from '../inspect/why/states.ts';
+import { groupMembersByHash } from '../inspect/why/states.ts';
 import type { Certified, HighWaterMarks } from './certified.ts';
 import { type Executor, type ExecutorParts, hex, STATES_MAX } from './executor.ts';
-import { Recent } from './recent.ts';
+import { HeightCache } from './recent.ts';
 
 const COMPARE_MS = 1_000;
 const QUIET_ROUND_EVERY = 3;
@@ -48,7 +48,7 @@ interface Parts extends Pick<ExecutorParts, 'host' | 'pauses' | 'replica' | 'pee
 }
 
 /** The verified hashes at one height. Late answers are still added. */
-interface Round {
+interface ComparisonRound {
   readonly height: number;
   readonly hashes: Map<ReplicaId, string>;
   readonly isCertified: boolean;
@@ -56,7 +56,7 @@ interface Round {
   readonly differs: boolean;
 }
 
-export class Agreement {
+export class StateAgreement {
   /** Resolves after the abort. */
   readonly ended: Promise<void>;
   /**
@@ -65,26 +65,26 @@ export class Agreement {
    */
   difference: { readonly height: number; readonly isWrong: boolean } | null = null;
   readonly #parts: Parts;
-  readonly #reachedAt = new Recent<number>(STATES_MAX);
+  readonly #executedAt = new HeightCache<number>(STATES_MAX);
   /** By name: when each member last signed this node's hash. */
   readonly #signedAt = new Map<string, number>();
-  #certified: number | null = null;
+  #certifiedHeight: number | null = null;
   /** The highest height at which a quorum has signed this node's hash. */
-  #agreed = -1;
+  #agreedHeight = -1;
   #waitingSince: number | null = null;
-  #last: Round | null = null;
+  #lastRound: ComparisonRound | null = null;
   #split: AppProgress['split'];
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.ended = this.#run();
+    this.ended = this.#compareUntilStopped();
   }
 
   /**
    * Reads from the state's folder whether this state was found to be wrong. Call this after each start of the
    * application.
    */
-  async readMark(): Promise<void> {
+  async loadDivergedMark(): Promise<void> {
     const mark = await this.#parts.host.readNote(DIVERGED_MARK);
     if (this.difference?.isWrong) this.difference = null;
     if (mark !== null)
@@ -100,7 +100,7 @@ export class Agreement {
     const differsAt = this.difference?.height;
     return {
       executed,
-      certified: this.#certified,
+      certified: this.#certifiedHeight,
       waitingMs: this.#waitingSince === null ? 0 : Math.round(performance.now() - this.#waitingSince),
       hashes: sampledHeights(executed).flatMap((height) => {
         const hash = states.get(height)?.hash;
@@ -108,60 +108,61 @@ export class Agreement {
       }),
       differsAt,
       split: this.#split,
-      unsigned: this.#unsigned,
+      unsigned: this.#membersNotSigning,
     };
   }
 
   /** True if a quorum has lately signed this node's hash, or the node is not meant to get signatures. */
   get canProve(): boolean {
     const { n, quorum } = quorumsOf(this.#parts.replica.document);
-    return this.#isApart || n - this.#unsigned.length >= quorum;
+    return this.#isUncertifiedObserver || n - this.#membersNotSigning.length >= quorum;
   }
 
   /** True at an observer that has never seen a certified state. Such an observer may be unable to reach the members. */
-  get #isApart(): boolean {
+  get #isUncertifiedObserver(): boolean {
     const { document, self } = this.#parts.replica;
-    return this.#certified === null && document.members[self] === undefined;
+    return this.#certifiedHeight === null && document.members[self] === undefined;
   }
 
-  get #unsigned(): ReplicaId[] {
+  get #membersNotSigning(): ReplicaId[] {
     const { members, parameters } = this.#parts.replica.document;
     const since = performance.now() - proofOverdueMs(parameters.viewTimeoutMs);
     return members.flatMap(({ id, name }) => ((this.#signedAt.get(name) ?? since) > since ? [] : id));
   }
 
   /** Notes that the application has reached this height. */
-  reached(height: number): void {
-    this.#reachedAt.set(height, performance.now());
-    if (height > (this.#certified ?? 0)) this.#waitingSince ??= performance.now();
+  onHeightExecuted(height: number): void {
+    this.#executedAt.set(height, performance.now());
+    if (height > (this.#certifiedHeight ?? 0)) this.#waitingSince ??= performance.now();
   }
 
-  async #run(): Promise<void> {
+  async #compareUntilStopped(): Promise<void> {
     const { executor, replica, pauses, highWaterMarks, signal, isLate } = this.#parts;
     for (let tick = 1; await pause(COMPARE_MS, true, { signal }).catch(() => false); tick++) {
-      this.#noteSplit();
+      this.#updateHashGroups();
 
       // [APP-33] If the others certify a later state, the one that this node has signed no longer counts.
       if (pauses.statePause !== undefined && replica.head().height > executor.height)
-        await this.#ask(replica.head().height);
+        await this.#compareHashesAt(replica.head().height);
 
       const { height } = executor;
       // [SIGN-5] A doubt ends only with statements of the latest epoch, which may have begun since the last round.
       const isCurrent = highWaterMarks.record.certified?.epoch === replica.document.epoch;
-      const isQuiet = height === this.#agreed && this.#split === undefined && isCurrent && this.#unsigned.length === 0;
+      const isQuiet =
+        height === this.#agreedHeight && this.#split === undefined && isCurrent && this.#membersNotSigning.length === 0;
       if (isQuiet && tick % QUIET_ROUND_EVERY !== 0) continue;
 
-      const round = await this.#ask(height);
+      const round = await this.#compareHashesAt(height);
       if (round === null) continue;
-      this.#last = round;
-      if (round.differs) await this.#differs(round);
-      else if (round.isCertified && height >= (this.difference?.height ?? 0)) await this.#note(null);
+      this.#lastRound = round;
+      if (round.differs) await this.#findAndRecordDivergence(round);
+      else if (round.isCertified && height >= (this.difference?.height ?? 0)) await this.#setDivergence(null);
       if (round.isCertified) continue;
 
-      if (this.#isApart || isLate()) this.#waitingSince = null;
+      if (this.#isUncertifiedObserver || isLate()) this.#waitingSince = null;
       // The other members' applications may be too far behind to answer for this height, so try a lower one.
-      const middle = Math.ceil(((this.#certified ?? executor.states.lowest) + height) / 2);
-      if (!round.differs && middle < height) await this.#ask(middle);
+      const middle = Math.ceil(((this.#certifiedHeight ?? executor.states.lowest) + height) / 2);
+      if (!round.differs && middle < height) await this.#compareHashesAt(middle);
     }
   }
 
@@ -169,7 +170,7 @@ export class Agreement {
    * Asks all members, and returns as soon as a quorum agrees, so slow members delay nothing.
    * Null if this node lacks the block's hash.
    */
-  async #ask(height: number): Promise<Round | null> {
+  async #compareHashesAt(height: number): Promise<ComparisonRound | null> {
     const { executor, replica, peers, statements } = this.#parts;
     const { document, self } = replica;
     const { n, quorum, oneHonest } = quorumsOf(document);
@@ -191,7 +192,7 @@ export class Agreement {
     };
     const quorumReached = deferred<void>();
     const answers = peers.urls.map(async (url) => {
-      const answer = await peers.statement(url, height, document);
+      const answer = await peers.fetchVerifiedStatement(url, height, document);
       if (answer?.blockHash !== blockHash || answer.replica === self) return;
       if (own !== undefined && answer.time !== own.time) return;
 
@@ -211,43 +212,46 @@ export class Agreement {
     // The certified state is recorded even if it is not this node's.
     const { hash } = certificate[0]!; // a quorum is not empty
     const state = { height, blockHash, hash, epoch: document.epoch, statements: certificate };
-    await this.#record({ type: 'certified', state });
-    if (hash === own?.hash) this.#agreed = height;
+    await this.#persistSigningStep({ type: 'certified', state });
+    if (hash === own?.hash) this.#agreedHeight = height;
 
-    if (height > (this.#certified ?? -1)) {
-      this.#certified = height;
-      this.#waitingSince = this.#reachedAt.get(height + 1) ?? null;
+    if (height > (this.#certifiedHeight ?? -1)) {
+      this.#certifiedHeight = height;
+      this.#waitingSince = this.#executedAt.get(height + 1) ?? null;
     }
     return { height, hashes, isCertified: true, differs };
   }
 
-  #record(input: SigningInput<Certified>): Promise<void> {
+  #persistSigningStep(input: SigningInput<Certified>): Promise<void> {
     const { highWaterMarks, logger } = this.#parts;
-    highWaterMarks.step(input);
+    highWaterMarks.tryApply(input);
     return highWaterMarks
       .flush()
-      .catch((error) => logger.warn({ error: reasonOf(error) }, 'the record of signed states is not updated'));
+      .catch((error) => logger.warn({ error: errorMessageOf(error) }, 'the record of signed states is not updated'));
   }
 
   /** Searches the first height that differs, unless it is known. */
-  async #differs({ height, isCertified }: Round): Promise<void> {
+  async #findAndRecordDivergence({ height, isCertified }: ComparisonRound): Promise<void> {
     const known = this.difference;
     let high = known?.height ?? height;
-    for (let low = known?.height ?? Math.max(this.#agreed + 1, this.#parts.executor.states.lowest); low < high; ) {
+    for (
+      let low = known?.height ?? Math.max(this.#agreedHeight + 1, this.#parts.executor.states.lowest);
+      low < high;
+    ) {
       const middle = Math.floor((low + high) / 2);
-      if ((await this.#ask(middle))?.differs) high = middle;
+      if ((await this.#compareHashesAt(middle))?.differs) high = middle;
       else low = middle + 1;
     }
 
-    await this.#record({ type: 'differs', height: high });
-    await this.#note({ height: high, isWrong: isCertified || known?.isWrong === true });
+    await this.#persistSigningStep({ type: 'differs', height: high });
+    await this.#setDivergence({ height: high, isWrong: isCertified || known?.isWrong === true });
   }
 
   /**
    * Records a new finding in the log and in the state's folder. Does nothing if the kind of finding is the same as
    * before.
    */
-  async #note(difference: Agreement['difference']): Promise<void> {
+  async #setDivergence(difference: StateAgreement['difference']): Promise<void> {
     const { host, logger } = this.#parts;
     const before = this.difference;
     if (difference?.isWrong === before?.isWrong) return;
@@ -255,10 +259,10 @@ export class Agreement {
     const mark = difference?.isWrong ? Buffer.from(`${difference.height}\n`) : null;
     await host
       .writeNote(DIVERGED_MARK, mark)
-      .catch((error) => logger.warn({ error: reasonOf(error) }, 'the mark of a diverged state is not updated'));
+      .catch((error) => logger.warn({ error: errorMessageOf(error) }, 'the mark of a diverged state is not updated'));
 
     this.difference = difference;
-    if (difference === null) logger.info({ height: this.#agreed }, 'the application agrees with a quorum again');
+    if (difference === null) logger.info({ height: this.#agreedHeight }, 'the application agrees with a quorum again');
     else logger.error({ code: 'app-diverged', ...difference }, 'the application differs from those of other members');
   }
 
@@ -266,10 +270,10 @@ export class Agreement {
    * Notes which members share a hash, if they are split. Runs a while after a round, so that its late answers
    * count.
    */
-  #noteSplit(): void {
-    if (this.#last === null) return;
-    const groups = groupsOf(this.#last.hashes);
-    const height = this.difference?.height ?? this.#split?.height ?? this.#last.height;
+  #updateHashGroups(): void {
+    if (this.#lastRound === null) return;
+    const groups = groupMembersByHash(this.#lastRound.hashes);
+    const height = this.difference?.height ?? this.#split?.height ?? this.#lastRound.height;
     this.#split = groups.length > 1 ? { height, groups } : undefined;
   }
 }

@@ -7,14 +7,14 @@ import type { NodeConfig } from '../config.ts';
 import type { DamageRecord } from '../damage.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
 import type { AppHost } from './host.ts';
-import type { Peers } from './peers.ts';
-import type { Recent } from './recent.ts';
+import type { AppPeers } from './peers.ts';
+import type { HeightCache } from './recent.ts';
 
 export interface AppParts {
   readonly host: AppHost;
   readonly config: NodeConfig;
   readonly replica: ReplicaPort;
-  readonly peers: Peers;
+  readonly peers: AppPeers;
   readonly epochs: EpochChain;
   readonly damage: DamageRecord;
   readonly logger: Logger;
@@ -23,5 +23,5 @@ export interface AppParts {
 /** The last block that the application has executed, and its states at the recent heights. */
 export interface ExecutionProgress {
   readonly height: number;
-  readonly states: Recent<StateAtHeight>;
+  readonly states: HeightCache<StateAtHeight>;
 }

@@ -9,7 +9,15 @@ import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppCode } from '../inspect/why/schema.ts';
-import { type Call, type OpenFacts, pack, packKeys, type Submitted, type ToApp, unpack } from './calls.ts';
+import {
+  type Call,
+  type OpenFacts,
+  packKeys,
+  packTransactions,
+  type Submitted,
+  type ToApp,
+  unpackTransactions,
+} from './calls.ts';
 import type {
   Answer,
   Executed,
@@ -21,7 +29,7 @@ import type {
   Snapshot,
 } from './contract/application.ts';
 import { type AppRun, LAST_SEEN, launchChild, WATCHED } from './launch.ts';
-import { areCodes, returnSchema, returns, words } from './returns.ts';
+import { areValidResultCodes, printableText, returnSchema, returnSchemas } from './returns.ts';
 
 export interface AppProcessOptions {
   /** The path of the application's module. */
@@ -65,8 +73,8 @@ export class AppError extends Error {
 }
 
 /** Receives the time that the application spent on a call. */
-export type Bill = (micros: number) => void;
-/** `codes` holds the results as one text, which `resultsOf` decodes. */
+export type ChargeTime = (micros: number) => void;
+/** `codes` holds the results as one text, which `parseResults` decodes. */
 export type CompactExecuted = Position & {
   readonly codes: string | undefined;
   readonly durable: number;
@@ -74,14 +82,14 @@ export type CompactExecuted = Position & {
   readonly debtSeconds?: number;
 };
 
-export const resultsOf = (codes: string): Result[] =>
+export const parseResults = (codes: string): Result[] =>
   JSON.parse(codes).map((code: 0 | string) => (code === 0 ? 'applied' : { refused: code }));
 
-interface Pending {
+interface PendingCall {
   readonly method: Call['method'];
   /** Set if the call executes a block. */
   readonly height: number | undefined;
-  done(value: unknown, micros: number): void;
+  onReturn(value: unknown, micros: number): void;
   reject(error: AppError): void;
 }
 
@@ -92,7 +100,7 @@ const TICKS_PER_TIMEOUT = 10;
 const CLOCK_MS = 250;
 const CLOSED = 'the application was closed';
 /** Anybody can choose the input of these calls, so no progress extends their time. */
-const isUrgent = (method: Call['method']): boolean => method === 'admit' || method === 'query';
+const hasFixedTimeout = (method: Call['method']): boolean => method === 'admit' || method === 'query';
 
 export class AppProcess {
   /** The application's position after the last call that has returned. */
@@ -108,8 +116,8 @@ export class AppProcess {
   readonly ended: Promise<AppError>;
   /** Runs when a block has been sent. A call that is made here sees the state of exactly that height. */
   afterBlock: ((height: number) => void) | undefined;
-  readonly #run: AppRun;
-  readonly #calls: Pending[] = [];
+  readonly #process: AppRun;
+  readonly #pendingCalls: PendingCall[] = [];
   #failure: AppError | null = null;
   #isClosing = false;
   #isSubmitting = false;
@@ -128,7 +136,7 @@ export class AppProcess {
     try {
       return Object.assign(
         app,
-        await app.#call<object>({
+        await app.#callApp<object>({
           method: 'open',
           module: resolve(options.module),
           pinned: options.pinned,
@@ -144,33 +152,36 @@ export class AppProcess {
 
   private constructor(options: AppProcessOptions, launch: typeof launchChild) {
     const { callMsMax = 30_000, output = (text) => process.stderr.write(text), signal } = options;
-    this.#run = launch(
-      { output, message: (message) => this.#receive(message, options) },
+    this.#process = launch(
+      { output, message: (message) => this.#onMessage(message, options) },
       { debuggerPort: options.debuggerPort },
     );
 
     const timer = setInterval(() => {
-      const method = this.#calls[0]?.method;
+      const method = this.#pendingCalls[0]?.method;
       if (method === undefined || ++this.#ticks <= TICKS_PER_TIMEOUT) return;
-      const remedy = `raise limits.appCallMsMax${isUrgent(method) ? '' : ', or call chain.progress()'}`;
-      this.#fail(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
+      const remedy = `raise limits.appCallMsMax${hasFixedTimeout(method) ? '' : ', or call chain.progress()'}`;
+      this.#killWithError(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
     }, callMsMax / TICKS_PER_TIMEOUT);
 
     const clock = setInterval(() => {
       const quorumTime = options.quorumTime?.() ?? null;
-      if (options.submit || quorumTime !== null) this.#tell({ quorumTime, notReady: options.whyNotReady?.() ?? null });
+      if (options.submit || quorumTime !== null)
+        this.#notifyApp({ quorumTime, notReady: options.whyNotReady?.() ?? null });
     }, CLOCK_MS);
 
     // An application that has not opened has nothing to close.
     const abort = () => void (this.position === undefined ? this.kill() : this.close());
     signal?.addEventListener('abort', abort);
 
-    this.ended = this.#run.ended.then((reason) => {
+    this.ended = this.#process.ended.then((reason) => {
       clearInterval(timer);
       clearInterval(clock);
       signal?.removeEventListener('abort', abort);
 
-      const failure = this.#reject(new AppError('app-failed', words.parse(reason?.replace(WATCHED, '') ?? CLOSED)));
+      const failure = this.#rejectPendingCalls(
+        new AppError('app-failed', printableText.parse(reason?.replace(WATCHED, '') ?? CLOSED)),
+      );
       const named = WATCHED.exec(reason ?? '')?.[1];
       failure.executing = named === 'nothing' ? null : named;
       if (failure.code === 'app-hung') failure.message += LAST_SEEN.exec(reason ?? '')?.[0] ?? '';
@@ -180,7 +191,7 @@ export class AppProcess {
 
   /** The number of calls that have not returned. */
   get backlog(): number {
-    return this.#calls.length;
+    return this.#pendingCalls.length;
   }
 
   /** How long the process has worked on its present call, or 0 if it has none. */
@@ -190,18 +201,25 @@ export class AppProcess {
 
   async execute(block: OrderedBlock): Promise<Executed> {
     const { codes, ...position } = await this.executeCompact(block);
-    return codes === undefined ? position : { ...position, results: resultsOf(codes) };
+    return codes === undefined ? position : { ...position, results: parseResults(codes) };
   }
 
   async executeCompact(
     { height, transactions, submitters, indexes, ...block }: OrderedBlock,
-    bill?: Bill,
+    chargeTime?: ChargeTime,
     node: { readonly lowest?: number; readonly isWatched?: boolean } = {},
   ): Promise<CompactExecuted> {
-    const packed = { packed: pack(transactions), submitters: packKeys(submitters), indexes: JSON.stringify(indexes) };
-    const done = await this.#call<CompactExecuted>({ method: 'execute', height, ...block, ...packed, ...node }, bill);
-    if (done.codes !== undefined && !areCodes(done.codes, transactions.length))
-      throw this.#fail('execute: the results are malformed');
+    const packed = {
+      packed: packTransactions(transactions),
+      submitters: packKeys(submitters),
+      indexes: JSON.stringify(indexes),
+    };
+    const done = await this.#callApp<CompactExecuted>(
+      { method: 'execute', height, ...block, ...packed, ...node },
+      chargeTime,
+    );
+    if (done.codes !== undefined && !areValidResultCodes(done.codes, transactions.length))
+      throw this.#killWithError('execute: the results are malformed');
 
     this.position = { height, hash: done.hash };
     return {
@@ -214,38 +232,49 @@ export class AppProcess {
   }
 
   /** Returns the first refusal, if there is one. */
-  admit(transactions: readonly Bytes[], bill?: Bill): Promise<'valid' | (Refusal & { readonly index?: number })> {
-    return this.#call({ method: 'admit', packed: pack(transactions) }, bill);
+  admit(
+    transactions: readonly Bytes[],
+    chargeTime?: ChargeTime,
+  ): Promise<'valid' | (Refusal & { readonly index?: number })> {
+    return this.#callApp({ method: 'admit', packed: packTransactions(transactions) }, chargeTime);
   }
 
-  query(path: string, data: Bytes, bill?: Bill): Promise<(Answer & Position) | Refusal> {
-    return this.#call({ method: 'query', path, data }, bill);
+  query(path: string, data: Bytes, chargeTime?: ChargeTime): Promise<(Answer & Position) | Refusal> {
+    return this.#callApp({ method: 'query', path, data }, chargeTime);
   }
 
   scrub(cursor: string): Promise<string | null> {
-    return this.#call({ method: 'scrub', cursor });
+    return this.#callApp({ method: 'scrub', cursor });
   }
 
   /** Without a batch, only returns which outcomes are lacking. */
-  fill(lowest: number, batch: Bytes | null = new Uint8Array()): Promise<Lack | null> {
-    return this.#call({ method: 'fill', batch, lowest });
+  fillOutcomes(lowest: number, batch: Bytes | null = new Uint8Array()): Promise<Lack | null> {
+    return this.#callApp({ method: 'fill', batch, lowest });
   }
 
-  take(kept: readonly number[] = [], bill?: Bill): Promise<Snapshot> {
-    return this.#call({ method: 'take', kept }, bill);
+  takeSnapshot(kept: readonly number[] = [], chargeTime?: ChargeTime): Promise<Snapshot> {
+    return this.#callApp({ method: 'take', kept }, chargeTime);
   }
 
-  verify({ height, hash }: Position, chunk: Bytes, previous: Bytes | null): Promise<'more' | 'last' | 'wrong'> {
-    return this.#call({ method: 'verify', certified: { height, hash }, chunk, previous });
+  verifyChunk({ height, hash }: Position, chunk: Bytes, previous: Bytes | null): Promise<'more' | 'last' | 'wrong'> {
+    return this.#callApp({ method: 'verify', certified: { height, hash }, chunk, previous });
   }
 
   /**
    * Other calls go on while the chunk is not ready.
-   * Throws as soon as `isKept` returns false.
+   * Throws as soon as `isStillWanted` returns false.
    */
-  async chunk(snapshot: Snapshot, index: number, bill?: Bill, isKept = () => true): Promise<Bytes> {
-    for (; isKept(); await pause(CHUNK_PAUSE_MS)) {
-      const chunk = await this.#call<Bytes | null>({ method: 'chunk', snapshot, index, mayPostpone: true }, bill);
+  async readChunk(
+    snapshot: Snapshot,
+    index: number,
+    chargeTime?: ChargeTime,
+    isStillWanted = () => true,
+  ): Promise<Bytes> {
+    for (; isStillWanted(); await pause(CHUNK_PAUSE_MS)) {
+      const chunk = await this.#callApp<Bytes | null>(
+        { method: 'chunk', snapshot, index, mayPostpone: true },
+        chargeTime,
+      );
       if (chunk !== null) return chunk;
     }
     throw new Error('the snapshot is gone, or its chunk is late');
@@ -253,88 +282,89 @@ export class AppProcess {
 
   /** Make no other call until this one has returned. */
   async restore(snapshot: Snapshot, chunks: AsyncIterable<Bytes> | Iterable<Bytes>): Promise<Position> {
-    for await (const chunk of chunks) await this.#call({ method: 'restore', snapshot, chunk });
-    const position = await this.#call<Position | undefined>({ method: 'restore', snapshot, chunk: null });
-    if (position === undefined) throw this.#fail('restore: the answer is malformed');
+    for await (const chunk of chunks) await this.#callApp({ method: 'restore', snapshot, chunk });
+    const position = await this.#callApp<Position | undefined>({ method: 'restore', snapshot, chunk: null });
+    if (position === undefined) throw this.#killWithError('restore: the answer is malformed');
     this.position = position;
     return this.position;
   }
 
   async kill(reason = 'the process was killed'): Promise<void> {
-    this.#fail(reason);
+    this.#killWithError(reason);
     await this.ended;
   }
 
   /** Lets the application close. Returns the reason if it has failed, then or earlier. */
   async close(): Promise<AppError | null> {
-    if (!this.#isClosing && this.#failure === null) this.#run.close();
+    if (!this.#isClosing && this.#failure === null) this.#process.close();
     this.#isClosing = true;
     const error = await this.ended;
     return error.message.endsWith(CLOSED) ? null : error;
   }
 
-  #call<Value>(call: Call, bill?: Bill): Promise<Value> {
+  #callApp<Value>(call: Call, chargeTime?: ChargeTime): Promise<Value> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null || this.#isClosing) return reject(this.#failure ?? new AppError('app-failed', CLOSED));
 
       const sentAt = performance.now();
       const done = (value: unknown, micros: number) => {
         // The application's claim must not put a client into a debt that it cannot have caused.
-        bill?.(Math.min(micros, 1_000 * (performance.now() - sentAt)));
-        resolve(value as Value); // checked by `returns`
+        chargeTime?.(Math.min(micros, 1_000 * (performance.now() - sentAt)));
+        resolve(value as Value); // checked by `returnSchemas`
       };
 
       const height = call.method === 'execute' ? call.height : undefined;
-      if (this.#calls.push({ method: call.method, height, done, reject }) === 1) this.#busySince = sentAt;
-      this.#run.send(call);
+      if (this.#pendingCalls.push({ method: call.method, height, onReturn: done, reject }) === 1)
+        this.#busySince = sentAt;
+      this.#process.send(call);
       if (height !== undefined) this.afterBlock?.(height);
     });
   }
 
-  #receive(message: unknown, { progress, submit }: AppProcessOptions): void {
+  #onMessage(message: unknown, { progress, submit }: AppProcessOptions): void {
     if (this.#failure !== null) return;
 
     const { data: result } = returnSchema.safeParse(message);
-    const [call] = this.#calls;
-    if (result !== undefined && 'error' in result) return void this.#fail(result.error);
-    if (result !== undefined && 'submit' in result) return this.#submit(result.submit, submit);
+    const [call] = this.#pendingCalls;
+    if (result !== undefined && 'error' in result) return void this.#killWithError(result.error);
+    if (result !== undefined && 'submit' in result) return this.#onAppSubmission(result.submit, submit);
     if (result !== undefined && 'progress' in result) {
-      if (call === undefined || isUrgent(call.method)) return;
+      if (call === undefined || hasFixedTimeout(call.method)) return;
       this.#ticks = 0;
       return progress?.();
     }
 
-    if (result === undefined || call === undefined) return void this.#fail('a message answers no call');
-    const { success, data } = returns[call.method].safeParse(result.value);
-    if (!success) return void this.#fail(`${call.method}: the answer is malformed`);
+    if (result === undefined || call === undefined) return void this.#killWithError('a message answers no call');
+    const { success, data } = returnSchemas[call.method].safeParse(result.value);
+    if (!success) return void this.#killWithError(`${call.method}: the answer is malformed`);
 
     this.#ticks = 0;
-    this.#calls.shift();
+    this.#pendingCalls.shift();
     this.#busySince = performance.now();
-    call.done(data, result.micros);
+    call.onReturn(data, result.micros);
   }
 
-  #submit(packed: Bytes, submit: AppProcessOptions['submit']): void {
-    if (submit === undefined || this.#isSubmitting) return void this.#fail('a submission comes out of turn');
+  #onAppSubmission(packed: Bytes, submit: AppProcessOptions['submit']): void {
+    if (submit === undefined || this.#isSubmitting) return void this.#killWithError('a submission comes out of turn');
     this.#isSubmitting = true;
-    void submit(unpack(packed)).then((submitted) => {
+    void submit(unpackTransactions(packed)).then((submitted) => {
       this.#isSubmitting = false;
-      this.#tell({ submitted });
+      this.#notifyApp({ submitted });
     });
   }
 
-  #tell(message: Exclude<ToApp, Call>): void {
-    if (this.#failure === null && !this.#isClosing) this.#run.send(message);
+  #notifyApp(message: Exclude<ToApp, Call>): void {
+    if (this.#failure === null && !this.#isClosing) this.#process.send(message);
   }
 
-  #fail(reason: string, code: AppError['code'] = 'app-failed'): AppError {
-    if (this.#failure === null) this.#run.kill();
-    return this.#reject(new AppError(code, reason));
+  #killWithError(reason: string, code: AppError['code'] = 'app-failed'): AppError {
+    if (this.#failure === null) this.#process.kill();
+    return this.#rejectPendingCalls(new AppError(code, reason));
   }
 
-  #reject(error: AppError): AppError {
-    this.#failure ??= Object.assign(error, { height: this.#calls[0]?.height });
-    for (const { reject } of this.#calls.splice(0)) reject(this.#failure);
+  #rejectPendingCalls(error: AppError): AppError {
+    this.#failure ??= Object.assign(error, { height: this.#pendingCalls[0]?.height });
+    for (const { reject } of this.#pendingCalls.splice(0)) reject(this.#failure);
     return this.#failure;
   }
 }

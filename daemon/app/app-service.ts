@@ -24,7 +24,7 @@
 //   - A node whose state contradicts a certified one signs nothing and answers no query.
 //   - Equal questions at one height reach the application once.
 //
-// Example: a user asks for a balance with its proof. `prove` queries the application, which answers at height 120 with
+// Example: a user asks for a balance with its proof. `queryWithProof` queries the application, which answers at height 120 with
 // a Merkle proof. The node collects the statements of a quorum about the hash at 120, and returns all three parts.
 // The user checks the signatures and the Merkle proof, and need not trust this node.
 
@@ -47,42 +47,42 @@ import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import { OWN_READER } from '../access/own-reader.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
-import type { Delivered } from '../gateway/block-source.ts';
+import type { DecidedBundle } from '../gateway/block-source.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
-import { Challenges } from '../gateway/challenges.ts';
-import { failureReporter } from '../gateway/failures.ts';
+import { FreshnessProver } from '../gateway/challenges.ts';
+import { createFailureReporter } from '../gateway/failures.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import { pauseSentences } from '../inspect/why/pauses.ts';
 import type { AppProgress, AppTrouble, PauseReason } from '../inspect/why/schema.ts';
-import { isMild } from '../inspect/why/service.ts';
+import { isMildFailure } from '../inspect/why/service.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
-import { Agreement } from './agreement.ts';
-import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
+import { classifyAppAnswer, type OpenRequest, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { StateAgreement } from './agreement.ts';
+import { type AppProcess, type ChargeTime, parseResults } from './app-process.ts';
 import { BlockProofs } from './block-proofs.ts';
 import { HighWaterMarks } from './certified.ts';
 import type { Refusal, Result } from './contract/application.ts';
 import { SKIPPED, withoutSkipped } from './contract/skips.ts';
 import { NOT_NOW, TRIAL_PATH } from './contract/values.ts';
-import { Executor, type ExecutorParts, hex, orderedBlock, ownIndexes } from './executor.ts';
+import { Executor, type ExecutorParts, hex, systemIndexesInBlock, toOrderedBlock } from './executor.ts';
 import { FairQueue } from './fair-queue.ts';
-import { Fallback } from './healing/fallback.ts';
-import { Healer } from './healing/healer.ts';
+import { FallbackSnapshot } from './healing/fallback.ts';
+import { AppHealer } from './healing/healer.ts';
 import { AppPauses } from './pauses.ts';
-import { Certifier, type Peers } from './peers.ts';
-import { Recent } from './recent.ts';
-import { areCodes } from './returns.ts';
+import { type AppPeers, Certifier } from './peers.ts';
+import { HeightCache } from './recent.ts';
+import { areValidResultCodes } from './returns.ts';
 import type { OwnOffer } from './saved-state.ts';
-import { batchesOf } from './saved-state.ts';
-import { Offers } from './snapshots.ts';
+import { outcomeBatchReader } from './saved-state.ts';
+import { SnapshotOffers } from './snapshots.ts';
 
 /** How long an answer waits for the application to reach a height, or for the log to store it. */
 const CATCH_UP_MS = 2_000;
-const LOG_LOOKS_MAX = 100;
+const LOG_POLLS_MAX = 100;
 /** A backup opens the log's files within this time after its snapshot. */
 const BACKUP_PIN_MS = 15_000;
 /** Members may lag, restart or change their epoch, so a proof is tried again for this long. */
@@ -95,38 +95,41 @@ const TRIAL_KEPT_MS = 4_000;
 const BACKLOG_MAX = 512;
 /** After this many submissions without a proof, the node assumes that its users want only receipts. */
 const UNPROVED_MAX = 64;
-const SHARED = { answersMax: 128, bytesMax: 128 << 10 };
+const ANSWER_CACHE = { answersMax: 128, bytesMax: 128 << 10 };
 /** These answers also change when older outcomes are filled in. */
-const UNSTEADY: readonly string[] = [OWN_PATHS.fate, OWN_PATHS.batch];
+const UNCACHEABLE_PATHS: readonly string[] = [OWN_PATHS.fate, OWN_PATHS.batch];
 
-type Queried = Awaited<ReturnType<AppProcess['query']>> | null;
-type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'reached' | 'fairQueue' | 'fallback'> &
+type QueryResult = Awaited<ReturnType<AppProcess['query']>> | null;
+type Parts = Omit<
+  ExecutorParts,
+  'peers' | 'pauses' | 'signal' | 'onAppOpened' | 'onStateExecuted' | 'fairQueue' | 'fallback'
+> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
-    readonly peers: Peers;
+    readonly peers: AppPeers;
     readonly time: ChainTime;
     readonly isDiskShort: () => Promise<boolean>;
   };
 
 export class AppService implements AppGate {
   readonly executor: Executor;
-  readonly statements: Statements;
+  readonly statements: StatementSigner;
   readonly blockProofs: BlockProofs = new BlockProofs(this);
   readonly watchers = new Set<() => void>();
   readonly #parts: Parts;
-  readonly #agreement: Agreement;
+  readonly #agreement: StateAgreement;
   readonly #highWaterMarks: HighWaterMarks;
   readonly #pauses: AppPauses;
-  readonly #peers: Peers;
+  readonly #peers: AppPeers;
   readonly #certifier: Certifier;
-  readonly #challenges: Challenges;
-  readonly #healer: Healer;
+  readonly #challenges: FreshnessProver;
+  readonly #healer: AppHealer;
   readonly #closing = new AbortController();
-  readonly #ticking = setInterval(() => this.#tick(), TICK_MS).unref();
-  #offers: Offers | null = null;
+  readonly #tickTimer = setInterval(() => this.#tick(), TICK_MS).unref();
+  #offers: SnapshotOffers | null = null;
   /** By question: the answers that were asked for at the present height. */
-  #answers = new BoundedCache<Promise<Queried> | undefined>(SHARED.answersMax);
+  #answerCache = new BoundedCache<Promise<QueryResult> | undefined>(ANSWER_CACHE.answersMax);
   /** Submissions since a user last wanted a proof. */
-  #unproved = 0;
+  #submissionsSinceProof = 0;
   readonly #fairQueue = new FairQueue();
   readonly #beganInQuarantine: boolean;
   readonly #doubtEnded: Promise<void>;
@@ -134,12 +137,12 @@ export class AppService implements AppGate {
    * By height: the submissions of this node's users that wait for their execution.
    * `own` has the indexes of synod's own transactions in the block, which get no result.
    */
-  readonly #outcomes = new Map<
+  readonly #awaitedOutcomes = new Map<
     number,
     { own: number[]; parts: { request: OpenRequest; from: number; to: number }[] }
   >();
   /** The open query of the trial, the longest recent wait for one, and when the whole trial last passed. */
-  readonly #trial = { askedAt: null as number | null, ms: 0, keptUntil: 0, passedAt: performance.now() };
+  readonly #healthProbe = { askedAt: null as number | null, ms: 0, keptUntil: 0, passedAt: performance.now() };
   #loggedPause: PauseReason | undefined;
 
   constructor(parts: Parts) {
@@ -150,11 +153,11 @@ export class AppService implements AppGate {
     const { peers } = parts;
     this.#peers = peers;
     this.#certifier = new Certifier(peers);
-    this.#challenges = new Challenges({
-      onError: failureReporter(parts),
+    this.#challenges = new FreshnessProver({
+      onError: createFailureReporter(parts),
       ...parts,
       peers,
-      reach: (height, late) => this.executor.reach(height, late),
+      waitForHeight: (height, late) => this.executor.waitForHeight(height, late),
     });
 
     const highWaterMarks = new HighWaterMarks(parts.config.dataDir, parts.epochs);
@@ -166,12 +169,13 @@ export class AppService implements AppGate {
     });
     [this.#highWaterMarks, this.#pauses] = [highWaterMarks, pauses];
     this.#beganInQuarantine = this.#isQuarantined;
-    this.statements = new Statements({ ...parts, maySign: (state) => this.#maySign(state) });
+    this.statements = new StatementSigner({ ...parts, tryRecordSigning: (state) => this.#tryRecordSigning(state) });
 
-    const fallback = new Fallback({
+    const fallback = new FallbackSnapshot({
       ...parts,
-      offersOf: (app) => this.#offersOf(app),
-      certify: (state) => this.#certifier.certify(state, parts.replica.document, () => this.statement(state.height)),
+      snapshotOffersFor: (app) => this.#snapshotOffersFor(app),
+      certify: (state) =>
+        this.#certifier.certify(state, parts.replica.document, () => this.signedStatementAt(state.height)),
     });
     this.executor = new Executor({
       ...parts,
@@ -180,12 +184,12 @@ export class AppService implements AppGate {
       signal,
       fallback,
       fairQueue: this.#fairQueue,
-      opened: () => this.#agreement.readMark(),
-      reached: (state) => this.#reached(state),
+      onAppOpened: () => this.#agreement.loadDivergedMark(),
+      onStateExecuted: (state) => this.#onStateExecuted(state),
     });
 
     const isLate = () => this.#isBehind || parts.replica.explain().phase === 'catching-up';
-    this.#agreement = new Agreement({
+    this.#agreement = new StateAgreement({
       ...parts,
       peers,
       signal,
@@ -196,31 +200,31 @@ export class AppService implements AppGate {
       isLate,
     });
 
-    this.#healer = new Healer({ ...parts, signal, fallback, executor: this.executor });
-    this.#doubtEnded = this.#settleDoubt();
+    this.#healer = new AppHealer({ ...parts, signal, fallback, executor: this.executor });
+    this.#doubtEnded = this.#resolveSigningDoubt();
   }
 
   /** Adds the state to the signing record in memory. Returns false if this node must not sign the state. */
-  #maySign({ height, hash }: StateAtHeight): boolean {
+  #tryRecordSigning({ height, hash }: StateAtHeight): boolean {
     if (this.#agreement.difference?.isWrong) return false;
 
     const marks = this.#highWaterMarks;
     const key = toHex(this.#parts.publicKey());
     // A restored node may reach an epoch in which its second key has already signed.
     const isStillInDoubt = this.#beganInQuarantine && marks.record.doubted.length > 0;
-    if (isStillInDoubt) marks.step({ type: 'doubt', key });
+    if (isStillInDoubt) marks.tryApply({ type: 'doubt', key });
 
     const state = { epoch: this.#parts.replica.document.epoch, height, hash };
-    return marks.step({ type: 'sign', state, key, app: this.#pauses.execution });
+    return marks.tryApply({ type: 'sign', state, key, app: this.#pauses.execution });
   }
 
   /** [SIGN-4] Checks the file of signed states, and heals it from memory if that is possible. Never rejects. */
-  async checkRecord(): Promise<void> {
+  async checkSigningRecord(): Promise<void> {
     const { damage, publicKey, logger } = this.#parts;
     // A quarantine is reported by itself, and the doubt that comes with it normally ends first.
     await this.#highWaterMarks
-      .check(damage, this.#isQuarantined ? null : toHex(publicKey()))
-      .catch((error) => logger.warn({ error: reasonOf(error) }, 'the record of signed states is not updated'));
+      .checkAndRepairFile(damage, this.#isQuarantined ? null : toHex(publicKey()))
+      .catch((error) => logger.warn({ error: errorMessageOf(error) }, 'the record of signed states is not updated'));
   }
 
   get #isQuarantined(): boolean {
@@ -228,32 +232,33 @@ export class AppService implements AppGate {
   }
 
   /** [SIGN-5] Puts the key in doubt if the record may be outdated. Resolves when no doubt is left, or at a stop. */
-  async #settleDoubt(): Promise<void> {
+  async #resolveSigningDoubt(): Promise<void> {
     const { damage, publicKey } = this.#parts;
     const { signal } = this.#closing;
     const marks = this.#highWaterMarks;
-    const hasDoubt = () => marks.record.doubted.length > 0;
+    const isAnyKeyInDoubt = () => marks.record.doubted.length > 0;
 
-    const mayBeOutdated = this.#beganInQuarantine || (damage.has('signed-states') && !hasDoubt());
-    if (mayBeOutdated) marks.step({ type: 'doubt', key: toHex(publicKey()) });
-    await this.checkRecord();
+    const mayBeOutdated = this.#beganInQuarantine || (damage.has('signed-states') && !isAnyKeyInDoubt());
+    if (mayBeOutdated) marks.tryApply({ type: 'doubt', key: toHex(publicKey()) });
+    await this.checkSigningRecord();
 
     // First learn a current height from the members. Then ask the signing rules once a second to end the doubt.
     let freshHeight: number | undefined;
-    while (hasDoubt() && (await pause(TICK_MS, true, { signal }).catch(() => false))) {
-      if (freshHeight !== undefined) marks.step({ type: 'fresh', height: freshHeight, app: this.#pauses.execution });
+    while (isAnyKeyInDoubt() && (await pause(TICK_MS, true, { signal }).catch(() => false))) {
+      if (freshHeight !== undefined)
+        marks.tryApply({ type: 'fresh', height: freshHeight, app: this.#pauses.execution });
       else
-        void this.#challenges.prove(randomBytes(32)).then((fresh) => {
+        void this.#challenges.proveFreshness(randomBytes(32)).then((fresh) => {
           if (fresh !== null) freshHeight ??= Math.max(...fresh.confirmations.map((each) => each.height));
         });
-      await this.checkRecord();
+      await this.checkSigningRecord();
     }
   }
 
   async close(): Promise<void> {
     this.#closing.abort();
-    this.#parts.host.hurry?.();
-    clearInterval(this.#ticking);
+    this.#parts.host.shortenTimeouts?.();
+    clearInterval(this.#tickTimer);
     await Promise.all([this.executor.ended, this.#agreement.ended, this.#doubtEnded, this.#healer.ended]);
   }
 
@@ -262,7 +267,7 @@ export class AppService implements AppGate {
    * Throws if the pass cannot be completed now. Returns false if the application cannot check its state.
    */
   async *scrub(): AsyncGenerator<void, boolean> {
-    await this.checkRecord();
+    await this.checkSigningRecord();
     return yield* this.#healer.scrub();
   }
 
@@ -287,25 +292,25 @@ export class AppService implements AppGate {
     const proved = this.#highWaterMarks.record.certified?.height ?? 0;
 
     const { progress } = this.#agreement;
-    const { askedAt, ms, passedAt } = this.#trial;
+    const { askedAt, ms, passedAt } = this.#healthProbe;
     const now = performance.now();
     const times = {
       waitingMs: Math.round(Math.max(progress.waitingMs, this.executor.lagMs)),
       lagMs: Math.round(Math.max(this.executor.lagMs, ms, now - (askedAt ?? now))),
-      failingMs: this.#passesTrial ? 0 : Math.ceil(now - passedAt),
+      failingMs: this.#passesHealthProbe ? 0 : Math.ceil(now - passedAt),
     };
     return { ...progress, ...times, pinsLog, code, isNamed, settled, proved };
   }
 
-  get #passesTrial(): boolean {
+  get #passesHealthProbe(): boolean {
     return this.trouble === null && this.#agreement.canProve;
   }
 
   /** Asks the application a question, so that a node without users notices if no answer comes. */
-  async #try(): Promise<void> {
-    const trial = this.#trial;
+  async #runHealthProbe(): Promise<void> {
+    const trial = this.#healthProbe;
     const now = performance.now();
-    if (this.#passesTrial) trial.passedAt = now;
+    if (this.#passesHealthProbe) trial.passedAt = now;
     if (trial.askedAt !== null) return;
 
     trial.askedAt = now;
@@ -325,7 +330,7 @@ export class AppService implements AppGate {
    */
   countOutcome(
     submitted: OpenRequest,
-    { maker, bundle, receipt }: Delivered,
+    { maker, bundle, receipt }: DecidedBundle,
     first = 0,
     count = bundle.transactions.length,
   ): void {
@@ -334,20 +339,20 @@ export class AppService implements AppGate {
     if (height <= this.height || !bundle.transactions.some(isForApp)) return;
 
     // The application's results leave out synod's own transactions, so the submission's range moves down.
-    const waiting = this.#outcomes.get(height) ?? { own: ownIndexes(block), parts: [] };
+    const waiting = this.#awaitedOutcomes.get(height) ?? { own: systemIndexesInBlock(block), parts: [] };
     const index = receipt.firstTransaction + first;
     const from = index - waiting.own.filter((each) => each < index).length;
-    waiting.parts.push({ request: submitted.next('outcome'), from, to: from + count });
-    this.#outcomes.set(height, waiting);
+    waiting.parts.push({ request: submitted.beginFollowUp('outcome'), from, to: from + count });
+    this.#awaitedOutcomes.set(height, waiting);
   }
 
   /** Reports the outcomes of the executed submissions to the service meter. */
-  #endOutcomes(): void {
-    for (const [height, { parts }] of this.#outcomes) {
+  #reportExecutedOutcomes(): void {
+    for (const [height, { parts }] of this.#awaitedOutcomes) {
       if (height > this.height) continue;
-      this.#outcomes.delete(height);
+      this.#awaitedOutcomes.delete(height);
 
-      const results = resultsOf(this.executor.results.get(height) ?? '[]');
+      const results = parseResults(this.executor.results.get(height) ?? '[]');
       for (const { request, from, to } of parts) request.end(summarizeResults(results.slice(from, to)));
     }
   }
@@ -363,7 +368,7 @@ export class AppService implements AppGate {
 
     const stage = this.#troubleStage;
     const failing = stage === 'failed' || stage === 'hung' ? this.executor.failing?.report : undefined;
-    const fetched = this.executor.sync.progress;
+    const fetched = this.executor.stateSync.progress;
     if (fetched !== undefined) return { stage: 'restoring', height, fetched };
     return stage && { stage, height, ...(mismatch && { mismatch }), ...(failing && { failing }) };
   }
@@ -396,7 +401,7 @@ export class AppService implements AppGate {
   }
 
   /** The process, if it can take a call from a client. */
-  get #available(): AppProcess | null {
+  get #availableProcess(): AppProcess | null {
     const { process } = this.executor;
     return process !== null && process.backlog < BACKLOG_MAX ? process : null;
   }
@@ -408,25 +413,25 @@ export class AppService implements AppGate {
   admit(transactions: readonly Bytes[], account: TimeAccount): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'valid';
 
-    const app = this.#available;
+    const app = this.#availableProcess;
     const isDown = app === null || this.executor.trouble !== null || this.trouble?.pauseReason !== undefined;
     if (isDown || this.#isBehind) return 'busy';
 
     // Subscribe to the members' statements now. The SDK asks for an outcome only after the receipt, which is too late.
-    const isProofLikely = this.#unproved < UNPROVED_MAX;
-    this.#unproved += 1;
-    if (isProofLikely) this.#peers.subscribe(this.height + 1);
+    const isProofLikely = this.#submissionsSinceProof < UNPROVED_MAX;
+    this.#submissionsSinceProof += 1;
+    if (isProofLikely) this.#peers.subscribeToStatements(this.height + 1);
 
     // The fair queue paces the submissions even if the application has no `admit`.
     const appTransactions = transactions.filter(isForApp);
-    const askAppToAdmit = async (bill: Bill) =>
-      account.owner?.isGone ? 'busy' : app.admit(appTransactions, bill).catch(() => 'busy' as const);
-    return this.#fairQueue.submit(account, appTransactions, app.has.admit ? askAppToAdmit : null);
+    const askAppToAdmit = async (chargeTime: ChargeTime) =>
+      account.owner?.isCancelled ? 'busy' : app.admit(appTransactions, chargeTime).catch(() => 'busy' as const);
+    return this.#fairQueue.enqueueSubmission(account, appTransactions, app.has.admit ? askAppToAdmit : null);
   }
 
   /** Returns the application's answer, without statements. Null if it cannot answer for the height now. */
-  async read({ path, data, height }: Question, account?: TimeAccount) {
-    const answer = await this.#query(path, data, account);
+  async queryState({ path, data, height }: Question, account?: TimeAccount) {
+    const answer = await this.#queryThroughCache(path, data, account);
     if (answer === null) return null;
 
     // A refusal counts only if the application has reached the requested height.
@@ -438,9 +443,9 @@ export class AppService implements AppGate {
   }
 
   /** Has the other members push their statements about the next blocks. */
-  expectProof(): void {
-    this.#unproved = 0;
-    this.#peers.subscribe(this.height + 1);
+  subscribeToStatements(): void {
+    this.#submissionsSinceProof = 0;
+    this.#peers.subscribeToStatements(this.height + 1);
   }
 
   /**
@@ -448,27 +453,31 @@ export class AppService implements AppGate {
    * Calls `onNoQuorum` before it returns null, if the other members are the cause.
    * Without a time account, the question is this node's own, and waits in no queue.
    */
-  async prove(question: Question, account?: TimeAccount, onNoQuorum = () => {}): Promise<FreshAnswer | Refusal | null> {
+  async queryWithProof(
+    question: Question,
+    account?: TimeAccount,
+    onNoQuorum = () => {},
+  ): Promise<FreshAnswer | Refusal | null> {
     const failUnconfirmed = () => {
       if (this.executor.trouble === null) onNoQuorum();
       return null;
     };
-    this.expectProof();
+    this.subscribeToStatements();
 
     // For a fresh answer, the members first confirm how far the chain has come.
     const fresh = question.challenge
-      ? await this.#challenges.prove(question.challenge, account, question.path !== OWN_PATHS.outcomes)
+      ? await this.#challenges.proveFreshness(question.challenge, account, question.path !== OWN_PATHS.outcomes)
       : undefined;
     if (fresh === null) return failUnconfirmed();
 
-    const isChainTimeUsable = await this.#passTime(question);
+    const isChainTimeUsable = await this.#advanceChainTimeFor(question);
     if (!isChainTimeUsable) return failUnconfirmed();
 
     // The application has reached these heights, but a restart can take it back.
     const height = Math.max(question.height, ...(fresh?.confirmations ?? []).map((each) => each.height));
     const deadline = performance.now() + PROVE_MS_MAX;
     for (let attempt = 1; ; attempt++) {
-      const answer = await this.read({ ...question, height }, account);
+      const answer = await this.queryState({ ...question, height }, account);
       if (answer === null || 'refused' in answer) return answer;
 
       const { value, proof, ...state } = answer;
@@ -485,7 +494,7 @@ export class AppService implements AppGate {
   #collectStatements(state: StateAtHeight, account?: TimeAccount): Promise<StateStatement[] | null> {
     return this.#certifier.certify(state, this.#parts.replica.document, () => {
       account?.charge(this.#peers.urls.length * 2 * account.prices.frame);
-      return this.statement(state.height, account);
+      return this.signedStatementAt(state.height, account);
     });
   }
 
@@ -493,9 +502,9 @@ export class AppService implements AppGate {
    * Waits for a new block if the question needs one. Returns false if the question must not be answered now,
    * because a user would sign a transaction that has already expired.
    */
-  async #passTime({ path, data }: Question): Promise<boolean> {
-    const height = await this.#parts.time.passFor(path, data);
-    if (this.height < height) await this.executor.reach(height, pause(CATCH_UP_MS, undefined, { ref: false }));
+  async #advanceChainTimeFor({ path, data }: Question): Promise<boolean> {
+    const height = await this.#parts.time.maybeAdvanceForQuery(path, data);
+    if (this.height < height) await this.executor.waitForHeight(height, pause(CATCH_UP_MS, undefined, { ref: false }));
     return this.height >= height || path !== OWN_PATHS.time;
   }
 
@@ -503,21 +512,22 @@ export class AppService implements AppGate {
    * Returns the results of a block that has `count` transactions for the application.
    * Null if they are not kept, and undefined if the application cannot answer now.
    */
-  async results(height: number, count: number, account: TimeAccount): Promise<Result[] | null | undefined> {
-    const codes = this.executor.results.get(height) ?? (await this.#ownText(OWN_PATHS.results, `${height}`, account));
+  async readBlockResults(height: number, count: number, account: TimeAccount): Promise<Result[] | null | undefined> {
+    const codes =
+      this.executor.results.get(height) ?? (await this.#queryOwnPathAsText(OWN_PATHS.results, `${height}`, account));
     if (codes === undefined) return undefined;
-    return areCodes(codes, count) ? resultsOf(codes) : null;
+    return areValidResultCodes(codes, count) ? parseResults(codes) : null;
   }
 
   /** [APP-48] Returns the results that need no application, with null for the others. Null if nothing is skipped. */
   skippedResults(block: Block): (Result | null)[] | null {
-    const { isSkipped } = withoutSkipped(orderedBlock(block, this.#parts.epochs.documents));
+    const { isSkipped } = withoutSkipped(toOrderedBlock(block, this.#parts.epochs.documents));
     return isSkipped.includes(true) ? isSkipped.map((is) => (is ? SKIPPED : null)) : null;
   }
 
   /** Returns the height and the position of a transaction, as the application claims them. */
-  async positionOf(hash: Bytes, account: TimeAccount): Promise<number[] | undefined> {
-    const text = await this.#ownText(OWN_PATHS.position, hash, account);
+  async locateTransaction(hash: Bytes, account: TimeAccount): Promise<number[] | undefined> {
+    const text = await this.#queryOwnPathAsText(OWN_PATHS.position, hash, account);
     return /^\[(\d{1,15}),(\d{1,9})]$/
       .exec(text ?? '')
       ?.slice(1)
@@ -525,8 +535,9 @@ export class AppService implements AppGate {
   }
 
   /** Queries one of synod's own paths. Returns '' if there is no value, and undefined if there is no answer now. */
-  async #ownText(path: string, data: Bytes | string, account: TimeAccount): Promise<string | undefined> {
-    const answer = this.executor.trouble === null ? await this.#query(path, Buffer.from(data), account) : null;
+  async #queryOwnPathAsText(path: string, data: Bytes | string, account: TimeAccount): Promise<string | undefined> {
+    const answer =
+      this.executor.trouble === null ? await this.#queryThroughCache(path, Buffer.from(data), account) : null;
     if (answer === null) return undefined;
     return 'value' in answer ? Buffer.from(answer.value ?? []).toString() : '';
   }
@@ -535,33 +546,37 @@ export class AppService implements AppGate {
    * Returns the application's answer, or null if there is none now. Equal questions share one answer.
    * A question is shared only once the application has it, so no client waits in the queue of another.
    */
-  #query(path: string, data: Bytes, account?: TimeAccount): Promise<Queried> {
+  #queryThroughCache(path: string, data: Bytes, account?: TimeAccount): Promise<QueryResult> {
     const cacheKey = `${hex(data)} ${path}`;
     const tryAnswerWithoutApp = () => {
       const isStateUnusable = this.#agreement.difference?.isWrong || this.#pauses.statePause || this.isRebuilding;
-      if (isStateUnusable || account?.owner?.isGone) return Promise.resolve(null);
-      return this.#answers.get(cacheKey);
+      if (isStateUnusable || account?.owner?.isCancelled) return Promise.resolve(null);
+      return this.#answerCache.get(cacheKey);
     };
-    const answerNow = (bill?: Bill) => tryAnswerWithoutApp() ?? this.#askApp(cacheKey, path, data, bill);
+    const answerNow = (chargeTime?: ChargeTime) =>
+      tryAnswerWithoutApp() ?? this.#queryAppAndCache(cacheKey, path, data, chargeTime);
 
     // This node's own questions wait in no queue.
     if (account === undefined) return answerNow();
 
     // A client waits for its time account, and then in the fair queue. The cache may get the answer during either wait.
     return (
-      tryAnswerWithoutApp() ?? account.run(() => tryAnswerWithoutApp() ?? this.#fairQueue.query(account, answerNow))
+      tryAnswerWithoutApp() ??
+      account.runExclusive(() => tryAnswerWithoutApp() ?? this.#fairQueue.enqueueQuery(account, answerNow))
     );
   }
 
-  #askApp(cacheKey: string, path: string, data: Bytes, bill?: Bill): Promise<Queried> {
+  #queryAppAndCache(cacheKey: string, path: string, data: Bytes, chargeTime?: ChargeTime): Promise<QueryResult> {
     // Each block replaces the cache. A late answer must change only the cache of its own height.
-    const cache = this.#answers;
+    const cache = this.#answerCache;
     const queryApp = async () => {
-      const answer = await this.#available?.query(path, data, bill).catch(() => null);
+      const answer = await this.#availableProcess?.query(path, data, chargeTime).catch(() => null);
 
       const isSmallValue =
-        answer && 'value' in answer && (answer.value?.length ?? 0) + (answer.proof?.length ?? 0) <= SHARED.bytesMax;
-      if (!isSmallValue || UNSTEADY.includes(path)) cache.set(cacheKey, undefined);
+        answer &&
+        'value' in answer &&
+        (answer.value?.length ?? 0) + (answer.proof?.length ?? 0) <= ANSWER_CACHE.bytesMax;
+      if (!isSmallValue || UNCACHEABLE_PATHS.includes(path)) cache.set(cacheKey, undefined);
 
       if (!answer) return null;
       const isBeingHealed = 'refused' in answer && answer.refused === NOT_NOW.refused;
@@ -573,11 +588,11 @@ export class AppService implements AppGate {
     return pendingAnswer;
   }
 
-  #reached(state: StateAtHeight): void {
-    this.#answers = new BoundedCache(SHARED.answersMax);
-    this.#agreement.reached(state.height);
-    this.#trySigning(state, () => this.statements.reached(state));
-    this.#endOutcomes();
+  #onStateExecuted(state: StateAtHeight): void {
+    this.#answerCache = new BoundedCache(ANSWER_CACHE.answersMax);
+    this.#agreement.onHeightExecuted(state.height);
+    this.#trySigning(state, () => this.statements.maybeSignCheckpoint(state));
+    this.#reportExecutedOutcomes();
     for (const notifyWatcher of this.watchers) notifyWatcher();
   }
 
@@ -586,7 +601,7 @@ export class AppService implements AppGate {
     try {
       return sign();
     } catch (error) {
-      this.#parts.logger.warn({ height, error: reasonOf(error) }, 'no statement at this height');
+      this.#parts.logger.warn({ height, error: errorMessageOf(error) }, 'no statement at this height');
       return null;
     }
   }
@@ -595,10 +610,10 @@ export class AppService implements AppGate {
    * Returns the statement for a checkpoint or a recent height of the current epoch.
    * Null for other heights, and on an observer.
    */
-  async statement(height: number, account?: TimeAccount): Promise<StateStatement | null> {
+  async signedStatementAt(height: number, account?: TimeAccount): Promise<StateStatement | null> {
     const state = this.executor.states.get(height);
     const statement =
-      this.statements.kept(height) ??
+      this.statements.tryReuseCheckpointStatement(height) ??
       (state ? this.#trySigning(state, () => this.statements.sign(state, account)) : null);
     if (statement === null) return null;
 
@@ -610,7 +625,7 @@ export class AppService implements AppGate {
   }
 
   /** Answers a question that has come through the client API. Returns null if there is no answer now. */
-  async answer(
+  async answerQuery(
     question: QueryApp | QueryProof,
     account: TimeAccount,
     reader: Bytes,
@@ -618,16 +633,19 @@ export class AppService implements AppGate {
   ): Promise<Bytes | null> {
     const { height } = question;
     if (question.kind === 'query-app' && question.what === 'outcomes')
-      return this.#available && batchesOf(this.#available, (path, data) => this.#query(path, data, account))(height);
+      return (
+        this.#availableProcess &&
+        outcomeBatchReader(this.#availableProcess, (path, data) => this.#queryThroughCache(path, data, account))(height)
+      );
 
     // A question about an undecided block says nothing about this node's service.
     if (height > this.decidedHeight) counted?.end(WITHDRAWN);
     // Under load, the asker is often a few blocks ahead of this application.
-    if (this.executor.height < height) await this.executor.reach(height, pause(CATCH_UP_MS));
+    if (this.executor.height < height) await this.executor.waitForHeight(height, pause(CATCH_UP_MS));
 
     if (question.kind === 'query-proof') {
-      const proved = await this.prove({ ...question, path: Buffer.from(question.path).toString() }, account);
-      counted?.end(proved === null ? 'app-unavailable' : resultOfApp('refused' in proved ? proved.refused : ''));
+      const proved = await this.queryWithProof({ ...question, path: Buffer.from(question.path).toString() }, account);
+      counted?.end(proved === null ? 'app-unavailable' : classifyAppAnswer('refused' in proved ? proved.refused : ''));
 
       const encoded = encodeJson(proved);
       const isTooLarge = encoded !== null && encoded.length > APP_PART_BYTES;
@@ -635,53 +653,53 @@ export class AppService implements AppGate {
     }
 
     const { what, part } = question;
-    if (what === 'statement') return encodeJson(await this.statement(height, account));
+    if (what === 'statement') return encodeJson(await this.signedStatementAt(height, account));
 
     // The remaining questions ask for a snapshot, or for a part of one.
-    const app = this.#available;
+    const app = this.#availableProcess;
     if (app === null) return null;
-    const offers = this.#offersOf(app);
+    const offers = this.#snapshotOffersFor(app);
     const readerKind = toHex(reader) === this.#parts.config.clients[OWN_READER] ? 'backup' : 'peer';
     if (what === 'snapshot' && readerKind === 'backup')
-      return this.#offerOwn(offers, account).then(encodeJson, () => null);
+      return this.#takeBackupSnapshot(offers, account).then(encodeJson, () => null);
     if (!app.has.snapshots) return null;
 
-    const bill = (micros: number) => account.charge(micros);
+    const chargeTime = (micros: number) => account.charge(micros);
     const reply =
       what === 'part'
-        ? offers.part(height, part, readerKind, bill)
-        : offers.atLeast(height, readerKind, bill).then(encodeJson);
+        ? offers.readSnapshotPart(height, part, readerKind, chargeTime)
+        : offers.findOrTakeSnapshot(height, readerKind, chargeTime).then(encodeJson);
     return await reply.catch(() => null);
   }
 
-  #offersOf(app: AppProcess): Offers {
-    if (this.#offers?.app !== app) this.#offers = new Offers(app);
+  #snapshotOffersFor(app: AppProcess): SnapshotOffers {
+    if (this.#offers?.app !== app) this.#offers = new SnapshotOffers(app);
     return this.#offers;
   }
 
   /** Returns a new snapshot for a backup, with the members' statements about it. Null if there is none now. */
-  async #offerOwn(offers: Offers, account: TimeAccount): Promise<OwnOffer | null> {
+  async #takeBackupSnapshot(offers: SnapshotOffers, account: TimeAccount): Promise<OwnOffer | null> {
     const { executor } = this;
     const { replica } = this.#parts;
     if (!offers.app.has.snapshots) return 'no-snapshots';
     if (this.#agreement.difference !== null || this.#pauses.statePause) return 'diverged';
     if (executor.height === 0) return 'empty';
 
-    const release = executor.pinForBackup();
+    const release = executor.pinLogForBackup();
     const offer = await offers
-      .atLeast(executor.height, 'backup')
+      .findOrTakeSnapshot(executor.height, 'backup')
       .finally(() => setTimeout(release, BACKUP_PIN_MS).unref());
     if (offer === null) return null;
 
     const { document } = replica;
     const answers = await Promise.all([
-      this.statement(offer.height, account),
-      ...this.#peers.urls.map((url) => this.#peers.statement(url, offer.height, document)),
+      this.signedStatementAt(offer.height, account),
+      ...this.#peers.urls.map((url) => this.#peers.fetchVerifiedStatement(url, offer.height, document)),
     ]);
 
     // The application gets its blocks from memory, before the log has them. A backup needs them in the log.
-    for (let polls = 0; replica.log.head < offer.height && polls < LOG_LOOKS_MAX; polls++)
-      await pause(CATCH_UP_MS / LOG_LOOKS_MAX);
+    for (let polls = 0; replica.log.head < offer.height && polls < LOG_POLLS_MAX; polls++)
+      await pause(CATCH_UP_MS / LOG_POLLS_MAX);
     const state = executor.states.get(offer.height);
     if (state === undefined || replica.log.head < offer.height) return null;
 
@@ -690,16 +708,16 @@ export class AppService implements AppGate {
   }
 
   /** Pins the blocks above a snapshot that is being read. Anybody may read one, so a nearly full disk ends the pin. */
-  async #pinForReaders(): Promise<void> {
+  async #pinLogForSnapshotReaders(): Promise<void> {
     const lowest = this.#offers?.lowestRead;
     const isKept = lowest !== undefined && !(await this.#parts.isDiskShort().catch(() => true));
-    this.executor.pinForReaders(isKept ? lowest : Number.POSITIVE_INFINITY);
+    this.executor.pinLogForSnapshotReaders(isKept ? lowest : Number.POSITIVE_INFINITY);
   }
 
   #tick(): void {
-    this.#peers.nodes.keepLines();
-    void this.#try();
-    void this.#pinForReaders();
+    this.#peers.nodes.maintainConnections();
+    void this.#runHealthProbe();
+    void this.#pinLogForSnapshotReaders();
     this.#logNewPauseReason();
     this.#updateGauges();
   }
@@ -734,8 +752,8 @@ const encodeJson = (value: object | string | null) => (value === null ? null : B
 function summarizeResults(results: readonly Result[]): string {
   if (results.length === 0) return SERVED;
 
-  const codes = results.map((each) => (each === 'applied' ? SERVED : resultOfApp(each.refused)));
-  const failures = codes.filter((code) => code !== SERVED && !isMild(code));
+  const codes = results.map((each) => (each === 'applied' ? SERVED : classifyAppAnswer(each.refused)));
+  const failures = codes.filter((code) => code !== SERVED && !isMildFailure(code));
   if (2 * failures.length >= codes.length) return failures[0]!; // half of a list that is not empty
 
   return codes.includes(SERVED) ? SERVED : 'app-refused';
@@ -747,37 +765,37 @@ const SIGNATURES_MAX = 512;
 type StatementParts = Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
   readonly replica: Pick<ReplicaPort, 'document' | 'self'>;
   /** If this returns true, it has added the state to the record in memory. */
-  readonly maySign: (state: StateAtHeight) => boolean;
+  readonly tryRecordSigning: (state: StateAtHeight) => boolean;
 };
 
 /** [APP-6] This member's statements of the application hash: signed at each checkpoint, and on request. */
-export class Statements {
+export class StatementSigner {
   /** The height of the last checkpoint that this member has signed. */
   lastCheckpoint = 0;
   readonly #parts: StatementParts;
-  readonly #kept = new Recent<StateStatement>(CHECKPOINTS_MAX);
+  readonly #checkpointStatements = new HeightCache<StateStatement>(CHECKPOINTS_MAX);
   /** All subscribers and askers of a state share one signature. */
-  readonly #signed = new BoundedCache<StateStatement>(SIGNATURES_MAX);
+  readonly #statementCache = new BoundedCache<StateStatement>(SIGNATURES_MAX);
 
   constructor(parts: StatementParts) {
     this.#parts = parts;
   }
 
-  reached(state: StateAtHeight): void {
+  maybeSignCheckpoint(state: StateAtHeight): void {
     if (state.height % this.#parts.replica.document.parameters.checkpointInterval !== 0) return;
 
     const statement = this.sign(state);
     if (statement === null) return;
-    this.#kept.set(state.height, statement);
+    this.#checkpointStatements.set(state.height, statement);
     this.lastCheckpoint = state.height;
   }
 
   /** Returns the statement of a checkpoint, unless the epoch or the key has changed since. */
-  kept(height: number): StateStatement | null {
-    const { replica, publicKey, maySign } = this.#parts;
-    const statement = this.#kept.get(height);
+  tryReuseCheckpointStatement(height: number): StateStatement | null {
+    const { replica, publicKey, tryRecordSigning } = this.#parts;
+    const statement = this.#checkpointStatements.get(height);
     const isCurrent = statement?.epoch === replica.document.epoch && statement.key === toHex(publicKey());
-    return isCurrent && maySign(statement) ? statement : null;
+    return isCurrent && tryRecordSigning(statement) ? statement : null;
   }
 
   /**
@@ -785,21 +803,21 @@ export class Statements {
    * The time account pays for a new signature.
    */
   sign(state: StateAtHeight, account?: TimeAccount): StateStatement | null {
-    const { replica, publicKey, signStatement, maySign } = this.#parts;
+    const { replica, publicKey, signStatement, tryRecordSigning } = this.#parts;
     const { epoch, start, members } = replica.document;
     const isObserver = members[replica.self] === undefined;
     if (state.height < start.height || isObserver) return null;
-    if (!maySign(state)) return null;
+    if (!tryRecordSigning(state)) return null;
 
     const cacheKey = `${epoch} ${state.blockHash} ${state.hash}`;
-    const cached = this.#signed.get(cacheKey);
+    const cached = this.#statementCache.get(cacheKey);
     const key = toHex(publicKey());
     if (cached?.key === key) return cached;
 
     account?.surcharge(account.prices.frame);
     const stated = statedIn(replica.document, state);
     const statement = { ...stated, key, signature: toHex(signStatement('app-statement', statementPayload(stated))) };
-    this.#signed.set(cacheKey, statement);
+    this.#statementCache.set(cacheKey, statement);
     return statement;
   }
 }

@@ -13,7 +13,7 @@ import type { Refusal } from './contract/application.ts';
 interface Prover {
   /** The last executed block. */
   readonly height: number;
-  prove(question: Question): Promise<PageAnswer | Refusal | null>;
+  queryWithProof(question: Question): Promise<PageAnswer | Refusal | null>;
 }
 
 /** One outcome of a certified page. */
@@ -31,30 +31,32 @@ const PAGES_MAX = 128;
 export class BlockProofs {
   readonly #app: Prover;
   /** By height. The users of a block all come when it is executed, so nothing is kept afterwards. */
-  readonly #making = new Map<number, Promise<Proofs>>();
+  readonly #pendingByHeight = new Map<number, Promise<Proofs>>();
 
   constructor(app: Prover) {
     this.#app = app;
   }
 
   /** Returns the proofs that this node can make now for a block. Null if the block is not executed. */
-  of(height: number): Promise<Proofs> | null {
+  proveBlock(height: number): Promise<Proofs> | null {
     if (this.#app.height < height) return null;
-    const proofs = this.#making.get(height) ?? this.#make(height).finally(() => this.#making.delete(height));
-    this.#making.set(height, proofs);
+    const proofs =
+      this.#pendingByHeight.get(height) ??
+      this.#buildProofs(height).finally(() => this.#pendingByHeight.delete(height));
+    this.#pendingByHeight.set(height, proofs);
     return proofs;
   }
 
-  async #make(height: number): Promise<Proofs> {
+  async #buildProofs(height: number): Promise<Proofs> {
     const proofs: Proofs = new Map();
     for (let pages = 0, count = 0; pages < PAGES_MAX; pages++) {
-      const page = await this.#app.prove({
+      const page = await this.#app.queryWithProof({
         path: OWN_PATHS.wholeBlock,
         data: Buffer.from(`${height} ${count}`),
         height,
       });
 
-      const added = page === null || 'refused' in page ? 0 : addPage(page, height, proofs);
+      const added = page === null || 'refused' in page ? 0 : addPageProofs(page, height, proofs);
       if (added === 0) break;
       count += added;
     }
@@ -63,7 +65,7 @@ export class BlockProofs {
 }
 
 /** Adds the proofs of a page. Returns the number of its outcomes, or 0 if no further page is needed. */
-function addPage(answer: PageAnswer, height: number, proofs: Proofs): number {
+function addPageProofs(answer: PageAnswer, height: number, proofs: Proofs): number {
   const page = parsePage(answer);
   if (page === null) return 0;
 

@@ -57,7 +57,7 @@ export type ToApp =
   | { readonly quorumTime: number | null; readonly notReady: string | null };
 
 /** Returns one buffer with each transaction after its length. Serializing many small buffers is much slower. */
-export function pack(transactions: readonly Bytes[]): Bytes {
+export function packTransactions(transactions: readonly Bytes[]): Bytes {
   const packed = Buffer.allocUnsafe(transactions.reduce((sum, { length }) => sum + 4 + length, 0));
   let at = 0;
   for (const transaction of transactions) {
@@ -67,7 +67,7 @@ export function pack(transactions: readonly Bytes[]): Bytes {
   return packed;
 }
 
-export function unpack({ buffer, byteOffset, length }: Bytes): Bytes[] {
+export function unpackTransactions({ buffer, byteOffset, length }: Bytes): Bytes[] {
   const view = new DataView(buffer, byteOffset, length);
   const transactions: Bytes[] = [];
   for (let at = 0; at < length; at += 4 + view.getUint32(at))

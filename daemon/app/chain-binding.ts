@@ -14,10 +14,10 @@ import { crc32 } from 'node:zlib';
 import { z } from 'zod';
 import { hexSchema, type StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { writeWhole } from '../../storage/files.ts';
+import { writeFileAtomically } from '../../storage/files.ts';
 import type { AppProcess } from './app-process.ts';
 import type { AppHost, Slot } from './host.ts';
-import { decodeAs } from './peers.ts';
+import { decodeJsonAs } from './peers.ts';
 
 const NOTE = 'synod-chain';
 export const DURABLE_FILE = 'app-durable';
@@ -34,24 +34,24 @@ export class ForeignState extends Error {
   }
 }
 
-export const noteChainBinding = (host: AppHost, chainId: Bytes, { height, blockHash }: Executed, slot?: Slot) =>
+export const writeChainBinding = (host: AppHost, chainId: Bytes, { height, blockHash }: Executed, slot?: Slot) =>
   host.writeNote(NOTE, Buffer.from(JSON.stringify({ chainId: toHex(chainId), height, blockHash })), slot);
 
-const durableText = (height: number): string => `${height} ${crc32(`${height}`)}\n`;
+const encodeDurableHeight = (height: number): string => `${height} ${crc32(`${height}`)}\n`;
 
-export const noteDurable = (dataDir: string, height: number): Promise<void> =>
-  writeWhole(join(dataDir, DURABLE_FILE), Buffer.from(durableText(height)));
+export const writeDurableHeight = (dataDir: string, height: number): Promise<void> =>
+  writeFileAtomically(join(dataDir, DURABLE_FILE), Buffer.from(encodeDurableHeight(height)));
 
 /**
  * [HEAL-1] Returns the damage in words, if the state lacks blocks that it has reported as durable. Then a file was
  * deleted, cut or replaced by an older copy. An application without `healing` may keep its state in memory, so
  * only the loss of its folder counts. A damaged note says nothing, and the executor writes it again.
  */
-export async function lostBlocks(dataDir: string, host: AppHost, app: AppProcess): Promise<string | undefined> {
+export async function detectLostBlocks(dataDir: string, host: AppHost, app: AppProcess): Promise<string | undefined> {
   const text = await readFile(join(dataDir, DURABLE_FILE), 'utf8').catch(() => '');
   const durable = Number.parseInt(text, 10);
   const { height } = app.position;
-  if (text !== durableText(durable) || height >= durable) return undefined;
+  if (text !== encodeDurableHeight(durable) || height >= durable) return undefined;
 
   const isLost = app.has.healing || (await host.readNote(NOTE)) === null;
   return isLost ? `the state has gone back from height ${durable} to ${height}` : undefined;
@@ -66,7 +66,7 @@ export async function checkChainBinding(
   { position, binding }: AppProcess,
   { chainId, hashAt }: { readonly chainId: Bytes; hashAt(height: number): Promise<Bytes | undefined> },
 ): Promise<void> {
-  const noted = decodeAs(bindingSchema, await host.readNote(NOTE));
+  const noted = decodeJsonAs(bindingSchema, await host.readNote(NOTE));
   const stored: ChainBinding = { ...binding, height: position.height };
   for (const each of noted === null ? [stored] : [stored, noted]) {
     if (each.chainId !== undefined && each.chainId !== toHex(chainId))

@@ -9,13 +9,13 @@ import { createHash } from 'node:crypto';
 import { readFileSync, realpathSync, statSync } from 'node:fs';
 import { createRequire, isBuiltin } from 'node:module';
 import { dirname, join } from 'node:path';
-import { driverOf } from '../own-files.ts';
+import { driverNameOf } from '../own-files.ts';
 
 const IMPORT = /\b(?:from|import|require)\s*(?:\(\s*)?['"]([^'"\n]{1,300})['"]/g;
 const isFile = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isFile() === true;
 
 /** Returns null for what cannot be loaded, such as an example in a comment. */
-function fileOf(specifier: string, importer: string): string | null {
+function tryResolveImport(specifier: string, importer: string): string | null {
   try {
     return createRequire(importer).resolve(specifier);
   } catch {
@@ -23,7 +23,7 @@ function fileOf(specifier: string, importer: string): string | null {
   }
 }
 
-function versionOf(specifier: string, importer: string): string {
+function packageVersionOf(specifier: string, importer: string): string {
   const name = specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/');
   // synod is upgraded on its own.
   if (name === 'synod' || isBuiltin(specifier)) return '';
@@ -40,27 +40,27 @@ function versionOf(specifier: string, importer: string): string {
 export function codeHashOf(module: string): string {
   const hash = createHash('sha256');
   // A driver is a part of synod, so it may change with a rolling upgrade.
-  if (driverOf(module) !== undefined) return hash.update(`synod/${driverOf(module)}`).digest('hex');
+  if (driverNameOf(module) !== undefined) return hash.update(`synod/${driverNameOf(module)}`).digest('hex');
 
   const files = new Set([realpathSync(module)]);
   for (const file of files) {
     const content = readFileSync(file);
     hash.update(`${content.length}\n`).update(content);
     for (const [, specifier = ''] of content.toString().matchAll(IMPORT)) {
-      if (/^[.#/]/.test(specifier)) files.add(fileOf(specifier, file) ?? file);
-      else if (/^@?\w[\w./-]*$/.test(specifier)) hash.update(`${versionOf(specifier, file)}\n`);
+      if (/^[.#/]/.test(specifier)) files.add(tryResolveImport(specifier, file) ?? file);
+      else if (/^@?\w[\w./-]*$/.test(specifier)) hash.update(`${packageVersionOf(specifier, file)}\n`);
     }
   }
   return hash.digest('hex');
 }
 
-const pins = new Map<string, string>();
+const pinnedHashes = new Map<string, string>();
 
 /**
  * Returns the hash that the module had when this process first asked.
  * Only a deliberate restart loads other code.
  */
-export function pinnedHashOf(module: string): string {
-  if (!pins.has(module)) pins.set(module, codeHashOf(module));
-  return pins.get(module)!; // set above
+export function pinCodeHash(module: string): string {
+  if (!pinnedHashes.has(module)) pinnedHashes.set(module, codeHashOf(module));
+  return pinnedHashes.get(module)!; // set above
 }

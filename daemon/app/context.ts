@@ -1,18 +1,18 @@
 // Two services that child.ts gives to an application, inside the application's process.
-// `Programs` starts helper programs such as geth. If one of them ends, the whole process ends and is restarted.
+// `HelperPrograms` starts helper programs such as geth. If one of them ends, the whole process ends and is restarted.
 // `OwnTransactions` queues the transactions that the application submits itself, and sends them to the node in order.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { noOpTransaction } from '../../protocol/engine/no-op.ts';
-import { CHUNK_BYTES_MAX, pack, type Submitted } from './calls.ts';
+import { CHUNK_BYTES_MAX, packTransactions, type Submitted } from './calls.ts';
 
 /**
  * The programs that an application has started. If one of them ends before `stop`, the application's process
  * ends too.
  */
-export class Programs {
+export class HelperPrograms {
   readonly #running = new Set<ChildProcess>();
   #isStopping = false;
 
@@ -24,7 +24,7 @@ export class Programs {
       'exit',
       (code, signal) => this.#running.has(child) && this.fail(`${program} has ended with ${signal ?? code}`),
     );
-    return { stop: () => this.#stop(child) };
+    return { stop: () => this.#stopProgram(child) };
   };
 
   /** An exit, unlike a message, lets the node report the last output of the programs too. */
@@ -34,10 +34,10 @@ export class Programs {
 
   async stop(): Promise<void> {
     this.#isStopping = true;
-    await Promise.all([...this.#running].map((child) => this.#stop(child)));
+    await Promise.all([...this.#running].map((child) => this.#stopProgram(child)));
   }
 
-  async #stop(child: ChildProcess): Promise<void> {
+  async #stopProgram(child: ChildProcess): Promise<void> {
     if (this.#running.delete(child) && child.kill('SIGTERM')) await once(child, 'exit');
   }
 }
@@ -48,39 +48,39 @@ const ENTRY_BYTES = 256;
 /** The default limits of a bundle. */
 const BATCH = { transactions: 1_024, bytes: 256 << 10 };
 
-interface Waiting {
+interface QueuedTransaction {
   readonly transaction: Bytes;
   resolve(height: number): void;
   reject(error: Error): void;
 }
 
-const refusal = (code: string) => Object.assign(new Error(`the transaction is not ordered: ${code}`), { code });
+const refusalError = (code: string) => Object.assign(new Error(`the transaction is not ordered: ${code}`), { code });
 
 /** [APP-40] One batch is under way at a time. That keeps the order, and makes large bundles under load. */
 export class OwnTransactions {
-  readonly #send: (packed: Bytes) => void;
-  readonly #waiting: Waiting[] = [];
+  readonly #sendToNode: (packed: Bytes) => void;
+  readonly #waiting: QueuedTransaction[] = [];
   #bytes = 0;
 
   constructor(send: (packed: Bytes) => void) {
-    this.#send = send;
+    this.#sendToNode = send;
   }
 
   submit = (transaction: Bytes): Promise<number> =>
     new Promise((resolve, reject) => {
-      if (transaction.length > CHUNK_BYTES_MAX / 2) return reject(refusal('too-large'));
-      if (this.#bytes > WAITING_BYTES_MAX) return reject(refusal('busy'));
+      if (transaction.length > CHUNK_BYTES_MAX / 2) return reject(refusalError('too-large'));
+      if (this.#bytes > WAITING_BYTES_MAX) return reject(refusalError('busy'));
       this.#bytes += ENTRY_BYTES + transaction.length;
       if (this.#waiting.push({ transaction, resolve, reject }) === 1) setImmediate(() => this.#sendBatch());
     });
 
   tick = (): Promise<number> => this.submit(noOpTransaction());
 
-  answered(answer: Submitted): void {
+  onBatchResult(answer: Submitted): void {
     for (const { transaction, resolve, reject } of this.#waiting.splice(0, answer.count)) {
       this.#bytes -= ENTRY_BYTES + transaction.length;
       if ('height' in answer) resolve(answer.height);
-      else reject(refusal(answer.refused));
+      else reject(refusalError(answer.refused));
     }
     if (this.#waiting.length > 0) this.#sendBatch();
   }
@@ -92,6 +92,6 @@ export class OwnTransactions {
       bytes += transaction.length;
       if (batch.push(transaction) === BATCH.transactions || bytes >= BATCH.bytes) break;
     }
-    this.#send(pack(batch));
+    this.#sendToNode(packTransactions(batch));
   }
 }

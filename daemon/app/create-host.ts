@@ -7,7 +7,7 @@ import { type AppHost, ChildHost } from './host.ts';
 import { SocketHost } from './supervisor.ts';
 
 /** Returns null if the node runs no application. */
-export function appHostOf({
+export function createAppHost({
   app,
   appOptions,
   appSocket,

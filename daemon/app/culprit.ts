@@ -31,7 +31,7 @@ export interface SearchParts {
   readonly options: StartOptions;
   blockAt(height: number): Promise<OrderedBlock>;
   /** True if the result is no longer wanted. */
-  isOver(): boolean;
+  isCancelled(): boolean;
 }
 
 /** The failures of the application in one block, under one epoch. */
@@ -53,13 +53,13 @@ export class FailingBlock {
   }
 
   /** Notes a further failure. Returns true if a search is due. */
-  failedAgain({ executing }: Pick<AppError, 'executing'>): boolean {
+  recordRepeatedFailure({ executing }: Pick<AppError, 'executing'>): boolean {
     if (executing !== undefined) this.#transaction = executing ?? undefined;
     return ++this.#failures === 2 && executing === undefined;
   }
 
   /** Throws if the state cannot be copied, or if a copy fails before this block. */
-  async search(parts: SearchParts): Promise<void> {
+  async bisectForCulprit(parts: SearchParts): Promise<void> {
     const { host, options } = parts;
     const block = await parts.blockAt(this.height);
     const { transactions } = block;
@@ -75,9 +75,9 @@ export class FailingBlock {
       let passing = -1;
       let failing = transactions.length + 1;
       while (failing - passing > 1) {
-        if (parts.isOver()) return;
+        if (parts.isCancelled()) return;
         const count = passing < 0 ? 0 : (passing + failing) >> 1;
-        if (await passes(prefixOf(block, count), parts)) passing = count;
+        if (await tryBlockOnStateCopy(truncateBlock(block, count), parts)) passing = count;
         else failing = count;
       }
 
@@ -89,7 +89,7 @@ export class FailingBlock {
   }
 }
 
-const prefixOf = (block: OrderedBlock, count: number): OrderedBlock => ({
+const truncateBlock = (block: OrderedBlock, count: number): OrderedBlock => ({
   ...block,
   transactions: block.transactions.slice(0, count),
   submitters: block.submitters.slice(0, count),
@@ -97,7 +97,7 @@ const prefixOf = (block: OrderedBlock, count: number): OrderedBlock => ({
 });
 
 /** True if a new copy of the state executes the block. The copy first gets the earlier blocks that it lacks. */
-async function passes(block: OrderedBlock, { host, options, blockAt }: SearchParts): Promise<boolean> {
+async function tryBlockOnStateCopy(block: OrderedBlock, { host, options, blockAt }: SearchParts): Promise<boolean> {
   await host.copyState();
   const app = await host.start('probe', options);
   try {

@@ -26,31 +26,42 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { Backoff } from '../../client/net/backoff.ts';
-import { isForApp, systemIndexes } from '../../client/system.ts';
+import { isForApp, systemTransactionIndexes } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { appAt, skippedAt, UNNAMED } from '../../protocol/chain/app.ts';
+import { appVersionAt, DEFAULT_APP_VERSION, skippedTransactionsAt } from '../../protocol/chain/app.ts';
 import { type Block, decodeHeader } from '../../protocol/chain/block.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import type { EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
-import { isDamage, reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf, isDamage } from '../../storage/errors.ts';
 import { allowedDebuggerPort, applicationDebuggerPort } from '../debugger.ts';
 import { LogReader } from '../gateway/log-reader.ts';
 import type { AppProgress, AppTrouble } from '../inspect/why/schema.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import type { AppParts } from './app-parts.ts';
 import { AppError, type AppProcess, type CompactExecuted } from './app-process.ts';
-import { checkChainBinding, ForeignState, lostBlocks, noteChainBinding, noteDurable } from './chain-binding.ts';
+import {
+  checkChainBinding,
+  detectLostBlocks,
+  ForeignState,
+  writeChainBinding,
+  writeDurableHeight,
+} from './chain-binding.ts';
 import type { OrderedBlock, Position } from './contract/application.ts';
 import { FailingBlock } from './culprit.ts';
 import type { FairQueue } from './fair-queue.ts';
-import type { Fallback } from './healing/fallback.ts';
-import { recordFailure } from './healing/scrub.ts';
-import { factsOf, type StartOptions } from './host.ts';
+import type { FallbackSnapshot } from './healing/fallback.ts';
+import { maybeRecordStateDamage } from './healing/scrub.ts';
+import { chainFactsOf, type StartOptions } from './host.ts';
 import type { AppPauses } from './pauses.ts';
-import { Recent } from './recent.ts';
-import { adoptPending, dropPending, pendingFolder, readUsable } from './saved-state.ts';
+import { HeightCache } from './recent.ts';
+import {
+  deletePendingSnapshot,
+  maybeAdoptPendingSnapshot,
+  pendingSnapshotFolder,
+  readUsableSavedState,
+} from './saved-state.ts';
 import { StateSync } from './state-sync.ts';
 import { isSupervisorStopped } from './supervisor.ts';
 
@@ -59,29 +70,29 @@ const BLOCKS_IN_FLIGHT_MAX = 8;
 const WAITING_BYTES_MAX = 16 << 20;
 export const STATES_MAX = 16_384;
 const RESULTS_BYTES_MAX = 16 << 20;
-const NEWS_BLOCKS = 64;
+const RECENT_BLOCKS = 64;
 /** Estimates of the memory that a block or its results, and each transaction, take beside their bytes. */
 const ENTRY_BYTES = 1_024;
 const TRANSACTION_ENTRY_BYTES = 128;
 const RESTART_BACKOFF = { firstMs: 100, maxMs: 10_000 };
 /** The log does not announce its writes, so an idle executor looks at it this often. */
-const LOOK_MS = 100;
+const LOG_POLL_MS = 100;
 /** A call that takes longer is reported as a trouble. */
 const STUCK_MS = 10_000;
 /** The note of the chain binding is renewed this often. */
 const NOTE_MS = 10_000;
 
 /** Returns the indexes of synod's own transactions in a block. */
-export const ownIndexes = ({ bundles }: Block): number[] =>
-  systemIndexes(bundles.flatMap(({ transactions }) => transactions)) ?? [];
+export const systemIndexesInBlock = ({ bundles }: Block): number[] =>
+  systemTransactionIndexes(bundles.flatMap(({ transactions }) => transactions)) ?? [];
 
 /** [APP-29] [APP-47] Returns a block for the application's process, which leaves out the skipped transactions. */
-export function orderedBlock(
+export function toOrderedBlock(
   { header: { height, time, epoch }, hash, bundles }: Pick<Block, 'header' | 'hash' | 'bundles'>,
   documents: EpochChain['documents'],
 ): OrderedBlock {
-  const { version, settings } = appAt(documents, height) ?? UNNAMED;
-  const skipped = skippedAt(documents, height).map((each) => Buffer.from(each, 'hex'));
+  const { version, settings } = appVersionAt(documents, height) ?? DEFAULT_APP_VERSION;
+  const skipped = skippedTransactionsAt(documents, height).map((each) => Buffer.from(each, 'hex'));
 
   const transactions: Bytes[] = [];
   const submitters: Bytes[] = [];
@@ -118,7 +129,7 @@ const membershipOf = (document: EpochDocument) => ({
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
 
 /** Returns undefined if the log has neither this block nor the next. */
-export async function blockHashIn(
+export async function readBlockHash(
   log: Pick<ReplicaPort['log'], 'readDecided'>,
   height: number,
 ): Promise<Bytes | undefined> {
@@ -131,11 +142,11 @@ export async function blockHashIn(
 /**
  * A damaged block counts as one that has not arrived, because the log reports and heals it. Other errors end the run.
  */
-const unread = (error: unknown) => (isDamage(error) ? undefined : Promise.reject(error));
+const ignoreDamage = (error: unknown) => (isDamage(error) ? undefined : Promise.reject(error));
 
 export interface ExecutorParts extends AppParts {
   readonly pauses: AppPauses;
-  readonly fallback: Fallback;
+  readonly fallback: FallbackSnapshot;
   readonly meter: Meter;
   /** Returns the code with which /readyz fails, or null. */
   readonly whyNotReady?: () => string | null;
@@ -143,15 +154,15 @@ export interface ExecutorParts extends AppParts {
   readonly signal: AbortSignal;
   readonly submitter: Required<Pick<StartOptions, 'submit'>>;
   /** Runs after each start, before the first block. */
-  readonly opened: () => Promise<void>;
-  readonly fairQueue: Pick<FairQueue, 'decided' | 'executed'>;
-  readonly reached: (state: StateAtHeight) => void;
+  readonly onAppOpened: () => Promise<void>;
+  readonly fairQueue: Pick<FairQueue, 'onBlockDecided' | 'onBlockExecuted'>;
+  readonly onStateExecuted: (state: StateAtHeight) => void;
 }
 
 export class Executor {
-  readonly states = new Recent<StateAtHeight>(STATES_MAX);
-  readonly results = new Recent<string>(RESULTS_BYTES_MAX);
-  readonly sync: StateSync;
+  readonly states = new HeightCache<StateAtHeight>(STATES_MAX);
+  readonly results = new HeightCache<string>(RESULTS_BYTES_MAX);
+  readonly stateSync: StateSync;
   /** Resolves after the abort, when the process is gone. */
   readonly ended: Promise<void>;
   /** Null while the application starts or is restored. */
@@ -164,36 +175,36 @@ export class Executor {
   failing: FailingBlock | undefined;
   readonly #parts: ExecutorParts;
   readonly #reader: LogReader;
-  readonly #waiting = new Recent<Block>(WAITING_BYTES_MAX);
+  readonly #bufferedBlocks = new HeightCache<Block>(WAITING_BYTES_MAX);
   readonly #watchers = new Set<() => void>();
-  #wake = () => {};
+  #wakeFeedLoop = () => {};
   readonly #restartBackoff = new Backoff(RESTART_BACKOFF);
   /** The highest height after which the application has failed. */
-  #failedAt = -1;
+  #failedAtHeight = -1;
   /** True if the last run has found damage in the state. */
   #isDamaged = false;
-  readonly #decidedAt = new Recent<number>(STATES_MAX);
+  readonly #decidedAt = new HeightCache<number>(STATES_MAX);
   readonly #startedAt = performance.now();
   /** The log keeps the blocks from this height on. */
-  #durable = 0;
+  #durableHeight = 0;
   /** True if only the whole log can rebuild the state. */
   #needsWholeLog = false;
   /** The durable heights at which backups have begun. */
   readonly #backups = new Set<{ readonly from: number }>();
   /** The lowest snapshot that another node is reading. */
-  #offered = Number.POSITIVE_INFINITY;
-  #noted = { height: 0, at: 0 };
+  #lowestSnapshotInUse = Number.POSITIVE_INFINITY;
+  #lastNotes = { height: 0, at: 0 };
 
   constructor(parts: ExecutorParts) {
     this.#parts = parts;
     const { log, crypto } = parts.replica;
     this.#reader = new LogReader({ log, sha256: crypto.sha256 });
-    this.sync = new StateSync(parts);
-    this.ended = this.#supervise();
+    this.stateSync = new StateSync(parts);
+    this.ended = this.#superviseApp();
   }
 
   /** True if the log does not continue from the state. */
-  readonly lacksBlocks = (): boolean => this.height + 1 < contiguousFrom(this.#parts.replica.log);
+  readonly lacksBlocks = (): boolean => this.height + 1 < lowestContiguousHeight(this.#parts.replica.log);
 
   /** True if one call takes so long that users miss their results. */
   get isStuck(): boolean {
@@ -212,7 +223,7 @@ export class Executor {
    * allow. Otherwise undefined.
    */
   get pinsLog(): AppProgress['pinsLog'] {
-    const from = this.#needsWholeLog ? 0 : this.#durable;
+    const from = this.#needsWholeLog ? 0 : this.#durableHeight;
     const { wantedFrom, lowest } = this.#parts.replica.log;
     const isBeyondLimits = Math.max(from, lowest) < wantedFrom;
     return isBeyondLimits || this.#needsWholeLog ? { from, isWhole: this.#needsWholeLog, isBeyondLimits } : undefined;
@@ -222,63 +233,63 @@ export class Executor {
    * Moves the retention pin to the durable height. The pin stays lower while a snapshot is read, and at 0
    * if only the whole log can rebuild the state.
    */
-  #keepFrom(durable: number): void {
-    this.#durable = durable;
-    const pinned = Math.min(durable, this.#offered, ...[...this.#backups].map(({ from }) => from));
+  #retainLogFrom(durable: number): void {
+    this.#durableHeight = durable;
+    const pinned = Math.min(durable, this.#lowestSnapshotInUse, ...[...this.#backups].map(({ from }) => from));
     this.#parts.replica.log.retainFrom(this.#needsWholeLog ? 0 : pinned);
   }
 
   /** Keeps the blocks above the present state until the returned function is called. */
-  pinForBackup(): () => void {
-    const backup = { from: this.#durable };
+  pinLogForBackup(): () => void {
+    const backup = { from: this.#durableHeight };
     this.#backups.add(backup);
     return () => {
       this.#backups.delete(backup);
-      this.#keepFrom(this.#durable);
+      this.#retainLogFrom(this.#durableHeight);
     };
   }
 
   /** Keeps the blocks above a snapshot that another node is reading, from the next block on. Infinity keeps none. */
-  pinForReaders(height: number): void {
-    this.#offered = height;
+  pinLogForSnapshotReaders(height: number): void {
+    this.#lowestSnapshotInUse = height;
   }
 
-  /** Resolves when the application runs at this height or above, or when `late` resolves. */
-  reach(height: number, late: Promise<unknown>): Promise<void> {
+  /** Resolves when the application runs at this height or above, or when `timeout` resolves. */
+  waitForHeight(height: number, timeout: Promise<unknown>): Promise<void> {
     return new Promise((resolve) => {
-      const end = () => {
-        this.#watchers.delete(look);
+      const stopWaiting = () => {
+        this.#watchers.delete(resolveIfReached);
         resolve();
       };
-      const look = () => {
-        if (this.process !== null && this.height >= height && this.states.get(this.height) !== undefined) end();
+      const resolveIfReached = () => {
+        if (this.process !== null && this.height >= height && this.states.get(this.height) !== undefined) stopWaiting();
       };
 
-      this.#watchers.add(look);
-      void late.then(end);
-      look();
+      this.#watchers.add(resolveIfReached);
+      void timeout.then(stopWaiting);
+      resolveIfReached();
     });
   }
 
   /** Runs the application again and again, until the node stops. */
-  async #supervise(): Promise<void> {
+  async #superviseApp(): Promise<void> {
     const { replica, signal } = this.#parts;
-    const timer = setInterval(() => this.#wake(), LOOK_MS);
+    const timer = setInterval(() => this.#wakeFeedLoop(), LOG_POLL_MS);
     const unsubscribe = replica.subscribe({
-      decided: (blocks) => {
+      onDecided: (blocks) => {
         for (const { block } of blocks) this.#bufferDecidedBlock(block);
         // The gateway schedules its receipts in this turn, and they must leave first.
-        queueMicrotask(() => setImmediate(() => this.#wake()));
+        queueMicrotask(() => setImmediate(() => this.#wakeFeedLoop()));
       },
     });
 
     while (!signal.aborted) {
       try {
-        await this.#run();
+        await this.#runAppOnce();
       } catch (error) {
         if (signal.aborted) break;
         await this.#recordFailedRun(error);
-        await this.#pause();
+        await this.#sleepWithBackoff();
       }
     }
 
@@ -288,9 +299,9 @@ export class Executor {
 
   #bufferDecidedBlock(block: Block): void {
     const { height, payloadBytes, transactionCount } = block.header;
-    this.#parts.fairQueue.decided(block.header);
+    this.#parts.fairQueue.onBlockDecided(block.header);
     this.#decidedAt.set(height, performance.now());
-    this.#waiting.set(height, block, ENTRY_BYTES + payloadBytes + TRANSACTION_ENTRY_BYTES * transactionCount);
+    this.#bufferedBlocks.set(height, block, ENTRY_BYTES + payloadBytes + TRANSACTION_ENTRY_BYTES * transactionCount);
   }
 
   /** Records and logs why a run has ended, for the diagnosis and for the next run. */
@@ -298,13 +309,13 @@ export class Executor {
     const { damage, logger, meter } = this.#parts;
     this.trouble = error instanceof AppError && error.code === 'app-hung' ? 'hung' : 'failed';
     this.mismatch = error instanceof ForeignState ? 'foreign' : undefined;
-    this.#failedAt = Math.max(this.#failedAt, this.height);
+    this.#failedAtHeight = Math.max(this.#failedAtHeight, this.height);
 
-    const stateDamage = await recordFailure(damage, error);
+    const stateDamage = await maybeRecordStateDamage(damage, error);
     if (stateDamage !== undefined) this.#isDamaged = true;
 
     // A stopped supervisor is not a crash, so it counts as no restart and needs no backoff.
-    if (isSupervisorStopped(reasonOf(error))) {
+    if (isSupervisorStopped(errorMessageOf(error))) {
       this.trouble = 'stopped';
       this.#restartBackoff.reset();
     } else meter.count('synod_app_restarts_total');
@@ -312,16 +323,16 @@ export class Executor {
     // `synod why` sends the operator to this line, whatever `log.level` is.
     const errorLogger = logger.child?.({}, { level: 'error' }) ?? logger;
     errorLogger.error(
-      { height: this.height, error: reasonOf(error) },
+      { height: this.height, error: errorMessageOf(error) },
       `the application is ${this.trouble === 'stopped' ? 'stopped' : 'restarted'}`,
     );
 
     const mayBeCausedByBlock = error instanceof AppError && this.trouble !== 'stopped' && !this.#isDamaged;
-    if (mayBeCausedByBlock) await this.#blame(error, errorLogger);
+    if (mayBeCausedByBlock) await this.#investigateBlockFailure(error, errorLogger);
   }
 
   /** Counts a failure in a block, and looks for its transaction if that is due. Never throws. */
-  async #blame(error: AppError, logger: Logger): Promise<void> {
+  async #investigateBlockFailure(error: AppError, logger: Logger): Promise<void> {
     const { host, epochs, signal } = this.#parts;
     const { failing } = this;
     const { height } = error;
@@ -334,16 +345,18 @@ export class Executor {
     }
 
     const blockAt = async (at: number) => {
-      const found = await this.#reader.certifiedChain(asHeight(at));
+      const found = await this.#reader.readCertifiedBlock(asHeight(at));
       if (found === undefined) throw new Error(`the log lacks block ${at}`);
-      return orderedBlock(found.block, epochs.documents);
+      return toOrderedBlock(found.block, epochs.documents);
     };
-    const isOver = () => signal.aborted || failing.epoch !== epochs.last.epoch;
-    const isSearchDue = failing.failedAgain(error);
+    const isCancelled = () => signal.aborted || failing.epoch !== epochs.last.epoch;
+    const isSearchDue = failing.recordRepeatedFailure(error);
     if (isSearchDue)
       await failing
-        .search({ host, options: this.#options, blockAt, isOver })
-        .catch((problem) => logger.error({ error: reasonOf(problem) }, 'the search for the transaction has failed'));
+        .bisectForCulprit({ host, options: this.#startOptions, blockAt, isCancelled })
+        .catch((problem) =>
+          logger.error({ error: errorMessageOf(problem) }, 'the search for the transaction has failed'),
+        );
 
     logger.error(
       { ...failing.report, pauseMs: this.#restartBackoff.pauseMs },
@@ -351,15 +364,15 @@ export class Executor {
     );
   }
 
-  async #pause(): Promise<void> {
+  async #sleepWithBackoff(): Promise<void> {
     await pause(this.#restartBackoff.takePauseMs(), null, { signal: this.#parts.signal }).catch(() => undefined);
   }
 
-  get #options(): StartOptions {
+  get #startOptions(): StartOptions {
     const { config, replica, logger, signal } = this.#parts;
     return {
       signal,
-      chain: factsOf(replica.genesis),
+      chain: chainFactsOf(replica.genesis),
       callMsMax: config.limits.appCallMsMax,
       progress: () => {
         if (this.trouble === 'stopped') this.trouble = 'starting';
@@ -369,35 +382,35 @@ export class Executor {
   }
 
   /** Runs the application once. If the log lacks its next block, restores a snapshot. Throws if the process fails. */
-  async #run(): Promise<void> {
+  async #runAppOnce(): Promise<void> {
     const { host, config, replica, damage, logger, signal } = this.#parts;
-    const options = this.#options;
-    if (this.#isDamaged) await this.#replace(options);
+    const options = this.#startOptions;
+    if (this.#isDamaged) await this.#replaceDamagedState(options);
     this.#isDamaged = false;
 
-    const saved = await adoptPending(host, options, config.dataDir, this.#parts.epochs);
+    const saved = await maybeAdoptPendingSnapshot(host, options, config.dataDir, this.#parts.epochs);
     if (saved !== null) logger.info({ height: saved.height }, 'the application was restored from a backup');
 
     const app = await this.#startProcess({ ...options, ...debugOptions() });
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
-      const lost = await lostBlocks(config.dataDir, host, app);
-      if (lost !== undefined) await damage.found('state', lost);
+      const lost = await detectLostBlocks(config.dataDir, host, app);
+      if (lost !== undefined) await damage.recordDamage('state', lost);
 
       // A rebuilt state would call recent transactions unknown, so it counts as behind until it has executed them.
       if (damage.has('state')) {
         this.trouble = 'behind';
-        this.#failedAt = replica.head().height;
+        this.#failedAtHeight = replica.head().height;
       }
 
-      await this.#parts.opened();
-      await this.#parts.pauses.opened(app);
-      await this.#feed(app);
+      await this.#parts.onAppOpened();
+      await this.#parts.pauses.onAppOpened(app);
+      await this.#feedBlocksToApp(app);
     } finally {
       const hasRun = this.process !== null;
       this.process = null;
       // The next start may find the folder gone. If the disk takes no write, the earlier note stands.
-      if (hasRun) await noteDurable(config.dataDir, this.#durable).catch(() => undefined);
+      if (hasRun) await writeDurableHeight(config.dataDir, this.#durableHeight).catch(() => undefined);
 
       const error = await app.close();
       if (error !== null && signal.aborted) logger.warn({ error: error.message }, 'the application has not closed');
@@ -426,19 +439,19 @@ export class Executor {
     this.states.clear();
     this.results.clear();
 
-    const adopt = () => host.adoptDraft();
+    const adoptDraft = () => host.adoptDraft();
     while (!signal.aborted && this.lacksBlocks()) {
-      if (await fallback.restore(options, adopt)) return;
+      if (await fallback.restore(options, adoptDraft)) return;
 
       // A peer may have fewer outcomes than this state, so a damaged log first gets some seconds to heal.
       const mayLogHeal = damage.has('log') && this.#restartBackoff.pauseMs < RESTART_BACKOFF.maxMs;
       const shouldAskPeers = app.has.snapshots && !mayLogHeal;
-      if (shouldAskPeers && (await this.sync.restore(options, adopt, this.lacksBlocks))) return;
+      if (shouldAskPeers && (await this.stateSync.restore(options, adoptDraft, this.lacksBlocks))) return;
       if (!this.lacksBlocks()) return;
 
       // Pin only the blocks above the download. But a damaged log gets its older blocks back, so pin all of those.
-      this.#keepFrom(damage.has('log') ? 0 : this.sync.lowest);
-      await this.#pause();
+      this.#retainLogFrom(damage.has('log') ? 0 : this.stateSync.lowest);
+      await this.#sleepWithBackoff();
     }
   }
 
@@ -446,56 +459,57 @@ export class Executor {
    * [HEAL-3] Replaces a damaged state, if there is a source for a new one. The node's own sources come first, because
    * they have all of its outcomes, and work while all peers are damaged too.
    */
-  async #replace(options: StartOptions): Promise<void> {
+  async #replaceDamagedState(options: StartOptions): Promise<void> {
     const { host, config, replica, epochs, fallback } = this.#parts;
-    const adopt = () => host.setDamagedAside().then(() => host.adoptDraft());
-    this.#keepFrom(0);
-    if (await fallback.restore(options, adopt)) return;
+    const adoptDraft = () => host.setDamagedAside().then(() => host.adoptDraft());
+    this.#retainLogFrom(0);
+    if (await fallback.restore(options, adoptDraft)) return;
 
-    const backupHeight = readUsable(pendingFolder(config.dataDir), epochs)?.height ?? 0;
-    const canReplayLog = contiguousFrom(replica.log) <= backupHeight + 1;
+    const backupHeight = readUsableSavedState(pendingSnapshotFolder(config.dataDir), epochs)?.height ?? 0;
+    const canReplayLog = lowestContiguousHeight(replica.log) <= backupHeight + 1;
     if (canReplayLog) await host.setDamagedAside();
-    else await this.sync.restore(options, adopt);
+    else await this.stateSync.restore(options, adoptDraft);
   }
 
   /**
    * Sends the decided blocks to the application in order, without waiting for each result.
    * Returns if the log lacks a block that the application needs. Throws when the process ends.
    */
-  async #feed(app: AppProcess): Promise<void> {
+  async #feedBlocksToApp(app: AppProcess): Promise<void> {
     const { replica, pauses } = this.#parts;
     const opened = app.position;
     let failure: AppError | null = null;
     void app.ended.then((error) => {
       failure = error;
-      this.#wake();
+      this.#wakeFeedLoop();
     });
 
     this.height = opened.height;
     // Pin the whole log for now. The state may be refused, or a restart may have lost effects that were not durable.
-    this.#keepFrom(0);
+    this.#retainLogFrom(0);
     await this.#checkStateMatchesLog(app);
     this.mismatch = undefined;
 
     let nextHeight = opened.height + 1;
     while (failure === null) {
-      let block = this.#waiting.get(nextHeight);
-      const isPruned = block === undefined && nextHeight < contiguousFrom(replica.log);
+      let block = this.#bufferedBlocks.get(nextHeight);
+      const isPruned = block === undefined && nextHeight < lowestContiguousHeight(replica.log);
       if (isPruned) return;
 
       // A state may have been accepted without its block's time. It is accepted again when the log has that block.
       const lacksTime = nextHeight === opened.height + 1 && this.states.get(opened.height) === undefined;
-      const needsAccepting = this.process === null || (lacksTime && opened.height >= contiguousFrom(replica.log));
+      const needsAccepting =
+        this.process === null || (lacksTime && opened.height >= lowestContiguousHeight(replica.log));
       if (needsAccepting) await this.#tryAcceptOpenedState(app, opened);
 
-      if (this.#areNotesDue) await this.#note();
+      if (this.#areNotesDue) await this.#writeProgressNotes();
 
       const hasRoom = this.process !== null && nextHeight - this.height <= BLOCKS_IN_FLIGHT_MAX;
       if (hasRoom && nextHeight <= replica.log.head)
-        block ??= (await this.#reader.certifiedChain(asHeight(nextHeight)).catch(unread))?.block;
+        block ??= (await this.#reader.readCertifiedBlock(asHeight(nextHeight)).catch(ignoreDamage))?.block;
 
-      if (hasRoom && block !== undefined && (await pauses.mayExecute(block))) {
-        this.#waiting.delete(nextHeight);
+      if (hasRoom && block !== undefined && (await pauses.tryPrepareToExecute(block))) {
+        this.#bufferedBlocks.delete(nextHeight);
         nextHeight += 1;
         this.#sendBlock(app, block);
       } else {
@@ -508,24 +522,28 @@ export class Executor {
 
   #sleepUntilWoken(): Promise<void> {
     return new Promise((resolve) => {
-      this.#wake = resolve;
+      this.#wakeFeedLoop = resolve;
     });
   }
 
   /** Throws `ForeignState` if the state is of another chain, or has executed another block than the log has. */
   #checkStateMatchesLog(app: AppProcess): Promise<void> {
     const { host, replica } = this.#parts;
-    return checkChainBinding(host, app, { chainId: replica.genesis.chainId, hashAt: (height) => this.#hashAt(height) });
+    return checkChainBinding(host, app, {
+      chainId: replica.genesis.chainId,
+      hashAt: (height) => this.#blockHashAt(height),
+    });
   }
 
   /** Puts the process into service, if the log knows the block at which the state has opened. */
   async #tryAcceptOpenedState(app: AppProcess, opened: Position): Promise<void> {
     const { replica, config, damage } = this.#parts;
-    const hash = await this.#hashAt(opened.height);
-    const time = await this.#timeAt(opened.height).catch(unread);
+    const hash = await this.#blockHashAt(opened.height);
+    const time = await this.#readBlockTime(opened.height).catch(ignoreDamage);
 
     // The log stores a recent block in a moment, so wait for its time. The time of a pruned block never comes.
-    const isBlockKnown = hash !== undefined && (time !== undefined || opened.height < contiguousFrom(replica.log));
+    const isBlockKnown =
+      hash !== undefined && (time !== undefined || opened.height < lowestContiguousHeight(replica.log));
     if (!isBlockKnown) {
       if (opened.height > replica.head().height) {
         this.trouble = 'failed';
@@ -538,27 +556,27 @@ export class Executor {
     await this.#checkStateMatchesLog(app);
     this.process = app;
     this.mismatch = undefined;
-    this.#reached(opened, { hash, time }, Math.min(app.durable, opened.height));
+    this.#recordAppPosition(opened, { hash, time }, Math.min(app.durable, opened.height));
     if (opened.height >= replica.head().height) this.trouble = null;
-    await this.#note();
+    await this.#writeProgressNotes();
 
     // The state runs, so the snapshots that could have replaced it are no longer needed.
-    await dropPending(config.dataDir);
-    if (!damage.has('state')) await this.sync.clear();
+    await deletePendingSnapshot(config.dataDir);
+    if (!damage.has('state')) await this.stateSync.clear();
   }
 
   #sendBlock(app: AppProcess, block: Block): void {
     const { replica, epochs, meter, fairQueue } = this.#parts;
-    const ordered = orderedBlock(block, epochs.documents);
+    const ordered = toOrderedBlock(block, epochs.documents);
     const { height, hash, time } = ordered;
     const { header } = block;
-    const bill = (micros: number) => {
+    const chargeTime = (micros: number) => {
       meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
-      fairQueue.executed(header, micros);
+      fairQueue.onBlockExecuted(header, micros);
     };
 
     const isWatched = height === this.failing?.height;
-    app.executeCompact(ordered, bill, { lowest: replica.log.lowest, isWatched }).then(
+    app.executeCompact(ordered, chargeTime, { lowest: replica.log.lowest, isWatched }).then(
       (executed) => this.#onBlockExecuted(executed, { hash, time }),
       () => undefined, // `app.ended` reports the failure.
     );
@@ -570,22 +588,22 @@ export class Executor {
     if (debtSeconds !== undefined) meter.gauge('synod_app_debt_ms', 1_000 * debtSeconds);
 
     // Report a failed timer only for a recent block, because a replay of old blocks says nothing about the present.
-    if (timerThrew && replica.head().height - height < NEWS_BLOCKS) this.#parts.onTimerThrew?.();
+    if (timerThrew && replica.head().height - height < RECENT_BLOCKS) this.#parts.onTimerThrew?.();
 
     if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
 
     // A restart may repeat earlier blocks, and fail again at the same one. So the trouble ends only beyond that block.
-    const hasRecovered = height > this.#failedAt || height >= replica.head().height;
+    const hasRecovered = height > this.#failedAtHeight || height >= replica.head().height;
     if (hasRecovered) {
       this.trouble = null;
       this.#restartBackoff.reset();
     }
 
-    this.#reached(executed, block, Math.max(durable, this.#durable));
+    this.#recordAppPosition(executed, block, Math.max(durable, this.#durableHeight));
   }
 
   get #areNotesDue(): boolean {
-    const { height: notedHeight, at: notedAt } = this.#noted;
+    const { height: notedHeight, at: notedAt } = this.#lastNotes;
     if (this.process === null || this.height <= notedHeight) return false;
     return notedHeight === 0 || performance.now() - notedAt > NOTE_MS;
   }
@@ -594,18 +612,22 @@ export class Executor {
    * Renews the notes of chain-binding.ts. A failure is only logged, because a full disk must not stop the
    * application here.
    */
-  async #note(): Promise<void> {
+  async #writeProgressNotes(): Promise<void> {
     const { host, config, replica, logger } = this.#parts;
-    this.#noted = { height: this.height, at: performance.now() };
+    this.#lastNotes = { height: this.height, at: performance.now() };
     const state = this.states.get(this.height);
     await Promise.all([
-      noteDurable(config.dataDir, this.#durable),
-      state && noteChainBinding(host, replica.genesis.chainId, state),
-    ]).catch((error) => logger.warn({ error: reasonOf(error) }, "the note of the state's chain is not updated"));
+      writeDurableHeight(config.dataDir, this.#durableHeight),
+      state && writeChainBinding(host, replica.genesis.chainId, state),
+    ]).catch((error) => logger.warn({ error: errorMessageOf(error) }, "the note of the state's chain is not updated"));
   }
 
   /** Records the application's new position, and wakes everything that waits for it. */
-  #reached({ height, hash }: Position, block: { hash: Bytes; time: number | undefined }, durable: number): void {
+  #recordAppPosition(
+    { height, hash }: Position,
+    block: { hash: Bytes; time: number | undefined },
+    durable: number,
+  ): void {
     this.height = height;
     if (height >= (this.failing?.height ?? 0)) this.failing = undefined;
 
@@ -613,17 +635,17 @@ export class Executor {
     if (block.time !== undefined) {
       const state = { height, time: block.time, blockHash: hex(block.hash), hash: hex(hash) };
       this.states.set(height, state);
-      this.#parts.reached(state);
+      this.#parts.onStateExecuted(state);
     }
 
-    this.#keepFrom(durable);
+    this.#retainLogFrom(durable);
     this.#parts.meter.gauge('synod_app_height', height);
     for (const notifyWatcher of this.#watchers) notifyWatcher();
-    this.#wake();
+    this.#wakeFeedLoop();
   }
 
   /** Returns the time of a block. Undefined if the log has neither the block nor a checkpoint at its height. */
-  async #timeAt(height: number): Promise<number | undefined> {
+  async #readBlockTime(height: number): Promise<number | undefined> {
     const { log, genesis } = this.#parts.replica;
     if (height === 0) return genesis.createdAt;
 
@@ -633,9 +655,11 @@ export class Executor {
   }
 
   /** Returns the hash of a block. Undefined while the application is ahead of the replica. */
-  async #hashAt(height: number): Promise<Bytes | undefined> {
+  async #blockHashAt(height: number): Promise<Bytes | undefined> {
     const { replica } = this.#parts;
-    return replica.head().height === height ? replica.head().hash : blockHashIn(replica.log, height).catch(unread);
+    return replica.head().height === height
+      ? replica.head().hash
+      : readBlockHash(replica.log, height).catch(ignoreDamage);
   }
 }
 

@@ -9,40 +9,44 @@ import { CHUNK_BYTES_MAX } from './calls.ts';
 import type { Application, Position, Snapshots } from './contract/application.ts';
 
 /** Returns undefined unless the application has both methods. */
-export function snapshotsByExport(app: Application, directory: string, now: () => Position): Snapshots | undefined {
-  const write = app.export?.bind(app);
-  const read = app.import?.bind(app);
-  if (write === undefined || read === undefined) return undefined;
+export function createExportSnapshots(
+  app: Application,
+  directory: string,
+  currentPosition: () => Position,
+): Snapshots | undefined {
+  const exportState = app.export?.bind(app);
+  const importState = app.import?.bind(app);
+  if (exportState === undefined || importState === undefined) return undefined;
 
   const file = join(directory, '.synod-export');
-  const remove = () => rmSync(file, { force: true });
+  const removeExportFile = () => rmSync(file, { force: true });
   /** The exports are open and have no name, so they vanish with this process. */
-  let kept: { readonly height: number; readonly fd: number }[] = [];
-  const fdAt = (height: number) => kept.find((each) => each.height === height)!.fd; // the daemon asks for no other
-  remove();
+  let openExports: { readonly height: number; readonly fd: number }[] = [];
+  const exportFdAt = (height: number) => openExports.find((each) => each.height === height)!.fd; // the daemon asks for no other
+  removeExportFile();
 
   return {
     async take(wanted = []) {
-      for (const { height, fd } of kept) if (!wanted.includes(height)) closeSync(fd);
-      kept = kept.filter(({ height }) => wanted.includes(height));
+      for (const { height, fd } of openExports) if (!wanted.includes(height)) closeSync(fd);
+      openExports = openExports.filter(({ height }) => wanted.includes(height));
 
-      const written = await write(file);
-      const position = written?.height === undefined ? now() : written;
+      const written = await exportState(file);
+      const position = written?.height === undefined ? currentPosition() : written;
       // Two exports of one height may differ, and somebody is reading the first one.
-      const isNew = !kept.some(({ height }) => height === position.height);
-      if (isNew) kept.push({ height: position.height, fd: openSync(file, 'r') });
-      remove();
+      const isNew = !openExports.some(({ height }) => height === position.height);
+      if (isNew) openExports.push({ height: position.height, fd: openSync(file, 'r') });
+      removeExportFile();
 
-      const fd = fdAt(position.height);
+      const fd = exportFdAt(position.height);
       return { ...position, chunks: Math.ceil(fstatSync(fd).size / CHUNK_BYTES_MAX) };
     },
     chunk({ height }, index) {
       const chunk = Buffer.alloc(CHUNK_BYTES_MAX);
-      return chunk.subarray(0, readSync(fdAt(height), chunk, 0, chunk.length, index * CHUNK_BYTES_MAX));
+      return chunk.subarray(0, readSync(exportFdAt(height), chunk, 0, chunk.length, index * CHUNK_BYTES_MAX));
     },
     async restore(snapshot, chunks) {
       await writeFile(file, chunks);
-      return Promise.resolve(read(file, snapshot)).finally(remove);
+      return Promise.resolve(importState(file, snapshot)).finally(removeExportFile);
     },
   };
 }

@@ -1,5 +1,5 @@
 // [APP-37] Divides the application's time among clients by their shares (start-time fair queueing: Goyal et
-// al., SIGCOMM 1996). app-service.ts sends every `admit` and `query` of a client through this queue.
+// al., SIGCOMM 1996). app-service.ts sends every `admit` and `enqueueQuery` of a client through this queue.
 //
 // The application answers one call at a time, and executes blocks in the order of the chain. Once a transaction is
 // ordered, nothing can overtake it. So the queue must form here, before the calls and before ordering.
@@ -24,7 +24,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import { SubmissionTurns } from '../access/turns.ts';
+import { FairSubmissionQueue } from '../access/turns.ts';
 
 export const FAIR_QUEUE_LIMITS = {
   /** Calls of clients in the application's process, and the transactions in them. One call may always be there. */
@@ -51,7 +51,7 @@ const DECAY = 0.75;
 /** The mean time is a divisor, so it must stay above zero. */
 const TRANSACTION_MICROS_MIN = 0.01;
 /** How often waiting submissions check whether the application has caught up. */
-const LOOK_MS = 5;
+const POLL_MS = 5;
 
 /** The memory of a waiting call, without its transactions. */
 const JOB_BYTES = 1_024;
@@ -59,14 +59,14 @@ const JOB_BYTES = 1_024;
 type Payer = Pick<TimeAccount, 'share' | 'charge' | 'surcharge'> & Partial<Pick<TimeAccount, 'owner'>>;
 type Totals = Pick<BlockHeader, 'transactionTotal' | 'transactionCount'>;
 /** Calls the application, and reports the time that this took. */
-type Call<Result> = (bill: (micros: number) => void) => Promise<Result>;
+type Call<Result> = (chargeTime: (micros: number) => void) => Promise<Result>;
 
 interface Queue {
   readonly isQuery: boolean;
   /** The application's time that this time account has had, divided by its share. */
   served: number;
   bytes: number;
-  readonly starts: SubmissionTurns<() => void>;
+  readonly waitingCalls: FairSubmissionQueue<() => void>;
 }
 
 export class FairQueue {
@@ -74,7 +74,7 @@ export class FairQueue {
   /** A time account has one queue for queries and one for submissions, so that reads do not wait for writes. */
   readonly #queues = new Map<string, Queue>();
   /** `served` of the queue that started a call last. A time account saves no time while it is idle. */
-  #round = 0;
+  #virtualTime = 0;
   #bytes = 0;
   readonly #running = { calls: 0, transactions: 0 };
   /** Recent blocks. The first guess is one signature check for each transaction. */
@@ -92,101 +92,112 @@ export class FairQueue {
     this.#now = now;
   }
 
-  decided({ transactionTotal, transactionCount }: Totals): void {
+  onBlockDecided({ transactionTotal, transactionCount }: Totals): void {
     this.#decided = transactionTotal;
     this.#executed = Math.min(this.#executed, transactionTotal - transactionCount);
   }
 
-  executed({ transactionTotal, transactionCount }: Totals, micros: number): void {
+  onBlockExecuted({ transactionTotal, transactionCount }: Totals, micros: number): void {
     this.#executed = transactionTotal;
     this.#recent.micros = DECAY * this.#recent.micros + micros;
     this.#recent.transactions = DECAY * this.#recent.transactions + Math.max(1, transactionCount);
   }
 
   /** Returns the verdict, at once if nothing has to wait, and `busy` if too much waits already. */
-  submit<Refusal>(
+  enqueueSubmission<Refusal>(
     account: Payer,
     submitted: readonly Bytes[],
-    call: Call<'valid' | Refusal> | null,
+    callApp: Call<'valid' | Refusal> | null,
   ): 'valid' | 'busy' | Promise<'valid' | Refusal> {
     const { length: transactions } = submitted;
-    const queue = this.#queueOf(account, false);
+    const queue = this.#getOrCreateQueue(account, false);
     const { accountBytesMax, bytesMax } = FAIR_QUEUE_LIMITS;
     const isFull = queue.bytes > accountBytesMax || this.#bytes > (queue.bytes === 0 ? 2 : 1) * bytesMax;
     if (isFull) return 'busy';
 
-    const pass = () => {
+    const acceptSubmission = () => {
       this.#passed += transactions;
       queue.served += (transactions * this.#transactionMicros) / account.share.weight;
       return 'valid' as const;
     };
-    const canSkipQueue = call === null && this.#bytes === 0 && this.#hasRoom();
+    const canSkipQueue = callApp === null && this.#bytes === 0 && this.#refreshBacklogAndCheckRoom();
     if (canSkipQueue) {
       this.#passedAt = this.#now();
-      return pass();
+      return acceptSubmission();
     }
 
     const bytes = submitted.reduce((sum, { length }) => sum + length, 0);
-    return this.#enqueue(queue, account, transactions, bytes, async (bill) => {
-      const verdict = call === null ? 'valid' : await call(bill);
-      return verdict === 'valid' ? pass() : verdict;
+    return this.#enqueue(queue, account, transactions, bytes, async (chargeTime) => {
+      const verdict = callApp === null ? 'valid' : await callApp(chargeTime);
+      return verdict === 'valid' ? acceptSubmission() : verdict;
     });
   }
 
-  query<Result>(account: Payer, call: Call<Result>): Promise<Result> {
-    return this.#enqueue(this.#queueOf(account, true), account, FAIR_QUEUE_LIMITS.queryTransactions, 0, call);
+  enqueueQuery<Result>(account: Payer, callApp: Call<Result>): Promise<Result> {
+    return this.#enqueue(
+      this.#getOrCreateQueue(account, true),
+      account,
+      FAIR_QUEUE_LIMITS.queryTransactions,
+      0,
+      callApp,
+    );
   }
 
   get #transactionMicros(): number {
     return Math.max(TRANSACTION_MICROS_MIN, this.#recent.micros / this.#recent.transactions);
   }
 
-  #queueOf({ share }: Payer, isQuery: boolean): Queue {
+  #getOrCreateQueue({ share }: Payer, isQuery: boolean): Queue {
     // If nobody competes, earlier calls no longer matter.
-    if (this.#bytes === 0 && this.#hasRoom()) this.#queues.clear();
+    if (this.#bytes === 0 && this.#refreshBacklogAndCheckRoom()) this.#queues.clear();
 
     const own = `${isQuery} ${share.name}`;
     const name = this.#queues.has(own) || this.#queues.size < FAIR_QUEUE_LIMITS.queuesMax ? own : `${isQuery}`;
-    const queue = this.#queues.get(name) ?? { served: 0, bytes: 0, starts: new SubmissionTurns<() => void>(), isQuery };
+    const queue = this.#queues.get(name) ?? {
+      served: 0,
+      bytes: 0,
+      waitingCalls: new FairSubmissionQueue<() => void>(),
+      isQuery,
+    };
     this.#queues.set(name, queue);
-    queue.served = Math.max(queue.served, this.#round);
+    queue.served = Math.max(queue.served, this.#virtualTime);
     return queue;
   }
 
-  #enqueue<Result>(queue: Queue, account: Payer, size: number, bytes: number, call: Call<Result>): Promise<Result> {
-    const count = (sign: number) => {
+  #enqueue<Result>(queue: Queue, account: Payer, size: number, bytes: number, callApp: Call<Result>): Promise<Result> {
+    const adjustRunning = (sign: number) => {
       this.#running.calls += sign;
       this.#running.transactions += sign * size;
     };
-    const reserve = (sign: number) => {
+    const adjustQueuedBytes = (sign: number) => {
       queue.bytes += sign * (JOB_BYTES + bytes);
       this.#bytes += sign * (JOB_BYTES + bytes);
     };
-    const bill = (micros: number) => {
+    const chargeTime = (micros: number) => {
       queue.served += micros / account.share.weight;
       if (queue.isQuery) account.surcharge(micros);
       else account.charge(micros);
     };
 
     return new Promise((resolve) => {
-      reserve(1);
-      const start = () => {
-        queue.starts.delete(start);
-        count(1);
-        const ended = call(bill).finally(() => {
-          count(-1);
-          reserve(-1);
-          this.#next();
+      adjustQueuedBytes(1);
+      const startCall = () => {
+        queue.waitingCalls.delete(startCall);
+        adjustRunning(1);
+        const ended = callApp(chargeTime).finally(() => {
+          adjustRunning(-1);
+          adjustQueuedBytes(-1);
+          this.#startQueuedCalls();
         });
         resolve(ended);
       };
-      queue.starts.add(start, size, account.owner?.connection);
-      this.#next();
+      queue.waitingCalls.add(startCall, size, account.owner?.connection);
+      this.#startQueuedCalls();
     });
   }
 
   /** Updates the estimate of the application's backlog. Returns true if a submission may go on to the application. */
-  #hasRoom(): boolean {
+  #refreshBacklogAndCheckRoom(): boolean {
     const now = this.#now();
     const perMs = 1_000 / this.#transactionMicros;
     this.#passed = Math.max(0, this.#passed - (now - this.#drainedAt) * perMs);
@@ -196,27 +207,27 @@ export class FairQueue {
     return ahead <= FAIR_QUEUE_LIMITS.aheadMs * perMs || now - this.#passedAt >= FAIR_QUEUE_LIMITS.waitMsMax;
   }
 
-  #next(): void {
+  #startQueuedCalls(): void {
     const running = this.#running;
     while (running.calls < FAIR_QUEUE_LIMITS.callsMax && running.transactions < FAIR_QUEUE_LIMITS.transactionsMax) {
-      const hasRoom = this.#hasRoom();
+      const hasRoom = this.#refreshBacklogAndCheckRoom();
       let first: Queue | undefined;
       for (const [name, queue] of this.#queues) {
-        if (queue.bytes === 0 && queue.served <= this.#round) this.#queues.delete(name);
-        const isReady = queue.starts.first !== undefined && (queue.isQuery || hasRoom);
+        if (queue.bytes === 0 && queue.served <= this.#virtualTime) this.#queues.delete(name);
+        const isReady = queue.waitingCalls.first !== undefined && (queue.isQuery || hasRoom);
         if (isReady && (first === undefined || queue.served < first.served)) first = queue;
       }
       if (first === undefined) break;
 
-      this.#round = Math.max(this.#round, first.served);
+      this.#virtualTime = Math.max(this.#virtualTime, first.served);
       if (!first.isQuery) this.#passedAt = this.#now();
-      first.starts.first?.();
+      first.waitingCalls.first?.();
     }
 
     if (this.#bytes === 0) return;
     this.#timer ??= setTimeout(() => {
       this.#timer = null;
-      this.#next();
-    }, LOOK_MS).unref();
+      this.#startQueuedCalls();
+    }, POLL_MS).unref();
   }
 }

@@ -22,20 +22,20 @@ const BURST_MS = 200;
 
 export function sendFrame(stream: Duplex, message: object, sent?: (error?: Error | null) => void): void {
   const parts: Uint8Array[] = [];
-  const attach = (kind: string, bytes: Uint8Array) => {
+  const addAttachment = (kind: string, bytes: Uint8Array) => {
     parts.push(bytes);
     return { [kind]: bytes.length };
   };
-  const detached = (value: unknown): unknown => {
-    if (value instanceof Uint8Array) return attach('$bytes', value);
+  const extractAttachments = (value: unknown): unknown => {
+    if (value instanceof Uint8Array) return addAttachment('$bytes', value);
     if (typeof value === 'string' && value.length > INLINE_CHARS_MAX && isWellFormed(value))
-      return attach('$text', Buffer.from(value));
+      return addAttachment('$text', Buffer.from(value));
     // Data that looks like a reference must not be taken for one.
-    const key = (name: string) => (name.startsWith('$') ? `$${name}` : name);
-    return mapped(value, detached, key);
+    const escapeKey = (name: string) => (name.startsWith('$') ? `$${name}` : name);
+    return mapChildren(value, extractAttachments, escapeKey);
   };
 
-  const json = Buffer.from(JSON.stringify(detached(message)));
+  const json = Buffer.from(JSON.stringify(extractAttachments(message)));
   const frame = Buffer.concat([Buffer.alloc(HEAD_BYTES), json, ...parts]);
   frame.writeUInt32BE(frame.length - HEAD_BYTES, 0);
   frame.writeUInt32BE(json.length, 4);
@@ -43,18 +43,18 @@ export function sendFrame(stream: Duplex, message: object, sent?: (error?: Error
 }
 
 /**
- * Calls `receive` for each message. A malformed frame, or an exception in `receive`, destroys the stream with an error.
+ * Calls `onMessage` for each message. A malformed frame, or an exception in `onMessage`, destroys the stream with an error.
  */
-export function readFrames(stream: Duplex, jsonMax: number, receive: (message: unknown) => void): void {
+export function readFrames(stream: Duplex, jsonMax: number, onMessage: (message: unknown) => void): void {
   let target = Buffer.alloc(HEAD_BYTES);
   let filled = 0;
   /** Zero while `target` is a head. */
   let jsonBytes = 0;
   let paidUntil = 0;
 
-  const complete = () => {
+  const onBufferFilled = () => {
     if (jsonBytes > 0) {
-      receive(decode(target, jsonBytes));
+      onMessage(decodeMessage(target, jsonBytes));
       [jsonBytes, target] = [0, Buffer.alloc(HEAD_BYTES)];
       return;
     }
@@ -73,7 +73,7 @@ export function readFrames(stream: Duplex, jsonMax: number, receive: (message: u
         const copied = chunk.copy(target, filled, at);
         at += copied;
         filled = (filled + copied) % target.length;
-        if (filled === 0) complete();
+        if (filled === 0) onBufferFilled();
       }
     } catch (error) {
       stream.destroy(error as Error);
@@ -86,25 +86,25 @@ export function readFrames(stream: Duplex, jsonMax: number, receive: (message: u
   });
 }
 
-function decode(frame: Buffer, jsonBytes: number): unknown {
+function decodeMessage(frame: Buffer, jsonBytes: number): unknown {
   let at = jsonBytes;
-  const take = (length: number) => {
+  const takeBytes = (length: number) => {
     if (!Number.isInteger(length) || length < 0 || at + length > frame.length) throw new Error('a frame is malformed');
     at += length;
     return frame.subarray(at - length, at);
   };
-  const attached = (value: unknown): unknown => {
+  const restoreAttachments = (value: unknown): unknown => {
     const { $bytes, $text } = Object(value);
-    if ($bytes !== undefined) return new Uint8Array(take($bytes));
-    if ($text !== undefined) return take($text).toString();
-    return mapped(value, attached, (name) => name.replace(/^\$/, ''));
+    if ($bytes !== undefined) return new Uint8Array(takeBytes($bytes));
+    if ($text !== undefined) return takeBytes($text).toString();
+    return mapChildren(value, restoreAttachments, (name) => name.replace(/^\$/, ''));
   };
 
-  return attached(JSON.parse(frame.toString('utf8', 0, jsonBytes)));
+  return restoreAttachments(JSON.parse(frame.toString('utf8', 0, jsonBytes)));
 }
 
-function mapped(value: unknown, map: (value: unknown) => unknown, key: (name: string) => string): unknown {
+function mapChildren(value: unknown, map: (value: unknown) => unknown, mapKey: (name: string) => string): unknown {
   if (typeof value !== 'object' || value === null) return value;
   if (Array.isArray(value)) return value.map(map);
-  return Object.fromEntries(Object.entries(value).map(([name, each]) => [key(name), map(each)]));
+  return Object.fromEntries(Object.entries(value).map(([name, each]) => [mapKey(name), map(each)]));
 }

@@ -12,22 +12,22 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { UNNAMED } from '../../protocol/chain/app.ts';
+import { DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import {
-  adoptDraft,
-  contentOf,
+  finishPendingMoves,
+  listFolderContent,
   makeDirectory,
+  replaceWithDraft,
   setContentAside,
   setContentAsideOnce,
-  settleFolder,
-  writeWhole,
+  writeFileAtomically,
 } from '../../storage/files.ts';
 import type { NodeConfig } from '../config.ts';
 import { deferred } from '../deferred.ts';
 import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
 import type { OpenFacts } from './calls.ts';
-import { pinnedHashOf } from './code.ts';
+import { pinCodeHash } from './code.ts';
 import { CLOSE_MS_MAX } from './launch.ts';
 
 /** A `draft` may replace the state. A `trial` never does, so a check cannot disturb a running node. */
@@ -39,10 +39,10 @@ export type StartOptions = Omit<AppProcessOptions, 'module' | 'pinned' | 'option
 /**
  * Returns what `open` tells an application about its chain. The settings are those of the genesis document.
  */
-export const factsOf = ({ chainId, name, initial }: Genesis): StartOptions['chain'] => ({
+export const chainFactsOf = ({ chainId, name, initial }: Genesis): StartOptions['chain'] => ({
   chainId,
   name,
-  settings: (initial.app ?? UNNAMED).settings,
+  settings: (initial.app ?? DEFAULT_APP_VERSION).settings,
 });
 
 export interface AppHost {
@@ -54,7 +54,7 @@ export interface AppHost {
   /** Replaces the slot `probe` by a copy of the state. Throws if that would take more than half of the free space. */
   copyState(): Promise<void>;
   /** From now on requests are given up within seconds, so that a supervisor cannot hold up the node's stop. */
-  hurry?(): void;
+  shortenTimeouts?(): void;
   /** Leaves an empty state, and returns the folder that keeps the old one. */
   setAside(): Promise<string>;
   /** Leaves an empty state. The slot `damaged` keeps the old one, unless it still has an earlier one. */
@@ -68,7 +68,8 @@ export interface AppHost {
 }
 
 const SUM_BYTES = 9;
-const withSum = (note: Bytes) => Buffer.concat([Buffer.from(`${crc32(note).toString(16).padStart(8, '0')} `), note]);
+const withChecksum = (note: Bytes) =>
+  Buffer.concat([Buffer.from(`${crc32(note).toString(16).padStart(8, '0')} `), note]);
 
 export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>): boolean =>
   (app ?? appSocket) !== undefined;
@@ -83,7 +84,7 @@ export class ChildHost implements AppHost {
   readonly #folder: string;
   readonly #isDev: boolean;
   /** Each promise resolves when the slot's user has ended. */
-  readonly #users = new Map<Slot, Promise<void>>();
+  readonly #slotLocks = new Map<Slot, Promise<void>>();
 
   constructor(module: string, folder: string, options: readonly string[] = [], isDev = false) {
     this.module = module;
@@ -93,12 +94,12 @@ export class ChildHost implements AppHost {
   }
 
   get pinned(): string | undefined {
-    return this.#isDev ? undefined : pinnedHashOf(this.module);
+    return this.#isDev ? undefined : pinCodeHash(this.module);
   }
 
   start(slot: Slot, options: StartOptions): Promise<AppProcess> {
     return new Promise((resolve, reject) => {
-      this.using([slot], async (directory) => {
+      this.withSlotsLocked([slot], async (directory) => {
         const app = await AppProcess.start({
           ...options,
           module: this.module,
@@ -113,85 +114,93 @@ export class ChildHost implements AppHost {
   }
 
   clearDraft(slot: Exclude<Slot, 'state'> = 'draft'): Promise<void> {
-    return this.using([slot], (directory) => rm(directory, { recursive: true }));
+    return this.withSlotsLocked([slot], (directory) => rm(directory, { recursive: true }));
   }
 
   adoptDraft(): Promise<void> {
-    return this.using(['state', 'draft'], (directory) => adoptDraft(directory, this.#path('draft')));
+    return this.withSlotsLocked(['state', 'draft'], (directory) =>
+      replaceWithDraft(directory, this.#slotPath('draft')),
+    );
   }
 
   copyState(): Promise<void> {
-    return this.using(['state', 'probe'], async (directory) => {
-      await rm(this.#path('probe'), { recursive: true, force: true });
+    return this.withSlotsLocked(['state', 'probe'], async (directory) => {
+      await rm(this.#slotPath('probe'), { recursive: true, force: true });
 
       const { bavail, bsize } = await statfs(directory);
       let room = (bavail * bsize) / 2;
       const filter = async (path: string) => {
-        const found = await stat(path);
-        room -= found.size;
+        const stats = await stat(path);
+        room -= stats.size;
         if (room < 0) throw new Error('the disk has no room for a copy of the state');
-        return found.isFile() || found.isDirectory();
+        return stats.isFile() || stats.isDirectory();
       };
 
       // A copied link would lead the probe to the real files.
       const how = { recursive: true, dereference: true, mode: constants.COPYFILE_FICLONE, filter };
-      for (const name of contentOf(directory)) await cp(join(directory, name), join(this.#path('probe'), name), how);
+      for (const name of listFolderContent(directory))
+        await cp(join(directory, name), join(this.#slotPath('probe'), name), how);
     });
   }
 
   setAside(): Promise<string> {
-    return this.using(['state'], setContentAside);
+    return this.withSlotsLocked(['state'], setContentAside);
   }
 
   setDamagedAside(): Promise<void> {
-    return this.using(['state', 'damaged'], (directory) => setContentAsideOnce(directory, this.#path('damaged')));
+    return this.withSlotsLocked(['state', 'damaged'], (directory) =>
+      setContentAsideOnce(directory, this.#slotPath('damaged')),
+    );
   }
 
   async readNote(name: string, slot: Slot = 'state'): Promise<Bytes | null> {
-    const stored = await readFile(join(this.#path(slot), name)).catch((error) => {
+    const stored = await readFile(join(this.#slotPath(slot), name)).catch((error) => {
       if (error.code === 'ENOENT') return null;
       throw error;
     });
     if (stored === null) return null;
 
     const note = stored.subarray(SUM_BYTES);
-    if (!stored.equals(withSum(note))) throw new Error(`state-damaged: the file ${name}`);
+    if (!stored.equals(withChecksum(note))) throw new Error(`state-damaged: the file ${name}`);
     return note;
   }
 
   async writeNote(name: string, bytes: Bytes | null, slot: Slot = 'state'): Promise<void> {
-    const path = join(await this.#made(slot), name);
-    await (bytes === null ? rm(path, { force: true }) : writeWhole(path, withSum(bytes)));
+    const path = join(await this.#ensureSlotFolder(slot), name);
+    await (bytes === null ? rm(path, { force: true }) : writeFileAtomically(path, withChecksum(bytes)));
   }
 
   /**
    * Makes `work` the only user of the slots, and gives it the first one's folder.
    * Waits for a user that may be closing.
    */
-  async using<Value>(slots: readonly [Slot, ...Slot[]], work: (directory: string) => Promise<Value>): Promise<Value> {
+  async withSlotsLocked<Value>(
+    slots: readonly [Slot, ...Slot[]],
+    work: (directory: string) => Promise<Value>,
+  ): Promise<Value> {
     const late = pause(CLOSE_MS_MAX + 2_000, true, { ref: false });
-    const userOf = () => slots.map((slot) => this.#users.get(slot)).find((user) => user !== undefined);
-    for (let user = userOf(); user !== undefined; user = userOf())
-      if (await Promise.race([user, late]))
+    const findHeldLock = () => slots.map((slot) => this.#slotLocks.get(slot)).find((lock) => lock !== undefined);
+    for (let lock = findHeldLock(); lock !== undefined; lock = findHeldLock())
+      if (await Promise.race([lock, late]))
         throw new AppError('app-failed', `the ${slots[0]} is in use: stop the node or the command that uses it`);
 
     const done = deferred<void>();
-    for (const slot of slots) this.#users.set(slot, done.promise);
+    for (const slot of slots) this.#slotLocks.set(slot, done.promise);
     try {
-      if (slots[0] === 'state') await settleFolder(this.#folder);
-      return await work(await this.#made(slots[0]));
+      if (slots[0] === 'state') await finishPendingMoves(this.#folder);
+      return await work(await this.#ensureSlotFolder(slots[0]));
     } finally {
-      for (const slot of slots) this.#users.delete(slot);
+      for (const slot of slots) this.#slotLocks.delete(slot);
       done.resolve();
     }
   }
 
-  async #made(slot: Slot): Promise<string> {
-    await makeDirectory(this.#path(slot));
-    return this.#path(slot);
+  async #ensureSlotFolder(slot: Slot): Promise<string> {
+    await makeDirectory(this.#slotPath(slot));
+    return this.#slotPath(slot);
   }
 
-  #path(slot: Slot): string {
+  #slotPath(slot: Slot): string {
     return slot === 'state' ? this.#folder : join(this.#folder, `.synod-${slot}`);
   }
 }

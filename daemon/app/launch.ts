@@ -11,7 +11,7 @@ import { debuggerOption } from '../debugger.ts';
 import { modulePath } from '../own-files.ts';
 import { type ToApp, WATCH_FD } from './calls.ts';
 import { ANSWER_JSON_MAX, readFrames, sendFrame } from './frames.ts';
-import { endProcessTree, PROCESS_TREE, REPORT_MS } from './process-tree.ts';
+import { killProcessTree, PROCESS_TREE, REPORT_MS } from './process-tree.ts';
 
 /** The time for the calls that wait, and for the application's `close`. */
 export const CLOSE_MS_MAX = 15_000;
@@ -88,9 +88,9 @@ export function launchChild(listener: AppListener, { variables, debuggerPort }: 
   if (channel) readFrames(channel, ANSWER_JSON_MAX, listener.message);
 
   const drained = new Promise((resolve) => child.on('close', resolve));
-  const exited = async ([code, signal]: unknown[]) => {
+  const onExit = async ([code, signal]: unknown[]) => {
     const lastSeen = performance.now() - slow.at < 3 * REPORT_MS ? slow.text : '';
-    await endProcessTree(child.pid!, mark); // it has run
+    await killProcessTree(child.pid!, mark); // it has run
 
     // The last output may still be in the pipe. A process that has escaped may keep that open.
     clearTimeout(timer);
@@ -113,6 +113,6 @@ export function launchChild(listener: AppListener, { variables, debuggerPort }: 
       timer ??= setTimeout(() => kill(`close: no end within ${CLOSE_MS_MAX} ms`), CLOSE_MS_MAX);
     },
     kill,
-    ended: once(child, 'exit').then(exited, ({ message }) => message),
+    ended: once(child, 'exit').then(onExit, ({ message }) => message),
   };
 }

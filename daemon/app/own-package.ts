@@ -4,7 +4,7 @@
 
 import { type ResolveHook, register } from 'node:module';
 
-export const offerOwnPackage = (): void => register(import.meta.url);
+export const registerSynodImportHook = (): void => register(import.meta.url);
 
 export const resolve: ResolveHook = async (specifier, context, next) => {
   try {

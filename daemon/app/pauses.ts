@@ -6,13 +6,13 @@
 // This file also keeps the epoch note, inside the state's folder: the latest epoch that was known when the blocks were
 // executed. With this note the node can tell whether a later patch has changed a block that the state contains.
 //
-// A block may be executed (`mayExecute`) if all of these are true:
+// A block may be executed (`tryPrepareToExecute`) if all of these are true:
 //   1. The node knows the epoch that follows from the block, because the block may carry a patch of itself.
 //   2. Both the state and the code allow the block.
-//   3. The epoch note on disk names the latest known epoch. `mayExecute` first writes the note if necessary.
+//   3. The epoch note on disk names the latest known epoch. `tryPrepareToExecute` first writes the note if necessary.
 
-import { type ExecutedState, mayContinue, statePause } from '../../protocol/app/signing.ts';
-import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
+import { type ExecutedState, mayExecuteBlock, statePauseReason } from '../../protocol/app/signing.ts';
+import { appVersionAt, DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { controlIn, type EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import type { AppCode, PauseReason } from '../inspect/why/schema.ts';
@@ -42,14 +42,14 @@ type Documents = EpochChain['documents'];
  * The code must have the block's version. If the chain names an application, the code must also be one of these three:
  * the latest signed code, the block's own, or a newer version that is installed ahead of its switch.
  */
-export function codePause(
+export function codePauseReason(
   { name, versions, hash }: AppCode,
   documents: Documents,
   height: number,
 ): PauseReason | undefined {
-  const due = appAt(documents, height);
+  const due = appVersionAt(documents, height);
   const latest = documents.at(-1)?.app;
-  if (!versions.includes((due ?? UNNAMED).version)) return 'version';
+  if (!versions.includes((due ?? DEFAULT_APP_VERSION).version)) return 'version';
   if (latest === undefined || hash === latest.code || hash === due?.code) return undefined;
   return name === latest.name && Math.max(...versions) > latest.version ? undefined : 'code';
 }
@@ -68,54 +68,54 @@ export class AppPauses {
   code: AppCode | undefined;
   readonly #parts: Parts;
   /** The epoch in the state's note. Null if the state has none. */
-  #noted: number | null = null;
+  #notedEpoch: number | null = null;
 
   constructor(parts: Parts) {
     this.#parts = parts;
   }
 
   /** Reads the state's note. Call this after each start of the application, before the first block. */
-  async opened({ code }: { readonly code: AppCode }): Promise<void> {
-    this.#noted = await readEpochNote(this.#parts.host);
+  async onAppOpened({ code }: { readonly code: AppCode }): Promise<void> {
+    this.#notedEpoch = await readEpochNote(this.#parts.host);
     this.code = code;
   }
 
   /** Why the application does not execute its next block. Undefined if nothing stops it. */
   get pauseReason(): PauseReason | undefined {
-    return this.statePause ?? this.#codePause(this.#parts.executor().height + 1);
+    return this.statePause ?? this.#codePauseReasonAt(this.#parts.executor().height + 1);
   }
 
   /** [APP-32] [APP-33] Why the present state may be neither continued, signed nor queried. Undefined if it is fine. */
   get statePause(): PauseReason | undefined {
-    return statePause(this.#parts.highWaterMarks.all, this.execution, this.#parts.epochs.documents);
+    return statePauseReason(this.#parts.highWaterMarks.all, this.execution, this.#parts.epochs.documents);
   }
 
   get execution(): ExecutedState {
     const { height, states } = this.#parts.executor();
-    return { height, states, noted: this.#noted, floor: this.#parts.highWaterMarks.floor };
+    return { height, states, noted: this.#notedEpoch, floor: this.#parts.highWaterMarks.floor };
   }
 
   /** True if the block may be sent to the application now. The blocks below this one may still be under way. */
-  async mayExecute({ header: { height, epoch }, bundles }: Block): Promise<boolean> {
+  async tryPrepareToExecute({ header: { height, epoch }, bundles }: Block): Promise<boolean> {
     const { host, epochs, highWaterMarks } = this.#parts;
     const known = epochs.last.epoch;
     // [APP-29] A block's own control transaction may be a patch that applies to it.
     const nextEpoch = controlIn(bundles) === null ? epoch : epoch + 1;
     if (known < nextEpoch) return false;
 
-    if (this.#codePause(height) !== undefined) return false;
+    if (this.#codePauseReasonAt(height) !== undefined) return false;
     const marks = [...highWaterMarks.all, ...highWaterMarks.durable];
-    if (!mayContinue(marks, this.execution, epochs.documents, height)) return false;
+    if (!mayExecuteBlock(marks, this.execution, epochs.documents, height)) return false;
 
-    if (this.#noted === known) return true;
+    if (this.#notedEpoch === known) return true;
     await writeEpochNote(host, known);
-    this.#noted = known;
+    this.#notedEpoch = known;
     // If another epoch has arrived during the write, the checks above are out of date.
     return known === epochs.last.epoch;
   }
 
-  #codePause(height: number): PauseReason | undefined {
-    const pauseReason = this.code && codePause(this.code, this.#parts.epochs.documents, height);
+  #codePauseReasonAt(height: number): PauseReason | undefined {
+    const pauseReason = this.code && codePauseReason(this.code, this.#parts.epochs.documents, height);
     return pauseReason === 'code' && this.#parts.isAnyCode ? undefined : pauseReason;
   }
 }

@@ -18,11 +18,11 @@ import type { z } from 'zod';
 import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
-  confirming,
-  parseAs,
+  filterValidStatements,
   type StateAtHeight,
   type StateStatement,
   statementSchema,
+  tryParseJsonAs,
 } from '../../client/ledger/state-statement.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -30,15 +30,15 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { deferred } from '../deferred.ts';
-import type { Nodes } from '../nodes/nodes.ts';
+import type { RemoteNodes } from '../nodes/nodes.ts';
 
-export const decodeAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): Value | null =>
-  bytes && parseAs(schema, Buffer.from(bytes).toString());
+export const decodeJsonAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): Value | null =>
+  bytes && tryParseJsonAs(schema, Buffer.from(bytes).toString());
 
-export class Peers {
-  readonly nodes: Nodes;
+export class AppPeers {
+  readonly nodes: RemoteNodes;
 
-  constructor(nodes: Nodes) {
+  constructor(nodes: RemoteNodes) {
     this.nodes = nodes;
   }
 
@@ -51,15 +51,15 @@ export class Peers {
    * Returns the state at this height, if so many members confirm it that no other state can get a quorum.
    * At least one of those members is honest.
    */
-  async stateAt(height: number): Promise<StateAtHeight | null> {
-    const answers = await this.nodes.visitAll((line) => line.askApp('statement', height));
+  async fetchConfirmedState(height: number): Promise<StateAtHeight | null> {
+    const answers = await this.nodes.withConnectionToEach((line) => line.askApp('statement', height));
     const { last } = this.nodes.epochs;
     const { n, quorum, oneHonest } = quorumsOf(last);
-    const statements = answers.flatMap((bytes) => decodeAs(statementSchema, bytes) ?? []);
+    const statements = answers.flatMap((bytes) => decodeJsonAs(statementSchema, bytes) ?? []);
 
     const isConfirmed = (state: StateAtHeight) => {
       const equal = statements.filter(({ hash }) => hash === state.hash);
-      return confirming(native, last, state, equal).length >= Math.max(oneHonest, n - quorum + 1);
+      return filterValidStatements(native, last, state, equal).length >= Math.max(oneHonest, n - quorum + 1);
     };
     return statements.find((state) => state.height === height && isConfirmed(state)) ?? null;
   }
@@ -72,30 +72,38 @@ export class Peers {
       height: asHeight(0),
       challenge: null,
     };
-    for (const url of this.urls) void this.nodes.line(url)?.ask({ kind: 'query-proof', ...question }, 'app-here');
+    for (const url of this.urls)
+      void this.nodes.connectionTo(url)?.query({ kind: 'query-proof', ...question }, 'app-here');
   }
 
   /** Subscribes to the statements of all nodes, from this height on. */
-  subscribe(height: number): void {
-    for (const line of this.nodes.lines) line.subscribe(height);
+  subscribeToStatements(height: number): void {
+    for (const line of this.nodes.connections) line.subscribeToStatements(height);
   }
 
   /**
    * Returns the statement that the node at this address pushes, unverified.
    * Null if the height is not subscribed, or the line ends. May never resolve.
    */
-  async pushed(url: string, height: number): Promise<StateStatement | null> {
-    return (await this.nodes.lines.find(({ request }) => request.url === url)?.pushes.get(height)?.promise) ?? null;
+  async awaitPushedStatement(url: string, height: number): Promise<StateStatement | null> {
+    return (
+      (await this.nodes.connections.find(({ request }) => request.url === url)?.pushedStatements.get(height)
+        ?.promise) ?? null
+    );
   }
 
   /**
    * Asks for a statement, and returns it unverified. Returns null at once if `openMax` questions to that node are open.
    */
-  async asked(url: string, height: number, openMax = Number.POSITIVE_INFINITY): Promise<StateStatement | null> {
-    const line = this.nodes.line(url);
-    if (line === undefined || line.questions.length >= openMax) return null;
+  async requestStatement(
+    url: string,
+    height: number,
+    openMax = Number.POSITIVE_INFINITY,
+  ): Promise<StateStatement | null> {
+    const line = this.nodes.connectionTo(url);
+    if (line === undefined || line.pendingQueries.length >= openMax) return null;
 
-    const statement = decodeAs(statementSchema, await line.askApp('statement', height));
+    const statement = decodeJsonAs(statementSchema, await line.askApp('statement', height));
     if (statement?.height !== height) return null;
 
     // Accept only the node's own statement. A liar could pass on one that another member signed before its patch.
@@ -106,25 +114,25 @@ export class Peers {
 
   /** Returns the confirmation of a root by the node at this address, unverified. May never resolve. */
   async challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> {
-    return (await this.nodes.line(url)?.challenge(root)) ?? null;
+    return (await this.nodes.connectionTo(url)?.sendChallenge(root)) ?? null;
   }
 
   /** Returns the verified statement of the member at this address. */
-  async statement(url: string, height: number, document: EpochDocument) {
-    const statement = await this.asked(url, height);
+  async fetchVerifiedStatement(url: string, height: number, document: EpochDocument) {
+    const statement = await this.requestStatement(url, height);
     const member = document.members.find(({ publicKey }) => toHex(publicKey) === statement?.key);
     if (statement === null || member === undefined) return null;
 
-    const isValid = confirming(native, document, statement, [statement]).length > 0;
+    const isValid = filterValidStatements(native, document, statement, [statement]).length > 0;
     return isValid ? { ...statement, replica: member.id } : null;
   }
 }
 
-const KEPT_MAX = 64;
+const COLLECTIONS_MAX = 64;
 /** Open questions to one member. A silent member must not fill this node's memory. */
 const QUESTIONS_MAX = 8;
 /** A failed collection is not repeated for this long. */
-const REST_MS = 200;
+const RETRY_AFTER_MS = 200;
 /** A member is asked if its push is missing for this long. That is more than one delay between any two continents. */
 const PUSH_MS_MAX = 500;
 
@@ -135,11 +143,11 @@ type Collection = Promise<StateStatement[] | null>;
  * All askers of a height share the work.
  */
 export class Certifier {
-  readonly #peers: Pick<Peers, 'urls' | 'pushed' | 'asked'>;
+  readonly #peers: Pick<AppPeers, 'urls' | 'awaitPushedStatement' | 'requestStatement'>;
   readonly #pushMsMax: number;
-  readonly #kept = new Map<string, Collection>();
+  readonly #collections = new Map<string, Collection>();
 
-  constructor(peers: Pick<Peers, 'urls' | 'pushed' | 'asked'>, pushMsMax = PUSH_MS_MAX) {
+  constructor(peers: Pick<AppPeers, 'urls' | 'awaitPushedStatement' | 'requestStatement'>, pushMsMax = PUSH_MS_MAX) {
     this.#peers = peers;
     this.#pushMsMax = pushMsMax;
   }
@@ -151,22 +159,22 @@ export class Certifier {
     signOwnStatement: () => Promise<StateStatement | null>,
   ): Collection {
     const cacheKey = `${document.epoch} ${state.height} ${state.hash}`;
-    const cached = this.#kept.get(cacheKey);
+    const cached = this.#collections.get(cacheKey);
     if (cached !== undefined) return cached;
 
-    const collection = this.#collect(state, document, signOwnStatement());
-    this.#kept.set(cacheKey, collection);
-    if (this.#kept.size > KEPT_MAX) this.#kept.delete(this.#kept.keys().next().value!);
+    const collection = this.#collectQuorum(state, document, signOwnStatement());
+    this.#collections.set(cacheKey, collection);
+    if (this.#collections.size > COLLECTIONS_MAX) this.#collections.delete(this.#collections.keys().next().value!);
 
     // A failure stays cached for a moment, so that retries do not flood the members.
     void collection.then((statements) => {
-      if (statements === null) setTimeout(() => this.#kept.delete(cacheKey), REST_MS).unref();
+      if (statements === null) setTimeout(() => this.#collections.delete(cacheKey), RETRY_AFTER_MS).unref();
     });
     return collection;
   }
 
   /** Returns as soon as a quorum agrees, so slow members delay nothing. Checks no signature after that. */
-  #collect(state: StateAtHeight, document: EpochDocument, own: Promise<StateStatement | null>): Collection {
+  #collectQuorum(state: StateAtHeight, document: EpochDocument, own: Promise<StateStatement | null>): Collection {
     const { promise, resolve } = deferred<StateStatement[] | null>();
     const { quorum } = quorumsOf(document);
     const statementsByKey = new Map<string, StateStatement>();
@@ -179,7 +187,7 @@ export class Certifier {
       if (!isSameState || statement.epoch !== document.epoch) return false;
       if (statementsByKey.has(statement.key)) return true;
 
-      const isValid = isOwn || confirming(native, document, state, [statement]).length > 0;
+      const isValid = isOwn || filterValidStatements(native, document, state, [statement]).length > 0;
       if (!isValid) return false;
 
       statementsByKey.set(statement.key, statement);
@@ -192,10 +200,10 @@ export class Certifier {
     const timer = setTimeout(() => pushTimeout.resolve(statementsByKey.size === quorum), this.#pushMsMax).unref();
     const answers = this.#peers.urls.map(async (url) => {
       const isDone = await Promise.race([
-        this.#peers.pushed(url, state.height).then(tryAddStatement),
+        this.#peers.awaitPushedStatement(url, state.height).then(tryAddStatement),
         pushTimeout.promise,
       ]);
-      if (!isDone) tryAddStatement(await this.#peers.asked(url, state.height, QUESTIONS_MAX));
+      if (!isDone) tryAddStatement(await this.#peers.requestStatement(url, state.height, QUESTIONS_MAX));
     });
 
     // The collection has failed if all members have answered, and there is still no quorum.

@@ -13,7 +13,7 @@ import { workerData } from 'node:worker_threads';
 /** Descendants inherit this variable, so it also finds those that have left the process group. */
 export const PROCESS_TREE = 'SYNOD_APP_FAMILY';
 const ROUNDS_MAX = 50;
-const LOOK_MS = 200;
+const POLL_MS = 200;
 /** A slow transaction is named this often. */
 export const REPORT_MS = 1_000;
 
@@ -26,7 +26,7 @@ function kill(pid: number): void {
 }
 
 /** Kills the other processes that have the mark, and waits for their end. Only Linux shows marks. */
-export async function endMarked(mark = process.env[PROCESS_TREE]): Promise<void> {
+export async function killMarkedProcesses(mark = process.env[PROCESS_TREE]): Promise<void> {
   const killIfMarked = async (pid: number) => {
     const isMarked = (await readFile(`/proc/${pid}/environ`, 'latin1').catch(() => '')).includes(
       `${PROCESS_TREE}=${mark}`,
@@ -42,21 +42,21 @@ export async function endMarked(mark = process.env[PROCESS_TREE]): Promise<void>
   }
 }
 
-export async function endProcessTree(leader: number, mark: string): Promise<void> {
+export async function killProcessTree(leader: number, mark: string): Promise<void> {
   kill(-leader);
-  await endMarked(mark);
+  await killMarkedProcesses(mark);
 }
 
 // [APP-1] A looping application notices nothing. The parent passes its id, because it may have died before this runs.
 if (workerData?.appParent !== undefined) {
-  for (let position = '', looks = 0; process.ppid === workerData.appParent; await pause(LOOK_MS)) {
+  for (let position = '', polls = 0; process.ppid === workerData.appParent; await pause(POLL_MS)) {
     const [height, index] = workerData.running;
     const now = index < 0 ? '' : `still in block ${height}, transaction ${index}\n`;
-    [position, looks] = [now, now === position ? looks + 1 : 0];
+    [position, polls] = [now, now === position ? polls + 1 : 0];
     // [MAP-7] This thread's `process.stderr` would wait for the main thread.
-    if (position !== '' && looks % (REPORT_MS / LOOK_MS) === 2) write(2, position, () => undefined);
+    if (position !== '' && polls % (REPORT_MS / POLL_MS) === 2) write(2, position, () => undefined);
   }
 
-  await endMarked();
+  await killMarkedProcesses();
   kill(-process.pid);
 }

@@ -12,26 +12,28 @@ const CODE_CHARS_MAX = 64;
 /** A code in JSON, if each character is escaped. */
 const QUOTED_CHARS_MAX = 6 * CODE_CHARS_MAX + 3;
 
-export const bytesUpTo = (max: number) =>
+export const bytesSchemaUpTo = (max: number) =>
   z.custom<Bytes>((bytes) => bytes instanceof Uint8Array && bytes.length <= max);
 /** Text for a log or a terminal. */
-export const words = z.string().transform((text) => printableUpTo(5_000)(text.slice(0, 9_000).replace(/\s+/g, ' ')));
+export const printableText = z
+  .string()
+  .transform((text) => printableUpTo(5_000)(text.slice(0, 9_000).replace(/\s+/g, ' ')));
 const count = z.int().min(0);
-const hash = bytesUpTo(32).refine(({ length }) => length === 32);
+const hash = bytesSchemaUpTo(32).refine(({ length }) => length === 32);
 const hex = z.string().regex(/^[0-9a-f]{64}$/);
 const position = z.object({ height: count, hash });
 const refusal = z.object({ refused: z.string().transform(printableUpTo(CODE_CHARS_MAX)), index: count.optional() });
-const small = bytesUpTo(CHUNK_BYTES_MAX);
+const small = bytesSchemaUpTo(CHUNK_BYTES_MAX);
 
 export const returnSchema = z.union([
   z.object({ value: z.unknown().optional(), micros: z.number().min(0) }),
-  z.object({ error: words }),
+  z.object({ error: printableText }),
   z.object({ progress: z.literal(true) }),
   z.object({ submit: small }),
 ]);
 
 /** Fields that are not named here are dropped. */
-export const returns = {
+export const returnSchemas = {
   open: z.object({
     code: codeSchema,
     position,
@@ -62,7 +64,7 @@ export const returns = {
 } satisfies Record<Call['method'], z.ZodType>;
 
 /** Returns true if the text is a list of `count` results, so that `resultsOf` can parse it safely. */
-export const areCodes = (codes: string, count: number): boolean =>
+export const areValidResultCodes = (codes: string, count: number): boolean =>
   codes.length <= 2 + count * QUOTED_CHARS_MAX &&
   codes.replace(/"(?:[ !#-[\]-\uffff]|\\["\\bfnrt]|\\u[0-9a-f]{4}){0,64}"/g, '0') ===
     `[${'0,'.repeat(count).slice(0, -1)}]`;

@@ -13,19 +13,19 @@ import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { z } from 'zod';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import { bytesOf, parseAs } from '../../client/ledger/state-statement.ts';
+import { hexToBytes, tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { isDropped } from '../../protocol/app/signing.ts';
+import { isDroppedByRecovery } from '../../protocol/app/signing.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import type { AppProcess } from './app-process.ts';
 import { certifiedSchema } from './certified.ts';
-import { noteChainBinding } from './chain-binding.ts';
+import { writeChainBinding } from './chain-binding.ts';
 import type { Answer, Refusal } from './contract/application.ts';
 import { NOT_NOW } from './contract/values.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
 import { writeEpochNote } from './pauses.ts';
-import { chunksOf, offerSchema, restoreInto } from './snapshots.ts';
+import { offerSchema, restoreSnapshotInto, streamChunks } from './snapshots.ts';
 
 const DESCRIPTION = 'snapshot.json';
 
@@ -40,53 +40,54 @@ export const savedSchema = certifiedSchema.extend({
 export type SavedState = z.output<typeof savedSchema>;
 
 /** The snapshot that the node restores at its next start. */
-export const pendingFolder = (dataDir: string): string => join(dataDir, 'app-snapshot');
-export const dropPending = (dataDir: string) => rm(pendingFolder(dataDir), { recursive: true, force: true });
+export const pendingSnapshotFolder = (dataDir: string): string => join(dataDir, 'app-snapshot');
+export const deletePendingSnapshot = (dataDir: string) =>
+  rm(pendingSnapshotFolder(dataDir), { recursive: true, force: true });
 
-export function readSaved(folder: string): SavedState | null {
+export function readSavedState(folder: string): SavedState | null {
   const file = join(folder, DESCRIPTION);
-  return existsSync(file) ? parseAs(savedSchema, readFileSync(file, 'utf8')) : null;
+  return existsSync(file) ? tryParseJsonAs(savedSchema, readFileSync(file, 'utf8')) : null;
 }
 
 /** A snapshot above the base of a recovery is of another history. Returns null for it. */
-export function readUsable(folder: string, epochs: Pick<EpochChain, 'documents'>): SavedState | null {
-  const state = readSaved(folder);
-  return state && isDropped(state, epochs) ? null : state;
+export function readUsableSavedState(folder: string, epochs: Pick<EpochChain, 'documents'>): SavedState | null {
+  const state = readSavedState(folder);
+  return state && isDroppedByRecovery(state, epochs) ? null : state;
 }
 
 /** Returns a batch of the outcomes below `end`; no bytes if the application has none; null if it cannot answer now. */
 export type ReadBatch = (end: number) => Promise<Bytes | null>;
 
 /** Returns the reader of an application's batches. A caller that serves strangers gives its own `query`. */
-export const batchesOf =
+export const outcomeBatchReader =
   (
     app: AppProcess,
     query: (path: string, data: Bytes) => Promise<Answer | Refusal | null> = app.query.bind(app),
   ): ReadBatch =>
   async (end) => {
-    const found = app.has.healing ? await query(OWN_PATHS.batch, Buffer.from(`${end}`)) : { value: null };
-    if (found === null || ('refused' in found && found.refused === NOT_NOW.refused)) return null;
-    return ('value' in found && found.value) || new Uint8Array();
+    const answer = app.has.healing ? await query(OWN_PATHS.batch, Buffer.from(`${end}`)) : { value: null };
+    if (answer === null || ('refused' in answer && answer.refused === NOT_NOW.refused)) return null;
+    return ('value' in answer && answer.value) || new Uint8Array();
   };
 
-/** Returns the description. `demandRoom` runs before each file, because the size is not known beforehand. */
-export async function writeSaved(
+/** Returns the description. `requireDiskSpace` runs before each file, because the size is not known beforehand. */
+export async function writeSavedState(
   folder: string,
   state: SavedState,
   chunks: AsyncIterable<Bytes>,
   readBatch: ReadBatch = async () => new Uint8Array(),
-  demandRoom?: (bytes: number) => Promise<void>,
+  requireDiskSpace?: (bytes: number) => Promise<void>,
 ): Promise<SavedState> {
   await mkdir(folder, { recursive: true, mode: 0o700 });
   let index = 0;
   let sum = 0;
-  const write = async (bytes: Bytes) => {
-    await demandRoom?.(bytes.length);
+  const writeNextFile = async (bytes: Bytes) => {
+    await requireDiskSpace?.(bytes.length);
     await writeFile(join(folder, String(index++)), bytes, { mode: 0o600 });
     sum = crc32(`${sum}`, crc32(bytes));
   };
 
-  for await (const chunk of chunks) await write(chunk);
+  for await (const chunk of chunks) await writeNextFile(chunk);
 
   const saved = { ...state };
   while (saved.outcomes?.oldest !== 0) {
@@ -94,22 +95,22 @@ export async function writeSaved(
     if (batch === null) throw new Error('some outcomes are damaged, or cannot be read now');
     const oldest = Number.parseInt(Buffer.from(batch.subarray(0, 15)).toString(), 10);
     if (!(oldest < (saved.outcomes?.oldest ?? Number.POSITIVE_INFINITY))) break;
-    await write(batch);
+    await writeNextFile(batch);
     saved.outcomes = { oldest, batches: index - state.chunks };
   }
 
-  saved.sum = sumOf(saved, sum);
+  saved.sum = checksumOf(saved, sum);
   await writeFile(join(folder, DESCRIPTION), JSON.stringify(saved), { mode: 0o600 });
   return saved;
 }
 
-const sumOf = (state: SavedState, files: number) =>
+const checksumOf = (state: SavedState, files: number) =>
   crc32(JSON.stringify(savedSchema.parse({ ...state, sum: 0 })), files);
 const readPart = (folder: string, index: number) => readFile(join(folder, String(index))).catch(() => null);
 
-/** Reads one file in each step. Returns true if the folder is as `writeSaved` has written it. */
-export async function* checkSaved(folder: string): AsyncGenerator<void, boolean> {
-  const state = readSaved(folder);
+/** Reads one file in each step. Returns true if the folder is as `writeSavedState` has written it. */
+export async function* checkSavedState(folder: string): AsyncGenerator<void, boolean> {
+  const state = readSavedState(folder);
   if (state === null) return false;
 
   let sum = 0;
@@ -119,40 +120,40 @@ export async function* checkSaved(folder: string): AsyncGenerator<void, boolean>
     sum = crc32(`${sum}`, crc32(bytes));
     yield;
   }
-  return sumOf(state, sum) === state.sum;
+  return checksumOf(state, sum) === state.sum;
 }
 
 /** Throws unless the state is restored. Returns false if some saved outcomes are not; other nodes may have those. */
-export async function restoreSaved(
+export async function restoreSavedState(
   host: AppHost,
   slot: Slot,
   options: StartOptions,
   folder: string,
   state: SavedState,
 ) {
-  const chunks = chunksOf(state, (index) => readFile(join(folder, String(index))));
+  const chunks = streamChunks(state, (index) => readFile(join(folder, String(index))));
   const { oldest = 0, batches = 0 } = state.outcomes ?? {};
   let reached = 0;
-  await restoreInto(host, slot, options, { ...state, hash: bytesOf(state.hash) }, chunks, async (app) => {
+  await restoreSnapshotInto(host, slot, options, { ...state, hash: hexToBytes(state.hash) }, chunks, async (app) => {
     for (let index = 0; index < batches; index++)
-      reached = (await app.fill(0, await readPart(folder, state.chunks + index)))?.end ?? 0;
+      reached = (await app.fillOutcomes(0, await readPart(folder, state.chunks + index)))?.end ?? 0;
   });
 
-  await noteChainBinding(host, options.chain.chainId, state, slot);
+  await writeChainBinding(host, options.chain.chainId, state, slot);
   // [APP-32] A backup's state may be uncertified, so a later patch may overtake it.
   await writeEpochNote(host, state.epoch, slot);
   return reached <= oldest;
 }
 
 /** Makes a pending snapshot the state, unless the state is as high. Returns the snapshot if it did. */
-export async function adoptPending(
+export async function maybeAdoptPendingSnapshot(
   host: AppHost,
   options: StartOptions,
   dataDir: string,
   epochs: Pick<EpochChain, 'documents'>,
 ): Promise<SavedState | null> {
-  const folder = pendingFolder(dataDir);
-  const state = readUsable(folder, epochs);
+  const folder = pendingSnapshotFolder(dataDir);
+  const state = readUsableSavedState(folder, epochs);
   if (state === null) return null;
 
   const app = await host.start('state', options);
@@ -160,8 +161,10 @@ export async function adoptPending(
   if (app.position.height >= state.height) return null;
 
   await host.clearDraft();
-  await restoreSaved(host, 'draft', options, folder, state).catch((error) => {
-    throw new Error(`the snapshot in ${folder} is not restored; delete it to go on without it: ${reasonOf(error)}`);
+  await restoreSavedState(host, 'draft', options, folder, state).catch((error) => {
+    throw new Error(
+      `the snapshot in ${folder} is not restored; delete it to go on without it: ${errorMessageOf(error)}`,
+    );
   });
   await host.adoptDraft();
   return state;

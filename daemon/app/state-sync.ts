@@ -20,19 +20,19 @@
 
 import { rm } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
-import { isDropped, statePause } from '../../protocol/app/signing.ts';
+import { isDroppedByRecovery, statePauseReason } from '../../protocol/app/signing.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
-import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { type Extent, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import type { AppTrouble } from '../inspect/why/schema.ts';
 import type { KnownNode } from '../nodes/line.ts';
-import type { Turn } from '../nodes/transfer.ts';
+import type { SourceTurn } from '../nodes/transfer.ts';
 import type { AppParts } from './app-parts.ts';
 import type { AppProcess } from './app-process.ts';
-import { type ChunkVerifier, Download, downloadsFolder } from './download.ts';
+import { type ChunkVerifier, downloadsFolder, SnapshotDownload } from './download.ts';
 import type { StartOptions } from './host.ts';
-import { decodeAs, type Peers } from './peers.ts';
-import { chunksOf, fetchChunk, offerSchema, restoreInto, type SnapshotOffer } from './snapshots.ts';
+import { type AppPeers, decodeJsonAs } from './peers.ts';
+import { fetchChunk, offerSchema, restoreSnapshotInto, type SnapshotOffer, streamChunks } from './snapshots.ts';
 
 /** An export may take long. A run waits only `wait` for the offers, and takes later ones as they come. */
 const OFFER_MS = { wait: 5_000, max: 60_000 };
@@ -47,10 +47,10 @@ const FUTILE_ROUNDS_MAX = 3;
 /** Honest snapshots differ in their heights, and so in their sizes. */
 const SIZE = { factor: 2, slackChunks: 8 };
 
-class Source {
+class SnapshotSource {
   /** The number of chunks in the last offer. */
   chunks: number | undefined;
-  download: Download | undefined;
+  download: SnapshotDownload | undefined;
   /** Undefined before the first question for an offer, and Infinity during one. */
   answeredAt: number | undefined;
   spentMs = 0;
@@ -69,32 +69,38 @@ class Source {
 }
 
 /** Returns a node's offer. Throws if it has none from which the log continues. */
-export async function offerOf(peers: Peers, node: KnownNode, log: Extent, height: number): Promise<SnapshotOffer> {
-  const answer = await peers.nodes.visit(node, (line) => line.askApp('snapshot', height), OFFER_MS.max);
-  const offer = decodeAs(offerSchema, answer);
-  if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');
+export async function requestSnapshotOffer(
+  peers: AppPeers,
+  node: KnownNode,
+  log: Extent,
+  height: number,
+): Promise<SnapshotOffer> {
+  const answer = await peers.nodes.withConnection(node, (line) => line.askApp('snapshot', height), OFFER_MS.max);
+  const offer = decodeJsonAs(offerSchema, answer);
+  if (offer === null || offer.height + 1 < lowestContiguousHeight(log))
+    throw new Error('it offers none that reaches this log');
   return offer;
 }
 
 /** Returns the state that the members confirm at this height, or throws. */
-export async function confirmedAt(peers: Peers, height: number): Promise<Download['state']> {
+export async function requireConfirmedState(peers: AppPeers, height: number): Promise<SnapshotDownload['state']> {
   const { epoch } = peers.nodes.epochs.last;
-  const state = await peers.stateAt(height);
+  const state = await peers.fetchConfirmedState(height);
   if (state !== null) return { height, epoch, hash: state.hash };
   throw new Error(
     `too few members confirm a state at height ${height}; if too few have one, stop the node and run \`synod app set-aside --from BACKUP\``,
   );
 }
 
-const largestOf = (downloads: readonly Download[]) => downloads.toSorted((a, b) => b.count - a.count)[0];
+const largestDownload = (downloads: readonly SnapshotDownload[]) => downloads.toSorted((a, b) => b.count - a.count)[0];
 
 type Parts = Pick<AppParts, 'host' | 'config' | 'replica' | 'peers' | 'epochs' | 'logger'>;
 
 export class StateSync {
   readonly #parts: Parts;
   /** By address. */
-  readonly #sources = new Map<string, Source>();
-  #downloads: Download[];
+  readonly #sources = new Map<string, SnapshotSource>();
+  #downloads: SnapshotDownload[];
   /** Whether the application verifies single chunks. Undefined until it has run. */
   #verifies: boolean | undefined;
   #isRunning = false;
@@ -103,13 +109,13 @@ export class StateSync {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#downloads = Download.allIn(parts.config.dataDir);
+    this.#downloads = SnapshotDownload.loadAll(parts.config.dataDir);
   }
 
   /** How far the leading download is, during `restore`. */
   get progress(): AppTrouble['fetched'] {
     if (!this.#isRunning) return undefined;
-    const { download, chunks = 0 } = this.#leaders()[0] ?? {};
+    const { download, chunks = 0 } = this.#leadingSources()[0] ?? {};
     return download && { chunks: download.count, of: Math.max(chunks, download.count) };
   }
 
@@ -126,25 +132,27 @@ export class StateSync {
   }
 
   /**
-   * Returns true when `adopt` has replaced the state by a checked draft. Returns false if the work is stuck, or is no
+   * Returns true when `adoptDraft` has replaced the state by a checked draft. Returns false if the work is stuck, or is no
    * longer wanted; the next call continues it. Leaves the retention pin at the start of the log.
    */
-  async restore(options: StartOptions, adopt: () => Promise<void>, isWanted = () => true): Promise<boolean> {
+  async restore(options: StartOptions, adoptDraft: () => Promise<void>, isWanted = () => true): Promise<boolean> {
     const { host, replica, logger } = this.#parts;
-    replica.log.retainFrom(contiguousFrom(replica.log));
+    replica.log.retainFrom(lowestContiguousHeight(replica.log));
     this.#isRunning = true;
 
     try {
-      const whole = await this.#withVerifier(options, (verifier) => this.#fetch(verifier, options, isWanted));
+      const whole = await this.#withVerifier(options, (verifier) =>
+        this.#downloadSnapshot(verifier, options, isWanted),
+      );
       if (whole === undefined) return false;
 
-      await this.#fillDraft(whole, options);
-      await adopt();
+      await this.#restoreIntoDraft(whole, options);
+      await adoptDraft();
       logger.info({ height: whole.state.height }, 'the application was restored from a snapshot');
       await this.clear();
       return true;
     } catch (error) {
-      logger.warn({ error: reasonOf(error) }, 'the snapshot is not restored');
+      logger.warn({ error: errorMessageOf(error) }, 'the snapshot is not restored');
       return false;
     } finally {
       this.#isRunning = false;
@@ -162,80 +170,87 @@ export class StateSync {
     return use(this.#verifies ? app : null).finally(() => app.close());
   }
 
-  async #fillDraft(whole: Download, options: StartOptions): Promise<void> {
+  async #restoreIntoDraft(whole: SnapshotDownload, options: StartOptions): Promise<void> {
     const { host } = this.#parts;
     const began = performance.now();
     try {
       await host.clearDraft();
-      await restoreInto(host, 'draft', options, whole.snapshot, chunksOf(whole.snapshot, whole.read));
+      await restoreSnapshotInto(host, 'draft', options, whole.snapshot, streamChunks(whole.snapshot, whole.readChunk));
     } catch (error) {
       options.signal?.throwIfAborted();
       // Verified chunks fail only if this node has a fault. Other chunks may be a lie.
       await this.#withVerifier(options, (verifier) =>
-        verifier ? whole.recheck(verifier, whole.count) : whole.clear(),
+        verifier ? whole.reverifyLastChunks(verifier, whole.count) : whole.clear(),
       );
 
       for (const source of this.#sources.values())
-        if (source.download === whole && !this.#verifies) this.#charge(source, began, 0, MISSES_MAX + 1);
+        if (source.download === whole && !this.#verifies) this.#recordSourceCost(source, began, 0, MISSES_MAX + 1);
       throw error;
     }
   }
 
   /** Returns a whole download, or undefined if none becomes whole now. */
-  async #fetch(verifier: ChunkVerifier | null, { signal }: StartOptions, isWanted: () => boolean) {
+  async #downloadSnapshot(verifier: ChunkVerifier | null, { signal }: StartOptions, isWanted: () => boolean) {
     const { peers, logger } = this.#parts;
-    const isWhole = (download: Download) => download.isWhole && this.#isUsable(download);
-    if (verifier) for (const download of this.#downloads) await download.recheck(verifier, 1);
-    let whole = this.#downloads.find((download) => download.count > 0 && isWhole(download));
+    const isCompleteAndUsable = (download: SnapshotDownload) => download.isComplete && this.#isUsable(download);
+    if (verifier) for (const download of this.#downloads) await download.reverifyLastChunks(verifier, 1);
+    let whole = this.#downloads.find((download) => download.count > 0 && isCompleteAndUsable(download));
     if (whole !== undefined) return whole;
 
-    await Promise.race([this.#askAll(), pause(OFFER_MS.wait, null, { ref: false })]);
-    await this.#sweep();
-    if (this.#offering().length === 0) return undefined;
+    await Promise.race([this.#refreshDueOffers(), pause(OFFER_MS.wait, null, { ref: false })]);
+    await this.#deleteUselessDownloads();
+    if (this.#sourcesWithOffers().length === 0) return undefined;
 
     const progress = () => ({ ...this.progress });
-    const transfer = peers.nodes.transfer({ what: 'a snapshot', logger, signal, progress });
+    const transfer = peers.nodes.createTransfer({ what: 'a snapshot', logger, signal, progress });
     this.#paidUntil = performance.now();
-    await transfer.untilDone(async (turn) => {
-      void this.#askAll();
-      await this.#sweep();
-      const download = await this.#turn(turn, verifier);
-      if (download !== undefined && isWhole(download)) whole = download;
+    await transfer.retryUntilDone(async (turn) => {
+      void this.#refreshDueOffers();
+      await this.#deleteUselessDownloads();
+      const download = await this.#fetchChunksFromSource(turn, verifier);
+      if (download !== undefined && isCompleteAndUsable(download)) whole = download;
       return whole !== undefined || !isWanted();
     }, FUTILE_ROUNDS_MAX);
     return whole;
   }
 
   /** Takes chunks from one node, and returns their download. Undefined if the node is not due. */
-  async #turn({ node, line, gained, isOver }: Turn, verifier: ChunkVerifier | null): Promise<Download | undefined> {
+  async #fetchChunksFromSource(
+    { node, connection, recordProgress, isTurnOver }: SourceTurn,
+    verifier: ChunkVerifier | null,
+  ): Promise<SnapshotDownload | undefined> {
     const source = this.#sources.get(node.url);
-    if (source?.download === undefined || !this.#offering().includes(source)) return undefined;
+    if (source?.download === undefined || !this.#sourcesWithOffers().includes(source)) return undefined;
 
     const { download } = source;
     const began = performance.now();
     const before = download.count;
-    const leaders = this.#leaders();
+    const leaders = this.#leadingSources();
     const leads = leaders.includes(source);
     const awaitsNextProbe = !leads && leaders.length > 0 && began < source.probeAt;
     if (awaitsNextProbe) return undefined;
 
     for (const leader of leaders) leader.spentMs += began - this.#paidUntil;
     try {
-      while (!download.isWhole) {
-        await download.add(await fetchChunk(line.askApp, download.state.height, download.count), node.name, verifier);
-        gained(1);
-        if (!leads || isOver()) break;
+      while (!download.isComplete) {
+        await download.appendChunk(
+          await fetchChunk(connection.askApp, download.state.height, download.count),
+          node.name,
+          verifier,
+        );
+        recordProgress(1);
+        if (!leads || isTurnOver()) break;
       }
     } catch (error) {
-      if (line.isOpen) this.#complain(node, error);
+      if (connection.isOpen) this.#logSourceFailure(node, error);
     }
 
-    this.#charge(source, began, download.count - before, download.count > before ? 0 : source.misses + 1);
+    this.#recordSourceCost(source, began, download.count - before, download.count > before ? 0 : source.misses + 1);
     if (leads) source.probeAt = 0;
     return download;
   }
 
-  #charge(source: Source, began: number, chunks: number, misses: number): void {
+  #recordSourceCost(source: SnapshotSource, began: number, chunks: number, misses: number): void {
     const ms = performance.now() - began;
     source.spentMs += ms;
     this.#paidUntil = began + ms;
@@ -245,93 +260,100 @@ export class StateSync {
   }
 
   /** Returns the sources whose offers are confirmed, and are not too large. */
-  #offering(): Source[] {
+  #sourcesWithOffers(): SnapshotSource[] {
     const { peers, epochs } = this.#parts;
     const sources = [...this.#sources.values()].filter(({ hasOffer }) => hasOffer);
     if (this.#verifies || sources.length === 0) return sources;
 
     const { oneHonest } = quorumsOf(epochs.last);
     const { all } = peers.nodes;
-    const sizeBy = (nodes: KnownNode[]) =>
+    const honestSizeAmong = (nodes: KnownNode[]) =>
       nodes.flatMap(({ url }) => this.#sources.get(url)?.chunks ?? []).sort((a, b) => b - a)[oneHonest - 1];
     // An honest member offers at least this size. An observer may know the members only as its `sources`.
     const size =
-      sizeBy(all.filter(({ name }) => epochs.last.members.some((each) => each.name === name))) ?? sizeBy(all);
+      honestSizeAmong(all.filter(({ name }) => epochs.last.members.some((each) => each.name === name))) ??
+      honestSizeAmong(all);
     return sources.filter(({ chunks = 0 }) => chunks <= SIZE.factor * (size ?? 0) + SIZE.slackChunks);
   }
 
   /** Returns the sources that get whole turns. They all fill one download. */
-  #leaders(): Source[] {
-    const serving = this.#offering().filter(({ misses }) => misses <= MISSES_MAX);
+  #leadingSources(): SnapshotSource[] {
+    const serving = this.#sourcesWithOffers().filter(({ misses }) => misses <= MISSES_MAX);
     const least = Math.min(...serving.flatMap(({ msPerChunk, cost }) => (msPerChunk === undefined ? [] : cost)));
     const cheap = serving.filter(({ cost }) => cost <= COST.factor * least + COST.slackMs);
-    const largest = largestOf(cheap.flatMap(({ download }) => download ?? []));
+    const largest = largestDownload(cheap.flatMap(({ download }) => download ?? []));
     return cheap.filter(({ download }) => download === largest);
   }
 
   /** Renews the offers that are due. Never rejects. */
-  async #askAll(): Promise<void> {
+  async #refreshDueOffers(): Promise<void> {
     const { all } = this.#parts.peers.nodes;
     for (const url of this.#sources.keys()) if (!all.some((node) => node.url === url)) this.#sources.delete(url);
 
     const asked = all.map(async (node) => {
-      const source = this.#sources.get(node.url) ?? new Source();
+      const source = this.#sources.get(node.url) ?? new SnapshotSource();
       this.#sources.set(node.url, source);
       // After a restart, each source continues its own download. The largest of all may be a liar's.
       if (source.answeredAt === undefined)
-        source.download = largestOf(this.#downloads.filter((each) => each.hasSource(node.name)));
+        source.download = largestDownload(this.#downloads.filter((each) => each.hasSource(node.name)));
 
       const { answeredAt, hasOffer, misses } = source;
       const restMs = hasOffer && misses === 0 ? ASK_MS.serving : ASK_MS.failing;
       if (answeredAt !== undefined && performance.now() < answeredAt + restMs) return;
 
       source.answeredAt = Number.POSITIVE_INFINITY;
-      await this.#ask(node, source).catch((error) => this.#complain(node, error));
+      await this.#refreshOffer(node, source).catch((error) => this.#logSourceFailure(node, error));
       source.answeredAt = performance.now();
     });
     await Promise.all(asked);
   }
 
-  async #ask(node: KnownNode, source: Source): Promise<void> {
+  async #refreshOffer(node: KnownNode, source: SnapshotSource): Promise<void> {
     const { peers, config, replica } = this.#parts;
     // The first question is for a begun snapshot. A new one must be recent, because members forget their statements.
-    const begun = source.download ?? (source.chunks === undefined ? largestOf(this.#downloads) : undefined);
-    const { height, chunks } = await offerOf(peers, node, replica.log, begun?.state.height ?? replica.log.head);
+    const begun = source.download ?? (source.chunks === undefined ? largestDownload(this.#downloads) : undefined);
+    const { height, chunks } = await requestSnapshotOffer(
+      peers,
+      node,
+      replica.log,
+      begun?.state.height ?? replica.log.head,
+    );
 
     const origin = this.#verifies ? '' : `${chunks}_${node.name}`;
-    const known = () => this.#downloads.find((each) => each.state.height === height && each.origin === origin);
-    [source.chunks, source.download] = [chunks, known()];
+    const findDownload = () => this.#downloads.find((each) => each.state.height === height && each.origin === origin);
+    [source.chunks, source.download] = [chunks, findDownload()];
     if (source.download !== undefined) return;
 
-    const state = await confirmedAt(peers, height);
-    if (known() === undefined) this.#downloads.push(new Download(config.dataDir, state, origin));
-    source.download = known();
+    const state = await requireConfirmedState(peers, height);
+    if (findDownload() === undefined) this.#downloads.push(new SnapshotDownload(config.dataDir, state, origin));
+    source.download = findDownload();
   }
 
   /** False if the log no longer continues from the download, or a recovery or a patch has changed its blocks. */
-  #isUsable({ state, origin }: Download): boolean {
+  #isUsable({ state, origin }: SnapshotDownload): boolean {
     const { replica, epochs } = this.#parts;
     const restored = { height: state.height, noted: state.epoch, states: new Map(), floor: 0 };
-    const isOvertaken = isDropped(state, epochs) || statePause([], restored, epochs.documents) !== undefined;
+    const isOvertaken =
+      isDroppedByRecovery(state, epochs) || statePauseReason([], restored, epochs.documents) !== undefined;
     if (isOvertaken) return false;
 
     const hasVerifiedChunks = origin === '';
-    return state.height + 1 >= contiguousFrom(replica.log) && hasVerifiedChunks === this.#verifies;
+    return state.height + 1 >= lowestContiguousHeight(replica.log) && hasVerifiedChunks === this.#verifies;
   }
 
   /** Deletes the downloads that are of no use. Of those that nobody offers, the largest waits for its source. */
-  async #sweep(): Promise<void> {
+  async #deleteUselessDownloads(): Promise<void> {
     const sources = [...this.#sources.values()];
     const unoffered = this.#downloads.filter((each) => !sources.some(({ download }) => download === each));
-    const isLeft = (each: Download) => unoffered.includes(each) && each !== largestOf(unoffered);
-    for (const useless of this.#downloads.filter((each) => isLeft(each) || !this.#isUsable(each))) {
+    const isAbandoned = (each: SnapshotDownload) => unoffered.includes(each) && each !== largestDownload(unoffered);
+    for (const useless of this.#downloads.filter((each) => isAbandoned(each) || !this.#isUsable(each))) {
       await useless.clear();
       this.#downloads = this.#downloads.filter((each) => each !== useless);
       for (const source of sources) if (source.download === useless) source.download = undefined;
     }
   }
 
-  #complain({ url }: KnownNode, error: unknown): void {
-    this.#parts.logger.warn({ url, error: reasonOf(error) }, 'no snapshot from this node');
+  #logSourceFailure({ url }: KnownNode, error: unknown): void {
+    this.#parts.logger.warn({ url, error: errorMessageOf(error) }, 'no snapshot from this node');
   }
 }

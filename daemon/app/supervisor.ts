@@ -23,14 +23,14 @@ import { PassThrough } from 'node:stream';
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { deferred } from '../deferred.ts';
 import { AppError, AppProcess } from './app-process.ts';
 import type { ToApp } from './calls.ts';
 import { ANSWER_JSON_MAX, CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import type { AppHost, ChildHost, Slot, StartOptions } from './host.ts';
 import { type AppListener, type AppRun, CLOSE_MS_MAX, launchChild } from './launch.ts';
-import { bytesUpTo, words } from './returns.ts';
+import { bytesSchemaUpTo, printableText } from './returns.ts';
 
 /** Raise this if a node and a supervisor of different releases would misunderstand each other. */
 const PROTOCOL = 3;
@@ -45,7 +45,7 @@ const NOTE_MS_MAX = 30_000;
 
 const slot = z.enum(['state', 'draft', 'trial', 'damaged', 'probe']);
 const name = z.templateLiteral(['synod-', z.string().regex(/[a-z-]{1,64}/)]);
-const note = bytesUpTo(NOTE_BYTES_MAX).nullable();
+const note = bytesSchemaUpTo(NOTE_BYTES_MAX).nullable();
 const requestSchema = z.discriminatedUnion('request', [
   z.object({ request: z.literal('start'), slot }),
   z.object({ request: z.literal('clearDraft'), slot: slot.exclude(['state']) }),
@@ -55,7 +55,7 @@ const requestSchema = z.discriminatedUnion('request', [
 ]);
 type HostRequest = z.output<typeof requestSchema>;
 /** The last message of a connection. */
-const endSchema = z.object({ ended: words.nullable(), value: z.unknown().optional() });
+const endSchema = z.object({ ended: printableText.nullable(), value: z.unknown().optional() });
 
 /** True if a run has ended, or could not begin, because the supervisor is stopped. That is no crash. */
 export const isSupervisorStopped = (reason: string): boolean =>
@@ -63,7 +63,7 @@ export const isSupervisorStopped = (reason: string): boolean =>
 
 export class SocketHost implements AppHost {
   readonly #path: string;
-  readonly #asking = new Set<AppRun>();
+  readonly #openRequests = new Set<AppRun>();
   #msMax = Number.POSITIVE_INFINITY;
 
   constructor(path: string) {
@@ -78,27 +78,27 @@ export class SocketHost implements AppHost {
     );
   }
 
-  clearDraft = (slot: Exclude<Slot, 'state'> = 'draft') => this.#ask({ request: 'clearDraft', slot }, z.void());
-  adoptDraft = () => this.#ask({ request: 'adoptDraft' }, z.void());
-  copyState = () => this.#ask({ request: 'copyState' }, z.void());
-  setAside = () => this.#ask({ request: 'setAside' }, words);
-  setDamagedAside = () => this.#ask({ request: 'setDamagedAside' }, z.void());
+  clearDraft = (slot: Exclude<Slot, 'state'> = 'draft') => this.#sendRequest({ request: 'clearDraft', slot }, z.void());
+  adoptDraft = () => this.#sendRequest({ request: 'adoptDraft' }, z.void());
+  copyState = () => this.#sendRequest({ request: 'copyState' }, z.void());
+  setAside = () => this.#sendRequest({ request: 'setAside' }, printableText);
+  setDamagedAside = () => this.#sendRequest({ request: 'setDamagedAside' }, z.void());
   readNote = (name: `synod-${string}`, slot: Slot = 'state') =>
-    this.#ask({ request: 'readNote', name, slot }, note, NOTE_MS_MAX);
+    this.#sendRequest({ request: 'readNote', name, slot }, note, NOTE_MS_MAX);
   writeNote = (name: `synod-${string}`, note: Bytes | null, slot: Slot = 'state') =>
-    this.#ask({ request: 'writeNote', name, slot, note }, z.void(), NOTE_MS_MAX);
+    this.#sendRequest({ request: 'writeNote', name, slot, note }, z.void(), NOTE_MS_MAX);
 
-  hurry(): void {
+  shortenTimeouts(): void {
     this.#msMax = KILL_MS_MAX;
-    for (const run of this.#asking) setTimeout(run.kill, KILL_MS_MAX).unref();
+    for (const run of this.#openRequests) setTimeout(run.kill, KILL_MS_MAX).unref();
   }
 
-  async #ask<Value>(request: HostRequest, schema: z.ZodType<Value>, msMax = REQUEST_MS_MAX): Promise<Value> {
+  async #sendRequest<Value>(request: HostRequest, schema: z.ZodType<Value>, msMax = REQUEST_MS_MAX): Promise<Value> {
     const run = this.#connect(request, () => run.kill());
     const timer = setTimeout(run.kill, Math.min(msMax, this.#msMax));
-    this.#asking.add(run);
+    this.#openRequests.add(run);
     const problem = await run.ended;
-    this.#asking.delete(run);
+    this.#openRequests.delete(run);
     clearTimeout(timer);
 
     const { success, data } = schema.safeParse(run.value());
@@ -110,71 +110,71 @@ export class SocketHost implements AppHost {
   #connect(
     request: HostRequest,
     receive: AppListener['message'],
-    connected?: () => void,
+    onConnected?: () => void,
   ): AppRun & { value(): unknown } {
     const ended = deferred<string | null>();
-    const givingUp = new AbortController();
+    const cancellation = new AbortController();
     let last: z.output<typeof endSchema> | undefined;
     let socket: Socket | undefined;
     let waiting: object[] | null = [request];
 
-    const end = (reason: string | null) => {
+    const endConnection = (reason: string | null) => {
       ended.resolve(reason);
-      givingUp.abort();
+      cancellation.abort();
       socket?.destroy();
     };
-    const endAfter = (ms: number, reason: () => string | false) =>
-      pause(ms, null, { signal: givingUp.signal }).then(
-        () => reason() && end(String(reason())),
+    const endConnectionAfter = (ms: number, reason: () => string | false) =>
+      pause(ms, null, { signal: cancellation.signal }).then(
+        () => reason() && endConnection(String(reason())),
         () => undefined,
       );
 
     const send = (message: object) => {
       if (socket === undefined || waiting !== null) return waiting?.push(message);
       sendFrame(socket, message);
-      if (socket.writableLength > UNREAD_BYTES_MAX) end('the supervisor does not read its calls');
+      if (socket.writableLength > UNREAD_BYTES_MAX) endConnection('the supervisor does not read its calls');
     };
 
     const onMessage = (message: unknown) => {
       if (waiting !== null) {
         if (Object(message).supervisor !== PROTOCOL)
-          return end(`the supervisor at ${this.#path} is of another release: restart it and the node`);
+          return endConnection(`the supervisor at ${this.#path} is of another release: restart it and the node`);
         const first = waiting;
         waiting = null;
         first.forEach(send);
-        connected?.();
+        onConnected?.();
       } else if ('ended' in Object(message)) {
         last = endSchema.parse(message);
-        end(last.ended);
+        endConnection(last.ended);
       } else receive(message);
     };
 
     let problem = 'no greeting';
     const dial = () => {
-      if (givingUp.signal.aborted) return;
+      if (cancellation.signal.aborted) return;
       socket = createConnection(this.#path);
       readFrames(socket, ANSWER_JSON_MAX, onMessage);
-      socket.on('end', () => end('the supervisor has closed the connection'));
+      socket.on('end', () => endConnection('the supervisor has closed the connection'));
       socket.on('error', (error: NodeJS.ErrnoException) => {
-        problem = error.code ?? words.parse(error.message);
+        problem = error.code ?? printableText.parse(error.message);
         // The supervisor may be starting.
         if (error.syscall === 'connect') setTimeout(dial, 250).unref();
-        else end(`the connection to the supervisor has failed: ${problem}`);
+        else endConnection(`the connection to the supervisor has failed: ${problem}`);
       });
     };
     dial();
 
-    const remedy = () =>
+    const describeRemedy = () =>
       problem === 'EACCES' ? "run this as the node's user" : 'start `synod app serve`, or the unit synod-app';
-    void endAfter(
+    void endConnectionAfter(
       GREETING_MS_MAX,
-      () => waiting !== null && `no supervisor at ${this.#path} (${problem}): ${remedy()}`,
+      () => waiting !== null && `no supervisor at ${this.#path} (${problem}): ${describeRemedy()}`,
     );
 
     const stop = (how: 'close' | 'kill', ms: number) => {
-      if (waiting !== null) return end('the supervisor has not answered');
+      if (waiting !== null) return endConnection('the supervisor has not answered');
       send({ stop: how });
-      void endAfter(ms, () => 'the supervisor has not answered');
+      void endConnectionAfter(ms, () => 'the supervisor has not answered');
     };
     return {
       send,
@@ -188,7 +188,7 @@ export class SocketHost implements AppHost {
 
 /** Serves a host to those who may open the socket. */
 export class Supervisor {
-  readonly server: Server = createServer((socket) => this.#serve(socket));
+  readonly server: Server = createServer((socket) => this.#serveConnection(socket));
   readonly #runs = new Set<AppRun>();
   readonly #host: ChildHost;
   readonly #log: (text: string) => void;
@@ -205,8 +205,8 @@ export class Supervisor {
     await Promise.all([...this.#runs].map(({ ended }) => ended));
   }
 
-  #serve(socket: Socket): void {
-    const finish = (ended: string | null, value?: unknown) => {
+  #serveConnection(socket: Socket): void {
+    const sendResultAndClose = (ended: string | null, value?: unknown) => {
       if (ended !== null) this.#log(`synod: ${ended}\n`);
       sendFrame(socket, { ended, value }, () => socket.end());
     };
@@ -221,15 +221,15 @@ export class Supervisor {
       const request = requestSchema.parse(message);
       const done =
         request.request === 'start'
-          ? this.#run(request.slot, socket, calls).then(finish)
-          : this.#answer(request).then((value) => finish(null, value));
-      done.catch((error) => finish(reasonOf(error)));
+          ? this.#runApp(request.slot, socket, calls).then(sendResultAndClose)
+          : this.#handleRequest(request).then((value) => sendResultAndClose(null, value));
+      done.catch((error) => sendResultAndClose(errorMessageOf(error)));
     });
 
     sendFrame(socket, { supervisor: PROTOCOL });
   }
 
-  async #answer(request: Exclude<HostRequest, { request: 'start' }>): Promise<unknown> {
+  async #handleRequest(request: Exclude<HostRequest, { request: 'start' }>): Promise<unknown> {
     switch (request.request) {
       case 'clearDraft':
         return this.#host.clearDraft(request.slot);
@@ -242,8 +242,8 @@ export class Supervisor {
     }
   }
 
-  #run(slot: Slot, socket: Socket, calls: PassThrough): Promise<string | null> {
-    return this.#host.using([slot], async (directory) => {
+  #runApp(slot: Slot, socket: Socket, calls: PassThrough): Promise<string | null> {
+    return this.#host.withSlotsLocked([slot], async (directory) => {
       if (!this.server.listening || socket.destroyed) return 'the supervisor stops';
 
       const { module, pinned, options } = this.#host;

@@ -10,26 +10,26 @@ import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.t
 import type { TimeAccount } from '../access/budget.ts';
 import type { Refusal } from '../app/contract/application.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
-import type { Delivered } from './block-source.ts';
+import type { DecidedBundle } from './block-source.ts';
 
 export type AppVerdict = 'valid' | 'busy' | Refusal;
 
-/** No method rejects, except `answer` with `ABANDONED`. */
+/** No method rejects, except `answerQuery` with `ABANDONED`. */
 export interface AppGate {
   /** The promises of one connection resolve in the order of the calls, so the bundles of a session stay in order. */
   admit(transactions: readonly Bytes[], account: TimeAccount): AppVerdict | Promise<AppVerdict>;
-  answer(
+  answerQuery(
     question: QueryApp | QueryProof,
     account: TimeAccount,
     reader: Bytes,
     counted?: OpenRequest,
   ): Promise<Bytes | null>;
   /** Counts the outcome of a decided bundle, when the application has executed it. */
-  countOutcome(request: OpenRequest, delivered: Delivered): void;
+  countOutcome(request: OpenRequest, delivered: DecidedBundle): void;
   /** The height of the last executed block. */
   readonly height: number;
   /** Each of these is called whenever the application has executed a block. */
   readonly watchers: Set<() => void>;
   /** Resolves when the statement may leave this node (APP-33). Null if the node signs none for this height. */
-  statement(height: number, account: TimeAccount): Promise<StateStatement | null>;
+  signedStatementAt(height: number, account: TimeAccount): Promise<StateStatement | null>;
 }

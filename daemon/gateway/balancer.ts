@@ -86,7 +86,7 @@ export class Balancer {
    * Returns the carriers in the order in which a session uses them, the avoided ones last.
    * The SDK sends to several observers, and those should choose the same member.
    */
-  rankFor(session: number): ReplicaConnection[] {
+  rankCarriersFor(session: number): ReplicaConnection[] {
     const carriers = this.#parts.carriers();
     const first = session % carriers.length;
     const rotated = [...carriers.slice(first), ...carriers.slice(0, first)];
@@ -96,13 +96,15 @@ export class Balancer {
   /** Returns the carrier with the fewest open bytes that is not avoided. A faster carrier thus gets more bundles. */
   leastLoaded(carriers: readonly ReplicaConnection[]): ReplicaConnection | undefined {
     const usable = carriers.filter((carrier) => !this.isAvoided(carrier));
-    return this.findIdle(usable) ?? usable.sort((a, b) => this.#statsOf(a).openBytes - this.#statsOf(b).openBytes)[0];
+    return (
+      this.findIdleCarrier(usable) ?? usable.sort((a, b) => this.#statsOf(a).openBytes - this.#statsOf(b).openBytes)[0]
+    );
   }
 
   /** [RLY-8] Returns the first carrier without open bundles, and prefers one that has no recent measurement. */
-  findIdle(carriers: readonly ReplicaConnection[]): ReplicaConnection | undefined {
+  findIdleCarrier(carriers: readonly ReplicaConnection[]): ReplicaConnection | undefined {
     const idle = carriers.filter((carrier) => this.#statsOf(carrier).open.size === 0);
-    return idle.find((carrier) => this.#isStale(carrier)) ?? idle[0];
+    return idle.find((carrier) => this.#isMeasurementStale(carrier)) ?? idle[0];
   }
 
   assign(carrier: ReplicaConnection, bytes: number): Assignment {
@@ -119,7 +121,7 @@ export class Balancer {
   }
 
   /** [RLY-8] Measures the bundle's wait, and avoids a carrier that stays much slower than the others. */
-  noteDecided(assignment: Assignment): void {
+  recordDecided(assignment: Assignment): void {
     const { carrier, sentAt } = assignment;
     const stats = this.#statsOf(carrier);
     const now = this.#parts.now();
@@ -128,20 +130,20 @@ export class Balancer {
 
     const ms = now - sentAt;
     const bytes = assignment.bytesAhead + assignment.bytes;
-    if (stats.mean === null || this.#isStale(carrier)) stats.mean = { ms, bytes };
+    if (stats.mean === null || this.#isMeasurementStale(carrier)) stats.mean = { ms, bytes };
     stats.measuredAt = now;
     stats.mean.ms += SAMPLE_WEIGHT * (ms - stats.mean.ms);
     stats.mean.bytes += SAMPLE_WEIGHT * (bytes - stats.mean.bytes);
 
-    const usualMs = this.#usualMs(carrier, bytes) ?? Number.POSITIVE_INFINITY;
+    const usualMs = this.#usualWaitMs(carrier, bytes) ?? Number.POSITIVE_INFINITY;
     const slowMs = SLOW.usualWaits * usualMs + SLOW.marginMs;
     if (ms > slowMs) stats.slowBundles += 1;
     else if (stats.mean.ms <= slowMs) stats.slowBundles = 0;
-    if (stats.slowBundles >= SLOW.bundles) this.avoid(carrier);
+    if (stats.slowBundles >= SLOW.bundles) this.avoidCarrier(carrier);
   }
 
   /** [RLY-8] Returns the assignments that are late now. */
-  findLate(): Set<Assignment> {
+  findLateAssignments(): Set<Assignment> {
     const document = this.#parts.document();
     const now = this.#parts.now();
     const late = new Set<Assignment>();
@@ -150,7 +152,7 @@ export class Balancer {
       const { open, advancedAt } = this.#statsOf(carrier);
       if (open.size === 0) continue;
 
-      const usualMs = this.#usualMs(carrier) ?? 0;
+      const usualMs = this.#usualWaitMs(carrier) ?? 0;
       const patienceMs = Math.max(PATIENCE.minMs, document.parameters.viewTimeoutMs, PATIENCE.usualWaits * usualMs);
       for (const assignment of open) {
         const { sentAt, bytes, bytesAhead } = assignment;
@@ -163,7 +165,7 @@ export class Balancer {
   }
 
   /** [RLY-8] Gives the carrier no bundles of its own for a while. */
-  avoid(carrier: ReplicaConnection): void {
+  avoidCarrier(carrier: ReplicaConnection): void {
     const stats = this.#statsOf(carrier);
     const now = this.#parts.now();
     stats.slowBundles = 0;
@@ -182,11 +184,11 @@ export class Balancer {
     return this.#parts.now() < this.#statsOf(carrier).avoidedUntil;
   }
 
-  #isStale(carrier: ReplicaConnection): boolean {
+  #isMeasurementStale(carrier: ReplicaConnection): boolean {
     return this.#parts.now() > this.#statsOf(carrier).measuredAt + STALE_MS;
   }
 
-  noteQueued(carrier: ReplicaConnection): void {
+  markSaturated(carrier: ReplicaConnection): void {
     this.#statsOf(carrier).saturatedUntil = this.#parts.now() + SATURATED_MS;
   }
 
@@ -198,7 +200,7 @@ export class Balancer {
    * Returns the usual wait at the other carriers, or undefined if at most f of them were measured.
    * If a carrier usually has fewer than `bytes` open, its wait is scaled up, so that a heavy session is not a fault.
    */
-  #usualMs(judged: ReplicaConnection, bytes = 0): number | undefined {
+  #usualWaitMs(judged: ReplicaConnection, bytes = 0): number | undefined {
     const now = this.#parts.now();
     const waits = this.#parts.carriers().flatMap((carrier) => {
       const { open, mean } = this.#statsOf(carrier);

@@ -25,7 +25,7 @@ export interface CertifiedChain {
 }
 
 /** A bundle in a decided block. */
-export interface Delivered {
+export interface DecidedBundle {
   readonly receipt: WireReceipt;
   readonly bundle: SignedBundle;
   /** Makes the receipts of the bundle's block. */
@@ -51,7 +51,7 @@ export class ReceiptMaker {
   }
 
   /** @param index of a bundle of the block */
-  deliver(index: number): Delivered | null {
+  receiptAt(index: number): DecidedBundle | null {
     const { block, links, certificate, inclusion = null } = this.chain;
     const bundle = block.bundles[index];
     const firstTransaction = this.#starts[index];
@@ -73,13 +73,13 @@ export class ReceiptMaker {
     return { receipt, bundle, maker: this };
   }
 
-  find(digest: Hash): Delivered | null {
-    return this.deliver(this.chain.block.bundles.findIndex((bundle) => equalBytes(bundle.digest, digest)));
+  findReceipt(digest: Hash): DecidedBundle | null {
+    return this.receiptAt(this.chain.block.bundles.findIndex((bundle) => equalBytes(bundle.digest, digest)));
   }
 
   /** Returns the bundle that holds the transaction at this index of the block. */
-  bundleAt(transactionIndex: number): Delivered | null {
-    return this.deliver(this.#starts.findLastIndex((start) => start <= transactionIndex));
+  receiptForTransaction(transactionIndex: number): DecidedBundle | null {
+    return this.receiptAt(this.#starts.findLastIndex((start) => start <= transactionIndex));
   }
 
   /** Returns the proof of one transaction under the header's transaction root, from the leaf up. */

@@ -4,7 +4,7 @@
 // of files. It therefore runs in steps, the newest blocks first, and leaves out the heights that cannot hold the bundle.
 
 import type { Hash, Height } from '../../protocol/base/types.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { HeightRange } from '../../storage/segments/names.ts';
 import type { TimeAccount } from '../access/budget.ts';
@@ -52,17 +52,17 @@ export class BundleSearch {
       const part = this.#log.limitToSegments(rest, STEP_SEGMENTS_MAX);
       const runStep = () => {
         account?.surcharge((1 + part.segments) * account.prices.lookup);
-        return this.#runInSlot(() => this.#log.findBundle(digest, part));
+        return this.#runWithConcurrencyLimit(() => this.#log.findBundle(digest, part));
       };
 
-      const height = await (rest === heights || account === undefined ? runStep() : account.run(runStep));
-      lowest = Math.max(lowest, contiguousFrom(this.#log));
+      const height = await (rest === heights || account === undefined ? runStep() : account.runExclusive(runStep));
+      lowest = Math.max(lowest, lowestContiguousHeight(this.#log));
       if (height !== undefined || part.from <= rest.from) return { height, lowest };
       rest = { from: rest.from, to: part.from - 1 };
     }
   }
 
-  async #runInSlot<Result>(step: () => Promise<Result>): Promise<Result> {
+  async #runWithConcurrencyLimit<Result>(step: () => Promise<Result>): Promise<Result> {
     // A finished step passes its slot on, so the count does not change.
     if (this.#running >= RUNNING_STEPS_MAX) await new Promise<void>((resolve) => this.#queue.push(resolve));
     else this.#running += 1;

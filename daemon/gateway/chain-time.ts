@@ -33,18 +33,18 @@ type Chain = Pick<ReplicaPort, 'head' | 'chainTime' | 'quorumTime' | 'subscribe'
 
 export class ChainTime {
   readonly #chain: Chain;
-  readonly #makeBlock: () => void;
+  readonly #requestBlock: () => void;
   /** The wait for the block that was asked for. All questions share it. */
-  #moving: Promise<unknown> | null = null;
-  #arrived = () => {};
+  #pendingAdvance: Promise<unknown> | null = null;
+  #resolveBlockWait = () => {};
   /** By the monotonic clock: when the awaited block was asked for, and when the last such block arrived. */
   #askedAt = Number.NEGATIVE_INFINITY;
-  #movedAt = Number.NEGATIVE_INFINITY;
+  #advancedAt = Number.NEGATIVE_INFINITY;
 
   constructor(chain: Chain, makeBlock: () => void) {
     this.#chain = chain;
-    this.#makeBlock = makeBlock;
-    chain.subscribe({ decided: () => this.#decided() });
+    this.#requestBlock = makeBlock;
+    chain.subscribe({ onDecided: () => this.#onBlockDecided() });
   }
 
   /**
@@ -53,37 +53,38 @@ export class ChainTime {
    *
    * @param expires in milliseconds since 1970. Default: the time of the last block.
    */
-  async pass(expires?: number): Promise<number> {
+  async maybeAdvance(expires?: number): Promise<number> {
     const time = this.#chain.chainTime();
     const isDue = time <= (expires ?? time) && Math.max(expires ?? 0, time + RECENT_MS) < nextBlockTime(this.#chain);
-    if (!isDue || performance.now() < this.#movedAt + RECENT_MS) return 0;
+    if (!isDue || performance.now() < this.#advancedAt + RECENT_MS) return 0;
 
     const height = this.#chain.head().height + 1;
-    this.#moving ??= this.#move().finally(() => {
-      this.#moving = null;
+    this.#pendingAdvance ??= this.#requestBlockAndWait().finally(() => {
+      this.#pendingAdvance = null;
     });
-    await this.#moving;
+    await this.#pendingAdvance;
     return height;
   }
 
-  /** Like `pass`, for a question to a ledger. */
-  async passFor(path: string, data: Bytes): Promise<number> {
-    if (path === OWN_PATHS.fate) return this.pass(Number.parseInt(Buffer.from(data).toString('latin1', 0, 17), 10));
-    return path === OWN_PATHS.time ? this.pass() : 0;
+  /** Like `maybeAdvance`, for a question to a ledger. */
+  async maybeAdvanceForQuery(path: string, data: Bytes): Promise<number> {
+    if (path === OWN_PATHS.fate)
+      return this.maybeAdvance(Number.parseInt(Buffer.from(data).toString('latin1', 0, 17), 10));
+    return path === OWN_PATHS.time ? this.maybeAdvance() : 0;
   }
 
-  #move(): Promise<void> {
+  #requestBlockAndWait(): Promise<void> {
     this.#askedAt = performance.now();
     return new Promise((resolve) => {
-      this.#arrived = resolve;
+      this.#resolveBlockWait = resolve;
       setTimeout(resolve, BLOCK_MS_MAX).unref();
-      this.#makeBlock();
+      this.#requestBlock();
     });
   }
 
-  #decided(): void {
-    if (performance.now() < this.#askedAt + LATE_MS_MAX) this.#movedAt = performance.now();
+  #onBlockDecided(): void {
+    if (performance.now() < this.#askedAt + LATE_MS_MAX) this.#advancedAt = performance.now();
     this.#askedAt = Number.NEGATIVE_INFINITY;
-    this.#arrived();
+    this.#resolveBlockWait();
   }
 }

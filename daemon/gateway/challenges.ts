@@ -1,4 +1,4 @@
-// Fresh reads in a node: `confirm` signs a challenge as a member, and `Challenges` collects the members' confirmations
+// Fresh reads in a node: `confirmReadHeight` signs a challenge as a member, and `FreshnessProver` collects the members' confirmations
 // for this node's readers. client/ledger/freshness.ts explains the proof.
 //
 // The readers that wait together form a round, which has one root:
@@ -21,7 +21,7 @@ import {
   confirmationPayload,
   confirmationsNeeded,
   type Freshness,
-  isConfirmed,
+  isValidConfirmation,
   type SignedConfirmation,
 } from '../../client/ledger/freshness.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -43,10 +43,12 @@ const READERS_MAX = 16_384;
 const ASK = { everyMs: 500, timesMax: 10 };
 
 /** [FRESH-2] Returns what this member may sign for a challenge that has just arrived. Null if it may sign nothing. */
-export async function confirm(replica: Pick<ReplicaPort, 'document' | 'readHeight'>) {
+export async function confirmReadHeight(replica: Pick<ReplicaPort, 'document' | 'readHeight'>) {
   const { epoch } = replica.document;
-  const found = await replica.readHeight?.();
-  return found && 'height' in found && replica.document.epoch === epoch ? { epoch, height: found.height } : null;
+  const readPoint = await replica.readHeight?.();
+  return readPoint && 'height' in readPoint && replica.document.epoch === epoch
+    ? { epoch, height: readPoint.height }
+    : null;
 }
 
 export interface ChallengeParts {
@@ -55,17 +57,17 @@ export interface ChallengeParts {
   /** `challenge` returns a node's unverified answer. It may never resolve. */
   readonly peers: { readonly urls: string[]; challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> };
   /** Resolves when the application has reached the height, or when `late` resolves. */
-  reach(height: number, late: Promise<unknown>): Promise<void>;
-  readonly time: Pick<ChainTime, 'pass'>;
+  waitForHeight(height: number, late: Promise<unknown>): Promise<void>;
+  readonly time: Pick<ChainTime, 'maybeAdvance'>;
   readonly onError?: OnFailure;
   publicKey(): Bytes;
   signStatement(kind: string, payload: Bytes): Bytes;
 }
 
-export class Challenges {
+export class FreshnessProver {
   readonly #parts: ChallengeParts;
   /** The readers of the next round. */
-  #waiting: { readonly leaf: Bytes; readonly resolve: (fresh: Freshness | null) => void }[] = [];
+  #waitingReaders: { readonly leaf: Bytes; readonly resolve: (fresh: Freshness | null) => void }[] = [];
   #rounds = 0;
   #isUrgent = false;
   #timer: NodeJS.Timeout | undefined;
@@ -78,36 +80,36 @@ export class Challenges {
    * Returns the proof for one reader, when the application has reached all heights in it.
    * Null if too few members confirm within five seconds, if the application lags, or if too many readers wait.
    */
-  prove(challenge: Bytes, account?: TimeAccount, isUrgent = true): Promise<Freshness | null> {
-    if (this.#waiting.length >= READERS_MAX) return Promise.resolve(null);
+  proveFreshness(challenge: Bytes, account?: TimeAccount, isUrgent = true): Promise<Freshness | null> {
+    if (this.#waitingReaders.length >= READERS_MAX) return Promise.resolve(null);
 
     const { promise, resolve } = deferred<Freshness | null>();
     // The first reader pays for the round. The node's own read has no time account.
-    if (this.#waiting.length === 0) account?.charge(this.#parts.peers.urls.length * 2 * account.prices.frame);
-    this.#waiting.push({ leaf: leafHash(native.sha256, challenge), resolve });
+    if (this.#waitingReaders.length === 0) account?.charge(this.#parts.peers.urls.length * 2 * account.prices.frame);
+    this.#waitingReaders.push({ leaf: leafHash(native.sha256, challenge), resolve });
 
     this.#isUrgent ||= isUrgent;
-    if (this.#rounds === 0 && isUrgent) void this.#round();
-    else this.#timer ??= setTimeout(() => this.#round(), GATHER_MS_MAX).unref();
+    if (this.#rounds === 0 && isUrgent) void this.#maybeRunChallengeRound();
+    else this.#timer ??= setTimeout(() => this.#maybeRunChallengeRound(), GATHER_MS_MAX).unref();
     return promise;
   }
 
-  async #round(): Promise<void> {
+  async #maybeRunChallengeRound(): Promise<void> {
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    if (this.#waiting.length === 0 || this.#rounds >= ROUNDS_MAX) return;
+    if (this.#waitingReaders.length === 0 || this.#rounds >= ROUNDS_MAX) return;
 
-    const readers = this.#waiting.splice(0);
+    const readers = this.#waitingReaders.splice(0);
     this.#isUrgent = false;
     const leaves = readers.map(({ leaf }) => leaf);
     const tree = new MerkleTree(native.sha256, leaves);
 
     this.#rounds += 1;
-    const confirmations = await this.#collect(tree.root());
+    const confirmations = await this.#collectConfirmations(tree.root());
     this.#rounds -= 1;
 
-    if (confirmations === null) void this.#parts.time.pass();
-    if (this.#isUrgent || this.#timer === undefined) void this.#round();
+    if (confirmations === null) void this.#parts.time.maybeAdvance();
+    if (this.#isUrgent || this.#timer === undefined) void this.#maybeRunChallengeRound();
 
     const shared = confirmations && { root: toHex(tree.root()), size: tree.size, confirmations };
     for (const [index, { resolve }] of readers.entries())
@@ -115,60 +117,60 @@ export class Challenges {
   }
 
   /** Returns as soon as enough members of the latest epoch have confirmed, so slow members delay nothing. */
-  async #collect(root: Bytes): Promise<SignedConfirmation[] | null> {
-    const { epochs, peers, reach, onError } = this.#parts;
-    const end = deferred<SignedConfirmation[] | null>();
+  async #collectConfirmations(root: Bytes): Promise<SignedConfirmation[] | null> {
+    const { epochs, peers, waitForHeight, onError } = this.#parts;
+    const result = deferred<SignedConfirmation[] | null>();
     let isOver = false;
 
     /** By address. This node has the empty one. */
-    const counted = new Map<string, SignedConfirmation>();
-    const take = async (url: string, found: SignedConfirmation | null) => {
-      if (found === null || isOver) return;
-      const isAuthentic = url === '' || isConfirmed(epochs.last, root, found);
+    const confirmationsByUrl = new Map<string, SignedConfirmation>();
+    const countConfirmation = async (url: string, confirmation: SignedConfirmation | null) => {
+      if (confirmation === null || isOver) return;
+      const isAuthentic = url === '' || isValidConfirmation(epochs.last, root, confirmation);
       if (!isAuthentic) return;
 
-      await reach(found.height, end.promise);
-      counted.set(url, found);
+      await waitForHeight(confirmation.height, result.promise);
+      confirmationsByUrl.set(url, confirmation);
 
-      const current = [...counted.values()].filter(({ epoch }) => epoch === epochs.last.epoch);
+      const current = [...confirmationsByUrl.values()].filter(({ epoch }) => epoch === epochs.last.epoch);
       const byMember = new Map(current.map((each) => [each.key, each]));
-      if (byMember.size >= confirmationsNeeded(epochs.last)) end.resolve([...byMember.values()]);
+      if (byMember.size >= confirmationsNeeded(epochs.last)) result.resolve([...byMember.values()]);
     };
 
-    const isDue = (url: string) => counted.get(url)?.epoch !== epochs.last.epoch;
-    const ask = async (attempt: number) => {
-      const own = isDue('') ? this.#own(root) : Promise.resolve(null);
-      own.then((answer) => take('', answer)).catch(onError);
+    const lacksConfirmation = (url: string) => confirmationsByUrl.get(url)?.epoch !== epochs.last.epoch;
+    const sendChallenges = async (attempt: number) => {
+      const own = lacksConfirmation('') ? this.#signOwnConfirmation(root) : Promise.resolve(null);
+      own.then((answer) => countConfirmation('', answer)).catch(onError);
       // In crash-fault mode a member's own confirmation is enough.
       if (attempt === 0 && confirmationsNeeded(epochs.last) === 1 && (await own) !== null) return;
-      for (const url of peers.urls.filter(isDue))
+      for (const url of peers.urls.filter(lacksConfirmation))
         peers
           .challenge(url, root)
-          .then((answer) => take(url, answer))
+          .then((answer) => countConfirmation(url, answer))
           .catch(onError);
     };
 
     let attempts = 0;
     const timer = setInterval(
-      () => (++attempts < ASK.timesMax ? ask(attempts).catch(onError) : end.resolve(null)),
+      () => (++attempts < ASK.timesMax ? sendChallenges(attempts).catch(onError) : result.resolve(null)),
       ASK.everyMs,
     ).unref();
-    ask(attempts).catch(onError);
+    sendChallenges(attempts).catch(onError);
 
-    const confirmations = await end.promise;
+    const confirmations = await result.promise;
     isOver = true;
     clearInterval(timer);
     return confirmations;
   }
 
-  async #own(root: Bytes): Promise<SignedConfirmation | null> {
+  async #signOwnConfirmation(root: Bytes): Promise<SignedConfirmation | null> {
     const { replica, publicKey, signStatement } = this.#parts;
-    const found = await confirm(replica);
-    if (found === null) return null;
+    const confirmation = await confirmReadHeight(replica);
+    if (confirmation === null) return null;
 
     try {
-      const signature = toHex(signStatement('confirmation', confirmationPayload(root, found)));
-      return { ...found, key: toHex(publicKey()), signature };
+      const signature = toHex(signStatement('confirmation', confirmationPayload(root, confirmation)));
+      return { ...confirmation, key: toHex(publicKey()), signature };
     } catch {
       return null; // the guard has closed, because the node stops
     }

@@ -1,7 +1,7 @@
 // One authenticated client of the gateway. The connection checks the client's frames one by one, and reports what
 // becomes of its bundles.
 //
-// The transport only queues a frame here. round-robin.ts calls `step`, which handles one frame. The connection stops
+// The transport only queues a frame here. round-robin.ts calls `handleNextFrame`, which handles one frame. The connection stops
 // reading its socket if too many frames wait, if its time account owes too much time, or if the client does not read
 // its answers. Further frames then wait in the client's memory, not in ours.
 //
@@ -49,38 +49,38 @@ import {
   type WireContext,
 } from '../../protocol/wire/codec.ts';
 import { StorageError } from '../../storage/errors.ts';
-import { needsReader, type Reader } from '../access/access.ts';
-import { type Budget, ownTurn, type TimeAccount } from '../access/budget.ts';
-import { ABANDONED, Owner } from '../access/turns.ts';
+import { needsReadPermission, type Reader } from '../access/access.ts';
+import { type TimeAccount, type TimeBudget, yieldToEventLoop } from '../access/budget.ts';
+import { ABANDONED, RequestScope } from '../access/turns.ts';
 import type { RequestKind } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import {
   ANONYMOUS,
+  classifyAppAnswer,
   kindOfQuery,
   type OpenRequest,
-  resultOfApp,
   SERVED,
   type ServiceMeter,
   WITHDRAWN,
 } from '../telemetry/service-meter.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';
-import type { Delivered } from './block-source.ts';
+import type { DecidedBundle } from './block-source.ts';
 import type { ChainTime } from './chain-time.ts';
-import { confirm } from './challenges.ts';
-import { contain, type OnFailure } from './failures.ts';
-import type { Finality, RefusalBasis } from './finality.ts';
+import { confirmReadHeight } from './challenges.ts';
+import { type OnFailure, runCatching } from './failures.ts';
+import type { RefusalBasis, RefusalFinality } from './finality.ts';
 import type { FollowSource } from './follow-source.ts';
-import { ServedStream } from './follow-stream.ts';
+import { BlockStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
 import type { GatewayLimits } from './limits.ts';
-import { type MempoolShares, roomOf } from './mempool-shares.ts';
+import { type AddressQuota, quotaCostOf } from './mempool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { RoundRobin, Worker } from './round-robin.ts';
 import { AnswerQueue } from './send-queue.ts';
 import { StatementStream } from './statement-stream.ts';
 import type { BundleSender, UplinkQueue } from './uplink-queue.ts';
-import { writeProblem } from './write-access.ts';
+import { checkWriteAccess } from './write-access.ts';
 
 /** The parts that all connections share. */
 export interface GatewayParts {
@@ -94,31 +94,31 @@ export interface GatewayParts {
   readonly wire: WireContext;
   readonly tracker: ReceiptTracker;
   readonly signer: FrameSigner;
-  readonly source: FollowSource;
-  readonly budget: Budget;
-  readonly shares: MempoolShares;
+  readonly followSource: FollowSource;
+  readonly budget: TimeBudget;
+  readonly mempoolQuota: AddressQuota;
   readonly roundRobin: RoundRobin;
   readonly uplink: UplinkQueue;
   readonly now: () => number;
   mayRead(reader: Reader): boolean;
-  readonly finality: Finality | undefined;
+  readonly finality: RefusalFinality | undefined;
   /** Returns the members of the latest known epoch. */
   latestMembers(): readonly { readonly publicKey: Bytes }[];
-  draining(): boolean;
+  isDraining(): boolean;
   /** Returns one connection's share of the limit on waiting bundles. */
-  evenShare(): number;
+  bundleLimitPerConnection(): number;
   /** A signed answer from the log's newest stable checkpoint. */
-  state(question: QueryCheckpoint | QueryState, asker: string): Promise<Bytes>;
+  answerStateQuery(question: QueryCheckpoint | QueryState, asker: string): Promise<Bytes>;
   /** Returns a signed answer with the epoch proofs from this epoch on. */
   epochsFrame(from: Epoch): Bytes;
-  readonly report: () => Bytes;
+  readonly encodedReport: () => Bytes;
   /** Returns a signed answer, and charges the time account for the search. */
-  detail(question: QueryDetail, account: TimeAccount): Promise<Bytes>;
+  answerDetailQuery(question: QueryDetail, account: TimeAccount): Promise<Bytes>;
   /** The signed head of this replica. */
   headFrame(): Bytes;
-  gone(connection: ClientConnection): void;
+  onConnectionClosed(connection: ClientConnection): void;
   /** A stream began or ended. */
-  streams(change: 1 | -1): void;
+  adjustStreamCount(change: 1 | -1): void;
 }
 
 /** The bundles of a closed connection are still in the mempool. They count against its address for this long. */
@@ -142,14 +142,14 @@ const NO_FAILURE = /^(sequence-|expired|client-quota)/;
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: TimeAccount;
-  merit = 0;
-  readonly #owner = new Owner(this);
+  servedCount = 0;
+  readonly #owner = new RequestScope(this);
   /** The owner of the proof that is being made. */
-  #proving: Owner | undefined;
+  #proofScope: RequestScope | undefined;
   /** The owner of the mempool share that this client uses: its address, or its key if that is named or granted. */
-  readonly #shareOwner: string;
-  /** The bundles of `#waiting`, by signature. */
-  readonly #checked = new Map<string, SignedBundle>();
+  readonly #quotaOwner: string;
+  /** The bundles of `#awaitingReceipt`, by signature. */
+  readonly #verifiedBySignature = new Map<string, SignedBundle>();
   readonly #socket: ClientSocket;
   readonly #gateway: GatewayParts;
   readonly #sendQueue: AnswerQueue;
@@ -157,47 +157,48 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #frames: Bytes[] = [];
   #framesBytes = 0;
   #paused = false;
-  #open = true;
+  #isOpen = true;
   /** By digest in hex: the bundles whose receipt is outstanding. */
-  readonly #waiting = new Map<string, SignedBundle>();
-  /** The bundles of `#waiting` that wait for the uplink, oldest first. */
-  readonly #queued = new Map<string, SignedBundle>();
+  readonly #awaitingReceipt = new Map<string, SignedBundle>();
+  /** The bundles of `#awaitingReceipt` that wait for the uplink, oldest first. */
+  readonly #awaitingUplink = new Map<string, SignedBundle>();
   /** The open submissions by digest. Those of a stranger do not count. */
-  readonly #counted = new Map<string, OpenRequest | undefined>();
-  #stream: ServedStream | null = null;
+  readonly #meteredRequests = new Map<string, OpenRequest | undefined>();
+  #stream: BlockStream | null = null;
   /** Queries for stored bundles are answered in order. */
   #queries: Promise<void> = Promise.resolve();
   #queriesOpen = 0;
   #challengesOpen = 0;
   /** Bundles that wait for the application's verdict. */
-  #judging = 0;
+  #pendingAppVerdicts = 0;
   #sessions = 0;
   #polledAt = Number.NEGATIVE_INFINITY;
 
   constructor(socket: ClientSocket, gateway: GatewayParts) {
     this.#socket = socket;
     this.#gateway = gateway;
-    this.account = gateway.budget.ofClient(socket.host, socket.readsAs).for(this.#owner);
-    this.#shareOwner = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
+    this.account = gateway.budget.accountOfClient(socket.host, socket.readsAs).scopedTo(this.#owner);
+    this.#quotaOwner = gateway.budget.isKnownKey(socket.clientKey) ? toMapKey(socket.clientKey) : socket.host;
 
     this.#sendQueue = new AnswerQueue({
       signer: gateway.signer,
       send: (frame) => this.send(frame),
-      failed: this.#failed,
+      onFailure: this.#onFailure,
     });
     this.#statements =
-      gateway.app && new StatementStream(gateway.app, this.account, (frame) => this.#push(frame), this.#failed);
+      gateway.app &&
+      new StatementStream(gateway.app, this.account, (frame) => this.#sendIfMayRead(frame), this.#onFailure);
   }
 
   /** Runs work for this client. If the work throws or rejects, ends the connection. */
-  contain<Result>(work: () => Result): Result | undefined {
-    return contain(work, this.#failed);
+  runOrDisconnect<Result>(work: () => Result): Result | undefined {
+    return runCatching(work, this.#onFailure);
   }
 
-  readonly #failed = (error: unknown): void => {
-    if (error === ABANDONED) return this.#end('queries-too-many');
+  readonly #onFailure = (error: unknown): void => {
+    if (error === ABANDONED) return this.#disconnect('queries-too-many');
     this.#gateway.onError(error);
-    this.#end(error instanceof StorageError ? 'log-read-failed' : 'internal');
+    this.#disconnect(error instanceof StorageError ? 'log-read-failed' : 'internal');
   };
 
   // ---- from the transport ----
@@ -206,26 +207,26 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     return this.#framesBytes;
   }
 
-  frame(bytes: Bytes): void {
-    if (!this.#open) return;
+  onFrame(bytes: Bytes): void {
+    if (!this.#isOpen) return;
 
     this.#frames.push(bytes);
     this.#framesBytes += bytes.length;
     this.#gateway.roundRobin.add(this);
-    if (this.#isFull()) this.#pause();
+    if (this.#isFrameQueueFull()) this.#pauseReading();
   }
 
-  drained(): void {
-    this.#stream?.wake();
+  onDrain(): void {
+    this.#stream?.resumeSending();
     if (this.#frames.length > 0) this.#gateway.roundRobin.add(this);
-    else this.#resume();
+    else this.#resumeReading();
   }
 
-  closed(): void {
-    if (!this.#open) return;
-    this.#open = false;
-    this.#owner.leave();
-    this.#proving?.leave();
+  onClose(): void {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    this.#owner.cancel();
+    this.#proofScope?.cancel();
 
     this.#frames = [];
     this.#framesBytes = 0;
@@ -234,106 +235,109 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#sendQueue.clear();
 
     let room = 0;
-    for (const bundle of this.#waiting.values()) {
-      this.#gateway.tracker.forget(bundle.digest, this);
-      room += roomOf(bundle);
+    for (const bundle of this.#awaitingReceipt.values()) {
+      this.#gateway.tracker.removeWaiter(bundle.digest, this);
+      room += quotaCostOf(bundle);
     }
-    if (room > 0) setTimeout(() => this.#gateway.shares.reserve(this.#shareOwner, -room), LEFT_BEHIND_MS).unref();
+    if (room > 0)
+      setTimeout(() => this.#gateway.mempoolQuota.adjustUsage(this.#quotaOwner, -room), LEFT_BEHIND_MS).unref();
 
-    for (const key of this.#counted.keys()) this.#count(key, WITHDRAWN);
-    this.#checked.clear();
-    this.#waiting.clear();
-    this.#queued.clear();
+    for (const key of this.#meteredRequests.keys()) this.#endRequestMetric(key, WITHDRAWN);
+    this.#verifiedBySignature.clear();
+    this.#awaitingReceipt.clear();
+    this.#awaitingUplink.clear();
 
-    this.#gateway.uplink.leave(this);
+    this.#gateway.uplink.removeSender(this);
     this.#gateway.roundRobin.remove(this);
-    this.#gateway.gone(this);
+    this.#gateway.onConnectionClosed(this);
   }
 
   // ---- from the round robin ----
 
   /** Handles one frame. Returns true if more are waiting. */
-  step(): boolean {
-    if (!this.#open) return false;
+  handleNextFrame(): boolean {
+    if (!this.#isOpen) return false;
 
     // Stop reading from a client that does not read its answers, or whose time account owes too much.
-    // Further frames wait in the client's memory, until `drained` resumes reading.
-    if (!this.#writable() || this.account.defers(this.#goOn)) {
-      this.#pause();
+    // Further frames wait in the client's memory, until `onDrain` resumes reading.
+    if (!this.#isWritable() || this.account.deferIfOverdrawn(this.#onSolvent)) {
+      this.#pauseReading();
       return false;
     }
 
     const bytes = this.#frames.shift();
     if (bytes === undefined) return false;
     this.#framesBytes -= bytes.length;
-    this.contain(() => this.#take(bytes));
+    this.runOrDisconnect(() => this.#handleFrame(bytes));
 
-    if (!this.#open) return false;
-    if (this.#frames.length === 0) this.#resume();
+    if (!this.#isOpen) return false;
+    if (this.#frames.length === 0) this.#resumeReading();
     return this.#frames.length > 0;
   }
 
-  readonly #goOn = (): void => this.drained();
+  readonly #onSolvent = (): void => this.onDrain();
 
   /** Charges for one frame, decodes and authenticates it, and passes it to its handler. */
-  #take(bytes: Bytes): void {
+  #handleFrame(bytes: Bytes): void {
     const { prices } = this.account;
     this.account.charge(prices.frame + bytes.length * prices.byte);
 
     const frame = decodeFrame(bytes);
-    if (isRefusal(frame)) return this.#end(frame.refused);
-    if (!isClientKind(frame.kind)) return this.#end('kind-not-for-replicas');
+    if (isRefusal(frame)) return this.#disconnect(frame.refused);
+    if (!isClientKind(frame.kind)) return this.#disconnect('kind-not-for-replicas');
     this.#gateway.meter.count('synod_client_frames_total', { kind: frame.kind });
 
     // Only bundles may be relayed. Other frames must come from the key that the connection has proved [WIRE-20].
-    if (frame.kind === 'submit') return this.#submit(frame);
-    if (!equalBytes(frame.sender, this.#socket.clientKey)) return this.#end('sender-not-the-client');
+    if (frame.kind === 'submit') return this.#onSubmitFrame(frame);
+    if (!equalBytes(frame.sender, this.#socket.clientKey)) return this.#disconnect('sender-not-the-client');
 
     const message = decodePayload(frame.kind, frame.payload, this.#gateway.wire);
-    if (isRefusal(message)) return this.#end(message.refused);
+    if (isRefusal(message)) return this.#disconnect(message.refused);
 
     const { crypto, genesis } = this.#gateway.replica;
     const signedBytes = frameSigningBytes(genesis.chainId, frame.kind, this.#socket.signedPart(frame.payload));
-    if (!crypto.verify(frame.sender, signedBytes, frame.signature)) return this.#end('frame-signature');
+    if (!crypto.verify(frame.sender, signedBytes, frame.signature)) return this.#disconnect('frame-signature');
 
     // Every client polls the head, so a poll at the usual rate pays no surcharge.
     const isRegularPoll = message.kind === 'query-head' && this.#restartPollTimer() >= POLL_MS_MIN;
     if (!isRegularPoll) this.account.surcharge(prices.frame);
 
     // A query for a bundle is checked later, because any client may ask for its own bundles.
-    const needsReadAccess = needsReader[frame.kind] && message.kind !== 'query-bundle';
+    const needsReadAccess = needsReadPermission[frame.kind] && message.kind !== 'query-bundle';
     if (needsReadAccess && !this.#mayRead()) return this.#refuseReader(message.kind);
 
     switch (message.kind) {
       case 'follow':
-        return this.#follow(message);
+        return this.#startBlockStream(message);
       case 'credit':
-        this.#stream?.grant(message.blocks);
+        this.#stream?.addCredit(message.blocks);
         return;
       case 'follow-app':
-        return this.#statements?.follow(message);
+        return this.#statements?.subscribe(message);
       case 'challenge':
-        return void this.#confirm(message.root).catch(this.#failed);
+        return void this.#answerChallenge(message.root).catch(this.#onFailure);
       case 'query-head':
         this.send(this.#gateway.headFrame());
         return;
       case 'query-bundle':
-        return this.#query(message);
+        return this.#onBundleQuery(message);
       case 'query-checkpoint':
       case 'query-state':
       case 'query-app':
       case 'query-detail':
       case 'query-proof':
-        return this.#queryState(message);
+        return this.#onStateQuery(message);
       case 'query-explain': {
-        const { signer, report } = this.#gateway;
-        return this.#sendAsked(signer.signFrame({ kind: 'explain-here', nonce: message.nonce, report: report() }));
+        const { signer, encodedReport } = this.#gateway;
+        return this.#chargeAndSend(
+          signer.signFrame({ kind: 'explain-here', nonce: message.nonce, report: encodedReport() }),
+        );
       }
       case 'query-epochs':
-        return this.#sendAsked(this.#gateway.epochsFrame(message.from));
+        return this.#chargeAndSend(this.#gateway.epochsFrame(message.from));
       default:
         // isClientKind allows only the kinds above, but the types cannot express that.
-        return this.#end('kind-not-for-replicas');
+        return this.#disconnect('kind-not-for-replicas');
     }
   }
 
@@ -353,19 +357,19 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   /** Decodes a submitted bundle, and charges for that work. */
-  #submit(frame: Frame): void {
-    const { replica, wire, shares } = this.#gateway;
+  #onSubmitFrame(frame: Frame): void {
+    const { replica, wire, mempoolQuota } = this.#gateway;
     const hashPayload = () => asHash(replica.crypto.sha256(frame.payload));
 
     // A retransmission is compared with the first copy, and neither hashed nor verified again.
-    const firstCopy = this.#checked.get(keyOf(frame.signature));
+    const firstCopy = this.#verifiedBySignature.get(toMapKey(frame.signature));
     const isRetransmission =
       firstCopy !== undefined &&
       equalBytes(firstCopy.client, frame.sender) &&
       Buffer.compare(firstCopy.payload, frame.payload) === 0;
-    if (isRetransmission) return this.#passOn(firstCopy, keyOf(firstCopy.digest));
+    if (isRetransmission) return this.#submitToReplica(firstCopy, toMapKey(firstCopy.digest));
 
-    if (!shares.hasRoom(this.#shareOwner)) return this.#answer(hashPayload(), 'busy');
+    if (!mempoolQuota.hasRoom(this.#quotaOwner)) return this.#sendAdmission(hashPayload(), 'busy');
 
     const { prices } = this.account;
     const isRelayed = !equalBytes(frame.sender, this.#socket.clientKey);
@@ -376,16 +380,16 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       // The fault may have shown only after the last transaction, so charge for as many as fit.
       const transactionsThatFit = frame.payload.length / TRANSACTION_BYTES_MIN;
       this.account.charge(Math.min(transactionsThatFit, wire.parameters.bundleTransactionsMax) * prices.transaction);
-      this.#refused(bundle.refused);
+      this.#countRefusal(bundle.refused);
 
       // This verdict depends only on the bytes, not on the sender, so it may be signed.
-      return this.#answer(hashPayload(), 'bundle-invalid');
+      return this.#sendAdmission(hashPayload(), 'bundle-invalid');
     }
     this.account.charge(bundle.transactions.length * prices.transaction);
 
     // A wrong sender or signature is a fault of the frame, not of the bundle. Do not sign a refusal of the digest:
     // a relay could show that refusal to the bundle's client.
-    if (!equalBytes(frame.sender, bundle.client)) return this.#end('bundle-sender');
+    if (!equalBytes(frame.sender, bundle.client)) return this.#disconnect('bundle-sender');
     this.#verifyAndAdmitBundle(bundle);
   }
 
@@ -393,99 +397,104 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #verifyAndAdmitBundle(bundle: SignedBundle): void {
     const { replica, limits } = this.#gateway;
     const { digest } = bundle;
-    if (this.#gateway.draining()) return this.#answer(digest, 'busy');
+    if (this.#gateway.isDraining()) return this.#sendAdmission(digest, 'busy');
 
-    const key = keyOf(digest);
-    const bundlesMax = Math.min(limits.connectionBundlesMax, this.#gateway.evenShare());
-    const isAtLimit = this.#waiting.size + this.#judging >= bundlesMax;
-    if (isAtLimit && !this.#waiting.has(key)) return this.#answer(digest, 'busy');
+    const key = toMapKey(digest);
+    const bundlesMax = Math.min(limits.connectionBundlesMax, this.#gateway.bundleLimitPerConnection());
+    const isAtLimit = this.#awaitingReceipt.size + this.#pendingAppVerdicts >= bundlesMax;
+    if (isAtLimit && !this.#awaitingReceipt.has(key)) return this.#sendAdmission(digest, 'busy');
 
     // A bad signature closes the connection: the check is expensive, and no honest client or relay fails it.
     const signedBytes = bundleSigningBytes(replica.genesis.chainId, digest);
-    if (!replica.crypto.verify(bundle.client, signedBytes, bundle.signature)) return this.#end('bundle-signature');
-    if (!this.#counted.has(key)) this.#counted.set(key, this.#begin('receipt', bundle.client));
+    if (!replica.crypto.verify(bundle.client, signedBytes, bundle.signature))
+      return this.#disconnect('bundle-signature');
+    if (!this.#meteredRequests.has(key))
+      this.#meteredRequests.set(key, this.#beginRequestMetric('receipt', bundle.client));
 
     // The grant is checked after the signature. Otherwise a forged bundle would show which keys have grants.
-    const accessProblem = writeProblem(replica, bundle);
-    if (accessProblem !== null) return this.#answer(digest, this.#isFinal('chain') ? accessProblem : 'busy');
-    this.#chargeForOthers(bundle);
+    const accessProblem = checkWriteAccess(replica, bundle);
+    if (accessProblem !== null)
+      return this.#sendAdmission(digest, this.#isRefusalFinal('chain') ? accessProblem : 'busy');
+    this.#chargeReplicationCost(bundle);
 
     const control = controlVerdict(bundle, replica.crypto, replica.document);
-    if (control !== 'valid') return this.#answer(digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
+    if (control !== 'valid')
+      return this.#sendAdmission(digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
 
     this.#requestAppVerdict(bundle, key);
   }
 
   #requestAppVerdict(bundle: SignedBundle, key: string): void {
-    const { app, shares } = this.#gateway;
+    const { app, mempoolQuota } = this.#gateway;
     const verdict = app?.admit(bundle.transactions, this.account) ?? 'valid';
-    if (!(verdict instanceof Promise)) return this.#judged(bundle, key, verdict);
+    if (!(verdict instanceof Promise)) return this.#onAppVerdict(bundle, key, verdict);
 
     // While the application checks the bundle, the bundle already counts against the client's limits.
-    this.#judging += 1;
-    shares.reserve(this.#shareOwner, roomOf(bundle));
+    this.#pendingAppVerdicts += 1;
+    mempoolQuota.adjustUsage(this.#quotaOwner, quotaCostOf(bundle));
     const releaseRoom = () => {
-      this.#judging -= 1;
-      shares.reserve(this.#shareOwner, -roomOf(bundle));
+      this.#pendingAppVerdicts -= 1;
+      mempoolQuota.adjustUsage(this.#quotaOwner, -quotaCostOf(bundle));
     };
 
     verdict
       .finally(releaseRoom)
-      .then((result) => this.#open && this.#judged(bundle, key, result))
-      .catch(this.#failed);
+      .then((result) => this.#isOpen && this.#onAppVerdict(bundle, key, result))
+      .catch(this.#onFailure);
   }
 
   /** Passes the bundle on if the application has admitted it. Otherwise sends the refusal to the client. */
-  #judged(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
-    if (verdict === 'valid') return this.#passOn(bundle, key);
+  #onAppVerdict(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
+    if (verdict === 'valid') return this.#submitToReplica(bundle, key);
 
-    this.#count(key, verdict === 'busy' ? 'app-unavailable' : resultOfApp(verdict.refused));
-    const isRefusedForGood = verdict !== 'busy' && this.#isFinal('application');
-    this.#answer(bundle.digest, isRefusedForGood ? 'app-refused' : 'busy');
+    this.#endRequestMetric(key, verdict === 'busy' ? 'app-unavailable' : classifyAppAnswer(verdict.refused));
+    const isRefusedForGood = verdict !== 'busy' && this.#isRefusalFinal('application');
+    this.#sendAdmission(bundle.digest, isRefusedForGood ? 'app-refused' : 'busy');
   }
 
-  #isFinal(basis: RefusalBasis): boolean {
-    return !this.#gateway.finality?.whyProvisional(basis);
+  #isRefusalFinal(basis: RefusalBasis): boolean {
+    return !this.#gateway.finality?.reasonToRetry(basis);
   }
 
   /** [FINAL-1] Ends the connection of a key that may not read. A diagnosis needs the plain refusal in an outage too. */
   #refuseReader(kind: string): void {
     const isUserRead = kind === 'follow' || kind === 'query-proof';
-    this.#end(isUserRead && !this.#isFinal('chain') ? 'catching-up' : 'read-refused');
+    this.#disconnect(isUserRead && !this.#isRefusalFinal('chain') ? 'catching-up' : 'read-refused');
   }
 
   /** [RLY-6] True if a known key, such as an observer's, passes on a bundle of this other client. */
-  #isRelaying(client: Bytes): boolean {
+  #isRelayingFor(client: Bytes): boolean {
     const { clientKey } = this.#socket;
-    return !equalBytes(client, clientKey) && this.#gateway.budget.hasOwnShare(clientKey);
+    return !equalBytes(client, clientKey) && this.#gateway.budget.isKnownKey(clientKey);
   }
 
   /** [RLY-6] An observer has already taken the surcharge from each of its users, so it pays the plain price. */
   #chargeExtra(client: Bytes, micros: number): void {
-    if (this.#isRelaying(client)) this.account.charge(micros);
+    if (this.#isRelayingFor(client)) this.account.charge(micros);
     else this.account.surcharge(micros);
   }
 
   /** Counts a request, unless a stranger makes it. A relayed bundle counts for its `signer` (RLY-6). */
-  #begin(kind: RequestKind, signer?: Bytes): OpenRequest | undefined {
+  #beginRequestMetric(kind: RequestKind, signer?: Bytes): OpenRequest | undefined {
     const { budget, replica, service } = this.#gateway;
-    const clientKey = signer && this.#isRelaying(signer) ? signer : this.#socket.clientKey;
+    const clientKey = signer && this.#isRelayingFor(signer) ? signer : this.#socket.clientKey;
     const key = toHex(clientKey);
 
     // One party must not count as several users, so members and issuers count only with a grant.
     const grant = replica.grantOf(clientKey);
-    const name = grant || budget.isNamed(clientKey) ? grant?.name || key.slice(0, 12) : undefined;
-    const user = service?.nameOf(key, name) ?? (replica.document.issuers === undefined ? ANONYMOUS : undefined);
-    return user === undefined ? undefined : service?.begin(user, kind);
+    const name = grant || budget.isNamedInConfig(clientKey) ? grant?.name || key.slice(0, 12) : undefined;
+    const user =
+      service?.resolveUserName(key, name) ?? (replica.document.issuers === undefined ? ANONYMOUS : undefined);
+    return user === undefined ? undefined : service?.beginRequest(user, kind);
   }
 
-  #count(key: string, result: string): void {
-    this.#counted.get(key)?.end(result);
-    this.#counted.delete(key);
+  #endRequestMetric(key: string, result: string): void {
+    this.#meteredRequests.get(key)?.end(result);
+    this.#meteredRequests.delete(key);
   }
 
   /** Charges the sender for what all replicas spend on a new session or on tiny transactions, which cost it little. */
-  #chargeForOthers({ client, sequence, payload, transactions }: SignedBundle): void {
+  #chargeReplicationCost({ client, sequence, payload, transactions }: SignedBundle): void {
     const { prices } = this.account;
     const opensSession = sequence === 1;
     if (opensSession) this.#sessions += 1;
@@ -497,143 +506,147 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   /** Registers for the bundle's receipt, and gives the bundle to the replica, or queues it for the uplink. */
-  #passOn(bundle: SignedBundle, key: string): void {
+  #submitToReplica(bundle: SignedBundle, key: string): void {
     const { replica, tracker, uplink } = this.#gateway;
     // Register with the tracker first, because the verdict may come before submit returns.
-    if (!tracker.wait(bundle, this)) return this.#answer(bundle.digest, 'busy');
+    if (!tracker.tryAddWaiter(bundle, this)) return this.#sendAdmission(bundle.digest, 'busy');
 
-    if (this.#waiting.has(key)) {
+    if (this.#awaitingReceipt.has(key)) {
       // This is a retransmission. If the replica is busy, the connection keeps waiting for the first copy.
-      if (!this.#queued.has(key) && !replica.submit(bundle)) this.#answer(bundle.digest, 'busy');
+      if (!this.#awaitingUplink.has(key) && !replica.submit(bundle)) this.#sendAdmission(bundle.digest, 'busy');
       return;
     }
 
-    this.#waiting.set(key, bundle);
-    this.#checked.set(keyOf(bundle.signature), bundle);
-    this.#gateway.shares.reserve(this.#shareOwner, roomOf(bundle));
+    this.#awaitingReceipt.set(key, bundle);
+    this.#verifiedBySignature.set(toMapKey(bundle.signature), bundle);
+    this.#gateway.mempoolQuota.adjustUsage(this.#quotaOwner, quotaCostOf(bundle));
 
     if (uplink.isFree || this.#isUrgent(bundle)) {
-      if (!replica.submit(bundle)) this.#giveBack(bundle);
+      if (!replica.submit(bundle)) this.#refuseAsBusy(bundle);
       return;
     }
 
     // The uplink is full, so the bundle waits here. A refusal would make the client send the bundle again, and a
     // socket that is not read would look dead to the client [LINK-35].
-    this.#queued.set(key, bundle);
-    uplink.join(this);
-    this.#answer(bundle.digest, 'queued');
+    this.#awaitingUplink.set(key, bundle);
+    uplink.addSender(this);
+    this.#sendAdmission(bundle.digest, 'queued');
   }
 
   /** [LINK-34] True for a control or grant transaction, unless it must follow a queued bundle of its session. */
   #isUrgent(bundle: SignedBundle): boolean {
-    return isSelfAuthorised(bundle) && ![...this.#queued.values()].some((queued) => queued.session === bundle.session);
+    return (
+      isSelfAuthorised(bundle) &&
+      ![...this.#awaitingUplink.values()].some((queued) => queued.session === bundle.session)
+    );
   }
 
   sendBundle(): number {
     const { replica } = this.#gateway;
-    const [bundle] = this.#queued.values();
+    const [bundle] = this.#awaitingUplink.values();
     if (bundle === undefined) return 0;
 
-    this.#queued.delete(keyOf(bundle.digest));
-    if (!replica.submit(bundle)) this.contain(() => this.#giveBack(bundle));
+    this.#awaitingUplink.delete(toMapKey(bundle.digest));
+    if (!replica.submit(bundle)) this.runOrDisconnect(() => this.#refuseAsBusy(bundle));
     return bundle.payload.length;
   }
 
   /** Answers `busy` for a bundle that the replica did not get. */
-  #giveBack({ digest }: SignedBundle): void {
-    this.#release(keyOf(digest));
-    this.#gateway.tracker.forget(digest, this);
-    this.#answer(digest, 'busy');
+  #refuseAsBusy({ digest }: SignedBundle): void {
+    this.#untrackBundle(toMapKey(digest));
+    this.#gateway.tracker.removeWaiter(digest, this);
+    this.#sendAdmission(digest, 'busy');
   }
 
-  #release(key: string): void {
-    const bundle = this.#waiting.get(key);
+  #untrackBundle(key: string): void {
+    const bundle = this.#awaitingReceipt.get(key);
     if (bundle === undefined) return;
 
-    this.#waiting.delete(key);
-    this.#queued.delete(key);
-    this.#checked.delete(keyOf(bundle.signature));
-    this.#gateway.shares.reserve(this.#shareOwner, -roomOf(bundle));
+    this.#awaitingReceipt.delete(key);
+    this.#awaitingUplink.delete(key);
+    this.#verifiedBySignature.delete(toMapKey(bundle.signature));
+    this.#gateway.mempoolQuota.adjustUsage(this.#quotaOwner, -quotaCostOf(bundle));
   }
 
   /** Looks a bundle up. Even a revoked client may ask for its own bundles, to learn which were ordered. */
-  #query({ question, digest }: QueryBundle): void {
+  #onBundleQuery({ question, digest }: QueryBundle): void {
     const { limits, tracker } = this.#gateway;
-    if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
+    if (this.#queriesOpen >= limits.queriesMax) return this.#disconnect('queries-too-many');
     this.#queriesOpen += 1;
 
-    const run = async () => {
-      if (!this.#open) return;
-      const { found, lowest, height } = await tracker.answerQuery(digest, this.account);
+    const runQuery = async () => {
+      if (!this.#isOpen) return;
+      const { found, lowest, height } = await tracker.answerBundleQuery(digest, this.account);
       this.#queriesOpen -= 1;
-      if (!this.#open) return;
+      if (!this.#isOpen) return;
 
       const isOfOtherClient = found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey);
       if (isOfOtherClient && !this.#mayRead())
-        return this.#sendQueue.unsearched({ kind: 'query-bundle', question, digest }, height);
+        return this.#sendQueue.sendEmptyQueryAnswer({ kind: 'query-bundle', question, digest }, height);
 
-      this.#sendQueue.answer({ question, digest, lowest, height }, found?.receipt ?? null);
+      this.#sendQueue.sendQueryAnswer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
     };
 
-    this.#queries = this.#queries.then(run).catch(this.#failed);
+    this.#queries = this.#queries.then(runQuery).catch(this.#onFailure);
   }
 
   /**
    * Queues the query behind all earlier ones.
    * A state is large, so it must not be read faster than the client receives it.
    */
-  #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
-    const { limits, state, app, signer, detail } = this.#gateway;
-    const account = this.account.for(this.#owner, 'history');
+  #onStateQuery(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
+    const { limits, answerStateQuery, app, signer, answerDetailQuery } = this.#gateway;
+    const account = this.account.scopedTo(this.#owner, 'history');
 
-    const read = async () => {
-      if (question.kind === 'query-detail') return detail(question, account);
+    const buildAnswer = async () => {
+      if (question.kind === 'query-detail') return answerDetailQuery(question, account);
       if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
-        return state(question, this.#shareOwner);
+        return answerStateQuery(question, this.#quotaOwner);
       const found =
         question.kind === 'query-proof'
-          ? this.#prove(question)
-          : app?.answer(question, account, this.#socket.clientKey);
+          ? this.#answerProofQuery(question)
+          : app?.answerQuery(question, account, this.#socket.clientKey);
       return signer.signFrame({ kind: 'app-here', found: (await found) ?? null });
     };
 
-    if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
+    if (this.#queriesOpen >= limits.queriesMax) return this.#disconnect('queries-too-many');
     this.#queriesOpen += 1;
 
-    const job = async () => {
-      await ownTurn();
-      if (!this.#open) return;
+    const answerQuery = async () => {
+      await yieldToEventLoop();
+      if (!this.#isOpen) return;
 
-      const answer = await read();
+      const answer = await buildAnswer();
       this.#queriesOpen -= 1;
-      if (!this.#open) return;
-      if (!this.#mayRead()) return this.#end('read-refused');
-      this.#sendAsked(answer, account);
+      if (!this.#isOpen) return;
+      if (!this.#mayRead()) return this.#disconnect('read-refused');
+      this.#chargeAndSend(answer, account);
     };
 
     // These queries run jobs of their own. A time account runs one job at a time, so a nested job would never start.
     const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
     const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
-    const run = () => (hasJobs ? account.run(ownTurn).then(job) : account.run(job));
-    this.#queries = this.#queries.then(run).catch(this.#failed);
+    const runQuery = () =>
+      hasJobs ? account.runExclusive(yieldToEventLoop).then(answerQuery) : account.runExclusive(answerQuery);
+    this.#queries = this.#queries.then(runQuery).catch(this.#onFailure);
   }
 
   /** [BUD-7] Returns the answer with its proof. Null if there is none now, if the queue is full, or at the deadline. */
-  async #prove(question: QueryProof): Promise<Bytes | null> {
+  async #answerProofQuery(question: QueryProof): Promise<Bytes | null> {
     const { app, time } = this.#gateway;
     const path = Buffer.from(question.path).toString();
     // An observer asks for a block in this way, also on a chain without an application.
-    if (app === undefined) return (await time?.passFor(path, question.data).then(() => null)) ?? null;
+    if (app === undefined) return (await time?.maybeAdvanceForQuery(path, question.data).then(() => null)) ?? null;
 
-    const counted = this.#begin(kindOfQuery(path));
-    const owner = new Owner(this);
-    this.#proving = owner;
+    const counted = this.#beginRequestMetric(kindOfQuery(path));
+    const owner = new RequestScope(this);
+    this.#proofScope = owner;
 
     try {
-      return await owner.within(
+      return await owner.withTimeout(
         PROOF_MS_MAX,
-        app.answer(question, this.account.for(owner, 'read'), this.#socket.clientKey, counted),
+        app.answerQuery(question, this.account.scopedTo(owner, 'read'), this.#socket.clientKey, counted),
       );
     } catch (error) {
       counted?.end(error === ABANDONED ? WITHDRAWN : 'internal');
@@ -643,72 +656,73 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   /** Sends an answer that was read and signed for this client alone, and charges for it. */
-  #sendAsked(frame: Bytes, account = this.account): void {
+  #chargeAndSend(frame: Bytes, account = this.account): void {
     account.surcharge(ANSWER_PASSES * frame.length * account.prices.byte);
     this.send(frame);
   }
 
   /** [FRESH-2] A confirmation may wait for a decision, so it does not queue with the other answers. */
-  async #confirm(root: Hash): Promise<void> {
+  async #answerChallenge(root: Hash): Promise<void> {
     const { replica, signer } = this.#gateway;
     if (this.#challengesOpen >= CHALLENGES_MAX) return;
 
     this.#challengesOpen += 1;
-    const found = await confirm(replica);
+    const found = await confirmReadHeight(replica);
     this.#challengesOpen -= 1;
 
-    if (found !== null && this.#open) this.#push(signer.signFrame({ kind: 'confirmation', ...found, root }));
+    if (found !== null && this.#isOpen) this.#sendIfMayRead(signer.signFrame({ kind: 'confirmation', ...found, root }));
   }
 
   // ---- the streams ----
 
   /** [AUTH-5] Sends a statement or a confirmation. A request can last until after a revocation. */
-  #push(frame: Bytes): void {
+  #sendIfMayRead(frame: Bytes): void {
     if (this.#mayRead()) this.send(frame);
-    else this.#end('read-refused');
+    else this.#disconnect('read-refused');
   }
 
-  #follow(request: Follow): void {
+  #startBlockStream(request: Follow): void {
     this.#stopStream();
-    if (this.#gateway.draining()) return this.#streamEnded('draining', this.#gateway.source.lowest());
+    if (this.#gateway.isDraining())
+      return this.#sendStreamEnd('draining', this.#gateway.followSource.lowestAvailableHeight());
 
-    this.#gateway.streams(1);
-    this.#stream = new ServedStream({
+    this.#gateway.adjustStreamCount(1);
+    this.#stream = new BlockStream({
       request,
-      source: this.#gateway.source,
-      account: this.account.for(this.#owner, 'history'),
-      shouldRetry: (height) => this.#shouldRetry(height),
-      writable: () => this.#writable(),
+      source: this.#gateway.followSource,
+      account: this.account.scopedTo(this.#owner, 'history'),
+      shouldRetryMissingBlock: (height) => this.#shouldRetryMissingBlock(height),
+      isWritable: () => this.#isWritable(),
       send: (frame, blocks) => {
-        if (!this.#mayRead()) return this.#end('read-refused');
+        if (!this.#mayRead()) return this.#disconnect('read-refused');
         this.send(frame);
-        this.merit += 1;
+        this.servedCount += 1;
         this.#gateway.meter.count('synod_followed_blocks_total', {}, blocks);
       },
-      ended: (code, lowest) => {
+      onEnd: (code, lowest) => {
         this.#stopStream();
-        this.#streamEnded(code, lowest);
+        this.#sendStreamEnd(code, lowest);
       },
-      failed: this.#failed,
+      onFailure: this.#onFailure,
     });
-    this.#stream.wake();
+    this.#stream.resumeSending();
   }
 
   /**
    * [FINAL-1] True if this client should ask again for a missing block.
    * A member must not wait for that block, because a quorum may need its vote. It takes a checkpoint instead.
    */
-  #shouldRetry(height: number): boolean {
+  #shouldRetryMissingBlock(height: number): boolean {
     const isMember = this.#gateway.latestMembers().some(({ publicKey }) => equalBytes(publicKey, this.#socket.readsAs));
-    return !isMember && this.#gateway.finality?.isFetching({ from: height, to: height }) === true;
+    return !isMember && this.#gateway.finality?.isFetchingBlocks({ from: height, to: height }) === true;
   }
 
   /** Called when new blocks are available. */
-  wake(): void {
-    this.#stream?.wake();
+  onNewBlocks(): void {
+    this.#stream?.resumeSending();
   }
 
-  #streamEnded(code: FollowEnd['code'], lowest: Height): void {
+  #sendStreamEnd(code: FollowEnd['code'], lowest: Height): void {
     this.send(this.#gateway.signer.signFrame({ kind: 'follow-end', code, lowest }));
   }
 
@@ -716,59 +730,59 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (this.#stream === null) return;
     this.#stream.stop();
     this.#stream = null;
-    this.#gateway.streams(-1);
+    this.#gateway.adjustStreamCount(-1);
   }
 
   // ---- from the tracker ----
 
-  delivered(bundles: readonly Delivered[], source: 'live' | 'stored'): void {
+  onReceipts(bundles: readonly DecidedBundle[], source: 'live' | 'stored'): void {
     for (const delivered of bundles) {
-      const key = keyOf(delivered.bundle.digest);
-      if (!this.#waiting.has(key)) continue;
-      this.#release(key);
-      this.merit += 1;
+      const key = toMapKey(delivered.bundle.digest);
+      if (!this.#awaitingReceipt.has(key)) continue;
+      this.#untrackBundle(key);
+      this.servedCount += 1;
 
-      const request = this.#counted.get(key);
+      const request = this.#meteredRequests.get(key);
       if (request) this.#gateway.app?.countOutcome(request, delivered);
-      this.#count(key, SERVED);
+      this.#endRequestMetric(key, SERVED);
     }
 
     this.#gateway.meter.count('synod_receipts_sent_total', { source }, bundles.length);
-    this.#sendQueue.receipts(bundles.map(({ receipt }) => receipt));
+    this.#sendQueue.queueReceipts(bundles.map(({ receipt }) => receipt));
   }
 
-  admission(digest: Hash, code: TrackerCode, final: boolean): void {
-    if (final) this.#release(keyOf(digest));
-    this.#answer(digest, code);
+  onAdmission(digest: Hash, code: TrackerCode, final: boolean): void {
+    if (final) this.#untrackBundle(toMapKey(digest));
+    this.#sendAdmission(digest, code);
   }
 
   // ---- out ----
 
   /** Sends a signed frame. Closes the connection instead if too many bytes are unread. */
   send(frame: Bytes): void {
-    if (!this.#open) return;
-    if (this.#socket.bufferedBytes > this.#gateway.limits.bufferedBytesMax) return this.#end('reader-stalled');
+    if (!this.#isOpen) return;
+    if (this.#socket.bufferedBytes > this.#gateway.limits.bufferedBytesMax) return this.#disconnect('reader-stalled');
     this.#socket.send(frame);
   }
 
-  hurry(): void {
+  flushReceipts(): void {
     this.#sendQueue.flush();
   }
 
   drain(): void {
-    for (const bundle of this.#queued.values()) this.#giveBack(bundle);
+    for (const bundle of this.#awaitingUplink.values()) this.#refuseAsBusy(bundle);
     this.#stream?.drain();
     this.#sendQueue.flush();
   }
 
   close(code: string): void {
-    this.#end(code);
+    this.#disconnect(code);
   }
 
-  #answer(digest: Hash, code: BundleAdmission['code']): void {
+  #sendAdmission(digest: Hash, code: BundleAdmission['code']): void {
     const { replica } = this.#gateway;
-    const key = keyOf(digest);
-    if (!this.#waiting.has(key)) this.#count(key, NO_FAILURE.test(code) ? WITHDRAWN : code);
+    const key = toMapKey(digest);
+    if (!this.#awaitingReceipt.has(key)) this.#endRequestMetric(key, NO_FAILURE.test(code) ? WITHDRAWN : code);
 
     const isNewlyAccepted = code === 'pooled' || code === 'queued';
     if (!isNewlyAccepted) this.account.surcharge(this.account.prices.frame);
@@ -776,45 +790,45 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     // A state from peers may put the core above the delivered head, and may be the reason for these two verdicts.
     const needsCoreHeight = code === 'expired' || code === 'sequence-passed';
     const { height } = needsCoreHeight ? replica.explain() : replica.head();
-    this.#sendQueue.admission({ digest, code, height });
+    this.#sendQueue.queueAdmission({ digest, code, height });
   }
 
-  #refused(code: string): void {
+  #countRefusal(code: string): void {
     this.#gateway.meter.count('synod_client_refusals_total', { code });
   }
 
-  #end(code: string): void {
-    if (!this.#open) return;
-    this.#refused(code);
+  #disconnect(code: string): void {
+    if (!this.#isOpen) return;
+    this.#countRefusal(code);
 
     // Earlier answers are still valid, so send them.
     if (code !== 'reader-stalled') this.#sendQueue.flush();
     this.#socket.close(code);
-    this.closed();
+    this.onClose();
   }
 
-  #writable(): boolean {
+  #isWritable(): boolean {
     return this.#socket.bufferedBytes <= this.#gateway.limits.bufferedBytesHigh;
   }
 
-  #isFull(): boolean {
+  #isFrameQueueFull(): boolean {
     const { queuedFramesMax, queuedBytesMax } = this.#gateway.limits;
     return this.#frames.length >= queuedFramesMax || this.#framesBytes >= queuedBytesMax;
   }
 
-  #pause(): void {
+  #pauseReading(): void {
     if (this.#paused) return;
     this.#paused = true;
     this.#socket.pause();
   }
 
-  #resume(): void {
-    if (!this.#paused || !this.#open) return;
+  #resumeReading(): void {
+    if (!this.#paused || !this.#isOpen) return;
     this.#paused = false;
     this.#socket.resume();
   }
 }
 
-function keyOf(digest: Bytes): string {
+function toMapKey(digest: Bytes): string {
   return Buffer.from(digest.buffer, digest.byteOffset, digest.length).toString('latin1');
 }

@@ -3,7 +3,7 @@
 // A broken invariant of the core must stop the process (GEN-1). But an answer only reads the chain, so a bug there
 // cannot break agreement. If that bug stopped the process, one request could stop every replica in turn.
 //
-// So all work for a client runs inside `contain`, whoever starts it: the socket, a timer, a promise or a decided block.
+// So all work for a client runs inside `runCatching`, whoever starts it: the socket, a timer, a promise or a decided block.
 // A contained bug must not stay hidden. It is logged and counted, and the log line fails any test of processes.
 
 import { GuardError, GuardRefusal } from '../../keys/errors.ts';
@@ -15,14 +15,14 @@ export type OnFailure = (error: unknown) => void;
 /** The log message of a contained bug. */
 export const ANSWER_BUG = 'answer-bug: a client got no answer because of a bug in synod; please report this line';
 
-/** Returns the result of the work, or undefined if it throws. Passes an exception or a rejection to `failed`. */
-export function contain<Result>(work: () => Result, failed: OnFailure): Result | undefined {
+/** Returns the result of the work, or undefined if it throws. Passes an exception or a rejection to `onFailure`. */
+export function runCatching<Result>(work: () => Result, onFailure: OnFailure): Result | undefined {
   try {
     const result = work();
-    if (result instanceof Promise) result.catch(failed);
+    if (result instanceof Promise) result.catch(onFailure);
     return result;
   } catch (error) {
-    failed(error);
+    onFailure(error);
     return undefined;
   }
 }
@@ -32,7 +32,7 @@ export const isBug = (error: unknown): boolean =>
   ![StorageError, GuardError, GuardRefusal].some((kind) => error instanceof kind) && !('syscall' in Object(error));
 
 /** Returns the function that logs a failed answer, and counts it if it is a bug. */
-export function failureReporter({ meter, logger }: { readonly meter: Meter; readonly logger: Logger }) {
+export function createFailureReporter({ meter, logger }: { readonly meter: Meter; readonly logger: Logger }) {
   return (error: unknown, route?: string): void => {
     if (!isBug(error)) return logger.warn({ route, error: String(error) }, 'a client got no answer');
     meter.count('synod_answer_bugs_total');

@@ -17,8 +17,8 @@
 // Example: an observer with a new disk takes the checkpoint at 1,152, and its ledger asks for block 1,140. The ledger
 // gets 503 until the block has arrived. A reader of block 5 gets 503 too, and 410 after no other node has had it.
 
-import { type Extent, type Gap, without } from '../../protocol/chain/gaps.ts';
-import { diagnose, notReadyOf } from '../inspect/why/diagnosis.ts';
+import { type Extent, type Gap, gapsWithout } from '../../protocol/chain/gaps.ts';
+import { diagnose, findNotReadyCause } from '../inspect/why/diagnosis.ts';
 import type { Report } from '../inspect/why/schema.ts';
 
 export type RefusalBasis = 'chain' | 'application' | 'tokens' | Gap;
@@ -41,7 +41,7 @@ interface FinalityParts {
   readonly report: () => Report;
 }
 
-export class Finality {
+export class RefusalFinality {
   readonly #parts: FinalityParts;
 
   constructor(parts: FinalityParts) {
@@ -49,12 +49,12 @@ export class Finality {
   }
 
   /** Returns why a refusal with this basis may not last. Null if the refusal is final. */
-  whyProvisional(basis: RefusalBasis): ProvisionalCode | null {
+  reasonToRetry(basis: RefusalBasis): ProvisionalCode | null {
     if (typeof basis === 'object') {
       // The blocks may have arrived since the caller looked for them.
       const { lowest, gaps } = this.#parts.log;
       const haveArrived = basis.from >= lowest && !overlaps(gaps, basis);
-      return haveArrived || this.isFetching(basis) ? 'catching-up' : null;
+      return haveArrived || this.isFetchingBlocks(basis) ? 'catching-up' : null;
     }
 
     const report = this.#parts.report();
@@ -70,13 +70,13 @@ export class Finality {
     if (catchUp !== null && highestSeen > height) return 'catching-up';
 
     const appCauses = causes.filter(({ code }) => code === 'application' || code === 'app-slow');
-    return basis === 'application' && notReadyOf(appCauses, report) ? 'app-unavailable' : null;
+    return basis === 'application' && findNotReadyCause(appCauses, report) ? 'app-unavailable' : null;
   }
 
   /** True if the log lacks a block of these heights, and may still get it. */
-  isFetching(heights: Gap): boolean {
+  isFetchingBlocks(heights: Gap): boolean {
     const { log, unavailableBlocks } = this.#parts;
-    return overlaps(unavailableBlocks.gaps.reduce(without, log.gaps), heights);
+    return overlaps(unavailableBlocks.gaps.reduce(gapsWithout, log.gaps), heights);
   }
 }
 

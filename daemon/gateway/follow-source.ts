@@ -6,11 +6,11 @@
 // the event loop of its own, and that follower pays the surcharge.
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
-import { nextHeld } from '../../protocol/chain/gaps.ts';
+import { nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
-import { ownTurn, type TimeAccount } from '../access/budget.ts';
-import { SpentBytes } from '../transport/minor-gc.ts';
+import { type TimeAccount, yieldToEventLoop } from '../access/budget.ts';
+import { MinorGcTrigger } from '../transport/minor-gc.ts';
 import type { FrameSigner } from './frame-signer.ts';
 import type { LogReader } from './log-reader.ts';
 import { FrameCache } from './recent-blocks.ts';
@@ -45,30 +45,30 @@ export interface FollowSourceOptions {
 
 export class FollowSource {
   readonly #options: FollowSourceOptions;
-  readonly recent: FrameCache;
-  readonly #spent = new SpentBytes();
+  readonly cache: FrameCache;
+  readonly #gcTrigger = new MinorGcTrigger();
 
   constructor(options: FollowSourceOptions) {
     this.#options = options;
-    this.recent = new FrameCache({ blocksMax: options.recentBlocksMax, bytesMax: options.recentBytesMax });
+    this.cache = new FrameCache({ blocksMax: options.recentBlocksMax, bytesMax: options.recentBytesMax });
   }
 
-  push(blocks: readonly Decided[]): void {
-    this.recent.push(blocks);
+  cacheBlocks(blocks: readonly Decided[]): void {
+    this.cache.push(blocks);
   }
 
   /** Forgets the cached frames when another epoch has begun, because this replica's key may have changed. */
-  enter(): void {
-    this.recent.dropFrames();
+  onNewEpoch(): void {
+    this.cache.dropFrames();
   }
 
-  head(): Height {
+  headHeight(): Height {
     return this.#options.head();
   }
 
   /** Returns the first height from `from` on that is neither pruned nor in a gap. */
-  lowest(from = 1): Height {
-    return nextHeld(this.#options.reader.extent, from);
+  lowestAvailableHeight(from = 1): Height {
+    return nextStoredHeight(this.#options.reader.extent, from);
   }
 
   /**
@@ -76,34 +76,34 @@ export class FollowSource {
    * frame ends at a certified block.
    * If the stream's last block has no certificate, the headers up to a certified block follow, only as proof.
    */
-  async frame(wanted: FrameWanted, account: TimeAccount): Promise<FollowFrame | undefined> {
+  async buildFrame(wanted: FrameWanted, account: TimeAccount): Promise<FollowFrame | undefined> {
     const { from, to, headersOnly, endsAtTo } = wanted;
     const { followBytesMax: bytesMax, followBlocksMax: blocksMax, reader, signer } = this.#options;
 
     const range = { from, to, bytesMax, blocksMax };
-    const recent = this.recent.range(range);
-    const found =
-      recent?.map((each) => followed(each, headersOnly)) ??
-      (await reader.followed({ ...range, headersOnly, toCertificate: true }));
-    if (found.length === 0) return undefined;
+    const recent = this.cache.getRange(range);
+    const available =
+      recent?.map((each) => toStreamedBlock(each, headersOnly)) ??
+      (await reader.readForStream({ ...range, headersOnly, toCertificate: true }));
+    if (available.length === 0) return undefined;
 
-    const proved = found.findLastIndex(({ certificate }) => certificate !== null) + 1;
-    const blocks = proved > 0 ? found.slice(0, proved) : found;
-    const mustProve = proved === 0 && endsAtTo && from + blocks.length > to;
-    const links = mustProve ? await this.#linksAbove(to) : [];
+    const certifiedCount = available.findLastIndex(({ certificate }) => certificate !== null) + 1;
+    const blocks = certifiedCount > 0 ? available.slice(0, certifiedCount) : available;
+    const mustProve = certifiedCount === 0 && endsAtTo && from + blocks.length > to;
+    const links = mustProve ? await this.#headersUpToCertificate(to) : [];
     if (mustProve && links.length === 0) return undefined;
 
-    const proving = reader.inclusions.put([...blocks, ...links]);
+    const proving = reader.inclusions.attachProofs([...blocks, ...links]);
     const withProof = proving instanceof Promise ? await proving : proving;
-    if (recent === undefined) await ownTurn();
+    if (recent === undefined) await yieldToEventLoop();
 
     const signFrame = () => signer.signFrame({ kind: 'follow-blocks', blocks: withProof });
     // A frame that was made before its epoch ended has no inclusion proofs.
     const inclusions = withProof.filter(({ inclusion }) => inclusion).length;
     const key = `${from}:${blocks.length}:${links.length}:${headersOnly}:${inclusions}`;
-    const frame = recent === undefined ? signFrame() : this.recent.frame(key, signFrame);
+    const frame = recent === undefined ? signFrame() : this.cache.getOrBuildFrame(key, signFrame);
     // The data from the log and the frame become garbage as soon as the frame is sent.
-    if (recent === undefined) this.#spent.add(frame.length);
+    if (recent === undefined) this.#gcTrigger.countGarbage(frame.length);
 
     const { prices } = account;
     const copying = frame.length * prices.byte;
@@ -112,9 +112,9 @@ export class FollowSource {
     return { frame, blocks: blocks.length };
   }
 
-  async #linksAbove(height: Height): Promise<readonly StreamedBlock[]> {
-    const head = this.head();
-    const recent = this.recent.range({
+  async #headersUpToCertificate(height: Height): Promise<readonly StreamedBlock[]> {
+    const head = this.headHeight();
+    const recent = this.cache.getRange({
       from: asHeight(height + 1),
       to: head,
       bytesMax: Number.MAX_SAFE_INTEGER,
@@ -122,11 +122,11 @@ export class FollowSource {
     });
 
     const end = recent?.findIndex(({ certificate }) => certificate !== null) ?? -1;
-    if (recent !== undefined && end >= 0) return recent.slice(0, end + 1).map((each) => followed(each, true));
-    return this.#options.reader.linksAbove(height);
+    if (recent !== undefined && end >= 0) return recent.slice(0, end + 1).map((each) => toStreamedBlock(each, true));
+    return this.#options.reader.readHeadersUpToCertificate(height);
   }
 }
 
-function followed({ block, certificate }: Decided, headersOnly: boolean): StreamedBlock {
+function toStreamedBlock({ block, certificate }: Decided, headersOnly: boolean): StreamedBlock {
   return { headerBytes: block.headerBytes, bundles: headersOnly ? null : block.bundles, certificate };
 }

@@ -21,17 +21,17 @@ export interface FollowStreamParts {
   readonly source: FollowSource;
   readonly account: TimeAccount;
   /** True if the connection has room for one more frame. */
-  writable(): boolean;
+  isWritable(): boolean;
   /** True if this missing block may still arrive. The stream then ends as at a restart, which every client retries. */
-  shouldRetry(height: number): boolean;
+  shouldRetryMissingBlock(height: number): boolean;
   send(frame: Uint8Array, blocks: number): void;
   /** The stream has ended by itself; nothing is called after it. */
-  ended(code: FollowEnd['code'], lowest: Height): void;
+  onEnd(code: FollowEnd['code'], lowest: Height): void;
   /** The log could not be read. */
-  failed(error: unknown): void;
+  onFailure(error: unknown): void;
 }
 
-export class ServedStream {
+export class BlockStream {
   readonly #parts: FollowStreamParts;
   readonly #to: number;
   #next: number;
@@ -48,28 +48,28 @@ export class ServedStream {
     this.#credit = parts.request.credit;
   }
 
-  grant(blocks: number): void {
+  addCredit(blocks: number): void {
     this.#credit = Math.min(creditBlocksMax, this.#credit + blocks);
-    this.wake();
+    this.resumeSending();
   }
 
   /** Sends what can be sent. Call it after new blocks, new credit, or new room on the connection. */
-  wake(): void {
+  resumeSending(): void {
     this.#woken = true;
     if (this.#pumping || this.#stopped) return;
 
     this.#pumping = true;
-    this.#pump().then(
+    this.#sendWhileWritable().then(
       () => {
         this.#pumping = false;
         // Do not lose a wake that came after the last check.
-        if (this.#woken) this.wake();
+        if (this.#woken) this.resumeSending();
       },
       (error: unknown) => {
         this.#pumping = false;
         if (this.#stopped) return;
         this.#stopped = true;
-        this.#parts.failed(error);
+        this.#parts.onFailure(error);
       },
     );
   }
@@ -80,45 +80,47 @@ export class ServedStream {
   }
 
   drain(): void {
-    if (!this.#stopped) this.#end('draining');
+    if (!this.#stopped) this.#endStream('draining');
   }
 
-  async #pump(): Promise<void> {
+  async #sendWhileWritable(): Promise<void> {
     while (this.#woken && !this.#stopped) {
       this.#woken = false;
-      while (!this.#stopped && this.#parts.writable() && (await this.#sendSome()));
+      while (!this.#stopped && this.#parts.isWritable() && (await this.#trySendFrame()));
     }
   }
 
   /** Sends one frame. Returns false if there is nothing to send before the next wake. */
-  async #sendSome(): Promise<boolean> {
+  async #trySendFrame(): Promise<boolean> {
     const { source, request, account } = this.#parts;
-    const lowest = source.lowest(this.#next);
+    const lowest = source.lowestAvailableHeight(this.#next);
     if (this.#next === 0) this.#next = Math.max(1, lowest);
 
     if (this.#next > this.#to) {
-      this.#end('reached');
+      this.#endStream('reached');
       return false;
     }
     if (this.#next < lowest) {
-      this.#end(this.#parts.shouldRetry(this.#next) ? 'draining' : 'pruned', lowest);
+      this.#endStream(this.#parts.shouldRetryMissingBlock(this.#next) ? 'draining' : 'pruned', lowest);
       return false;
     }
 
-    const head = source.head();
+    const head = source.headHeight();
     if (this.#next > head || this.#credit === 0) return false;
 
     const from = asHeight(this.#next);
     const to = asHeight(Math.min(head, this.#to, this.#next + this.#credit - 1));
     const wanted = { from, to, headersOnly: request.headersOnly, endsAtTo: to === this.#to };
-    const batch = await account.run(async () => (this.#stopped ? undefined : await source.frame(wanted, account)));
+    const batch = await account.runExclusive(async () =>
+      this.#stopped ? undefined : await source.buildFrame(wanted, account),
+    );
     if (this.#stopped) return false;
 
     if (batch === undefined) {
       // The block was pruned during the read. The next round reports that.
-      if (source.lowest(from) > from) return true;
+      if (source.lowestAvailableHeight(from) > from) return true;
       // The block is decided and has left the cache, but is not durable yet. Try again soon.
-      this.#wakeLater();
+      this.#scheduleRetry();
       return false;
     }
 
@@ -128,15 +130,15 @@ export class ServedStream {
     return true;
   }
 
-  #wakeLater(): void {
+  #scheduleRetry(): void {
     this.#timer ??= setTimeout(() => {
       this.#timer = null;
-      this.wake();
+      this.resumeSending();
     }, retryMs);
   }
 
-  #end(code: FollowEnd['code'], lowest = this.#parts.source.lowest()): void {
+  #endStream(code: FollowEnd['code'], lowest = this.#parts.source.lowestAvailableHeight()): void {
     this.#stopped = true;
-    this.#parts.ended(code, lowest);
+    this.#parts.onEnd(code, lowest);
   }
 }

@@ -6,8 +6,8 @@
 // need not record.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { type GatewayMessage, provesItself } from '../../protocol/wire/client-messages.ts';
-import { followedPayload } from '../../protocol/wire/client-payloads.ts';
+import { type GatewayMessage, needsNoSignature } from '../../protocol/wire/client-messages.ts';
+import { followBlocksPayload } from '../../protocol/wire/client-payloads.ts';
 import { encodeFrame, writeFrame } from '../../protocol/wire/frame.ts';
 import { encodePayload } from '../../protocol/wire/payload.ts';
 
@@ -21,7 +21,7 @@ export interface FrameSigner {
   signFrame(message: GatewayMessage): Bytes;
 }
 
-export function frameSigner(options: {
+export function createFrameSigner(options: {
   /** Called for each frame, because the key may change with the epoch. */
   readonly publicKey: () => Bytes;
   readonly signStatement: SignStatement;
@@ -33,7 +33,7 @@ export function frameSigner(options: {
       if (kind === 'follow-blocks')
         return writeFrame({
           kind,
-          payload: followedPayload(message.blocks),
+          payload: followBlocksPayload(message.blocks),
           sender: publicKey(),
           signature: unsigned,
         });
@@ -43,7 +43,7 @@ export function frameSigner(options: {
         kind: message.kind,
         payload,
         sender: publicKey(),
-        signature: provesItself(message) ? unsigned : signStatement(message.kind, payload),
+        signature: needsNoSignature(message) ? unsigned : signStatement(message.kind, payload),
       });
     },
   };

@@ -22,7 +22,7 @@
 // tracker, the log reader and the uplink queue.
 //
 // A gateway is open, then draining, then closed. While it drains, it answers new bundles with `busy` and ends the
-// streams, but bundles in flight still get their receipts. The gateway outlives epochs: `enter` sends the epoch proof
+// streams, but bundles in flight still get their receipts. The gateway outlives epochs: `enterEpoch` sends the epoch proof
 // to every client before anything that the new members sign.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -38,7 +38,7 @@ import type {
 } from '../../protocol/wire/client-messages.ts';
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
-import { Budget, type TimeAccount } from '../access/budget.ts';
+import { type TimeAccount, TimeBudget } from '../access/budget.ts';
 import { FetchServer } from '../loop/server.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ServiceMeter } from '../telemetry/service-meter.ts';
@@ -47,12 +47,12 @@ import type { AppGate } from './app-gate.ts';
 import type { ChainTime } from './chain-time.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
 import type { OnFailure } from './failures.ts';
-import type { Finality } from './finality.ts';
+import type { RefusalFinality } from './finality.ts';
 import { FollowSource } from './follow-source.ts';
-import { type FrameSigner, frameSigner, type SignStatement } from './frame-signer.ts';
+import { createFrameSigner, type FrameSigner, type SignStatement } from './frame-signer.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
-import { MempoolShares } from './mempool-shares.ts';
+import { AddressQuota } from './mempool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
 import { RecentRefusals } from './refused.ts';
 import { RoundRobin } from './round-robin.ts';
@@ -74,13 +74,13 @@ export interface GatewayOptions {
   /** Returns the answer to `query-detail`, as a value for JSON. Default: null. */
   readonly detail?: (topic: string, account: TimeAccount) => Promise<unknown>;
   /** All known epochs. Default: only the first. */
-  readonly epochs?: Pick<EpochChain, 'proofs' | 'endOf'> & Partial<Pick<EpochChain, 'documents'>>;
+  readonly epochs?: Pick<EpochChain, 'proofs' | 'endBlockOf'> & Partial<Pick<EpochChain, 'documents'>>;
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
   /** Default: every key may read. */
   readonly mayRead?: (reader: Reader) => boolean;
   /** Default: every refusal is final. */
-  readonly finality?: Finality;
+  readonly finality?: RefusalFinality;
   readonly limits?: Partial<GatewayLimits>;
   /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;
@@ -93,13 +93,13 @@ const HEAD_TIME_MS = 250;
 
 export class Gateway {
   /** Shared with the transport and the HTTP API. */
-  readonly budget: Budget;
+  readonly budget: TimeBudget;
   /** Shared with the HTTP API. */
   readonly tracker: ReceiptTracker;
   readonly refusals: RecentRefusals;
   readonly reader: LogReader;
-  readonly finality: Finality | undefined;
-  readonly recent: FollowSource['recent'];
+  readonly finality: RefusalFinality | undefined;
+  readonly recentBlocks: FollowSource['cache'];
   readonly uplink: UplinkQueue;
   readonly now: () => number;
   readonly #parts: GatewayParts;
@@ -107,14 +107,14 @@ export class Gateway {
   readonly #meter: Meter;
   readonly #unsubscribe: () => void;
   readonly #signer: FrameSigner;
-  readonly #server: FetchServer;
+  readonly #fetchServer: FetchServer;
   readonly #replica: ReplicaPort;
   #streams = 0;
   #draining = false;
   #headDue = false;
   #busyUntil = 0;
   /** The last head that was signed, and all that it depends on. */
-  #signedHead: { readonly facts: string; readonly frame: Bytes } | null = null;
+  #signedHead: { readonly cacheKey: string; readonly frame: Bytes } | null = null;
   readonly #publicKey: () => Bytes;
 
   constructor(options: GatewayOptions) {
@@ -139,12 +139,12 @@ export class Gateway {
     };
     const isBusy = () => now() < this.#busyUntil;
     const isClosed = () => replica.document.issuers !== undefined;
-    const isObserver = replica.reach !== undefined;
+    const isObserver = replica.memberReachability !== undefined;
     const idleMs = isObserver ? () => performance.eventLoopUtilization().idle : undefined;
-    this.budget = new Budget({ isBusy, idleMs, isClosed, isKnown, named: options.named, shareOf, now });
+    this.budget = new TimeBudget({ isBusy, idleMs, isClosed, isKnown, named: options.named, shareOf, now });
 
-    this.#signer = frameSigner({ publicKey, signStatement });
-    this.#server = new FetchServer({
+    this.#signer = createFrameSigner({ publicKey, signStatement });
+    this.#fetchServer = new FetchServer({
       log: replica.log,
       sha256,
       wire: stored,
@@ -168,16 +168,16 @@ export class Gateway {
       signer: this.#signer,
       head: () => replica.head().height,
     });
-    this.recent = source.recent;
-    this.#parts = this.#partsFor(options, limits, source);
+    this.recentBlocks = source.cache;
+    this.#parts = this.#buildConnectionParts(options, limits, source);
 
     this.#unsubscribe = replica.subscribe({
-      decided: (blocks) => {
+      onDecided: (blocks) => {
         this.#busyUntil = now() + BUSY_MS;
-        source.push(blocks);
-        for (const connection of this.#connections) connection.wake();
+        source.cacheBlocks(blocks);
+        for (const connection of this.#connections) connection.onNewBlocks();
       },
-      event: (event) => {
+      onCoreEvent: (event) => {
         if (event.type === 'view-change-started') this.#busyUntil = now() + BUSY_MS;
         if (event.type === 'view-entered') this.#announceHead();
       },
@@ -185,7 +185,7 @@ export class Gateway {
   }
 
   /** Returns all that a client's connection may use. */
-  #partsFor(options: GatewayOptions, limits: GatewayLimits, source: FollowSource): GatewayParts {
+  #buildConnectionParts(options: GatewayOptions, limits: GatewayLimits, source: FollowSource): GatewayParts {
     const { replica, meter, onError } = options;
     const { now } = this;
 
@@ -196,7 +196,7 @@ export class Gateway {
       finality: options.finality,
       latestMembers: () => (options.epochs?.documents?.at(-1) ?? replica.document).members,
       mayRead: options.mayRead ?? (() => true),
-      report: options.report ?? (() => new Uint8Array()),
+      encodedReport: options.report ?? (() => new Uint8Array()),
       replica,
       limits,
       meter,
@@ -207,30 +207,31 @@ export class Gateway {
       },
       tracker: this.tracker,
       signer: this.#signer,
-      source,
+      followSource: source,
       budget: this.budget,
-      shares: new MempoolShares(limits.mempoolRoom),
+      mempoolQuota: new AddressQuota(limits.mempoolRoom),
       roundRobin: new RoundRobin({ turnMsMax: limits.turnMsMax, now }),
       uplink: this.uplink,
       now,
-      draining: () => this.#draining,
-      evenShare: () =>
+      isDraining: () => this.#draining,
+      bundleLimitPerConnection: () =>
         this.tracker.size < limits.waitingBundlesMax / 2
           ? limits.waitingBundlesMax
           : Math.max(1, Math.floor(limits.waitingBundlesMax / this.#connections.size)),
-      state: async (question, asker) => this.#signer.signFrame(await this.#stateAnswer(question, asker)),
-      detail: async ({ nonce, topic: bytes }, account) => {
+      answerStateQuery: async (question, asker) =>
+        this.#signer.signFrame(await this.#answerStateQuery(question, asker)),
+      answerDetailQuery: async ({ nonce, topic: bytes }, account) => {
         const topic = Buffer.from(bytes).toString('latin1');
         const report = Buffer.from(JSON.stringify({ topic, detail: (await options.detail?.(topic, account)) ?? null }));
         return this.#signer.signFrame({ kind: 'explain-here', nonce, report });
       },
-      epochsFrame: (from) => this.#signer.signFrame(epochsFrom(from, options.epochs?.proofs ?? [])),
-      headFrame: () => this.#headFrame(),
-      gone: (connection) => {
+      epochsFrame: (from) => this.#signer.signFrame(epochProofsFrom(from, options.epochs?.proofs ?? [])),
+      headFrame: () => this.#signedHeadFrame(),
+      onConnectionClosed: (connection) => {
         this.#connections.delete(connection);
         meter.gauge('synod_client_connections', this.#connections.size);
       },
-      streams: (change) => {
+      adjustStreamCount: (change) => {
         this.#streams += change;
         meter.gauge('synod_follow_streams', this.#streams);
       },
@@ -242,16 +243,16 @@ export class Gateway {
   }
 
   /** [EPO-22] Announces a new epoch to all clients, and wakes their streams. */
-  enter(epoch: Epoch): void {
-    this.#parts.source.enter();
+  enterEpoch(epoch: Epoch): void {
+    this.#parts.followSource.onNewEpoch();
     // Send the epoch proof before anything that the new members sign, so that no client has to ask for it [WIRE-35].
     this.#sendToAll(() => this.#parts.epochsFrame(epoch));
     this.#announceHead();
-    for (const connection of this.#connections) connection.wake();
+    for (const connection of this.#connections) connection.onNewBlocks();
   }
 
   /** Takes over an authenticated client connection. Above the limit, closes it with a code. */
-  accept(socket: ClientSocket): ClientSocketEvents {
+  acceptClient(socket: ClientSocket): ClientSocketEvents {
     const connection = new ClientConnection(socket, this.#parts);
     if (this.#draining || this.#connections.size >= this.#parts.limits.connectionsMax) {
       connection.close(this.#draining ? 'draining' : 'clients-too-many');
@@ -266,7 +267,7 @@ export class Gateway {
   /** Refuses new bundles and ends the streams. Bundles in flight still get their receipts. */
   drain(): void {
     this.#draining = true;
-    for (const connection of this.#connections) connection.contain(() => connection.drain());
+    for (const connection of this.#connections) connection.runOrDisconnect(() => connection.drain());
   }
 
   /** Call this after the replica has drained. */
@@ -284,33 +285,33 @@ export class Gateway {
     this.#headDue = true;
     setImmediate(() => {
       this.#headDue = false;
-      this.#sendToAll(() => this.#headFrame());
+      this.#sendToAll(() => this.#signedHeadFrame());
     });
   }
 
-  #sendToAll(make: () => Bytes): void {
+  #sendToAll(buildFrame: () => Bytes): void {
     let frame: Bytes | undefined;
     for (const connection of [...this.#connections])
-      connection.contain(() => {
-        frame ??= make();
+      connection.runOrDisconnect(() => {
+        frame ??= buildFrame();
         connection.send(frame);
       });
   }
 
   /** [EPO-20] Gives the same answers as peers get (daemon/loop/server.ts). */
-  async #stateAnswer(question: QueryCheckpoint | QueryState, asker: string): Promise<CheckpointHere | StateHere> {
+  async #answerStateQuery(question: QueryCheckpoint | QueryState, asker: string): Promise<CheckpointHere | StateHere> {
     if (question.kind === 'query-checkpoint') {
-      const proof = await this.#server.answer({ kind: 'fetch-checkpoint' }, asker);
+      const proof = await this.#fetchServer.answer({ kind: 'fetch-checkpoint' }, asker);
       return { kind: 'checkpoint-here', proof: proof?.kind === 'checkpoint-proof' ? proof : null };
     }
 
     const { height, chunk } = question;
-    const found = await this.#server.answer({ kind: 'fetch-state', height, chunk }, asker);
-    return { kind: 'state-here', height, chunk, found: found?.kind === 'state-chunk' ? found : null };
+    const answer = await this.#fetchServer.answer({ kind: 'fetch-state', height, chunk }, asker);
+    return { kind: 'state-here', height, chunk, found: answer?.kind === 'state-chunk' ? answer : null };
   }
 
   /** Returns the signed head of this replica. One signature serves all clients until the head or its time moves. */
-  #headFrame(): Bytes {
+  #signedHeadFrame(): Bytes {
     const { epoch, view, primary, phase } = this.#replica.explain();
     const { height, certificate: known } = this.#replica.head();
     // The replica may know a certificate of a lower block only; it proves nothing of this height.
@@ -318,7 +319,7 @@ export class Gateway {
     const lowest = asHeight(Math.min(this.reader.extent.lowest, height + 1));
 
     // An observer sets this flag if it cannot pass bundles straight on to the members [RLY-2].
-    const reach = this.#replica.reach?.();
+    const reach = this.#replica.memberReachability?.();
     const quarantined = reach ? reach.have < reach.need || phase === 'catching-up' : phase === 'quarantine';
 
     const now = this.#replica.quorumTime();
@@ -326,14 +327,14 @@ export class Gateway {
     const head = { kind: 'head', epoch, view, primary, height, lowest, quarantined, time } as const;
 
     const facts = [...Object.values(head), certificate === null, toHex(this.#publicKey())].join();
-    if (this.#signedHead?.facts !== facts)
-      this.#signedHead = { facts, frame: this.#signer.signFrame({ ...head, certificate }) };
+    if (this.#signedHead?.cacheKey !== facts)
+      this.#signedHead = { cacheKey: facts, frame: this.#signer.signFrame({ ...head, certificate }) };
     return this.#signedHead.frame;
   }
 }
 
 /** [WIRE-35] Returns as many epoch proofs as fit into one answer. The first always fits. */
-function epochsFrom(from: Epoch, known: readonly Bytes[]): Epochs {
+function epochProofsFrom(from: Epoch, known: readonly Bytes[]): Epochs {
   const proofs: Bytes[] = [];
   let bytes = 0;
   for (const proof of known.slice(from - 1, from - 1 + EPOCH_PROOFS_MAX)) {

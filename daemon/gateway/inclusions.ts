@@ -7,7 +7,7 @@
 // The end is unknown when a block is stored, so the proof is made from the log when the block is served.
 
 import { type BlockHeader, decodeHeader, type EpochInclusion } from '../../protocol/chain/block.ts';
-import { type EpochChain, inclusionForm } from '../../protocol/verify/verify.ts';
+import { type EpochChain, inclusionToJson } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -15,12 +15,12 @@ import type { LogStore } from '../../storage/log-store.ts';
 export interface InclusionsOptions {
   readonly log: Pick<LogStore, 'readInclusionProof'>;
   /** The ends that are known here. Absent: none. */
-  readonly epochs?: Pick<EpochChain, 'endOf'> | undefined;
+  readonly epochs?: Pick<EpochChain, 'endBlockOf'> | undefined;
 }
 
 type EpochAndHeight = Pick<BlockHeader, 'epoch' | 'height'>;
 
-export class Inclusions {
+export class InclusionProver {
   readonly #options: InclusionsOptions;
 
   constructor(options: InclusionsOptions) {
@@ -28,14 +28,14 @@ export class Inclusions {
   }
 
   /** True if the end of the block's epoch is known, and is above the block. */
-  isNeeded({ epoch, height }: EpochAndHeight): boolean {
-    const end = this.#options.epochs?.endOf(epoch);
+  needsProof({ epoch, height }: EpochAndHeight): boolean {
+    const end = this.#options.epochs?.endBlockOf(epoch);
     return end !== undefined && height < end.height;
   }
 
   /** Returns null if the block needs no such proof, or if the log lacks the block or the end. */
-  async of({ epoch, height }: EpochAndHeight): Promise<EpochInclusion | null> {
-    const end = this.#options.epochs?.endOf(epoch);
+  async readProof({ epoch, height }: EpochAndHeight): Promise<EpochInclusion | null> {
+    const end = this.#options.epochs?.endBlockOf(epoch);
     if (end === undefined || height >= end.height) return null;
     return (await this.#options.log.readInclusionProof(height, end.height)) ?? null;
   }
@@ -45,18 +45,20 @@ export class Inclusions {
    * at least every LINKS_MAX blocks. The last block of an epoch needs none.
    * Returns synchronously if none of their epochs has ended.
    */
-  put(blocks: readonly StreamedBlock[]): readonly StreamedBlock[] | Promise<readonly StreamedBlock[]> {
+  attachProofs(blocks: readonly StreamedBlock[]): readonly StreamedBlock[] | Promise<readonly StreamedBlock[]> {
     const first = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].headerBytes);
     // Epochs rise with the height.
-    return first === undefined || this.#options.epochs?.endOf(first.epoch) === undefined ? blocks : this.#put(blocks);
+    return first === undefined || this.#options.epochs?.endBlockOf(first.epoch) === undefined
+      ? blocks
+      : this.#readAndAttachProofs(blocks);
   }
 
-  async #put(blocks: readonly StreamedBlock[]): Promise<readonly StreamedBlock[]> {
-    const proving = provingIn(blocks);
+  async #readAndAttachProofs(blocks: readonly StreamedBlock[]): Promise<readonly StreamedBlock[]> {
+    const proving = indexesNeedingProof(blocks);
     return Promise.all(
       blocks.map(async (block, index) => {
         const header = proving.has(index) ? decodeHeader(block.headerBytes) : undefined;
-        return header === undefined ? block : { ...block, inclusion: await this.of(header) };
+        return header === undefined ? block : { ...block, inclusion: await this.readProof(header) };
       }),
     );
   }
@@ -64,11 +66,11 @@ export class Inclusions {
 
 /** Returns the field `inclusion` of a block or receipt in JSON, or no field if there is no such proof. */
 export function inclusionField(inclusion: EpochInclusion | null | undefined) {
-  return inclusion ? { inclusion: inclusionForm(inclusion) } : {};
+  return inclusion ? { inclusion: inclusionToJson(inclusion) } : {};
 }
 
 /** Returns the indexes of the blocks that prove the others. */
-function provingIn(blocks: readonly StreamedBlock[]): ReadonlySet<number> {
+function indexesNeedingProof(blocks: readonly StreamedBlock[]): ReadonlySet<number> {
   const proving = new Set<number>();
   const certified = blocks.flatMap(({ certificate }, index) => (certificate === null ? [] : [index]));
   // Blocks of an earlier message may wait already, so the first certified block gets a proof.

@@ -1,7 +1,7 @@
 // Reads blocks and their proofs from the log, for the client API and the HTTP API.
 //
-// There are two ways to read. For a stream, `followed` only splits the stored bytes, because the follower verifies
-// everything. For a receipt, `certifiedChain` decodes the block and builds its Merkle tree again. That takes long for a
+// There are two ways to read. For a stream, `readForStream` only splits the stored bytes, because the follower verifies
+// everything. For a receipt, `readCertifiedBlock` decodes the block and builds its Merkle tree again. That takes long for a
 // large block, so it runs in short turns of the event loop, and votes are read in between.
 //
 // Like the store, the reader throws if the log is inconsistent. No client can cause that error.
@@ -16,7 +16,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { StoredBlock } from '../../protocol/chain/log-records.ts';
 import { bodyMarks, prepareTransactionTree, stepCostOf } from '../../protocol/chain/transaction-tree.ts';
-import { known } from '../../protocol/engine/recover.ts';
+import { assertDecoded } from '../../protocol/engine/recover.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import {
@@ -29,9 +29,9 @@ import {
 } from '../../protocol/wire/codec.ts';
 import { splitBody } from '../../protocol/wire/encode-block.ts';
 import type { DecidedRangeQuery, LogStore } from '../../storage/log-store.ts';
-import { ownTurn } from '../access/budget.ts';
+import { yieldToEventLoop } from '../access/budget.ts';
 import type { CertifiedChain } from './block-source.ts';
-import { Inclusions } from './inclusions.ts';
+import { InclusionProver } from './inclusions.ts';
 import type { RangeWanted } from './recent-blocks.ts';
 
 /** More than LINKS_MAX headers with the largest certificates. */
@@ -42,16 +42,16 @@ const turnCostMax = 1024;
 export class LogReader {
   readonly #log: LogStore;
   readonly #wire: WireContext;
-  readonly inclusions: Inclusions;
+  readonly inclusions: InclusionProver;
 
   /** @param options.epochs the epochs whose ends are known; default: none */
   constructor(options: {
     readonly log: LogStore;
     readonly sha256: WireContext['sha256'];
-    readonly epochs?: Pick<EpochChain, 'endOf'> | undefined;
+    readonly epochs?: Pick<EpochChain, 'endBlockOf'> | undefined;
   }) {
     this.#log = options.log;
-    this.inclusions = new Inclusions(options);
+    this.inclusions = new InclusionProver(options);
     this.#wire = { sha256: options.sha256, parameters: storedParameters };
   }
 
@@ -60,12 +60,12 @@ export class LogReader {
   }
 
   /** The highest block that is durable here; the replica may have decided a few more. */
-  head(): Height {
+  durableHeight(): Height {
     return this.#log.head;
   }
 
   /** Returns a block with its proof. Undefined if it is missing. */
-  async certifiedChain(height: Height): Promise<CertifiedChain | undefined> {
+  async readCertifiedBlock(height: Height): Promise<CertifiedChain | undefined> {
     // The log returns one block even if that exceeds bytesMax.
     const { blocks, proof } = await this.#log.readDecidedRange({
       from: height,
@@ -75,54 +75,64 @@ export class LogReader {
     });
 
     const stored = blocks[0];
-    const certificate = certificateOf((proof.at(-1) ?? stored)?.certificate ?? null);
+    const certificate = decodeStoredCertificate((proof.at(-1) ?? stored)?.certificate ?? null);
     if (stored === undefined || certificate === null) return undefined;
-    return { block: await inTurns(this.#block(stored)), links: proof.map(({ header }) => header), certificate };
+    return {
+      block: await runInTimeSlices(this.#decodeAndVerifyBlock(stored)),
+      links: proof.map(({ header }) => header),
+      certificate,
+    };
   }
 
   /** Returns blocks for a stream, starting at `from`. Empty if that block is missing. */
-  async followed(wanted: RangeWanted & DecidedRangeQuery): Promise<readonly StreamedBlock[]> {
+  async readForStream(wanted: RangeWanted & DecidedRangeQuery): Promise<readonly StreamedBlock[]> {
     const { from, headersOnly } = wanted;
     const to = asHeight(Math.min(wanted.to, from + wanted.blocksMax - 1));
     const { blocks } = await this.#log.readDecidedRange({ ...wanted, to });
     return blocks.map((stored) => ({
       headerBytes: stored.bytes.header,
-      bundles: headersOnly ? null : bundlesOf(stored),
-      certificate: certificateOf(stored.certificate),
+      bundles: headersOnly ? null : splitIntoBundles(stored),
+      certificate: decodeStoredCertificate(stored.certificate),
     }));
   }
 
-  /** Like `followed`, but with decoded headers and bundles. The store has checked their bytes. */
-  async decoded(wanted: RangeWanted & DecidedRangeQuery): Promise<DeliveredBlock[]> {
-    return (await this.followed(wanted)).map(({ headerBytes, bundles }) => ({
+  /** Like `readForStream`, but with decoded headers and bundles. The store has checked their bytes. */
+  async readDecodedBlocks(wanted: RangeWanted & DecidedRangeQuery): Promise<DeliveredBlock[]> {
+    return (await this.readForStream(wanted)).map(({ headerBytes, bundles }) => ({
       header: decodeHeader(headerBytes)!, // it was written as one
       hash: blockHash(this.#wire.sha256, headerBytes),
-      bundles: bundles?.map((each) => known(decodeBundle(each, this.#wire))) ?? null,
+      bundles: bundles?.map((each) => assertDecoded(decodeBundle(each, this.#wire))) ?? null,
     }));
   }
 
   /** Returns the headers above a height, up to the first certified one. Empty if none is certified yet. */
-  async linksAbove(height: Height): Promise<readonly StreamedBlock[]> {
+  async readHeadersUpToCertificate(height: Height): Promise<readonly StreamedBlock[]> {
     const from = asHeight(height + 1);
     const to = asHeight(height + LINKS_MAX);
-    const links = await this.followed({ from, to, bytesMax: linksBytesMax, blocksMax: LINKS_MAX, headersOnly: true });
+    const links = await this.readForStream({
+      from,
+      to,
+      bytesMax: linksBytesMax,
+      blocksMax: LINKS_MAX,
+      headersOnly: true,
+    });
     const end = links.findIndex(({ certificate }) => certificate !== null);
     return links.slice(0, end + 1);
   }
 
   /** Decodes a block, and checks its body against its header. The tree of that check serves the receipts, too. */
-  *#block(stored: StoredBlock): Steps<Block> {
+  *#decodeAndVerifyBlock(stored: StoredBlock): Steps<Block> {
     const { sha256 } = this.#wire;
-    const damaged = (what: string) => new Error(`log: block ${stored.height} is not what was written: ${what}`);
+    const damageError = (what: string) => new Error(`log: block ${stored.height} is not what was written: ${what}`);
 
     const headerBytes = new Uint8Array(stored.bytes.header);
     const header = decodeHeader(headerBytes);
-    if (header === undefined) throw damaged('header');
+    if (header === undefined) throw damageError('header');
 
     const bundles: SignedBundle[] = [];
-    for (const item of bundlesOf(stored)) {
+    for (const item of splitIntoBundles(stored)) {
       const bundle = decodeBundle(item, this.#wire);
-      if (isRefusal(bundle)) throw damaged(`${bundle.refused} ${bundle.field}`);
+      if (isRefusal(bundle)) throw damageError(`${bundle.refused} ${bundle.field}`);
       bundles.push(bundle);
       yield stepCostOf(bundle);
     }
@@ -130,18 +140,18 @@ export class LogReader {
     yield* prepareTransactionTree(sha256, bundles);
     const marks = bodyMarks(sha256, bundles);
     for (const hash of ['bodyHash', 'transactionRoot'] as const)
-      if (!equalBytes(marks[hash], header[hash])) throw damaged(hash);
+      if (!equalBytes(marks[hash], header[hash])) throw damageError(hash);
     for (const count of ['bundleCount', 'transactionCount', 'payloadBytes'] as const)
-      if (marks[count] !== header[count]) throw damaged(count);
+      if (marks[count] !== header[count]) throw damageError(count);
 
     return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles };
   }
 }
 
 /** Runs the steps in short turns of the event loop, so that votes are read in between. */
-async function inTurns<Result>(steps: Steps<Result>): Promise<Result> {
+async function runInTimeSlices<Result>(steps: Steps<Result>): Promise<Result> {
   for (;;) {
-    await ownTurn();
+    await yieldToEventLoop();
     for (let cost = 0; cost < turnCostMax; ) {
       const step = steps.next();
       if (step.done) return step.value;
@@ -150,7 +160,7 @@ async function inTurns<Result>(steps: Steps<Result>): Promise<Result> {
   }
 }
 
-function certificateOf(bytes: Bytes | null): Certificate | null {
+function decodeStoredCertificate(bytes: Bytes | null): Certificate | null {
   if (bytes === null) return null;
   const certificate = decodeCertificate(bytes);
   if (isRefusal(certificate)) throw new Error(`log: a certificate is not what was written: ${certificate.refused}`);
@@ -160,7 +170,7 @@ function certificateOf(bytes: Bytes | null): Certificate | null {
 /**
  * Splits a body into bundles without hashing. The store has checked the bytes, and the follower verifies everything.
  */
-function bundlesOf({ height, bytes }: StoredBlock): readonly BundleBytes[] {
+function splitIntoBundles({ height, bytes }: StoredBlock): readonly BundleBytes[] {
   const bundles = splitBody(bytes.body, Number.POSITIVE_INFINITY);
   if ('refused' in bundles) throw new Error(`log: the body of block ${height} is not what was written`);
   return bundles;

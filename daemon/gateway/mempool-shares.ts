@@ -9,19 +9,19 @@
 // `hasRoom` does not know the size of the next item, so an address can exceed its share by one item.
 
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { costOf, MEMPOOL_LIMITS } from '../../protocol/engine/mempool-limits.ts';
+import { MEMPOOL_LIMITS, memoryCostOf } from '../../protocol/engine/mempool-limits.ts';
 
 /** The mempool also limits the number of bundles, so a small bundle counts as this many bytes. */
 const BUNDLE_COST_MIN = MEMPOOL_LIMITS.mempoolCostMax / MEMPOOL_LIMITS.mempoolBundlesMax;
-export const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
+export const quotaCostOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, memoryCostOf(bundle));
 
 /**
  * An address may hold as much as is still free.
  * So one address gets half of the room, three get a quarter each, and a newcomer finds some.
  */
-export class MempoolShares {
+export class AddressQuota {
   /** By address, in the unit of the room. */
-  readonly #held = new Map<string, number>();
+  readonly #usage = new Map<string, number>();
   readonly #factor: number;
   #free: number;
 
@@ -32,14 +32,14 @@ export class MempoolShares {
   }
 
   hasRoom(address: string): boolean {
-    return (this.#held.get(address) ?? 0) < this.#factor * this.#free;
+    return (this.#usage.get(address) ?? 0) < this.#factor * this.#free;
   }
 
   /** Counts this much room against the address. A negative cost gives room back. */
-  reserve(address: string, cost: number): void {
-    const held = (this.#held.get(address) ?? 0) + cost;
+  adjustUsage(address: string, cost: number): void {
+    const held = (this.#usage.get(address) ?? 0) + cost;
     this.#free -= cost;
-    if (held > 0) this.#held.set(address, held);
-    else this.#held.delete(address);
+    if (held > 0) this.#usage.set(address, held);
+    else this.#usage.delete(address);
   }
 }

@@ -8,7 +8,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import type { Decided } from '../../protocol/core.ts';
-import { bodyBytes, certificateBytesMax } from '../../protocol/wire/codec.ts';
+import { certificateBytesMax, encodedBodySize } from '../../protocol/wire/codec.ts';
 
 /** Frames kept; followers at the head ask for the same one or two. */
 const framesMax = 8;
@@ -23,7 +23,7 @@ export interface RangeWanted {
   readonly blocksMax: number;
 }
 
-interface Kept {
+interface CachedBlock {
   readonly decided: Decided;
   /** An upper bound of the block's size in a frame. */
   readonly bytes: number;
@@ -33,7 +33,7 @@ export class FrameCache {
   readonly #blocksMax: number;
   readonly #bytesMax: number;
   /** Rising heights without a gap; the oldest is dropped first. */
-  #blocks: Kept[] = [];
+  #blocks: CachedBlock[] = [];
   #bytes = 0;
   readonly #frames = new Map<string, Bytes>();
 
@@ -48,7 +48,7 @@ export class FrameCache {
       // A replica that took a checkpoint from its peers goes on above a gap.
       if (last !== undefined && decided.block.header.height !== last.decided.block.header.height + 1) this.#clear();
 
-      const bytes = sizeOf(decided);
+      const bytes = encodedSizeMax(decided);
       this.#blocks.push({ decided, bytes });
       this.#bytes += bytes;
     }
@@ -65,7 +65,7 @@ export class FrameCache {
   }
 
   /** Returns the first wanted blocks, at least one. Undefined if `from` is not cached: read the log then. */
-  range({ from, to, bytesMax, blocksMax }: RangeWanted): readonly Decided[] | undefined {
+  getRange({ from, to, bytesMax, blocksMax }: RangeWanted): readonly Decided[] | undefined {
     const first = this.#blocks[0]?.decided.block.header.height;
     if (first === undefined || from < first || from >= first + this.#blocks.length) return undefined;
 
@@ -81,11 +81,11 @@ export class FrameCache {
     return out;
   }
 
-  frame(key: string, make: () => Bytes): Bytes {
-    const kept = this.#frames.get(key);
-    if (kept !== undefined) return kept;
+  getOrBuildFrame(key: string, buildFrame: () => Bytes): Bytes {
+    const cached = this.#frames.get(key);
+    if (cached !== undefined) return cached;
 
-    const made = make();
+    const made = buildFrame();
     this.#frames.set(key, made);
     for (const oldest of this.#frames.keys()) {
       if (this.#frames.size <= framesMax) break;
@@ -106,11 +106,11 @@ export class FrameCache {
   }
 }
 
-function sizeOf({ block, certificate }: Decided): number {
+function encodedSizeMax({ block, certificate }: Decided): number {
   return (
     HEADER_BYTES +
     PREFIX_BYTES +
-    bodyBytes(block.bundles) +
+    encodedBodySize(block.bundles) +
     (certificate === null ? 1 : certificateBytesMax(certificate.signatures.length))
   );
 }

@@ -22,26 +22,26 @@ export class RecentRefusals {
 
   constructor(replica: Pick<ReplicaPort, 'subscribe'>) {
     this.#unsubscribe = replica.subscribe({
-      admission: (digest, code) => {
+      onAdmission: (digest, code) => {
         // An observer has given the bundle up, which is no refusal by a replica.
         if (code === 'busy' || code === 'app-refused') return;
-        if (code !== 'pooled' && code !== 'known') this.#keep(digest, { code, at: asMillis(hostTime()) });
+        if (code !== 'pooled' && code !== 'known') this.#recordRefusal(digest, { code, at: asMillis(hostTime()) });
         // The bundle may have been refused earlier, but is accepted now.
-        else if (this.#refusals.size > 0) this.#refusals.delete(keyOf(digest));
+        else if (this.#refusals.size > 0) this.#refusals.delete(toMapKey(digest));
       },
     });
   }
 
-  of(digest: Hash): RefusedBundle | null {
-    return this.#refusals.get(keyOf(digest)) ?? null;
+  find(digest: Hash): RefusedBundle | null {
+    return this.#refusals.get(toMapKey(digest)) ?? null;
   }
 
   close(): void {
     this.#unsubscribe();
   }
 
-  #keep(digest: Hash, refusal: RefusedBundle): void {
-    const key = keyOf(digest);
+  #recordRefusal(digest: Hash, refusal: RefusedBundle): void {
+    const key = toMapKey(digest);
     this.#refusals.delete(key);
     this.#refusals.set(key, refusal);
 
@@ -52,4 +52,5 @@ export class RecentRefusals {
 }
 
 /** A latin-1 string costs half of hex. */
-const keyOf = (digest: Hash): string => Buffer.from(digest.buffer, digest.byteOffset, digest.length).toString('latin1');
+const toMapKey = (digest: Hash): string =>
+  Buffer.from(digest.buffer, digest.byteOffset, digest.length).toString('latin1');

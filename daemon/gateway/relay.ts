@@ -36,9 +36,9 @@ import type { Client } from '../../client/client.ts';
 import { Backoff } from '../../client/net/backoff.ts';
 import type { ReplicaConnection } from '../../client/net/replica-connection.ts';
 import { ByteWindow } from '../../client/submit/flow.ts';
-import { isForbidden } from '../../client/submit/session-rules.ts';
+import { isGrantRefusal } from '../../client/submit/session-rules.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { isByzantine, mainsOf, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, mainMemberIds, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Hash, Millis } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { ChainState } from '../../protocol/engine/chain-state.ts';
@@ -49,7 +49,7 @@ import { WORTHWHILE_BYTES } from '../../protocol/engine/send-queue.ts';
 import type { UplinkLoad } from '../../protocol/explanation.ts';
 import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
-import type { AdmissionResult, Meter, OwnBundle, Reach } from '../ports.ts';
+import type { AdmissionResult, MemberReachability, Meter, OwnBundle } from '../ports.ts';
 import { type Assignment, Balancer, broadcastMs } from './balancer.ts';
 import { BACKLOG_SECONDS } from './uplink-queue.ts';
 
@@ -70,11 +70,11 @@ const BUNDLE_BYTES = 64 << 10;
 
 type Answer = Pick<BundleAdmission, 'code' | 'height'>;
 
-interface Relayed {
+interface RelayedBundle {
   readonly bundle: SignedBundle;
   readonly since: number;
   /** The open bundles of the same session, by sequence number. */
-  readonly session: Map<number, Relayed>;
+  readonly session: Map<number, RelayedBundle>;
   /** By the serial of a connection on which the bundle was sent: the last answer, or null. */
   readonly answers: Map<number, Answer | null>;
   /** The bytes in the send window before this bundle. */
@@ -93,26 +93,27 @@ interface Relayed {
 export interface RelayParts {
   /** The observer's state after its last block. An epoch or a checkpoint replaces the object. */
   readonly chainState: () => ChainState;
-  readonly admission: (digest: Hash, code: AdmissionResult) => void;
+  readonly onAdmission: (digest: Hash, code: AdmissionResult) => void;
   readonly meter: Meter;
   readonly now: () => Millis;
 }
 
-const isHolding = ({ code }: Answer): boolean => code === 'pooled' || code === 'known';
-const isRefusal = (answer: Answer): boolean => !isHolding(answer) && answer.code !== 'queued';
-const predecessorOf = ({ session, bundle }: Relayed): Relayed | undefined => session.get(bundle.sequence - 1);
-const hasRoom = ({ unsentBytes }: ReplicaConnection): boolean => unsentBytes <= UNSENT_BYTES_MAX;
+const isPooledAnswer = ({ code }: Answer): boolean => code === 'pooled' || code === 'known';
+const isRefusal = (answer: Answer): boolean => !isPooledAnswer(answer) && answer.code !== 'queued';
+const predecessorOf = ({ session, bundle }: RelayedBundle): RelayedBundle | undefined =>
+  session.get(bundle.sequence - 1);
+const hasSendBufferRoom = ({ unsentBytes }: ReplicaConnection): boolean => unsentBytes <= UNSENT_BYTES_MAX;
 
 export class Relay {
   readonly mempool = new Mempool();
   readonly #parts: RelayParts;
   /** The bundles of the mempool, by digest in hex, oldest first. */
-  readonly #relayed = new Map<string, Relayed>();
-  readonly #sessions = new Map<SessionKey, Relayed['session']>();
+  readonly #relayed = new Map<string, RelayedBundle>();
+  readonly #sessions = new Map<SessionKey, RelayedBundle['session']>();
   readonly #balancer: Balancer;
   readonly #window = new ByteWindow();
-  readonly #inWindow = new Set<Relayed>();
-  readonly #timer = setInterval(() => this.#tick(), TICK_MS).unref();
+  readonly #inWindow = new Set<RelayedBundle>();
+  readonly #timer = setInterval(() => this.#expireAndRetryBundles(), TICK_MS).unref();
   #client: Client | null = null;
   #bytesInWindow = 0;
   /** When the rate of a light load will have paid for the bundles so far (a leaky bucket). */
@@ -121,13 +122,17 @@ export class Relay {
 
   constructor(parts: RelayParts) {
     this.#parts = parts;
-    this.#balancer = new Balancer({ carriers: () => this.#carriers(), document: () => this.#document, now: parts.now });
+    this.#balancer = new Balancer({
+      carriers: () => this.#currentCarriers(),
+      document: () => this.#document,
+      now: parts.now,
+    });
   }
 
   /** Sends through this client's connections from now on. A closed client has none that are open. */
-  use(client: Client): void {
+  attachClient(client: Client): void {
     this.#client = client;
-    client.onAdmission((connection, answer) => this.#answered(connection, answer));
+    client.onAdmission((connection, answer) => this.#onCarrierAnswer(connection, answer));
     // An answer may be lost at the end of an epoch.
     client.on('epoch', () => {
       for (const { answers } of this.#relayed.values()) answers.clear();
@@ -135,22 +140,22 @@ export class Relay {
   }
 
   /** [RLY-2] Returns the nodes that get bundles now, by name. Empty if the observer is cut off. */
-  #carriers(): ReplicaConnection[] {
-    const { have, need } = this.reach();
-    return this.#usable()
+  #currentCarriers(): ReplicaConnection[] {
+    const { have, need } = this.countReachableMembers();
+    return this.#usableConnections()
       .filter(({ member }) => (member !== null) === have >= need)
       .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  #usable(): ReplicaConnection[] {
+  #usableConnections(): ReplicaConnection[] {
     return this.#client?.nodes.filter(({ open, claim }) => open && claim?.quarantined === false) ?? [];
   }
 
-  reach(): Reach {
+  countReachableMembers(): MemberReachability {
     const document = this.#client?.epochs.last ?? this.#parts.chainState().document;
     const { n, quorum, oneHonest } = quorumsOf(document);
-    const of = mainsOf(document).length;
-    const usable = this.#usable();
+    const of = mainMemberIds(document).length;
+    const usable = this.#usableConnections();
     const have = usable.filter(({ member }) => member !== null).length;
 
     // Clients do not dial the auxiliaries of Cheap Paxos, so those count as present.
@@ -162,10 +167,11 @@ export class Relay {
    * [BLK-11] Returns the median of the times in a quorum's signed heads, which lies between those of honest members.
    * Without a quorum, returns the median of the sources' times. Null if no source knows the time either.
    */
-  signedTime(): number | null {
+  medianSignedTime(): number | null {
     const nodes = this.#client?.nodes.filter(({ claimedTime }) => claimedTime !== null) ?? [];
     const members = nodes.filter(({ member }) => member !== null);
-    const counted = members.length >= this.reach().need ? members : nodes.filter(({ member }) => member === null);
+    const counted =
+      members.length >= this.countReachableMembers().need ? members : nodes.filter(({ member }) => member === null);
     const times = counted.flatMap(({ claimedTime }) => claimedTime ?? []).sort((a, b) => a - b);
     return times[(times.length - 1) >> 1] ?? null;
   }
@@ -173,46 +179,47 @@ export class Relay {
   /** [RLY-1] Admits the bundle and sends it, or reports why the observer's own state refuses it. */
   submit(bundle: SignedBundle, own?: OwnBundle): void {
     const { digest, payload } = bundle;
-    const code = this.mempool.admit(bundle, this.#host());
+    const code = this.mempool.admit(bundle, this.#mempoolContext());
     const known = this.#relayed.get(toHex(digest));
-    if (known !== undefined) return this.#report(known);
-    if (code !== 'pooled') return this.#parts.admission(digest, code);
+    if (known !== undefined) return this.#maybeReportPooled(known);
+    if (code !== 'pooled') return this.#parts.onAdmission(digest, code);
 
     // In crash-fault mode every bundle must reach the leader, and one carrier is a whole hedge [RLY-5].
-    const relayed = this.#track(bundle);
-    const prefersPrimary = this.#chargeLoad(payload.length) === 'light' || !isByzantine(this.#document.protocol);
-    const ranked = this.#balancer.rankFor(bundle.session).filter(hasRoom);
-    if (prefersPrimary) return this.#hedge(relayed, this.#withPrimaryFirst(ranked));
+    const relayed = this.#trackBundle(bundle);
+    const prefersPrimary =
+      this.#recordAndClassifyLoad(payload.length) === 'light' || !isByzantine(this.#document.protocol);
+    const ranked = this.#balancer.rankCarriersFor(bundle.session).filter(hasSendBufferRoom);
+    if (prefersPrimary) return this.#sendHedged(relayed, this.#withPrimaryFirst(ranked));
 
     // A change may remove the very member that would get it.
-    const needsHedge = own?.awaitsAcceptance || isSelfAuthorised(bundle) || this.#isBlocked(relayed);
+    const needsHedge = own?.awaitsAcceptance || isSelfAuthorised(bundle) || this.#isBlockedByPredecessor(relayed);
     const carrier = own ? this.#balancer.leastLoaded(ranked) : this.#carrierOfSession(relayed, ranked);
-    if (needsHedge || carrier === undefined) return this.#hedge(relayed, ranked);
+    if (needsHedge || carrier === undefined) return this.#sendHedged(relayed, ranked);
 
     relayed.assignment = this.#balancer.assign(carrier, payload.length);
     this.#sendInOrder(relayed, carrier, 'first');
   }
 
   /** Call this after the chain state has applied the block of these bundles. */
-  decided(bundles: readonly SignedBundle[]): void {
+  onBundlesDecided(bundles: readonly SignedBundle[]): void {
     if (this.#relayed.size === 0) return;
     const now = this.#parts.now();
     for (const { digest, payload } of bundles) {
       const relayed = this.#relayed.get(toHex(digest));
       if (relayed === undefined) continue;
 
-      this.#window.committed(payload.length, relayed.bytesAhead, now - relayed.since);
+      this.#window.recordReceipt(payload.length, relayed.bytesAhead, now - relayed.since);
       // Only the block shows that a refusal was not the user's fault [RLY-8].
-      if (relayed.failedCarrier !== null) this.#balancer.avoid(relayed.failedCarrier);
-      else if (relayed.assignment !== null) this.#balancer.noteDecided(relayed.assignment);
-      this.#forget(digest);
+      if (relayed.failedCarrier !== null) this.#balancer.avoidCarrier(relayed.failedCarrier);
+      else if (relayed.assignment !== null) this.#balancer.recordDecided(relayed.assignment);
+      this.#untrackBundle(digest);
     }
 
-    for (const { digest, code } of this.mempool.settle(bundles, now)) this.#end(digest, code);
+    for (const { digest, code } of this.mempool.removeDecided(bundles, now)) this.#untrackAndNotify(digest, code);
   }
 
   /** Reports the send window as the backlog of an uplink, so that the APIs queue further bundles fairly. */
-  uplink(): UplinkLoad {
+  uplinkLoad(): UplinkLoad {
     const waitingBytes = this.#bytesInWindow;
     // However large the bundles are, each member may have one.
     const hasIdleMember = this.#inWindow.size < this.#document.members.length;
@@ -224,7 +231,7 @@ export class Relay {
       isFull: waitingBytes >= bytesMax,
       wasFull,
       bytesPerSecond: bytesMax / BACKLOG_SECONDS,
-      bundleBytes: wasFull ? Math.max(2 * WORTHWHILE_BYTES, this.#window.bundleBytes(true)) : BUNDLE_BYTES,
+      bundleBytes: wasFull ? Math.max(2 * WORTHWHILE_BYTES, this.#window.targetBundleBytes(true)) : BUNDLE_BYTES,
       lagMs: 0,
     };
   }
@@ -232,10 +239,10 @@ export class Relay {
   /** Gives all bundles up. The members may still order them. */
   close(): void {
     clearInterval(this.#timer);
-    for (const { bundle } of this.#relayed.values()) this.#giveUp(bundle, 'busy');
+    for (const { bundle } of this.#relayed.values()) this.#abandonBundle(bundle, 'busy');
   }
 
-  #host() {
+  #mempoolContext() {
     const chainState = this.#parts.chainState();
     return { now: this.#parts.now(), chainState, chain: [], parameters: chainState.document.parameters };
   }
@@ -248,11 +255,11 @@ export class Relay {
     return quorumsOf(this.#document).oneHonest;
   }
 
-  #track(bundle: SignedBundle): Relayed {
+  #trackBundle(bundle: SignedBundle): RelayedBundle {
     const now = this.#parts.now();
     const key = sessionKey(bundle);
     const backoff = new Backoff(RETRY_BACKOFF);
-    const relayed: Relayed = {
+    const relayed: RelayedBundle = {
       bundle,
       since: now,
       session: this.#sessions.get(key) ?? new Map(),
@@ -274,7 +281,7 @@ export class Relay {
   }
 
   /** Counts a new bundle's bytes, and returns the kind of the present load. */
-  #chargeLoad(bytes: number): 'light' | 'heavy' {
+  #recordAndClassifyLoad(bytes: number): 'light' | 'heavy' {
     const { uplinkPart, burstMs } = LIGHT_LOAD;
     const now = this.#parts.now();
     const debtMs = Math.max(0, this.#loadPaidAt - now) + broadcastMs(this.#document, bytes) / uplinkPart;
@@ -284,25 +291,25 @@ export class Relay {
 
   /** True under PBFT if an honest carrier has lately had a full uplink. */
   #areUplinksFull(): boolean {
-    const saturated = this.#usable().filter((carrier) => this.#balancer.isSaturated(carrier));
+    const saturated = this.#usableConnections().filter((carrier) => this.#balancer.isSaturated(carrier));
     return isByzantine(this.#document.protocol) && this.#includesHonest(saturated);
   }
 
   /** True if the bundle waits for an earlier one that is missing or refused. No carrier is to blame for that. */
-  #isBlocked({ bundle, session }: Relayed): boolean {
+  #isBlockedByPredecessor({ bundle, session }: RelayedBundle): boolean {
     const [oldest] = session.values();
-    const followsRefusal = oldest?.isHedged === true && this.#isAgreed(oldest, isRefusal);
+    const followsRefusal = oldest?.isHedged === true && this.#doEnoughCarriersAnswer(oldest, isRefusal);
     return followsRefusal || this.mempool.isEarly(bundle.digest);
   }
 
   /** Returns the carrier of the session's previous bundle if that is still good, and otherwise a new one. */
-  #carrierOfSession(relayed: Relayed, ranked: readonly ReplicaConnection[]): ReplicaConnection | undefined {
+  #carrierOfSession(relayed: RelayedBundle, ranked: readonly ReplicaConnection[]): ReplicaConnection | undefined {
     const previous = predecessorOf(relayed)?.assignment?.carrier;
     const usable = ranked.filter((carrier) => !this.#balancer.isAvoided(carrier));
     if (previous !== undefined && usable.includes(previous)) return previous;
 
     // The rank alone spreads many sessions well, but a few sessions would often share a carrier.
-    return this.#balancer.findIdle(usable) ?? ranked[0];
+    return this.#balancer.findIdleCarrier(usable) ?? ranked[0];
   }
 
   #withPrimaryFirst(carriers: ReplicaConnection[]): ReplicaConnection[] {
@@ -311,38 +318,38 @@ export class Relay {
   }
 
   /** Sends a new bundle to the first f+1 of these carriers. */
-  #hedge(relayed: Relayed, carriers: readonly ReplicaConnection[]): void {
+  #sendHedged(relayed: RelayedBundle, carriers: readonly ReplicaConnection[]): void {
     relayed.isHedged = true;
     for (const carrier of carriers.slice(0, this.#oneHonest)) this.#sendInOrder(relayed, carrier, 'first');
   }
 
   /** [RLY-5] Sends a hedged bundle to further carriers, until f+1 have it or may still answer. */
-  #completeHedge(relayed: Relayed, now: number): void {
+  #sendToMoreCarriers(relayed: RelayedBundle, now: number): void {
     const { answers, bundle, sentAt } = relayed;
     const mayAnswer = now - sentAt < SILENCE_MS + broadcastMs(this.#document, bundle.payload.length);
     // No block takes a blocked bundle out of the send window, so one liar's `queued` must not keep the bundle there.
-    const believesQueued = !this.#isBlocked(relayed) || this.#areUplinksFull();
+    const believesQueued = !this.#isBlockedByPredecessor(relayed) || this.#areUplinksFull();
 
     const untried: ReplicaConnection[] = [];
     const refusing: ReplicaConnection[] = [];
     let missing = this.#oneHonest;
-    for (const carrier of this.#balancer.rankFor(bundle.session)) {
+    for (const carrier of this.#balancer.rankCarriersFor(bundle.session)) {
       const answer = answers.get(carrier.serial);
       if (answer === undefined) untried.push(carrier);
       else if (answer !== null && isRefusal(answer)) refusing.push(carrier);
-      else if (mayAnswer || (answer !== null && (believesQueued || isHolding(answer)))) missing -= 1;
+      else if (mayAnswer || (answer !== null && (believesQueued || isPooledAnswer(answer)))) missing -= 1;
     }
     if (missing <= 0) return;
 
     // Ask all that have refused, because only some of them may ever take the bundle.
-    const fresh = untried.filter(hasRoom).slice(0, missing);
-    const repeated = fresh.length < missing ? refusing.filter(hasRoom) : [];
+    const fresh = untried.filter(hasSendBufferRoom).slice(0, missing);
+    const repeated = fresh.length < missing ? refusing.filter(hasSendBufferRoom) : [];
     for (const carrier of [...fresh, ...repeated]) this.#sendInOrder(relayed, carrier, 'later');
   }
 
   /** Sends the bundle, after those earlier bundles of its session that the carrier has never got. */
-  #sendInOrder(relayed: Relayed, carrier: ReplicaConnection, attempt: 'first' | 'later'): void {
-    const earlier: Relayed[] = [];
+  #sendInOrder(relayed: RelayedBundle, carrier: ReplicaConnection, attempt: 'first' | 'later'): void {
+    const earlier: RelayedBundle[] = [];
     for (let each = predecessorOf(relayed); each && !each.answers.has(carrier.serial); each = predecessorOf(each))
       earlier.push(each);
 
@@ -350,8 +357,8 @@ export class Relay {
     this.#maybeSend(relayed, carrier, attempt);
   }
 
-  #maybeSend(relayed: Relayed, carrier: ReplicaConnection, attempt: 'first' | 'later'): void {
-    if (!hasRoom(carrier)) return;
+  #maybeSend(relayed: RelayedBundle, carrier: ReplicaConnection, attempt: 'first' | 'later'): void {
+    if (!hasSendBufferRoom(carrier)) return;
     if (!relayed.answers.has(carrier.serial)) relayed.sentAt = this.#parts.now();
     relayed.answers.set(carrier.serial, null);
 
@@ -360,28 +367,29 @@ export class Relay {
     this.#parts.meter.count('synod_relayed_bundles_total', { attempt });
   }
 
-  #answered(carrier: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
+  #onCarrierAnswer(carrier: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const relayed = this.#relayed.get(toHex(digest));
     if (relayed === undefined || !relayed.answers.has(carrier.serial)) return;
 
-    const wasHeld = this.#isAgreed(relayed, isHolding);
+    const wasHeld = this.#doEnoughCarriersAnswer(relayed, isPooledAnswer);
     relayed.answers.set(carrier.serial, { code, height });
-    if (code === 'queued') return this.#balancer.noteQueued(carrier);
+    if (code === 'queued') return this.#balancer.markSaturated(carrier);
 
-    if (this.#isAgreed(relayed, (answer) => answer.code !== 'queued')) this.#leaveWindow(relayed);
-    if (!wasHeld) this.#report(relayed);
+    if (this.#doEnoughCarriersAnswer(relayed, (answer) => answer.code !== 'queued'))
+      this.#removeFromSendWindow(relayed);
+    if (!wasHeld) this.#maybeReportPooled(relayed);
   }
 
   /** [RLY-3] Tells the bundle's users if it is held. */
-  #report(relayed: Relayed): void {
-    if (this.#isAgreed(relayed, isHolding)) this.#parts.admission(relayed.bundle.digest, 'pooled');
+  #maybeReportPooled(relayed: RelayedBundle): void {
+    if (this.#doEnoughCarriersAnswer(relayed, isPooledAnswer)) this.#parts.onAdmission(relayed.bundle.digest, 'pooled');
   }
 
   /** True if f+1 members, or one source, have given such an answer on a connection that is still open. */
-  #isAgreed({ answers }: Relayed, isSuch: (answer: Answer) => boolean): boolean {
-    const agreeing = this.#usable().filter(({ serial }) => {
+  #doEnoughCarriersAnswer({ answers }: RelayedBundle, matches: (answer: Answer) => boolean): boolean {
+    const agreeing = this.#usableConnections().filter(({ serial }) => {
       const answer = answers.get(serial);
-      return answer && isSuch(answer);
+      return answer && matches(answer);
     });
     return this.#includesHonest(agreeing);
   }
@@ -391,24 +399,31 @@ export class Relay {
     return nodes.length >= this.#oneHonest || nodes.some(({ member }) => member === null);
   }
 
-  #tick(): void {
-    const host = this.#host();
+  #expireAndRetryBundles(): void {
+    const host = this.#mempoolContext();
     // After a new grant, a member could still order its copy. So a lost grant is no certain end [RLY-4].
-    for (const { digest, code } of [...this.mempool.sweep(host.chainState), ...this.mempool.sweepEarly(host)])
-      this.#end(digest, isForbidden(code) ? 'busy' : code);
-    this.mempool.takeFresh();
+    for (const { digest, code } of [
+      ...this.mempool.evictInvalid(host.chainState),
+      ...this.mempool.sweepEarlyBundles(host),
+    ])
+      this.#untrackAndNotify(digest, isGrantRefusal(code) ? 'busy' : code);
+    this.mempool.drainNewBundles();
 
-    const carriers = this.#carriers();
-    const late = this.#balancer.findLate();
+    const carriers = this.#currentCarriers();
+    const late = this.#balancer.findLateAssignments();
     for (const relayed of this.#relayed.values()) {
       this.#maybeEndAssignment(relayed, carriers, late);
-      if (relayed.isHedged && host.now >= relayed.retryAt) this.#retry(relayed, host.now, host.chainState.height);
+      if (relayed.isHedged && host.now >= relayed.retryAt) this.#retryBundle(relayed, host.now, host.chainState.height);
     }
     this.mempool.controlOnly = host.now < this.#diskLowUntil;
   }
 
   /** [RLY-5] [RLY-8] Marks an assigned bundle as hedged if its carrier may never have it ordered. */
-  #maybeEndAssignment(relayed: Relayed, carriers: readonly ReplicaConnection[], late: ReadonlySet<Assignment>): void {
+  #maybeEndAssignment(
+    relayed: RelayedBundle,
+    carriers: readonly ReplicaConnection[],
+    late: ReadonlySet<Assignment>,
+  ): void {
     const { assignment, answers, bundle } = relayed;
     if (assignment === null || relayed.isHedged) return;
 
@@ -417,7 +432,7 @@ export class Relay {
     const isLost = answer === undefined || !carriers.includes(carrier);
     const isRefused = Boolean(answer && isRefusal(answer));
     const isLate = late.has(assignment);
-    if (!isLost && !isRefused && !isLate && !this.#isBlocked(relayed)) return;
+    if (!isLost && !isRefused && !isLate && !this.#isBlockedByPredecessor(relayed)) return;
     relayed.isHedged = true;
     this.#balancer.release(assignment);
 
@@ -428,32 +443,36 @@ export class Relay {
     const hasEpochEnded = answers.size === 0;
     const hasFailed = isRefused ? !mayBeBehind : isLost && !hasEpochEnded;
     if (hasFailed) relayed.failedCarrier = carrier;
-    if (isLate) this.#balancer.avoid(carrier);
+    if (isLate) this.#balancer.avoidCarrier(carrier);
   }
 
-  #retry(relayed: Relayed, now: number, ownHeight: number): void {
+  #retryBundle(relayed: RelayedBundle, now: number, ownHeight: number): void {
     relayed.retryAt = now + relayed.backoff.takePauseMs();
     // The chain state does not show the members' disks. Refuse new bundles until the next retry is answered [DISK-2].
-    if (this.#isAgreed(relayed, ({ code }) => code === 'disk-low')) this.#diskLowUntil = relayed.retryAt + TICK_MS;
+    if (this.#doEnoughCarriersAnswer(relayed, ({ code }) => code === 'disk-low'))
+      this.#diskLowUntil = relayed.retryAt + TICK_MS;
 
     // A member that is ahead may refuse a bundle because it has ordered it.
-    const isRefused = this.#isAgreed(relayed, ({ code, height }) => code === 'app-refused' && height <= ownHeight);
-    if (isRefused) this.#giveUp(relayed.bundle, 'app-refused');
-    else if (now - relayed.since > KEEP_MS) this.#giveUp(relayed.bundle, 'busy');
-    else if (!this.#isAgreed(relayed, isHolding)) this.#completeHedge(relayed, now);
+    const isRefused = this.#doEnoughCarriersAnswer(
+      relayed,
+      ({ code, height }) => code === 'app-refused' && height <= ownHeight,
+    );
+    if (isRefused) this.#abandonBundle(relayed.bundle, 'app-refused');
+    else if (now - relayed.since > KEEP_MS) this.#abandonBundle(relayed.bundle, 'busy');
+    else if (!this.#doEnoughCarriersAnswer(relayed, isPooledAnswer)) this.#sendToMoreCarriers(relayed, now);
   }
 
-  #giveUp(bundle: SignedBundle, code: AdmissionResult): void {
+  #abandonBundle(bundle: SignedBundle, code: AdmissionResult): void {
     this.mempool.drop(bundle.digest);
-    this.#end(bundle.digest, code);
+    this.#untrackAndNotify(bundle.digest, code);
   }
 
-  #end(digest: Hash, code: AdmissionResult): void {
-    this.#forget(digest);
-    this.#parts.admission(digest, code);
+  #untrackAndNotify(digest: Hash, code: AdmissionResult): void {
+    this.#untrackBundle(digest);
+    this.#parts.onAdmission(digest, code);
   }
 
-  #forget(digest: Hash): void {
+  #untrackBundle(digest: Hash): void {
     const relayed = this.#relayed.get(toHex(digest));
     if (relayed === undefined) return;
 
@@ -462,10 +481,10 @@ export class Relay {
     if (session.get(bundle.sequence) === relayed) session.delete(bundle.sequence);
     if (session.size === 0) this.#sessions.delete(sessionKey(bundle));
     if (assignment !== null) this.#balancer.release(assignment);
-    this.#leaveWindow(relayed);
+    this.#removeFromSendWindow(relayed);
   }
 
-  #leaveWindow(relayed: Relayed): void {
+  #removeFromSendWindow(relayed: RelayedBundle): void {
     if (this.#inWindow.delete(relayed)) this.#bytesInWindow -= relayed.bundle.payload.length;
   }
 }

@@ -10,7 +10,7 @@
 
 export interface Worker {
   /** Does one small piece of work. Returns true if there is more. Never throws. */
-  step(): boolean;
+  handleNextFrame(): boolean;
 }
 
 export class RoundRobin {
@@ -29,26 +29,26 @@ export class RoundRobin {
     this.#workers.add(worker);
     if (this.#scheduled) return;
     this.#scheduled = true;
-    setImmediate(() => this.#run());
+    setImmediate(() => this.#runTimeSlice());
   }
 
   remove(worker: Worker): void {
     this.#workers.delete(worker);
   }
 
-  #run(): void {
+  #runTimeSlice(): void {
     this.#scheduled = false;
     const until = this.#now() + this.#turnMsMax;
 
     // A set iterates in insertion order, and includes entries that are added meanwhile.
     for (const worker of this.#workers) {
       this.#workers.delete(worker);
-      if (worker.step()) this.#workers.add(worker);
+      if (worker.handleNextFrame()) this.#workers.add(worker);
       if (this.#now() >= until) break;
     }
 
     if (this.#workers.size === 0) return;
     this.#scheduled = true;
-    setImmediate(() => this.#run());
+    setImmediate(() => this.#runTimeSlice());
   }
 }

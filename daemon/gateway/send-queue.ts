@@ -9,7 +9,7 @@ import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import type { BundleAdmission, QueryAnswer, QueryBundle, WireReceipt } from '../../protocol/wire/client-messages.ts';
 import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/wire/codec.ts';
-import { contain, type OnFailure } from './failures.ts';
+import { type OnFailure, runCatching } from './failures.ts';
 import type { FrameSigner } from './frame-signer.ts';
 
 /** The receipts of one message fill at most half a frame, so that the first one arrives early. */
@@ -18,7 +18,7 @@ const receiptsBytesMax = 512 << 10;
 export class AnswerQueue {
   readonly #signer: FrameSigner;
   readonly #send: (frame: Bytes) => void;
-  readonly #failed: OnFailure;
+  readonly #onFailure: OnFailure;
   #admissions: BundleAdmission[] = [];
   #receipts: WireReceipt[] = [];
   #scheduled: NodeJS.Immediate | null = null;
@@ -26,25 +26,25 @@ export class AnswerQueue {
   constructor(options: {
     readonly signer: FrameSigner;
     readonly send: (frame: Bytes) => void;
-    readonly failed: OnFailure;
+    readonly onFailure: OnFailure;
   }) {
-    this.#failed = options.failed;
+    this.#onFailure = options.onFailure;
     this.#signer = options.signer;
     this.#send = options.send;
   }
 
-  admission(admission: BundleAdmission): void {
+  queueAdmission(admission: BundleAdmission): void {
     this.#admissions.push(admission);
-    this.#schedule();
+    this.#scheduleFlush();
   }
 
-  receipts(receipts: readonly WireReceipt[]): void {
+  queueReceipts(receipts: readonly WireReceipt[]): void {
     for (const receipt of receipts) this.#receipts.push(receipt);
-    this.#schedule();
+    this.#scheduleFlush();
   }
 
   /** Sends the answer to a query at once, after all queued messages. */
-  answer(answer: QueryAnswer, receipt: WireReceipt | null): void {
+  sendQueryAnswer(answer: QueryAnswer, receipt: WireReceipt | null): void {
     this.flush();
     this.#send(this.#signer.signFrame({ kind: 'receipts', answer, receipts: receipt === null ? [] : [receipt] }));
   }
@@ -53,15 +53,15 @@ export class AnswerQueue {
    * [AUTH-5] Answers that no block was searched.
    * The connection stays open, because a client that may not read may still await receipts.
    */
-  unsearched({ question, digest }: QueryBundle, height: Height): void {
-    this.answer({ question, digest, lowest: asHeight(height + 1), height }, null);
+  sendEmptyQueryAnswer({ question, digest }: QueryBundle, height: Height): void {
+    this.sendQueryAnswer({ question, digest, lowest: asHeight(height + 1), height }, null);
   }
 
   flush(): void {
-    contain(() => this.#sendAll(), this.#failed);
+    runCatching(() => this.#sendAllQueued(), this.#onFailure);
   }
 
-  #sendAll(): void {
+  #sendAllQueued(): void {
     if (this.#scheduled !== null) clearImmediate(this.#scheduled);
     this.#scheduled = null;
 
@@ -94,7 +94,7 @@ export class AnswerQueue {
     this.#receipts = [];
   }
 
-  #schedule(): void {
+  #scheduleFlush(): void {
     this.#scheduled ??= setImmediate(() => this.flush());
   }
 }

@@ -5,7 +5,7 @@
 // Each statement is charged to the subscriber's time account, and the stream pauses while that time account owes too
 // much.
 
-import { bytesOf, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
+import { hexToBytes, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type FollowApp, STATEMENTS_DUE_MAX } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
@@ -13,48 +13,48 @@ import type { TimeAccount } from '../access/budget.ts';
 import type { AppGate } from './app-gate.ts';
 import type { OnFailure } from './failures.ts';
 
-type Source = Pick<AppGate, 'height' | 'watchers' | 'statement'>;
+type Source = Pick<AppGate, 'height' | 'watchers' | 'signedStatementAt'>;
 
 export class StatementStream {
   readonly #app: Source;
   readonly #account: TimeAccount;
   readonly #send: (frame: Bytes) => void;
-  readonly #failed: OnFailure;
+  readonly #onFailure: OnFailure;
   /** The statements from `#next` on and below `#end` are due. */
   #next = 0;
   #end = 0;
 
-  constructor(app: Source, account: TimeAccount, send: (frame: Bytes) => void, failed: OnFailure) {
-    this.#failed = failed;
+  constructor(app: Source, account: TimeAccount, send: (frame: Bytes) => void, onFailure: OnFailure) {
+    this.#onFailure = onFailure;
     this.#app = app;
     this.#account = account;
     this.#send = send;
   }
 
   /** A range that begins where the last one ends extends it. Any other range replaces it. */
-  follow({ from, count }: FollowApp): void {
+  subscribe({ from, count }: FollowApp): void {
     const extendsRange = from === this.#end;
     if (!extendsRange) this.#next = from;
     this.#end = from + count;
     this.#next = Math.max(this.#next, this.#end - STATEMENTS_DUE_MAX);
 
-    this.#app.watchers.add(this.#wake);
-    this.#wake();
+    this.#app.watchers.add(this.#pushDueStatements);
+    this.#pushDueStatements();
   }
 
   stop(): void {
     this.#end = this.#next;
-    this.#app.watchers.delete(this.#wake);
+    this.#app.watchers.delete(this.#pushDueStatements);
   }
 
   /** Pushes the due statements. Does not wait for one before it signs the next, so that they share a write. */
-  readonly #wake = (): void => {
+  readonly #pushDueStatements = (): void => {
     const account = this.#account;
     while (this.#hasDueStatement()) {
-      if (account.defers(this.#wake)) return;
+      if (account.deferIfOverdrawn(this.#pushDueStatements)) return;
 
       account.charge(account.prices.frame);
-      this.#push(this.#next++).catch(this.#failed);
+      this.#pushStatement(this.#next++).catch(this.#onFailure);
     }
   };
 
@@ -63,14 +63,14 @@ export class StatementStream {
     return this.#next < this.#end && this.#next <= this.#app.height;
   }
 
-  async #push(height: number): Promise<void> {
-    const statement = await this.#app.statement(height, this.#account);
-    if (statement) this.#send(frameOf(statement));
+  async #pushStatement(height: number): Promise<void> {
+    const statement = await this.#app.signedStatementAt(height, this.#account);
+    if (statement) this.#send(encodeStatementFrame(statement));
   }
 }
 
-function frameOf(statement: StateStatement): Bytes {
+function encodeStatementFrame(statement: StateStatement): Bytes {
   const { key, signature } = statement;
   const payload = statementPayload(statement);
-  return encodeFrame({ kind: 'app-statement', payload, sender: bytesOf(key), signature: bytesOf(signature) });
+  return encodeFrame({ kind: 'app-statement', payload, sender: hexToBytes(key), signature: hexToBytes(signature) });
 }

@@ -55,12 +55,12 @@ export class DeficitRoundRobin<Member> {
   }
 
   /** Removes a member that has nothing to send. A member with a debt stays, so that leaving gains nothing. */
-  leave(member: Member): void {
+  removeUnlessInDebt(member: Member): void {
     if ((this.#debts.get(member) ?? 0) <= 0) this.#debts.delete(member);
   }
 
   /** Returns the member to serve. That is the same member until it has a debt or leaves. */
-  next(): Member | undefined {
+  nextToServe(): Member | undefined {
     for (const [member, debt] of this.#debts) {
       if (debt <= 0) return member;
       this.#debts.delete(member);
@@ -76,17 +76,17 @@ export interface BundleSender {
 }
 
 export class UplinkQueue {
-  readonly #replica: Pick<ReplicaPort, 'uplink'>;
+  readonly #replica: Pick<ReplicaPort, 'uplinkLoad'>;
   readonly #senders = new DeficitRoundRobin<BundleSender>();
   #isScheduled = false;
 
-  constructor(replica: Pick<ReplicaPort, 'uplink'>) {
+  constructor(replica: Pick<ReplicaPort, 'uplinkLoad'>) {
     this.#replica = replica;
   }
 
   /** True if a bundle may go to the replica at once, without joining the queue. */
   get isFree(): boolean {
-    return this.#senders.size === 0 && this.#replica.uplink?.().isFull !== true;
+    return this.#senders.size === 0 && this.#replica.uplinkLoad?.().isFull !== true;
   }
 
   /**
@@ -94,7 +94,7 @@ export class UplinkQueue {
    * A link that is not full yet may still be thin, so the backlog limits the size then.
    */
   get bundleBytes(): number {
-    const load = this.#replica.uplink?.();
+    const load = this.#replica.uplinkLoad?.();
     if (load === undefined) return Number.POSITIVE_INFINITY;
     if (!this.isFree || load.wasFull) return load.bundleBytes;
     return Math.max(load.bundleBytes, BACKLOG_SECONDS * load.bytesPerSecond);
@@ -104,40 +104,40 @@ export class UplinkQueue {
    * Returns the least time between two paced bundles, in ms.
    * Infinity if links are short of room, since small bundles waste it.
    */
-  gapMs(members: number): number {
-    const load = this.#replica.uplink?.();
+  pacingGapMs(members: number): number {
+    const load = this.#replica.uplinkLoad?.();
     if (load === undefined || load.wasFull || !this.isFree) return Number.POSITIVE_INFINITY;
     return Math.max(GAP_MS_PER_MEMBER * members, 2 * load.lagMs);
   }
 
   /** Queues the sender. The queue calls its `sendBundle` until it has nothing to send. */
-  join(sender: BundleSender): void {
+  addSender(sender: BundleSender): void {
     this.#senders.charge(sender, 0);
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => this.#run());
+    setImmediate(() => this.#serveSenders());
   }
 
-  leave(sender: BundleSender): void {
-    this.#senders.leave(sender);
+  removeSender(sender: BundleSender): void {
+    this.#senders.removeUnlessInDebt(sender);
   }
 
   /** Fills the backlog. The core takes these bundles in its next step, which comes before the next run. */
-  #run(): void {
-    const { waitingBytes = 0, bundleBytes = 1, bytesPerSecond = 0 } = this.#replica.uplink?.() ?? {};
+  #serveSenders(): void {
+    const { waitingBytes = 0, bundleBytes = 1, bytesPerSecond = 0 } = this.#replica.uplinkLoad?.() ?? {};
     let room = Math.max(bundleBytes, BACKLOG_SECONDS * bytesPerSecond) - waitingBytes;
 
     while (room > 0) {
-      const sender = this.#senders.next();
+      const sender = this.#senders.nextToServe();
       if (sender === undefined) break;
 
       const bytes = sender.sendBundle();
       room -= bytes;
       if (bytes > 0) this.#senders.charge(sender, bytes);
-      else this.#senders.leave(sender);
+      else this.#senders.removeUnlessInDebt(sender);
     }
 
     this.#isScheduled = this.#senders.size > 0;
-    if (this.#isScheduled) setTimeout(() => this.#run(), CHECK_MS).unref();
+    if (this.#isScheduled) setTimeout(() => this.#serveSenders(), CHECK_MS).unref();
   }
 }

@@ -7,18 +7,18 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Bundle } from '../../protocol/chain/bundle.ts';
-import { grantIn, isGrant, isGrantValid } from '../../protocol/chain/grant.ts';
+import { grantChangeIn, isGrant, isGrantValid } from '../../protocol/chain/grant.ts';
 import { type AccessProblem, mayWrite } from '../../protocol/engine/grants.ts';
 import type { ReplicaPort } from '../ports.ts';
 
 /** Returns the refusal, or null. Checks the issuer's signature of a grant (GRANT-2). */
-export function writeProblem(
+export function checkWriteAccess(
   replica: ReplicaPort,
   bundle: Pick<Bundle, 'client' | 'transactions'>,
 ): AccessProblem | null {
   const { issuers, chainId } = replica.document;
   if (bundle.transactions.some(isGrant)) {
-    const change = grantIn(bundle);
+    const change = grantChangeIn(bundle);
     const isKnown = change !== null && issuers?.some((key) => equalBytes(key, change.issuer)) === true;
     return isKnown && isGrantValid(bundle, replica.crypto, chainId) ? null : 'grant-refused';
   }

@@ -4,7 +4,7 @@
 // oversized answer has a place of its own, for one answer at a time. So it does not wait for ordinary answers, and
 // ordinary answers do not wait for it (HTTP-5).
 
-export class AnswerRoom {
+export class ResponseMemory {
   readonly #bytesMax: number;
   /** Of the answers that are not oversized. */
   #bytes = 0;
@@ -21,11 +21,11 @@ export class AnswerRoom {
 
   /** Counts an answer, and returns the function that releases it. Needs no room, because a refusal is sent too. */
   reserve(bytes: number): () => void {
-    this.#count(bytes, 1);
-    return () => this.#count(bytes, -1);
+    this.#adjustUsage(bytes, 1);
+    return () => this.#adjustUsage(bytes, -1);
   }
 
-  #count(bytes: number, change: 1 | -1): void {
+  #adjustUsage(bytes: number, change: 1 | -1): void {
     if (bytes > this.#bytesMax) this.#oversizedAnswers += change;
     else this.#bytes += change * bytes;
   }

@@ -7,9 +7,9 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { MempoolShares } from '../gateway/mempool-shares.ts';
-import { type Exchange, isFault } from './exchange.ts';
-import { type Problem, plainProblem, problem } from './problem.ts';
+import type { AddressQuota } from '../gateway/mempool-shares.ts';
+import { type Exchange, isProblem } from './exchange.ts';
+import { httpProblem, type Problem, standardProblem } from './problem.ts';
 
 /**
  * Reads the whole body and passes it to `use`, or returns a problem.
@@ -17,10 +17,10 @@ import { type Problem, plainProblem, problem } from './problem.ts';
  */
 export async function withBody<Result>(
   { request, address }: Exchange,
-  { bytesMax, memory }: { readonly bytesMax: number; readonly memory: MempoolShares },
+  { bytesMax, memory }: { readonly bytesMax: number; readonly memory: AddressQuota },
   use: (body: Bytes) => Promise<Result>,
 ): Promise<Result | Problem> {
-  const tooLarge = problem('body-too-large', `a body has at most ${bytesMax} bytes`, { field: 'content-length' });
+  const tooLarge = httpProblem('body-too-large', `a body has at most ${bytesMax} bytes`, { field: 'content-length' });
   const announced = request.headers['content-length'];
   // Node's parser has refused a length that is not a number, or that comes with chunked encoding.
   const length = announced === undefined ? undefined : Number(announced);
@@ -28,23 +28,23 @@ export async function withBody<Result>(
 
   const encoding = request.headers['content-encoding'];
   if (encoding !== undefined && encoding !== 'identity')
-    return plainProblem('content-encoding-unsupported', { field: 'content-encoding' });
+    return standardProblem('content-encoding-unsupported', { field: 'content-encoding' });
 
   const reserved = length ?? bytesMax;
-  if (!memory.hasRoom(address)) return problem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
-  memory.reserve(address, reserved);
+  if (!memory.hasRoom(address)) return httpProblem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
+  memory.adjustUsage(address, reserved);
 
   try {
-    const body = await collect(request, reserved, tooLarge);
-    if (body === null) return problem('request-malformed', 'the body was cut off');
-    return isFault(body) ? body : await use(body);
+    const body = await readBody(request, reserved, tooLarge);
+    if (body === null) return httpProblem('request-malformed', 'the body was cut off');
+    return isProblem(body) ? body : await use(body);
   } finally {
-    memory.reserve(address, -reserved);
+    memory.adjustUsage(address, -reserved);
   }
 }
 
 /** Copies the body into a new buffer. A chunk of one byte would keep the socket's whole buffer alive. */
-function collect(request: IncomingMessage, bytesMax: number, tooLarge: Problem): Promise<Bytes | Problem | null> {
+function readBody(request: IncomingMessage, bytesMax: number, tooLarge: Problem): Promise<Bytes | Problem | null> {
   return new Promise((resolve) => {
     const body = Buffer.allocUnsafeSlow(bytesMax);
     let bytes = 0;

@@ -13,7 +13,7 @@ import { X509Certificate } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import { isKeyOfCertificate } from '../../keys/tls-key.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { fileBytesMax } from '../config.ts';
 import type { Logger, Meter } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
@@ -51,19 +51,19 @@ export async function loadKeyPair(files: TlsFiles, known?: KeyPair): Promise<Key
   const key = await readPem(files, 'keyFile');
   if (cert === known?.pem.cert && key === known.pem.key) return known;
 
-  const parse = <Parsed>(field: keyof TlsFiles, expected: string, parser: () => Parsed): Parsed => {
+  const parseOrThrow = <Parsed>(field: keyof TlsFiles, expected: string, parser: () => Parsed): Parsed => {
     try {
       return parser();
     } catch (error) {
-      throw new TlsFileError('tls-invalid', files, field, `not ${expected} (${reasonOf(error)})`);
+      throw new TlsFileError('tls-invalid', files, field, `not ${expected} (${errorMessageOf(error)})`);
     }
   };
-  const leaf = parse('certFile', 'a certificate in PEM format', () => new X509Certificate(cert));
-  const isMatch = parse('keyFile', 'an unencrypted key in PEM format', () => isKeyOfCertificate(key, leaf));
+  const leaf = parseOrThrow('certFile', 'a certificate in PEM format', () => new X509Certificate(cert));
+  const isMatch = parseOrThrow('keyFile', 'an unencrypted key in PEM format', () => isKeyOfCertificate(key, leaf));
 
   // OpenSSL itself accepts a key of another algorithm, and then fails every handshake.
   if (!isMatch) throw new TlsFileError('tls-invalid', files, 'keyFile', 'the key does not belong to the certificate');
-  parse('certFile', 'a usable chain of certificates', () => createSecureContext({ cert, key }));
+  parseOrThrow('certFile', 'a usable chain of certificates', () => createSecureContext({ cert, key }));
 
   return { pem: { cert, key }, validFrom: Date.parse(leaf.validFrom), validTo: Date.parse(leaf.validTo) };
 }
@@ -75,7 +75,7 @@ async function readPem(files: TlsFiles, field: keyof TlsFiles): Promise<string> 
     if (!stats.isFile() || stats.size > fileBytesMax) throw new Error(`not a file of at most ${fileBytesMax} bytes`);
     return await readFile(files[field], 'utf8');
   } catch (error) {
-    throw new TlsFileError('tls-unreadable', files, field, reasonOf(error));
+    throw new TlsFileError('tls-unreadable', files, field, errorMessageOf(error));
   }
 }
 
@@ -126,8 +126,8 @@ export class CertificateWatcher {
   /** Reads the files now, unless a read is in progress. Never rejects. */
   reload(): Promise<void> {
     this.#reloading ??= this.#maybeReplacePair()
-      .then(() => this.#report(needsRenewalAt(this.pair, hostTime()) ? describeValidity(this.pair) : null))
-      .catch((error) => this.#report(`${reasonOf(error)}; the old certificate stays in use`))
+      .then(() => this.#reportProblem(needsRenewalAt(this.pair, hostTime()) ? describeValidity(this.pair) : null))
+      .catch((error) => this.#reportProblem(`${errorMessageOf(error)}; the old certificate stays in use`))
       .finally(() => (this.#reloading = null));
     return this.#reloading;
   }
@@ -148,7 +148,7 @@ export class CertificateWatcher {
   }
 
   /** Sets the metric, and logs each new problem once. */
-  #report(problem: string | null): void {
+  #reportProblem(problem: string | null): void {
     const { logger, meter } = this.#parts;
     meter.gauge('synod_http_certificate_problem', Number(problem !== null));
     if (problem !== null && problem !== this.#lastWarning) logger.warn({ problem }, 'renew the TLS certificate');

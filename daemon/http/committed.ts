@@ -7,7 +7,7 @@
 // answer leaves them out. Its field `omitted` then gives the reason, and the path at which any node has them.
 
 import type { ProofPage } from '../../client/ledger/outcome-page.ts';
-import { positionsIn } from '../../client/position.ts';
+import { positionFormatter } from '../../client/position.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';
@@ -15,7 +15,7 @@ import type { Epoch } from '../../protocol/base/types.ts';
 import type { EpochChain, TransactionReceipt } from '../../protocol/verify/verify.ts';
 import { receiptBase } from '../../protocol/verify/verify-receipt.ts';
 import type { PagedOutcome } from '../app/block-proofs.ts';
-import type { Delivered } from '../gateway/block-source.ts';
+import type { DecidedBundle } from '../gateway/block-source.ts';
 
 export interface WantedProofs {
   readonly epochs: EpochChain;
@@ -43,25 +43,30 @@ export interface BundleSlice {
 const epochsCharsMax = 16 << 20;
 
 /** True if `count` receipts of this epoch fit into one answer. [WIRE-54] One receipt always fits. */
-export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>, known = 0): boolean {
+export function doReceiptsFitInAnswer(
+  epoch: Epoch,
+  count: number,
+  epochs: Pick<EpochChain, 'proofs'>,
+  known = 0,
+): boolean {
   const proofs = epochs.proofs.slice(known, epoch + 1); // with the epoch's end, if that is known
   return 2 * (count - 1) * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
 }
 
 /** Returns the positions of the transactions, and the wanted proofs. */
-export function committedForm(delivered: Delivered, slice: BundleSlice, wanted: WantedProofs) {
+export function committedToJson(delivered: DecidedBundle, slice: BundleSlice, wanted: WantedProofs) {
   const { epochs, withReceipts, isShared, outcomes = [] } = wanted;
   const { count, known = 0 } = slice;
-  const summary = summaryForm(delivered, slice);
-  const positionAfter = positionsIn(delivered.maker.chain.block);
+  const summary = summaryToJson(delivered, slice);
+  const positionAfter = positionFormatter(delivered.maker.chain.block);
   const positions = Array.from({ length: count }, (_, offset) => positionAfter(summary.firstTransaction + offset + 1));
   if (!withReceipts && outcomes.length === 0) return { ...summary, positions };
-  if (isShared) return { ...summary, positions, sharedProof: sharedProofForm(delivered, slice, wanted) };
+  if (isShared) return { ...summary, positions, sharedProof: sharedProofToJson(delivered, slice, wanted) };
 
-  const isTooLarge = withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, epochs, known);
+  const isTooLarge = withReceipts && !doReceiptsFitInAnswer(delivered.receipt.certificate.epoch, count, epochs, known);
   const receipts = withReceipts && !isTooLarge ? transactionReceipts(delivered, slice, epochs) : [];
   const epochProofs = outcomes.length > 0 ? epochs.proofs.slice(known).map(toHex) : [];
-  const files = outcomes.map(({ page, offset }) => page.fileAt(offset, epochProofs));
+  const files = outcomes.map(({ page, offset }) => page.proofFileAt(offset, epochProofs));
 
   // The field `proof` has all that is proved, and nothing else (PRF-1).
   const proof = { kind: 'submission' as const, receipts, outcomes: files };
@@ -69,17 +74,17 @@ export function committedForm(delivered: Delivered, slice: BundleSlice, wanted: 
     ...summary,
     positions,
     ...(receipts.length + files.length > 0 && { proof }),
-    ...(isTooLarge && { omitted: omissionForm('too-large', delivered, slice) }),
+    ...(isTooLarge && { omitted: omissionToJson('too-large', delivered, slice) }),
   };
 }
 
 /** Returns an answer whose size does not grow with the request, for a node that is short of memory. */
-export const leanCommittedForm = (delivered: Delivered, slice: BundleSlice) => ({
-  ...summaryForm(delivered, slice),
-  omitted: omissionForm('busy', delivered, slice),
+export const committedToShortJson = (delivered: DecidedBundle, slice: BundleSlice) => ({
+  ...summaryToJson(delivered, slice),
+  omitted: omissionToJson('busy', delivered, slice),
 });
 
-function summaryForm({ bundle, receipt, maker }: Delivered, { first, count }: BundleSlice) {
+function summaryToJson({ bundle, receipt, maker }: DecidedBundle, { first, count }: BundleSlice) {
   const { block } = maker.chain;
   const firstTransaction = receipt.firstTransaction + first;
   return {
@@ -91,24 +96,24 @@ function summaryForm({ bundle, receipt, maker }: Delivered, { first, count }: Bu
     blockHash: toHex(block.hash),
     firstTransaction,
     transactionCount: count,
-    position: positionsIn(block)(firstTransaction + count),
+    position: positionFormatter(block)(firstTransaction + count),
   };
 }
 
-function omissionForm(reason: keyof typeof OMISSIONS, { bundle, maker }: Delivered, slice: BundleSlice) {
+function omissionToJson(reason: keyof typeof OMISSIONS, { bundle, maker }: DecidedBundle, slice: BundleSlice) {
   const { first, count, known = 0 } = slice;
   const above = maker.chain.block.header.height - 1;
   const query = `first=${first}&count=${count}&above=${above}&epoch=${known}&proofs=shared`;
   return { reason, message: OMISSIONS[reason], location: `/v1/bundles/${toHex(bundle.digest)}?${query}` };
 }
 
-function sharedProofForm(delivered: Delivered, slice: BundleSlice, wanted: WantedProofs) {
+function sharedProofToJson(delivered: DecidedBundle, slice: BundleSlice, wanted: WantedProofs) {
   const { epochs, withReceipts, outcomes = [] } = wanted;
   const base = withReceipts ? sharedReceiptFields(delivered, slice, epochs) : undefined;
   const coveredEpochs = (slice.known ?? 0) + (base?.epochs?.length ?? 0);
   return {
     receiptBase: base,
-    receipts: withReceipts ? ownReceiptFields(delivered, slice) : [],
+    receipts: withReceipts ? perTransactionFields(delivered, slice) : [],
     outcomePages: joinIntoPages(outcomes),
     epochs: outcomes.length > 0 ? epochs.proofs.slice(coveredEpochs).map(toHex) : [],
   };
@@ -130,18 +135,18 @@ function joinIntoPages(outcomes: readonly PagedOutcome[]) {
  * Reuses the block's tree, so each receipt costs O(log n).
  */
 export function transactionReceipts(
-  delivered: Delivered,
+  delivered: DecidedBundle,
   slice: BundleSlice,
   epochs: EpochChain,
 ): TransactionReceipt[] {
   const shared = sharedReceiptFields(delivered, slice, epochs);
-  return ownReceiptFields(delivered, slice).map((own) => ({ ...shared, ...own }));
+  return perTransactionFields(delivered, slice).map((own) => ({ ...shared, ...own }));
 }
 
-const sharedReceiptFields = ({ maker: { chain } }: Delivered, { known }: BundleSlice, epochs: EpochChain) =>
+const sharedReceiptFields = ({ maker: { chain } }: DecidedBundle, { known }: BundleSlice, epochs: EpochChain) =>
   receiptBase({ ...chain, headerBytes: chain.block.headerBytes }, { crypto, epochs }, known);
 
-function ownReceiptFields({ bundle, receipt, maker }: Delivered, { first, count }: BundleSlice) {
+function perTransactionFields({ bundle, receipt, maker }: DecidedBundle, { first, count }: BundleSlice) {
   return bundle.transactions.slice(first, first + count).map((transaction, offset) => {
     const index = receipt.firstTransaction + first + offset;
     return { index, proof: maker.inclusionProof(index).map(toHex), transaction: toBase64(transaction) };

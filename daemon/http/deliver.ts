@@ -17,22 +17,35 @@
 // payment. The first reader makes the page, and the others get the same bytes.
 
 import { type DeliveredBlock, type DeliveredTransaction, transactionsAfter } from '../../client/follow/delivery.ts';
-import { liesIn, parsePosition, positionsIn, type ReaderPosition, START } from '../../client/position.ts';
+import {
+  isPositionInBlock,
+  parsePosition,
+  positionFormatter,
+  type ReaderPosition,
+  START,
+} from '../../client/position.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
-import { mainsOf } from '../../protocol/base/modes.ts';
+import { mainMemberIds } from '../../protocol/base/modes.ts';
 import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
-import { lacks, nextHeld } from '../../protocol/chain/gaps.ts';
+import { isBlockMissing, nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { ownTurn } from '../access/budget.ts';
-import type { Finality } from '../gateway/finality.ts';
+import { yieldToEventLoop } from '../access/budget.ts';
+import type { RefusalFinality } from '../gateway/finality.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
-import { type Exchange, isFault, type Reply } from './exchange.ts';
-import { integer, parameters } from './parameters.ts';
-import { missingBlock, type Problem, type ProblemCode, plainProblem, problem, undecidedBlock } from './problem.ts';
+import { type Exchange, isProblem, type Reply } from './exchange.ts';
+import { parameters, parseInteger } from './parameters.ts';
+import {
+  httpProblem,
+  missingBlockProblem,
+  type Problem,
+  type ProblemCode,
+  standardProblem,
+  undecidedBlockProblem,
+} from './problem.ts';
 import type { delivery } from './schemas.ts';
 
 const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
@@ -40,7 +53,7 @@ const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
 const SHARED = { pagesMax: 16, ms: 100 } as const;
 /** No event says that a decided block has reached the log, so a reader that needs the block looks again this often. */
 const WRITE_MS = 50;
-export const NO_LOG = problem('position-pruned', 'an auxiliary keeps no log; ask another node');
+export const NO_LOG = httpProblem('position-pruned', 'an auxiliary keeps no log; ask another node');
 
 interface Page {
   readonly reply: Reply<JsonOf<typeof delivery>>;
@@ -49,198 +62,207 @@ interface Page {
   readonly state: 'filled' | 'ahead' | 'level';
 }
 
-interface Wanted {
+interface PageRequest {
   readonly after: string;
   readonly position: ReaderPosition;
   readonly limit: number;
 }
 
-export interface DeliveriesParts {
+export interface DeliverRouteParts {
   readonly replica: ReplicaPort;
   readonly reader: LogReader;
-  readonly recent: Pick<FrameCache, 'range'>;
+  readonly recent: Pick<FrameCache, 'getRange'>;
   readonly epochs: EpochChain;
-  readonly finality: Finality | undefined;
+  readonly finality: RefusalFinality | undefined;
   /** True if /readyz answers 200. */
   readonly isReady: () => boolean;
 }
 
-export class Deliveries {
-  readonly #parts: DeliveriesParts;
+export class DeliverRoute {
+  readonly #parts: DeliverRouteParts;
   /** Each function wakes one reader. */
-  readonly #waiting = new Set<() => void>();
+  readonly #waitingReaders = new Set<() => void>();
   #shared: { readonly pages: BoundedCache<Page | Problem>; readonly isReady: boolean } | null = null;
   #draining = false;
 
-  constructor(parts: DeliveriesParts) {
+  constructor(parts: DeliverRouteParts) {
     this.#parts = parts;
-    parts.replica.subscribe({ decided: () => this.#wakeAll() });
+    parts.replica.subscribe({ onDecided: () => this.#wakeAllReaders() });
   }
 
   /** Answers the waiting readers and all later ones with `draining`. */
   drain(): void {
     this.#draining = true;
-    this.#wakeAll();
+    this.#wakeAllReaders();
   }
 
-  async answer(exchange: Exchange) {
+  async servePage(exchange: Exchange) {
     const { query, owner, account, counted, isRevoked } = exchange;
-    const limit = integer(query.get('limit'), parameters.transactions);
-    const waitMs = integer(query.get('timeout'), parameters.patience);
-    if (isFault(limit)) return limit;
-    if (isFault(waitMs)) return waitMs;
+    const limit = parseInteger(query.get('limit'), parameters.transactions);
+    const waitMs = parseInteger(query.get('timeout'), parameters.patience);
+    if (isProblem(limit)) return limit;
+    if (isProblem(waitMs)) return waitMs;
     const until = performance.now() + waitMs;
 
-    const first = query.has('from') ? await this.#resolveFrom(exchange) : (query.get('after') ?? START);
-    if (isFault(first)) return first;
+    const first = query.has('from') ? await this.#resolveStartPosition(exchange) : (query.get('after') ?? START);
+    if (isProblem(first)) return first;
 
     for (let after = first; !this.#draining; ) {
       const head = this.#parts.replica.head().height;
-      const page = await account.inTurn(() => this.#page(after, limit, exchange));
-      if (isFault(page)) return query.has('from') && after === first ? problemOfFrom(page, query) : page;
+      const page = await account.runWhenSolvent(() => this.#getPage(after, limit, exchange));
+      if (isProblem(page)) return query.has('from') && after === first ? asStartProblem(page, query) : page;
       // A wait for the next block is no delay of the service.
       counted?.end(SERVED);
 
       const leftMs = until - performance.now();
       if (page.state === 'filled' || leftMs <= 0) {
         if (page.state !== 'filled') account.surcharge(account.prices.lookup);
-        return isRevoked?.() ? problem('token-unknown') : page.reply;
+        return isRevoked?.() ? httpProblem('token-unknown') : page.reply;
       }
 
-      const isStill = page.next === after && head === this.#parts.replica.head().height;
-      if (isStill) await this.#nextBlock(page.state === 'ahead' ? WRITE_MS : leftMs, owner.gone);
+      const isUnchanged = page.next === after && head === this.#parts.replica.head().height;
+      if (isUnchanged) await this.#waitForNextBlock(page.state === 'ahead' ? WRITE_MS : leftMs, owner.cancelled);
       after = page.next;
     }
-    return plainProblem('draining', { retryAfterSeconds: 1 });
+    return standardProblem('draining', { retryAfterSeconds: 1 });
   }
 
   /** Returns the position just before the block that the parameter `from` names. */
-  async #resolveFrom({ query, account }: Exchange): Promise<string | Problem> {
+  async #resolveStartPosition({ query, account }: Exchange): Promise<string | Problem> {
     const { replica, reader, recent } = this.#parts;
     const from = query.get('from') ?? '';
     if (query.has('after') || !parameters.firstBlock.pattern.test(from))
-      return problem('query-invalid', 'give `oldest`, `newest` or a height from 1, and no `after`', { field: 'from' });
+      return httpProblem('query-invalid', 'give `oldest`, `newest` or a height from 1, and no `after`', {
+        field: 'from',
+      });
     if (isAuxiliary(replica)) return NO_LOG;
 
-    const height = this.#heightOf(from);
-    if (isFault(height)) return height;
+    const height = this.#resolveStartHeight(from);
+    if (isProblem(height)) return height;
     if (height === 1) return START;
     const head = replica.head().height;
-    if (height > head + 1) return undecidedBlock(head, 'from');
+    if (height > head + 1) return undecidedBlockProblem(head, 'from');
 
     // The next block does not exist yet, but it begins at the end of the head.
     const known = asHeight(Math.min(height, head));
     const range = { ...PAGE, from: known, to: known, headersOnly: true };
     const readHeader = async () => {
       account.surcharge(account.prices.lookup);
-      return (await reader.decoded(range))[0];
+      return (await reader.readDecodedBlocks(range))[0];
     };
-    const block = recent.range(range)?.[0]?.block ?? (await account.run(readHeader));
-    if (block === undefined) return problemOfFrom(missingBlock('position-pruned', reader.extent, known, 'from'), query);
-    return positionsIn(block)(height > head ? block.header.transactionCount : 0);
+    const block = recent.getRange(range)?.[0]?.block ?? (await account.runExclusive(readHeader));
+    if (block === undefined)
+      return asStartProblem(missingBlockProblem('position-pruned', reader.extent, known, 'from'), query);
+    return positionFormatter(block)(height > head ? block.header.transactionCount : 0);
   }
 
   /** Returns the height that a valid value of `from` means at this node. */
-  #heightOf(from: string): number | Problem {
+  #resolveStartHeight(from: string): number | Problem {
     if (from !== 'oldest' && from !== 'newest') return Number(from);
 
     const { replica, reader, finality } = this.#parts;
     const head = replica.head().height;
-    const height = from === 'oldest' ? nextHeld(reader.extent, 1) : Math.max(1, head);
-    if (from === 'oldest' && finality?.isFetching({ from: 1, to: height })) return retryFrom('catching-up');
+    const height = from === 'oldest' ? nextStoredHeight(reader.extent, 1) : Math.max(1, head);
+    if (from === 'oldest' && finality?.isFetchingBlocks({ from: 1, to: height }))
+      return retryableStartProblem('catching-up');
 
     const dependsOnHead = from === 'newest' || height > head;
-    const cause = dependsOnHead && finality?.whyProvisional('chain');
-    return cause ? retryFrom(cause) : height;
+    const cause = dependsOnHead && finality?.reasonToRetry('chain');
+    return cause ? retryableStartProblem(cause) : height;
   }
 
   /** Resolves at the next block, after `ms`, or when the reader has gone. */
-  #nextBlock(ms: number, gone: Promise<void>): Promise<void> {
+  #waitForNextBlock(ms: number, gone: Promise<void>): Promise<void> {
     return new Promise((resolve) => {
-      const wake = () => {
+      const wakeReader = () => {
         clearTimeout(timer);
-        this.#waiting.delete(wake);
+        this.#waitingReaders.delete(wakeReader);
         resolve();
       };
-      const timer = setTimeout(wake, Math.ceil(ms));
-      this.#waiting.add(wake);
-      void gone.then(wake);
+      const timer = setTimeout(wakeReader, Math.ceil(ms));
+      this.#waitingReaders.add(wakeReader);
+      void gone.then(wakeReader);
     });
   }
 
-  #wakeAll(): void {
+  #wakeAllReaders(): void {
     this.#shared = null;
-    for (const wake of this.#waiting) wake();
+    for (const wakeReader of this.#waitingReaders) wakeReader();
   }
 
-  get #now() {
+  get #pageCache() {
     if (this.#shared === null) setTimeout(() => (this.#shared = null), SHARED.ms).unref();
     this.#shared ??= { pages: new BoundedCache(SHARED.pagesMax), isReady: this.#parts.isReady() };
     return this.#shared;
   }
 
-  async #page(after: string, limit: number, exchange: Exchange): Promise<Page | Problem> {
+  async #getPage(after: string, limit: number, exchange: Exchange): Promise<Page | Problem> {
     const { replica, recent, epochs } = this.#parts;
     exchange.account.charge(exchange.account.prices.frame);
 
     const key = `${limit} ${after}`;
-    const shared = this.#now.pages.get(key);
+    const shared = this.#pageCache.pages.get(key);
     if (shared !== undefined) return shared;
 
     const position = parsePosition(after, epochs);
-    if (typeof position === 'string') return plainProblem(position, { field: 'after' });
+    if (typeof position === 'string') return standardProblem(position, { field: 'after' });
     if (isAuxiliary(replica)) return NO_LOG;
 
     const wanted = { after, position, limit };
     const range = { from: asHeight(Math.max(1, position.height)), to: replica.head().height };
-    const cached = range.from > range.to ? [] : recent.range({ ...PAGE, ...range, bytesMax: Number.POSITIVE_INFINITY });
+    const cached =
+      range.from > range.to ? [] : recent.getRange({ ...PAGE, ...range, bytesMax: Number.POSITIVE_INFINITY });
     // After a state transfer, the cache ends below the head.
     const isWhole = cached !== undefined && range.from + cached.length > range.to;
-    if (!isWhole) return exchange.account.run(() => this.#read(wanted, exchange));
+    if (!isWhole) return exchange.account.runExclusive(() => this.#readPageFromLog(wanted, exchange));
 
     const blocks = cached.map(({ block }) => block);
-    const page = this.#pageOf(wanted, blocks, exchange);
-    this.#now.pages.set(key, page);
+    const page = this.#buildPage(wanted, blocks, exchange);
+    this.#pageCache.pages.set(key, page);
     return page;
   }
 
   /** Makes a page from the log. */
-  async #read(wanted: Wanted, exchange: Exchange): Promise<Page | Problem> {
+  async #readPageFromLog(wanted: PageRequest, exchange: Exchange): Promise<Page | Problem> {
     const { reader } = this.#parts;
     const { height, count } = wanted.position;
     const { account } = exchange;
 
     // If the position's block is used up, its body must not fill the page's room.
-    const own = height === 0 ? [] : await reader.decoded({ ...PAGE, from: height, to: height, headersOnly: true });
+    const own =
+      height === 0 ? [] : await reader.readDecodedBlocks({ ...PAGE, from: height, to: height, headersOnly: true });
     const isUsedUp = height === 0 || own[0]?.header.transactionCount === count;
     const from = asHeight(isUsedUp ? height + 1 : height);
-    const blocks = from > reader.head() ? [] : await reader.decoded({ ...PAGE, from, to: reader.head() });
+    const blocks =
+      from > reader.durableHeight()
+        ? []
+        : await reader.readDecodedBlocks({ ...PAGE, from, to: reader.durableHeight() });
 
     const { lookup, frame, byte } = account.prices;
     account.surcharge(blocks.reduce((sum, { header }) => sum + frame / 4 + 2 * header.payloadBytes * byte, lookup));
-    if (blocks.length === 0 && lacks(reader.extent, from))
-      return missingBlock('position-pruned', reader.extent, from, 'after');
+    if (blocks.length === 0 && isBlockMissing(reader.extent, from))
+      return missingBlockProblem('position-pruned', reader.extent, from, 'after');
 
-    await ownTurn();
-    return this.#pageOf(wanted, isUsedUp ? [...own, ...blocks] : blocks, exchange);
+    await yieldToEventLoop();
+    return this.#buildPage(wanted, isUsedUp ? [...own, ...blocks] : blocks, exchange);
   }
 
   /** Returns the page from consecutive blocks, of which the first is the position's own. */
-  #pageOf(
-    { after, position, limit }: Wanted,
+  #buildPage(
+    { after, position, limit }: PageRequest,
     blocks: readonly DeliveredBlock[],
     { account }: Exchange,
   ): Page | Problem {
-    if (position.height > 0 && blocks[0] !== undefined && !liesIn(position, blocks[0]))
-      return foreignPosition(position, this.#parts.replica, 'after');
+    if (position.height > 0 && blocks[0] !== undefined && !isPositionInBlock(position, blocks[0]))
+      return foreignPositionProblem(position, this.#parts.replica, 'after');
 
-    const { transactions, next = after } = fill(position, limit, blocks);
+    const { transactions, next = after } = collectPageTransactions(position, limit, blocks);
     account.charge(transactions.length * account.prices.transaction);
 
     const head = this.#parts.replica.head().height;
     const reached = blocks.at(-1)?.header.height ?? Math.max(0, position.height - 1);
     const isFilled = transactions.length > 0;
-    const current = this.#now.isReady && position.height <= head && (isFilled || reached >= head);
+    const current = this.#pageCache.isReady && position.height <= head && (isFilled || reached >= head);
 
     const text = `{"transactions":[${transactions.join()}],"next":"${next}","current":${current},"head":${head}}\n`;
     const reply = { status: 200, contentType: 'application/json', body: Buffer.from(text, 'latin1') };
@@ -250,29 +272,32 @@ export class Deliveries {
 }
 
 export const isAuxiliary = ({ self, document }: ReplicaPort): boolean =>
-  self < document.members.length && !mainsOf(document).includes(self);
+  self < document.members.length && !mainMemberIds(document).includes(self);
 
-const retryFrom = (code: ProblemCode): Problem => plainProblem(code, { field: 'from', retryAfterSeconds: 1 });
+const retryableStartProblem = (code: ProblemCode): Problem =>
+  standardProblem(code, { field: 'from', retryAfterSeconds: 1 });
 
 /** Returns a page's problem for a request with `from`. If the oldest or newest block is gone, a retry finds another. */
-function problemOfFrom(refusal: Problem, query: Exchange['query']): Problem {
+function asStartProblem(refusal: Problem, query: Exchange['query']): Problem {
   const isHeight = Number(query.get('from')) > 0;
-  return refusal.code === 'position-pruned' && !isHeight ? retryFrom('busy') : { ...refusal, field: 'from' };
+  return refusal.code === 'position-pruned' && !isHeight
+    ? retryableStartProblem('busy')
+    : { ...refusal, field: 'from' };
 }
 
 /**
  * Returns the problem for a position that does not lie in this node's block of that height.
  * If the position has a later epoch, this node may still have to follow a recovery, which drops its own block.
  */
-export const foreignPosition = ({ epoch }: ReaderPosition, { document }: ReplicaPort, field: string): Problem =>
-  plainProblem('position-foreign', { field, ...(epoch > document.epoch && { basis: 'chain' }) });
+export const foreignPositionProblem = ({ epoch }: ReaderPosition, { document }: ReplicaPort, field: string): Problem =>
+  standardProblem('position-foreign', { field, ...(epoch > document.epoch && { basis: 'chain' }) });
 
 /** Returns a transaction as JSON. No field can need an escape, and `JSON.stringify` would search all data for one. */
 const transactionJson = ({ position, height, time, submitter, data }: DeliveredTransaction): string =>
   `{"position":"${position}","height":${height},"time":${time},"submitter":"${submitter}","data":"${toBase64(data)}"}`;
 
 /** Returns the transactions of a page as JSON, and its last position. Without blocks there is no such position. */
-function fill(position: ReaderPosition, limit: number, blocks: readonly DeliveredBlock[]) {
+function collectPageTransactions(position: ReaderPosition, limit: number, blocks: readonly DeliveredBlock[]) {
   const transactions = [];
   let bytes = 0;
   for (const block of blocks)
@@ -283,5 +308,5 @@ function fill(position: ReaderPosition, limit: number, blocks: readonly Delivere
     }
 
   const last = blocks.at(-1);
-  return { transactions, next: last && positionsIn(last)(last.header.transactionCount) };
+  return { transactions, next: last && positionFormatter(last)(last.header.transactionCount) };
 }

@@ -9,18 +9,18 @@
 // lost connection needs no repair. Updates also come when nothing happens, so silence means that the source has failed.
 
 import type { ServerResponse } from 'node:http';
-import { contain } from '../gateway/failures.ts';
+import { runCatching } from '../gateway/failures.ts';
 import type { NetworkOverview } from '../inspect/reports/feed.ts';
-import type { Ring } from '../inspect/reports/ring.ts';
+import type { FeedRing } from '../inspect/reports/ring.ts';
 import { UPDATE_MS } from '../inspect/reports/ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
 import { ANSWER_PASSES } from './limits.ts';
-import { type Problem, problem } from './problem.ts';
+import { httpProblem, type Problem } from './problem.ts';
 
 export const EVENT_LIMITS = { readersMax: 32, readersPerAddressMax: 8, stalledUpdatesMax: 20 } as const;
 
 export interface Feed {
-  readonly ring: Ring;
+  readonly ring: FeedRing;
   overview(): NetworkOverview;
 }
 
@@ -34,7 +34,7 @@ interface Reader {
   missed: number;
 }
 
-export class Events {
+export class EventStreams {
   readonly #feed: Feed;
   readonly #onError: (error: unknown) => void;
   readonly #readers = new Set<Reader>();
@@ -48,59 +48,59 @@ export class Events {
   }
 
   /** [CON-2] Adds a reader, and returns its endless reply. Returns `busy` if there are too many readers. */
-  answer(exchange: Exchange): Reply<never> | Problem {
+  openStream(exchange: Exchange): Reply<never> | Problem {
     const own = [...this.#readers].filter((each) => each.exchange.address === exchange.address);
     if (this.#readers.size >= EVENT_LIMITS.readersMax || own.length >= EVENT_LIMITS.readersPerAddressMax)
-      return problem('busy', 'too many readers of events: close a console', { retryAfterSeconds: 5 });
+      return httpProblem('busy', 'too many readers of events: close a console', { retryAfterSeconds: 5 });
 
     const reader: Reader = {
       exchange,
       response: null,
       position: null,
       missed: 0,
-      onSolvent: () => this.#update(reader),
+      onSolvent: () => this.#updateOrDisconnect(reader),
     };
     this.#readers.add(reader);
-    this.#timer ??= setInterval(() => this.tick(), UPDATE_MS).unref();
-    void exchange.owner.gone.then(() => this.#readers.delete(reader));
+    this.#timer ??= setInterval(() => this.sendUpdates(), UPDATE_MS).unref();
+    void exchange.owner.cancelled.then(() => this.#readers.delete(reader));
 
     const stream = (response: ServerResponse) => {
       reader.response = response;
-      this.#update(reader);
+      this.#updateOrDisconnect(reader);
     };
     return { status: 200, contentType: 'text/event-stream', body: '', headers: { 'x-accel-buffering': 'no' }, stream };
   }
 
-  tick(): void {
+  sendUpdates(): void {
     this.#overview = null;
     if (this.#readers.size === 0) this.close();
     for (const reader of this.#readers) {
-      if (reader.missed++ >= EVENT_LIMITS.stalledUpdatesMax) this.#end(reader);
-      else if (!reader.exchange.account.defers(reader.onSolvent)) this.#update(reader);
+      if (reader.missed++ >= EVENT_LIMITS.stalledUpdatesMax) this.#disconnectReader(reader);
+      else if (!reader.exchange.account.deferIfOverdrawn(reader.onSolvent)) this.#updateOrDisconnect(reader);
     }
   }
 
   close(): void {
-    for (const reader of this.#readers) this.#end(reader);
+    for (const reader of this.#readers) this.#disconnectReader(reader);
     clearInterval(this.#timer);
     this.#timer = undefined;
   }
 
-  #end(reader: Reader): void {
+  #disconnectReader(reader: Reader): void {
     this.#readers.delete(reader);
     reader.exchange.request.socket.destroy();
   }
 
-  #update(reader: Reader): void {
-    const failed = (error: unknown) => {
+  #updateOrDisconnect(reader: Reader): void {
+    const onFailure = (error: unknown) => {
       this.#onError(error);
-      this.#end(reader);
+      this.#disconnectReader(reader);
     };
-    contain(() => this.#write(reader), failed);
+    runCatching(() => this.#maybeWriteUpdate(reader), onFailure);
   }
 
   /** Writes nothing while an earlier update is unsent, so a reader holds at most one in memory. */
-  #write(reader: Reader): void {
+  #maybeWriteUpdate(reader: Reader): void {
     const {
       response,
       position,
@@ -111,10 +111,10 @@ export class Events {
     if (hasUnsentUpdate) return;
 
     // The stream can outlast its token, so each update checks the token again [AUTH-3].
-    if (reader.exchange.isRevoked?.()) return this.#end(reader);
+    if (reader.exchange.isRevoked?.()) return this.#disconnectReader(reader);
 
     this.#overview ??= JSON.stringify(this.#feed.overview());
-    const entries = JSON.stringify(this.#feed.ring.since(position ?? 0));
+    const entries = JSON.stringify(this.#feed.ring.entriesSince(position ?? 0));
     const text = `data: {"first":${position === null},"overview":${this.#overview},"entries":${entries}}\n\n`;
 
     reader.position = this.#feed.ring.end;

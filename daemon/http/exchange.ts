@@ -2,14 +2,14 @@
 // a `Reply` or a `Problem`, and http-api.ts counts the memory and sends it. Only an endless reply gets the response
 // object, through `stream`.
 //
-// A bad request is a returned `Problem`, which callers recognise by `isFault`. A throw means a bug or a failed read.
+// A bad request is a returned `Problem`, which callers recognise by `isProblem`. A throw means a bug or a failed read.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import type { AccessRole } from '../access/roles.ts';
-import type { Bearer } from '../access/tokens.ts';
-import type { Owner } from '../access/turns.ts';
+import type { TokenHolder } from '../access/tokens.ts';
+import type { RequestScope } from '../access/turns.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
 import { isRetryable, type Problem } from './problem.ts';
 
@@ -28,13 +28,14 @@ export interface Reply<Body = unknown> {
 
 export type RouteResult<Body = unknown> = Promise<Reply<Body> | Problem> | Reply<Body> | Problem;
 
-export const sizeOf = ({ body }: Reply): number => (typeof body === 'string' ? Buffer.byteLength(body) : body.length);
+export const bodySizeOf = ({ body }: Reply): number =>
+  typeof body === 'string' ? Buffer.byteLength(body) : body.length;
 
 export function writeReply(response: ServerResponse, reply: Reply): void {
   response.writeHead(reply.status, {
     ...reply.headers,
     'content-type': reply.contentType,
-    ...(reply.stream ? {} : { 'content-length': sizeOf(reply) }),
+    ...(reply.stream ? {} : { 'content-length': bodySizeOf(reply) }),
     'cache-control': 'no-store',
     'x-content-type-options': 'nosniff',
   });
@@ -53,13 +54,13 @@ export interface Exchange {
   /** The time account of the client's address. */
   readonly account: TimeAccount;
   /** The holder of the request's token, if one was checked. */
-  readonly bearer?: Bearer | null;
+  readonly bearer?: TokenHolder | null;
   /** True if the same request would now be refused. An endless answer must keep asking. */
   readonly isRevoked?: () => boolean;
   /** Absent if the route does not serve users, but operators. */
   readonly counted?: OpenRequest | undefined;
   /** Leaves when the answer is sent, when the client goes away, or at the request's deadline. */
-  readonly owner: Owner;
+  readonly owner: RequestScope;
 }
 
 export interface Route {
@@ -72,19 +73,19 @@ export interface Route {
   readonly query: readonly string[];
   /** True if the route hands out new blocks to many readers. It pays the plain price, and takes its own turn. */
   readonly isFeed?: boolean;
-  answer(exchange: Exchange): RouteResult;
+  handle(exchange: Exchange): RouteResult;
 }
 
 /** Returns a route outside the API's table: one of the page, or of `synod console`. */
-export const publicRoute = (path: string, answer: Route['answer']): Route => ({
+export const publicRoute = (path: string, answer: Route['handle']): Route => ({
   role: 'public',
   method: 'GET',
   path,
   query: [],
-  answer,
+  handle: answer,
 });
 
-export function json<const Body extends object>(
+export function jsonReply<const Body extends object>(
   status: number,
   value: Body,
   headers: Reply['headers'] = {},
@@ -96,10 +97,14 @@ export function json<const Body extends object>(
 export function problemReply(problem: Problem, method = 'POST'): Reply {
   const { status, code, message, field, retryAfterSeconds, mayBeOrdered = false } = problem;
   const error = { code, message, field, ...(method === 'POST' && { mayBeOrdered, retryable: isRetryable(problem) }) };
-  if (status === 401) return json(status, { error }, { 'www-authenticate': 'Bearer' });
-  return json(status, { error }, retryAfterSeconds === undefined ? {} : { 'retry-after': String(retryAfterSeconds) });
+  if (status === 401) return jsonReply(status, { error }, { 'www-authenticate': 'Bearer' });
+  return jsonReply(
+    status,
+    { error },
+    retryAfterSeconds === undefined ? {} : { 'retry-after': String(retryAfterSeconds) },
+  );
 }
 
-export function isFault<T>(value: T | Problem): value is Problem {
+export function isProblem<T>(value: T | Problem): value is Problem {
   return typeof value === 'object' && value !== null && 'code' in value && 'message' in value;
 }

@@ -5,14 +5,14 @@
 // the bytes.
 
 import { describeOffence } from '../../client/proofs/offences.ts';
-import { headerForm } from '../../client/proofs/served-block.ts';
-import { systemIndexes } from '../../client/system.ts';
+import { headerToJson } from '../../client/proofs/served-block.ts';
+import { systemTransactionIndexes } from '../../client/system.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { asMillis } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
-import { certificateForm } from '../../protocol/verify/verify.ts';
+import { certificateToJson } from '../../protocol/verify/verify.ts';
 import type { CertifiedChain } from '../gateway/block-source.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { nextBlockTime } from '../quorum-clock.ts';
@@ -20,23 +20,23 @@ import type { EvidenceSource } from '../replica/evidence-book.ts';
 
 export type Encoding = 'hex' | 'base64';
 
-export function encoded(bytes: Bytes, encoding: Encoding): string {
+export function encodeBytes(bytes: Bytes, encoding: Encoding): string {
   return encoding === 'hex' ? toHex(bytes) : toBase64(bytes);
 }
 
-export function blockForm({ block, links, certificate }: CertifiedChain, encoding: Encoding) {
+export function blockToJson({ block, links, certificate }: CertifiedChain, encoding: Encoding) {
   return {
     kind: 'block' as const,
-    header: headerForm(block.header, block.hash),
+    header: headerToJson(block.header, block.hash),
     headerBytes: toHex(block.headerBytes),
     links: links.map(toHex),
-    certificate: certificateForm(certificate),
+    certificate: certificateToJson(certificate),
     encoding,
-    bundles: bundlesForm(block, encoding),
+    bundles: bundlesToJson(block, encoding),
   };
 }
 
-function bundlesForm(block: Block, encoding: Encoding) {
+function bundlesToJson(block: Block, encoding: Encoding) {
   return block.bundles.map(({ digest, client, session, sequence, validUntil, expiresAt, signature, transactions }) => ({
     digest: toHex(digest),
     client: toHex(client),
@@ -45,13 +45,13 @@ function bundlesForm(block: Block, encoding: Encoding) {
     validUntil,
     expiresAt,
     signature: toHex(signature),
-    transactions: transactions.map((transaction) => encoded(transaction, encoding)),
-    system: systemIndexes(transactions),
+    transactions: transactions.map((transaction) => encodeBytes(transaction, encoding)),
+    system: systemTransactionIndexes(transactions),
   }));
 }
 
 /** The issuers and their lists, after this replica's last decided block. */
-export const grantsForm = (replica: ReplicaPort) => ({
+export const grantsToJson = (replica: ReplicaPort) => ({
   epoch: replica.document.epoch,
   height: replica.explain().height,
   time: asMillis(nextBlockTime(replica)),
@@ -67,7 +67,7 @@ export const grantsForm = (replica: ReplicaPort) => ({
   })),
 });
 
-export const evidenceForm = ({ pieces, newViews }: Pick<EvidenceSource, 'pieces' | 'newViews'>) => ({
+export const evidenceToJson = ({ pieces, newViews }: Pick<EvidenceSource, 'pieces' | 'newViews'>) => ({
   evidence: pieces.map(({ id, culprit, name, conflict, bytes, keptAt }) => ({
     id,
     culprit: { replica: culprit, name },

@@ -8,9 +8,9 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import type { Reply } from './exchange.ts';
-import { type Problem, problem } from './problem.ts';
+import { httpProblem, type Problem } from './problem.ts';
 
-export class HostNames {
+export class OriginPolicy {
   readonly #host: string;
   readonly #names: ReadonlySet<string>;
 
@@ -24,17 +24,17 @@ export class HostNames {
    * [HTTP-1] [HTTP-2] Returns why these headers are refused, or null. A program that sends neither header is not a
    * browser. An IP address needs no check, because a page can rebind only a name to this host.
    */
-  refuse({ host = '', origin }: IncomingHttpHeaders): Problem | null {
-    const name = nameIn(host);
-    if (name !== '' && !this.#isOurs(name))
-      return problem(
+  checkHostAndOrigin({ host = '', origin }: IncomingHttpHeaders): Problem | null {
+    const name = parseHostName(host);
+    if (name !== '' && !this.#isOwnHostName(name))
+      return httpProblem(
         'host-unknown',
         `this replica does not answer as ${JSON.stringify(name.slice(0, 255))}. Ask it by IP address, or add the name to http.names in its config file and restart it`,
         { field: 'host' },
       );
 
-    if (origin === undefined || this.#isOwnPage(origin, host)) return null;
-    return problem(
+    if (origin === undefined || this.#isAllowedOrigin(origin, host)) return null;
+    return httpProblem(
       'origin-refused',
       'pages of other sites may not ask this replica. If this one may, add the host name of the page to http.names in the config file and restart the replica',
       { field: 'origin' },
@@ -49,7 +49,7 @@ export class HostNames {
    */
   corsHeaders({ method, url, headers: { host = '', origin } }: IncomingMessage): [name: string, value: string][] {
     if (origin === undefined) return [];
-    if (!this.#isOwnPage(origin, host))
+    if (!this.#isAllowedOrigin(origin, host))
       return method === 'GET' && url === '/v1/genesis' ? [['access-control-allow-origin', '*']] : [];
     return [
       ['access-control-allow-origin', origin],
@@ -57,12 +57,12 @@ export class HostNames {
     ];
   }
 
-  #isOurs(name: string): boolean {
+  #isOwnHostName(name: string): boolean {
     if (isIP(name) !== 0 || name === 'localhost' || name.endsWith('.localhost')) return true;
     return name === this.#host || this.#names.has(name);
   }
 
-  #isOwnPage(origin: string, host: string): boolean {
+  #isAllowedOrigin(origin: string, host: string): boolean {
     if (!URL.canParse(origin)) return false;
     const page = new URL(origin);
     return page.host === host.toLowerCase() || this.#names.has(page.hostname);
@@ -84,7 +84,7 @@ export function preflightReply({ method, headers }: IncomingMessage): Reply | nu
 }
 
 /** Returns `node-0` for `Node-0.:8080`, and `::1` for `[::1]:8080`. */
-function nameIn(authority: string): string {
+function parseHostName(authority: string): string {
   const [, address, name = ''] = /^(?:\[([^\]]*)\]|([^:]*))(?::\d*)?$/.exec(authority) ?? [
     undefined,
     undefined,

@@ -37,40 +37,40 @@ import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
 import type { ReadKind, TimeAccount } from '../access/budget.ts';
-import { type HttpListener, isExemptFromTls, listenersOf, type RoleSettings } from '../access/roles.ts';
-import type { Bearer } from '../access/tokens.ts';
-import { ABANDONED, Owner } from '../access/turns.ts';
+import { type HttpListener, httpListenersOf, isExemptFromTls, type RoleSettings } from '../access/roles.ts';
+import type { TokenHolder } from '../access/tokens.ts';
+import { ABANDONED, RequestScope } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
-import { bindingOf } from '../config.ts';
+import { toListenOptions } from '../config.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
-import { contain } from '../gateway/failures.ts';
+import { runCatching } from '../gateway/failures.ts';
 import type { Gateway } from '../gateway/gateway.ts';
-import { MempoolShares } from '../gateway/mempool-shares.ts';
+import { AddressQuota } from '../gateway/mempool-shares.ts';
 import { type RequestKind, requestKinds } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { ANONYMOUS, HUNG_UP, kindOfQuery, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { ANONYMOUS, classifyAppAnswer, HUNG_UP, kindOfQuery, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
-import { AnswerRoom } from './answer-room.ts';
+import { ResponseMemory } from './answer-room.ts';
 import type { CertificateWatcher } from './certificate.ts';
-import { Deliveries } from './deliver.ts';
-import { Events } from './events.ts';
-import { type Exchange, isFault, problemReply, type Reply, type Route, sizeOf, writeReply } from './exchange.ts';
-import { HostNames, preflightReply } from './host-names.ts';
+import { DeliverRoute } from './deliver.ts';
+import { EventStreams } from './events.ts';
+import { bodySizeOf, type Exchange, isProblem, problemReply, type Reply, type Route, writeReply } from './exchange.ts';
+import { OriginPolicy, preflightReply } from './host-names.ts';
 import { createHttpsServer } from './https-server.ts';
 import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { pageRoutes } from './page.ts';
 import { parseQuery } from './parameters.ts';
-import { basisOf, type Problem, problem } from './problem.ts';
+import { httpProblem, type Problem, refusalBasisOf } from './problem.ts';
 import { BlockRoutes } from './reads.ts';
 import { matchRoute } from './router.ts';
-import { type MetricsSource, routesOf } from './routes.ts';
-import { LoopHealth, type NodeInfo, notReady } from './status.ts';
+import { bindRoutes, type MetricsSource } from './routes.ts';
+import { findNotReadyReason, LoopHealth, type NodeInfo } from './status.ts';
 import { Submitters } from './submitters.ts';
-import { Transactions } from './transactions.ts';
-import { Why } from './why.ts';
+import { TransactionsRoute } from './transactions.ts';
+import { DiagnosisRoutes } from './why.ts';
 
 /** Node's default. */
 const BACKLOG_MIN = 511;
@@ -78,7 +78,7 @@ const BACKLOG_MIN = 511;
 const READ_MS = { usual: 20_000, feed: 70_000 };
 /** In the metrics, as in nginx's log. */
 const CLIENT_LEFT = 499;
-const BUSY = problem('busy', 'too many requests of this address or token wait', { retryAfterSeconds: 1 });
+const BUSY = httpProblem('busy', 'too many requests of this address or token wait', { retryAfterSeconds: 1 });
 
 /** The routes that serve users. A submission also asks for its outcome (transactions.ts). */
 const USER_ROUTES: Partial<Record<RequestKind, RegExp>> = {
@@ -136,29 +136,29 @@ export class HttpApi {
   readonly routes: readonly Route[];
   readonly #options: HttpApiOptions;
   readonly #limits: HttpLimits;
-  readonly #served: readonly Route[];
-  readonly #events: Events;
-  readonly #deliveries: Deliveries;
+  readonly #allRoutes: readonly Route[];
+  readonly #events: EventStreams;
+  readonly #deliveries: DeliverRoute;
   readonly #servers: ReadonlyMap<HttpListener, Server>;
   readonly #acceptors = new Acceptors();
   /** Each function writes one answer to a submission or a waiting reader. Oldest first. */
-  readonly #due: (() => void)[] = [];
-  readonly #names: HostNames;
+  readonly #pendingWrites: (() => void)[] = [];
+  readonly #originPolicy: OriginPolicy;
   readonly #submitters: Submitters;
   readonly #health = new LoopHealth();
   /** Connections whose last request was answered, perhaps before its whole body arrived. */
-  readonly #answered = new WeakSet<Duplex>();
+  readonly #answeredSockets = new WeakSet<Duplex>();
   /** For each connection, the functions that end its open requests. */
   readonly #connections = new Map<Duplex, Set<() => void>>();
   /** Connections without a request, longest idle first. */
-  readonly #idle = new Set<Duplex>();
+  readonly #idleSockets = new Set<Duplex>();
   /** Requests being answered, by address. */
-  readonly #requests: MempoolShares;
+  readonly #requestQuota: AddressQuota;
   /**
    * The memory of unsent answers.
    * Strangers may reach the first three, which must not take the room of the chain's users.
    */
-  readonly #answerRooms: Readonly<Record<'public' | 'probe' | 'metrics' | 'chain', AnswerRoom>>;
+  readonly #responseMemory: Readonly<Record<'public' | 'probe' | 'metrics' | 'chain', ResponseMemory>>;
   /** Open requests, without the first two of each connection. */
   #pipelined = 0;
   #draining = false;
@@ -169,7 +169,7 @@ export class HttpApi {
     const api = new HttpApi(options);
     try {
       for (const [address, server] of api.#servers) {
-        await once(server.listen({ ...bindingOf(address), backlog: api.#backlog }), 'listening');
+        await once(server.listen({ ...toListenOptions(address), backlog: api.#backlog }), 'listening');
         server.on('error', (error) => options.onError?.(error, 'listener'));
       }
     } catch (error) {
@@ -185,43 +185,48 @@ export class HttpApi {
     const keepAlive = keepAliveSeconds === undefined ? {} : { keepAliveMsMax: keepAliveSeconds * 1000 };
     const limits = { ...defaultHttpLimits, ...keepAlive, ...options.limits };
 
-    this.#names = new HostNames(host, names);
+    this.#originPolicy = new OriginPolicy(host, names);
     this.#options = options;
     this.#limits = limits;
-    const newRoom = () => new AnswerRoom(this.#limits.answersBytesMax);
-    this.#answerRooms = { public: newRoom(), probe: newRoom(), metrics: newRoom(), chain: newRoom() };
+    const newResponseMemory = () => new ResponseMemory(this.#limits.answersBytesMax);
+    this.#responseMemory = {
+      public: newResponseMemory(),
+      probe: newResponseMemory(),
+      metrics: newResponseMemory(),
+      chain: newResponseMemory(),
+    };
 
     const { tracker, refusals, reader, uplink, now } = gateway;
-    const shares = new MempoolShares(limits.queuedBytesMax, SHARE_FACTOR);
-    this.#submitters = new Submitters({ replica, tracker, uplink, signer, shares, now, expirySeconds });
-    replica.subscribe({ ended: () => this.#submitters.leaveEpoch() });
+    const shares = new AddressQuota(limits.queuedBytesMax, SHARE_FACTOR);
+    this.#submitters = new Submitters({ replica, tracker, uplink, signer, memoryQuota: shares, now, expirySeconds });
+    replica.subscribe({ onEpochEnded: () => this.#submitters.onEpochEnded() });
 
     const report = () => ({ ...options.feed.report(), draining: this.#draining });
-    this.#requests = new MempoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
-    this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
-    const isReady = () => notReady(report(), replica.document) === null;
-    this.#deliveries = new Deliveries({
+    this.#requestQuota = new AddressQuota(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
+    this.#events = new EventStreams(options.feed, (error) => options.onError?.(error, '/v1/events'));
+    const isReady = () => findNotReadyReason(report(), replica.document) === null;
+    this.#deliveries = new DeliverRoute({
       replica,
       reader,
-      recent: gateway.recent,
+      recent: gateway.recentBlocks,
       finality: gateway.finality,
       epochs,
       isReady,
     });
 
-    this.routes = routesOf({
+    this.routes = bindRoutes({
       deliveries: this.#deliveries,
       events: this.#events,
       app,
       replica,
       tracker,
       reads: new BlockRoutes({ replica, reader, tracker, epochs, time: options.time }),
-      why: new Why({ replica, tracker, refusals, report, app }),
-      transactions: new Transactions({
+      why: new DiagnosisRoutes({ replica, tracker, refusals, report, app }),
+      transactions: new TransactionsRoute({
         app,
         submitters: this.#submitters,
         parameters: () => replica.document.parameters,
-        memory: new MempoolShares(limits.bodiesBytesMax, SHARE_FACTOR),
+        memory: new AddressQuota(limits.bodiesBytesMax, SHARE_FACTOR),
         epochs,
       }),
       health: this.#health,
@@ -234,11 +239,11 @@ export class HttpApi {
       reporter: options.feed,
     });
 
-    this.#served = [...this.routes, ...pageRoutes()];
-    this.#servers = new Map(listenersOf(options.listen).map((listener) => [listener, this.#serverFor(listener)]));
+    this.#allRoutes = [...this.routes, ...pageRoutes()];
+    this.#servers = new Map(httpListenersOf(options.listen).map((listener) => [listener, this.#setUpServer(listener)]));
   }
 
-  #serverFor(listener: HttpListener): Server {
+  #setUpServer(listener: HttpListener): Server {
     const limits = this.#limits;
     const server = this.#createServer(listener, {
       maxHeaderSize: limits.headerBytesMax,
@@ -253,7 +258,7 @@ export class HttpApi {
     server.setTimeout(limits.idleMsMax);
 
     server.on('request', (request, response) =>
-      this.#contain(response, () => this.#answer(listener, request, response)),
+      this.#runOrDisconnect(response, () => this.#handleRequest(listener, request, response)),
     );
     server.on('connection', () => {
       // A node with few users never needs the further acceptors.
@@ -262,7 +267,7 @@ export class HttpApi {
     });
     server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex) => {
       // If the request already has its answer, close the connection without a second one.
-      if (this.#answered.has(socket)) socket.destroy();
+      if (this.#answeredSockets.has(socket)) socket.destroy();
       else refuseConnection(error, socket, Boolean(this.#connections.get(socket)?.size));
     });
     return server;
@@ -271,7 +276,7 @@ export class HttpApi {
   /** Returns a server for HTTP or HTTPS, each of whose connections takes a slot. */
   #createServer(listener: HttpListener, options: ServerOptions): Server {
     const { certificate, gateway, listen } = this.#options;
-    const takeSlot = (socket: Socket) => this.#takeSlot(socket);
+    const takeSlot = (socket: Socket) => this.#takeConnectionSlot(socket);
     if (!certificate || isExemptFromTls(listen, listener)) return createServer(options).on('connection', takeSlot);
 
     return createHttpsServer(options, {
@@ -279,7 +284,7 @@ export class HttpApi {
       budget: gateway.budget,
       handshakeMsMax: this.#limits.requestMsMax,
       takeSlot,
-      releaseSlot: (socket) => this.#releaseSlot(socket),
+      releaseSlot: (socket) => this.#releaseConnectionSlot(socket),
     });
   }
 
@@ -302,17 +307,17 @@ export class HttpApi {
     this.#events.close();
 
     // Unlike Node's `closeAllConnections`, this also ends unfinished TLS handshakes.
-    const destroyAll = () => {
+    const destroyAllSockets = () => {
       for (const socket of this.#connections.keys()) socket.destroy();
     };
-    const closeOne = async (server: Server) => {
-      const timer = setTimeout(destroyAll, this.#limits.closeMsMax);
+    const closeServer = async (server: Server) => {
+      const timer = setTimeout(destroyAllSockets, this.#limits.closeMsMax);
       const closed = new Promise((resolve) => server.close(resolve).closeIdleConnections());
       await Promise.all([closed, this.#acceptors.close()]);
       clearTimeout(timer);
     };
 
-    this.#closing ??= Promise.all([...this.#servers.values()].map(closeOne)).then(() => this.#health.close());
+    this.#closing ??= Promise.all([...this.#servers.values()].map(closeServer)).then(() => this.#health.close());
     return this.#closing;
   }
 
@@ -326,30 +331,30 @@ export class HttpApi {
     return Math.max(BACKLOG_MIN, this.#socketsMax);
   }
 
-  #releaseSlot(socket: Duplex): void {
-    this.#idle.delete(socket);
+  #releaseConnectionSlot(socket: Duplex): void {
+    this.#idleSockets.delete(socket);
     this.#connections.delete(socket);
     this.#options.meter.gauge('synod_http_connections', this.#connections.size);
   }
 
-  #takeSlot(socket: Socket): void {
+  #takeConnectionSlot(socket: Socket): void {
     if (this.#connections.size >= this.#socketsMax) return void socket.destroy();
     const open = new Set<() => void>();
     this.#connections.set(socket, open);
 
     // Close an idle connection to make room.
-    const [longest] = this.#idle;
+    const [longest] = this.#idleSockets;
     if (this.#isFull && longest !== undefined) {
-      this.#releaseSlot(longest);
+      this.#releaseConnectionSlot(longest);
       longest.destroy();
     }
 
-    this.#idle.add(socket);
+    this.#idleSockets.add(socket);
     this.#options.meter.gauge('synod_http_connections', this.#connections.size);
     socket.once('close', () => {
-      this.#releaseSlot(socket);
+      this.#releaseConnectionSlot(socket);
       // Node emits no `close` for a pipelined response that still waits for its turn.
-      for (const end of open) end();
+      for (const endRequest of open) endRequest();
     });
   }
 
@@ -357,7 +362,7 @@ export class HttpApi {
    * [HTTP-4] Returns a promise for the end of this response or of its connection.
    * Null if the connection takes no more requests.
    */
-  #track(socket: Socket, response: ServerResponse): Promise<void> | null {
+  #tryTrackRequest(socket: Socket, response: ServerResponse): Promise<void> | null {
     const open = this.#connections.get(socket);
     if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
 
@@ -366,13 +371,13 @@ export class HttpApi {
     this.#pipelined += pipelined;
 
     return new Promise((resolve) => {
-      const end = () => {
-        if (open.delete(end)) this.#pipelined -= pipelined;
-        if (!socket.destroyed) this.#idle.add(socket);
+      const endRequest = () => {
+        if (open.delete(endRequest)) this.#pipelined -= pipelined;
+        if (!socket.destroyed) this.#idleSockets.add(socket);
         resolve();
       };
-      open.add(end);
-      response.once('close', end);
+      open.add(endRequest);
+      response.once('close', endRequest);
     });
   }
 
@@ -381,56 +386,59 @@ export class HttpApi {
   }
 
   /** If the work fails, ends the connection, because a part of the answer may have left. */
-  #contain({ req }: ServerResponse, work: () => unknown): void {
-    contain(work, (error) => {
+  #runOrDisconnect({ req }: ServerResponse, work: () => unknown): void {
+    runCatching(work, (error) => {
       this.#options.onError?.(error, 'none');
       req.socket.destroy();
     });
   }
 
   /** Answers one request, and counts it in the metrics. */
-  async #answer(listener: HttpListener, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #handleRequest(listener: HttpListener, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const startedAt = performance.now();
     const { socket } = request;
-    const gone = this.#track(socket, response);
+    const gone = this.#tryTrackRequest(socket, response);
     if (gone === null) return void socket.destroy();
 
     // A body that nobody reads would keep up to 64 KiB for each waiting request.
     if (request.method !== 'POST') request.resume();
-    this.#answered.delete(socket);
-    this.#idle.delete(socket);
+    this.#answeredSockets.delete(socket);
+    this.#idleSockets.delete(socket);
 
-    const matched = matchRoute(this.#served, request.method ?? '', request.url ?? '');
+    const matched = matchRoute(this.#allRoutes, request.method ?? '', request.url ?? '');
     const name = 'route' in matched ? matched.route.path : 'none';
     const address = addressGroup(socket.remoteAddress) ?? '';
-    const owner = new Owner(socket);
-    void gone.then(owner.leave);
-    const account = this.#options.gateway.budget.ofAddress(address, 'http').for(owner);
+    const owner = new RequestScope(socket);
+    void gone.then(owner.cancel);
+    const account = this.#options.gateway.budget.accountOfAddress(address, 'http').scopedTo(owner);
 
     let reply: Reply;
     let isAdmitted = true;
     try {
       const answer =
         'route' in matched
-          ? await this.#ask(listener, matched.route, { request, owner, address, account, ...matched })
-          : (this.#names.refuse(request.headers) ?? preflightReply(request) ?? matched.problem);
+          ? await this.#authorizeAndServe(listener, matched.route, { request, owner, address, account, ...matched })
+          : (this.#originPolicy.checkHostAndOrigin(request.headers) ?? preflightReply(request) ?? matched.problem);
       isAdmitted = !NOT_ADMITTED.includes(answer.status);
-      reply = isFault(answer) ? problemReply(this.#unlessProvisional(answer), request.method) : answer;
+      reply = isProblem(answer) ? problemReply(this.#makeRetryableIfProvisional(answer), request.method) : answer;
 
-      if (!('route' in matched) && isFault(answer) && request.method === 'POST')
-        this.#options.feed.service.refused(answer.code);
+      if (!('route' in matched) && isProblem(answer) && request.method === 'POST')
+        this.#options.feed.service.recordRefusal(answer.code);
       if (!('route' in matched) && matched.allow !== null && reply.status === 405)
         reply = { ...reply, headers: { ...reply.headers, allow: matched.allow } };
     } catch (error) {
       // A read error or a bug. Log the cause, but do not show it to the client.
       this.#options.onError?.(error, name);
-      reply = problemReply({ ...this.#unlessProvisional(problem('internal')), mayBeOrdered: true }, request.method);
+      reply = problemReply(
+        { ...this.#makeRetryableIfProvisional(httpProblem('internal')), mayBeOrdered: true },
+        request.method,
+      );
     }
 
-    for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
+    for (const [name, value] of this.#originPolicy.corsHeaders(request)) response.setHeader(name, value);
     const isChargedRefusal = request.method === 'POST' ? reply.status >= 400 : !isAdmitted;
-    if (isChargedRefusal) await this.#payRefusal(request, account, 'surcharge');
-    const status = this.#send(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
+    if (isChargedRefusal) await this.#chargeForRefusal(request, account, 'surcharge');
+    const status = this.#sendReply(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
 
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(socket.destroyed ? CLIENT_LEFT : status) });
@@ -438,166 +446,186 @@ export class HttpApi {
   }
 
   /** [FINAL-1] Returns the problem if it is final, and otherwise one that invites a retry. */
-  #unlessProvisional(refusal: Problem): Problem {
+  #makeRetryableIfProvisional(refusal: Problem): Problem {
     const isAboutLog = /^((block|bundle|position|tile)-(pruned|not-found)|bundle-expired|internal)$/.test(refusal.code);
-    if (isAboutLog && this.#options.isLogDamaged?.()) return problem('damaged', undefined, { retryAfterSeconds: 1 });
+    if (isAboutLog && this.#options.isLogDamaged?.())
+      return httpProblem('damaged', undefined, { retryAfterSeconds: 1 });
 
-    const basis = basisOf(refusal);
-    const cause = basis && this.#options.gateway.finality?.whyProvisional(basis);
+    const basis = refusalBasisOf(refusal);
+    const cause = basis && this.#options.gateway.finality?.reasonToRetry(basis);
     if (!cause) return refusal;
 
     const message = `this node is not up to date, so ask again; its answer so far is ${refusal.code}: ${refusal.message}`;
-    return { ...refusal, ...problem(cause, message, { retryAfterSeconds: 1 }) };
+    return { ...refusal, ...httpProblem(cause, message, { retryAfterSeconds: 1 }) };
   }
 
   /** Every check of a request for a route belongs in here, so that its refusal is counted. */
-  async #ask(
+  async #authorizeAndServe(
     listener: HttpListener,
     route: Route,
     { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
   ): Promise<Reply | Problem> {
-    const admit = () => this.#admit(listener, route, rest.request);
-    const bearer = admit();
+    const authorize = () => this.#authorizeRequest(listener, route, rest.request);
+    const bearer = authorize();
 
-    const kind = kindOf(route, rest.path);
-    const counted = this.#begin(kind, rest.request, bearer);
-    if (kind && !counted && isFault(bearer)) this.#options.feed.service.refused(bearer.code);
+    const kind = requestKindOf(route, rest.path);
+    const counted = this.#beginRequestMetric(kind, rest.request, bearer);
+    if (kind && !counted && isProblem(bearer)) this.#options.feed.service.recordRefusal(bearer.code);
 
     try {
-      const answer = isFault(bearer)
+      const answer = isProblem(bearer)
         ? bearer
-        : await this.#serve(route, { ...rest, bearer, counted, isRevoked: () => isFault(admit()) }, search);
+        : await this.#serveWithinLimits(
+            route,
+            { ...rest, bearer, counted, isRevoked: () => isProblem(authorize()) },
+            search,
+          );
       // A submission stays open until it is decided, also after a 202.
-      if (isFault(answer)) counted?.end(resultOf(answer, route));
+      if (isProblem(answer)) counted?.end(metricResultOf(answer, route));
       else if (route.method === 'GET') counted?.end(rest.request.socket.destroyed ? HUNG_UP : SERVED);
       return answer;
     } catch (error) {
       // Unlike a submission that is ordered late, this one has failed if it has waited long.
       const left = kind === 'receipt' ? WITHDRAWN : HUNG_UP;
-      const unserved = rest.owner.isGone ? left : 'busy';
+      const unserved = rest.owner.isCancelled ? left : 'busy';
       counted?.end(error === ABANDONED ? unserved : 'internal');
       if (error !== ABANDONED) throw error;
 
       // Only a client that ignores `Retry-After` uses up this time account.
-      await this.#payRefusal(rest.request, rest.account.for(rest.owner, 'refusal'), 'charge');
+      await this.#chargeForRefusal(rest.request, rest.account.scopedTo(rest.owner, 'refusal'), 'charge');
       return BUSY;
     }
   }
 
   /** Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
-  #admit({ serves }: HttpListener, { role }: Route, { headers }: IncomingMessage): Bearer | Problem | null {
-    const misdirected = this.#names.refuse(headers);
+  #authorizeRequest(
+    { serves }: HttpListener,
+    { role }: Route,
+    { headers }: IncomingMessage,
+  ): TokenHolder | Problem | null {
+    const misdirected = this.#originPolicy.checkHostAndOrigin(headers);
     if (misdirected !== null) return misdirected;
 
     if (!serves.has(role))
-      return problem(
+      return httpProblem(
         'role-not-served',
         `the role ${role} is off, or has another port: see http.roles in the config file`,
       );
 
-    const result = this.#options.access?.admit(role, headers.authorization) ?? null;
-    return result !== null && 'code' in result ? problem(result.code, result.message) : result;
+    const result = this.#options.access?.authorize(role, headers.authorization) ?? null;
+    return result !== null && 'code' in result ? httpProblem(result.code, result.message) : result;
   }
 
   /** Counts a request, unless a stranger makes it, or the route serves operators. */
-  #begin(kind: RequestKind | undefined, { headers }: IncomingMessage, bearer: Bearer | Problem | null) {
+  #beginRequestMetric(
+    kind: RequestKind | undefined,
+    { headers }: IncomingMessage,
+    bearer: TokenHolder | Problem | null,
+  ) {
     const { service } = this.#options.feed;
-    if (kind === undefined || bearer === null) return kind && service.begin(ANONYMOUS, kind);
+    if (kind === undefined || bearer === null) return kind && service.beginRequest(ANONYMOUS, kind);
 
     const credential = createHash('sha256')
       .update(headers.authorization ?? '')
       .digest('hex');
-    const holder = isFault(bearer) ? this.#options.access?.holderOf(headers.authorization) : bearer;
-    const name = service.nameOf(credential, holder?.name);
-    return name === undefined ? undefined : service.begin(name, kind);
+    const holder = isProblem(bearer) ? this.#options.access?.findTokenHolder(headers.authorization) : bearer;
+    const name = service.resolveUserName(credential, holder?.name);
+    return name === undefined ? undefined : service.beginRequest(name, kind);
   }
 
-  async #serve(route: Route, rest: Omit<Exchange, 'query'>, search: string): Promise<Reply | Problem> {
-    const payer = rest.bearer ? this.#payerOf(rest.bearer.clientKey) : rest;
+  async #serveWithinLimits(route: Route, rest: Omit<Exchange, 'query'>, search: string): Promise<Reply | Problem> {
+    const payer = rest.bearer ? this.#accountOfToken(rest.bearer.clientKey) : rest;
     // Probes are answered whatever else is going on.
     const isProbe = route.role === 'probe' || route.role === 'metrics';
-    const isOverloaded = this.#isFull || !this.#requests.hasRoom(payer.address);
-    if (isOverloaded && !isProbe) return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
+    const isOverloaded = this.#isFull || !this.#requestQuota.hasRoom(payer.address);
+    if (isOverloaded && !isProbe) return httpProblem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
 
     const query = parseQuery(search, route.query);
-    if (isFault(query)) return query;
-    const reading = readingOf(route, rest.path);
-    const exchange = { ...rest, query, address: payer.address, account: payer.account.for(rest.owner, reading) };
+    if (isProblem(query)) return query;
+    const reading = readKindOf(route, rest.path);
+    const exchange = { ...rest, query, address: payer.address, account: payer.account.scopedTo(rest.owner, reading) };
 
-    if (route.role === 'probe') return await route.answer(exchange);
+    if (route.role === 'probe') return await route.handle(exchange);
     // A scrape is expensive. Its own time account keeps it from waiting for the other debts of its address.
     if (route.role === 'metrics')
-      return await this.#read(route, {
+      return await this.#serveAndChargeRead(route, {
         ...exchange,
-        account: this.#options.gateway.budget.ofAddress(rest.address, 'metrics').for(rest.owner),
+        account: this.#options.gateway.budget.accountOfAddress(rest.address, 'metrics').scopedTo(rest.owner),
       });
 
-    this.#requests.reserve(payer.address, 1);
+    this.#requestQuota.adjustUsage(payer.address, 1);
     try {
-      if (reading === undefined) return await route.answer(exchange);
-      return await rest.owner.within(route.isFeed ? READ_MS.feed : READ_MS.usual, this.#read(route, exchange, reading));
+      if (reading === undefined) return await route.handle(exchange);
+      return await rest.owner.withTimeout(
+        route.isFeed ? READ_MS.feed : READ_MS.usual,
+        this.#serveAndChargeRead(route, exchange, reading),
+      );
     } finally {
-      this.#requests.reserve(payer.address, -1);
+      this.#requestQuota.adjustUsage(payer.address, -1);
     }
   }
 
   /** [BUD-3] Returns the time account of a token's key, which counts as an address of its own. */
-  #payerOf(clientKey: string): Pick<Exchange, 'address' | 'account'> {
-    const account = this.#options.gateway.budget.ofClient(clientKey, Buffer.from(clientKey, 'hex'), true);
+  #accountOfToken(clientKey: string): Pick<Exchange, 'address' | 'account'> {
+    const account = this.#options.gateway.budget.accountOfClient(clientKey, Buffer.from(clientKey, 'hex'), true);
     return { address: clientKey, account };
   }
 
   /**
    * [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
    */
-  async #payRefusal(request: IncomingMessage, account: TimeAccount, price: 'charge' | 'surcharge'): Promise<void> {
+  async #chargeForRefusal(
+    request: IncomingMessage,
+    account: TimeAccount,
+    price: 'charge' | 'surcharge',
+  ): Promise<void> {
     const { socket } = request.resume();
     // With more waiting steps than connections, the client sends without waiting for answers.
-    if (account.waiting > this.#socketsMax) socket.destroy();
+    if (account.queuedSteps > this.#socketsMax) socket.destroy();
     if (socket.destroyed) return;
 
-    this.#idle.add(socket);
-    await account.inTurn(() => account[price](account.prices.frame)).catch(() => undefined);
+    this.#idleSockets.add(socket);
+    await account.runWhenSolvent(() => account[price](account.prices.frame)).catch(() => undefined);
   }
 
   /** [BUD-2] Answers a query when its address can pay for it. A feed first waits for a block, and then for its turn. */
-  async #read(route: Route, exchange: Exchange, reading: ReadKind = 'read'): Promise<Reply | Problem> {
+  async #serveAndChargeRead(route: Route, exchange: Exchange, reading: ReadKind = 'read'): Promise<Reply | Problem> {
     const { account } = exchange;
-    const pay = () => account.inTurn(() => account.surcharge(account.prices.lookup));
-    if (reading !== 'feed') await pay();
+    const chargeLookup = () => account.runWhenSolvent(() => account.surcharge(account.prices.lookup));
+    if (reading !== 'feed') await chargeLookup();
 
-    const answer = await route.answer(exchange);
-    if (isFault(answer) && reading === 'feed') await pay();
-    if (!isFault(answer))
+    const answer = await route.handle(exchange);
+    if (isProblem(answer) && reading === 'feed') await chargeLookup();
+    if (!isProblem(answer))
       account[reading === 'feed' ? 'charge' : 'surcharge'](ANSWER_PASSES * answer.body.length * account.prices.byte);
     return answer;
   }
 
   /** Returns the status of the answer. */
-  #send(
+  #sendReply(
     response: ServerResponse,
     full: Reply,
     { role, isFeed }: Pick<Route, 'role' | 'isFeed'>,
     gone: Promise<void>,
   ): number {
     if (response.destroyed) return full.status;
-    this.#answered.add(response.req.socket);
+    this.#answeredSockets.add(response.req.socket);
 
-    const room = this.#answerRooms[role === 'read' || role === 'submit' ? 'chain' : role];
+    const memory = this.#responseMemory[role === 'read' || role === 'submit' ? 'chain' : role];
     let reply = full;
-    if (!room.hasRoom(sizeOf(reply))) {
-      const busy = problem('busy', 'too many answers are being read', { retryAfterSeconds: 1, mayBeOrdered: true });
+    if (!memory.hasRoom(bodySizeOf(reply))) {
+      const busy = httpProblem('busy', 'too many answers are being read', { retryAfterSeconds: 1, mayBeOrdered: true });
       reply = reply.lean?.() ?? problemReply(busy, response.req.method);
     }
-    void gone.then(room.reserve(sizeOf(reply)));
+    void gone.then(memory.reserve(bodySizeOf(reply)));
 
-    const write = () =>
-      this.#contain(response, () => {
+    const writeResponse = () =>
+      this.#runOrDisconnect(response, () => {
         if (this.#closing !== null) response.setHeader('connection', 'close');
         writeReply(response, reply);
       });
-    if (role !== 'submit' && !isFeed) write();
-    else if (this.#due.push(write) === 1) setImmediate(() => this.#writeDue());
+    if (role !== 'submit' && !isFeed) writeResponse();
+    else if (this.#pendingWrites.push(writeResponse) === 1) setImmediate(() => this.#writePendingReplies());
     return reply.status;
   }
 
@@ -605,21 +633,21 @@ export class HttpApi {
    * Writes some of the due answers in each turn.
    * One block can answer thousands of submissions, and votes must not wait for them all.
    */
-  #writeDue(): void {
-    for (const write of this.#due.splice(0, this.#limits.answersPerTurnMax)) write();
-    if (this.#due.length > 0) setImmediate(() => this.#writeDue());
+  #writePendingReplies(): void {
+    for (const writeResponse of this.#pendingWrites.splice(0, this.#limits.answersPerTurnMax)) writeResponse();
+    if (this.#pendingWrites.length > 0) setImmediate(() => this.#writePendingReplies());
   }
 }
 
 /** Returns what a request asks for, or undefined if its route serves operators. */
-function kindOf({ path }: Route, parameters: Exchange['path']): RequestKind | undefined {
+function requestKindOf({ path }: Route, parameters: Exchange['path']): RequestKind | undefined {
   const kind = requestKinds.find((each) => USER_ROUTES[each]?.test(path));
   // Unlike `decodeURIComponent`, this function does not throw.
   return kind === 'value' ? kindOfQuery(querystring.unescape(parameters.get('path') ?? '')) : kind;
 }
 
 /** [BUD-7] Returns the kind of reading whose time account pays for a request. Undefined for a submission. */
-function readingOf({ method, path, isFeed }: Route, parameters: Exchange['path']): ReadKind | undefined {
+function readKindOf({ method, path, isFeed }: Route, parameters: Exchange['path']): ReadKind | undefined {
   if (method === 'POST') return undefined;
   const asked = parameters.get('path') ?? path;
   if (isFeed || /^(synod|\/v1)\/outcomes$/.test(asked)) return 'feed';
@@ -627,16 +655,16 @@ function readingOf({ method, path, isFeed }: Route, parameters: Exchange['path']
 }
 
 /** A read for something that does not exist is no failure. */
-function resultOf({ code, status, message }: Problem, { method }: Route): string {
-  if (code === 'app-refused' || code === 'no-outcome') return resultOfApp(message);
+function metricResultOf({ code, status, message }: Problem, { method }: Route): string {
+  if (code === 'app-refused' || code === 'no-outcome') return classifyAppAnswer(message);
   if (method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status)) return code;
   return status === 404 ? WITHDRAWN : 'bad-request';
 }
 
 function connectionProblem({ code }: NodeJS.ErrnoException): Problem {
-  if (code === 'HPE_HEADER_OVERFLOW') return problem('headers-too-large');
-  if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return problem('request-timeout');
-  return problem('request-malformed', 'this is not an HTTP request');
+  if (code === 'HPE_HEADER_OVERFLOW') return httpProblem('headers-too-large');
+  if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return httpProblem('request-timeout');
+  return httpProblem('request-malformed', 'this is not an HTTP request');
 }
 
 /** Answers a parse error or a timeout. Node has no response object then, so this writes raw HTTP. */

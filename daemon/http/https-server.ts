@@ -10,14 +10,14 @@ import { constants } from 'node:crypto';
 import type { ServerOptions } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { Socket } from 'node:net';
-import type { Budget } from '../access/budget.ts';
-import { Owner } from '../access/turns.ts';
+import type { TimeBudget } from '../access/budget.ts';
+import { RequestScope } from '../access/turns.ts';
 import { addressGroup } from '../transport/admission.ts';
 import type { CertificateWatcher, KeyPair } from './certificate.ts';
 
 export interface HttpsParts {
   readonly certificate: CertificateWatcher;
-  readonly budget: Budget;
+  readonly budget: TimeBudget;
   /** From accepting a connection to the end of its handshake. */
   readonly handshakeMsMax: number;
   /** Destroys the socket if no slot is free. */
@@ -26,7 +26,7 @@ export interface HttpsParts {
 }
 
 /** A renegotiation would be a handshake for which nobody pays. */
-const contextOf = ({ pem }: KeyPair) =>
+const tlsOptionsOf = ({ pem }: KeyPair) =>
   ({ ...pem, minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_RENEGOTIATION }) as const;
 
 /** Node has no public link from a TLS socket to its TCP socket, but both have the same addresses. */
@@ -34,8 +34,8 @@ const endpointsOf = (socket: Socket): string => `${socket.localAddress} ${socket
 
 export function createHttpsServer(options: ServerOptions, parts: HttpsParts): Server {
   const { certificate, budget } = parts;
-  const server = createServer({ ...options, ...contextOf(certificate.pair) });
-  certificate.subscribe((pair) => server.setSecureContext(contextOf(pair)));
+  const server = createServer({ ...options, ...tlsOptionsOf(certificate.pair) });
+  certificate.subscribe((pair) => server.setSecureContext(tlsOptionsOf(pair)));
 
   const nodeListeners = server.listeners('connection');
   const startHandshake = (socket: Socket) => {
@@ -49,28 +49,28 @@ export function createHttpsServer(options: ServerOptions, parts: HttpsParts): Se
     if (socket.destroyed) return;
 
     const endpoints = endpointsOf(socket);
-    const owner = new Owner(socket);
+    const owner = new RequestScope(socket);
     const deadline = setTimeout(() => socket.destroy(), parts.handshakeMsMax);
-    const finish = () => {
-      if (handshakes.get(endpoints) === finish) handshakes.delete(endpoints);
+    const endHandshake = () => {
+      if (handshakes.get(endpoints) === endHandshake) handshakes.delete(endpoints);
       clearTimeout(deadline);
-      owner.leave();
+      owner.cancel();
       parts.releaseSlot(socket);
     };
-    handshakes.set(endpoints, finish);
-    socket.once('close', finish);
+    handshakes.set(endpoints, endHandshake);
+    socket.once('close', endHandshake);
 
     socket.once('readable', () => {
       // A balancer's health check closes its connection without sending anything.
       if (socket.readableLength === 0) return void socket.destroy();
 
-      const account = budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', 'https').for(owner);
+      const account = budget.accountOfAddress(addressGroup(socket.remoteAddress) ?? '', 'https').scopedTo(owner);
       const payAndStart = () => {
         // The plain price, because all users behind a balancer reconnect from one address after a restart.
         account.charge(account.prices.tls);
         if (!socket.destroyed) startHandshake(socket);
       };
-      account.inTurn(payAndStart).catch(() => socket.destroy());
+      account.runWhenSolvent(payAndStart).catch(() => socket.destroy());
     });
   });
 

@@ -5,7 +5,7 @@
 import { z } from 'zod';
 import { provisionalCodes } from '../gateway/finality.ts';
 import type { Route } from './exchange.ts';
-import { locationOf, type RouteParameter } from './parameters.ts';
+import { parameterLocation, type RouteParameter } from './parameters.ts';
 import { type ProblemCode, problems } from './problem.ts';
 import * as schemas from './schemas.ts';
 
@@ -57,14 +57,14 @@ const mapValues = <From, To>(record: Readonly<Record<string, From>>, map: (value
 const names = new Map<z.ZodType, string>(
   Object.entries(schemas).map(([name, schema]) => [schema, name.replace(/^./, (first) => first.toUpperCase())]),
 );
-const uri = (name: string) => `#/components/schemas/${name}`;
+const schemaUri = (name: string) => `#/components/schemas/${name}`;
 
 /** @param table the operations, by tag */
-export function openapiOf(table: Readonly<Record<string, readonly Operation[]>>) {
-  const paths: Record<string, Record<string, ReturnType<typeof operationOf>>> = {};
+export function buildOpenapiDocument(table: Readonly<Record<string, readonly Operation[]>>) {
+  const paths: Record<string, Record<string, ReturnType<typeof toOpenapiOperation>>> = {};
   for (const [tag, operations] of Object.entries(table))
     for (const each of operations)
-      paths[each.path] = { ...paths[each.path], [each.method.toLowerCase()]: operationOf(each, tag) };
+      paths[each.path] = { ...paths[each.path], [each.method.toLowerCase()]: toOpenapiOperation(each, tag) };
 
   const license = { name: 'Apache-2.0', identifier: 'Apache-2.0' };
   return {
@@ -74,17 +74,17 @@ export function openapiOf(table: Readonly<Record<string, readonly Operation[]>>)
     paths,
     components: {
       securitySchemes: { token: { type: 'http', scheme: 'bearer', description: TOKEN } },
-      schemas: components(),
+      schemas: buildComponentSchemas(),
     },
   };
 }
 
-function components() {
+function buildComponentSchemas() {
   const registry = z.registry<{ id: string }>();
   for (const [schema, id] of names) registry.add(schema, { id });
 
   const converted = z.toJSONSchema(registry, {
-    uri,
+    uri: schemaUri,
     io: 'input',
     override({ zodSchema, jsonSchema }) {
       // An answer may gain fields, even if this version's verifier is strict.
@@ -101,30 +101,37 @@ function components() {
   return mapValues(converted.schemas, ({ $schema, $id, ...schema }) => schema);
 }
 
-function schemaOf(schema: z.ZodType): object {
+function toOpenapiSchema(schema: z.ZodType): object {
   const name = names.get(schema);
-  if (name !== undefined) return { $ref: uri(name) };
+  if (name !== undefined) return { $ref: schemaUri(name) };
   const { $schema, ...inline } = z.toJSONSchema(schema);
   return inline;
 }
 
-function operationOf(operation: Operation, tag: string) {
+function toOpenapiOperation(operation: Operation, tag: string) {
   const { id, role, path, summary, description, parameters = [], body, answer, type, accepted } = operation;
-  const response = (schema: z.ZodType, description = schema.description ?? summary, type = 'application/json') => ({
+  const describeResponse = (
+    schema: z.ZodType,
+    description = schema.description ?? summary,
+    type = 'application/json',
+  ) => ({
     description,
-    content: { [type]: { schema: schemaOf(schema) } },
+    content: { [type]: { schema: toOpenapiSchema(schema) } },
   });
 
-  const responses: Record<number, ReturnType<typeof response> & { headers?: object }> = {
-    200: response(answer, undefined, type),
-    ...(accepted && { 202: { ...response(answer, accepted), headers: location } }),
+  const responses: Record<number, ReturnType<typeof describeResponse> & { headers?: object }> = {
+    200: describeResponse(answer, undefined, type),
+    ...(accepted && { 202: { ...describeResponse(answer, accepted), headers: location } }),
   };
 
   const codes = [...new Set([...(role === 'public' ? [] : everyRole), ...everyRoute, ...(operation.problems ?? [])])];
   for (const status of new Set(codes.map((code) => problems[code][0]))) {
     const lines = codes.flatMap((code) => (problems[code][0] === status ? `- \`${code}\`: ${problems[code][1]}` : []));
     const isTemporary = status === 429 || status === 503;
-    responses[status] = { ...response(schemas.error, lines.join('\n')), ...(isTemporary && { headers: retryAfter }) };
+    responses[status] = {
+      ...describeResponse(schemas.error, lines.join('\n')),
+      ...(isTemporary && { headers: retryAfter }),
+    };
   }
 
   return {
@@ -133,18 +140,21 @@ function operationOf(operation: Operation, tag: string) {
     tags: [tag],
     summary,
     description,
-    parameters: parameters.map((parameter) => parameterOf(path, parameter)),
-    requestBody: body && { required: true, content: mapValues(body, (schema) => ({ schema: schemaOf(schema) })) },
+    parameters: parameters.map((parameter) => toOpenapiParameter(path, parameter)),
+    requestBody: body && {
+      required: true,
+      content: mapValues(body, (schema) => ({ schema: toOpenapiSchema(schema) })),
+    },
     responses,
   };
 }
 
-function parameterOf(path: string, parameter: RouteParameter) {
+function toOpenapiParameter(path: string, parameter: RouteParameter) {
   const { name, about, min, max, fallback, choices, pattern } = parameter;
-  const found = locationOf(path, parameter);
+  const placement = parameterLocation(path, parameter);
   const schema =
     min === undefined
       ? { type: 'string', enum: choices, default: choices?.[0], pattern: pattern?.source }
       : { type: 'integer', format: 'int64', minimum: min, maximum: max, default: fallback };
-  return { name, in: found, required: found === 'path', description: about, schema };
+  return { name, in: placement, required: placement === 'path', description: about, schema };
 }

@@ -11,7 +11,7 @@ import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import { projectPath } from '../own-files.ts';
 import { publicRoute, type Route } from './exchange.ts';
-import { problem } from './problem.ts';
+import { httpProblem } from './problem.ts';
 
 export const PAGE_FOLDER = projectPath('dist/www');
 
@@ -33,19 +33,19 @@ const headers = {
 };
 
 /** Returns the names of the page's files. Empty if the page is not built. */
-export const pageFiles = (folder = PAGE_FOLDER): string[] =>
+export const listPageFiles = (folder = PAGE_FOLDER): string[] =>
   existsSync(join(folder, 'index.html')) ? readdirSync(folder).filter((name) => extname(name) in types) : [];
 
 export function pageRoutes(folder = PAGE_FOLDER): Route[] {
-  const routes = pageFiles(folder).map((name): Route => {
-    const load = async () => {
+  const routes = listPageFiles(folder).map((name): Route => {
+    const readAndCompress = async () => {
       const plain = await readFile(join(folder, name));
       return { plain, packed: await promisify(gzip)(plain, { level: 9 }) };
     };
 
-    let loaded: ReturnType<typeof load> | undefined;
-    const answer: Route['answer'] = async ({ request }) => {
-      loaded ??= load();
+    let loaded: ReturnType<typeof readAndCompress> | undefined;
+    const answer: Route['handle'] = async ({ request }) => {
+      loaded ??= readAndCompress();
       const { plain, packed } = await loaded.catch((error) => {
         loaded = undefined;
         throw error;
@@ -59,6 +59,6 @@ export function pageRoutes(folder = PAGE_FOLDER): Route[] {
     return publicRoute(name === 'index.html' ? '/' : `/${name}`, answer);
   });
 
-  const answer = () => problem('not-found', 'the page is not built: run `npm run build`, and restart');
+  const answer = () => httpProblem('not-found', 'the page is not built: run `npm run build`, and restart');
   return routes.length > 0 ? routes : [publicRoute('/', answer)];
 }

@@ -4,7 +4,7 @@
 // A parser returns a `Problem` that names the field, and never throws.
 
 import { LIST_LIMITS } from '../../client/ledger/list-page.ts';
-import { type Problem, problem } from './problem.ts';
+import { httpProblem, type Problem } from './problem.ts';
 
 /** A parameter is in the path if the route's path names it, and else in the query. */
 export interface RouteParameter {
@@ -151,7 +151,8 @@ export const parameters = {
 } as const satisfies Record<string, RouteParameter>;
 
 /** Returns the part of a request that carries the parameter, on the route with this path. */
-export const locationOf = (path: string, { name }: RouteParameter) => (path.includes(`{${name}}`) ? 'path' : 'query');
+export const parameterLocation = (path: string, { name }: RouteParameter) =>
+  path.includes(`{${name}}`) ? 'path' : 'query';
 
 /** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
 export function parseQuery(text: string, known: readonly string[]): ReadonlyMap<string, string> | Problem {
@@ -159,31 +160,32 @@ export function parseQuery(text: string, known: readonly string[]): ReadonlyMap<
     decodeURIComponent(text);
   } catch {
     // URLSearchParams would replace the bytes that are no UTF-8, and a list would go on after another key.
-    return problem('query-invalid', 'percent-encoded UTF-8', { field: 'query' });
+    return httpProblem('query-invalid', 'percent-encoded UTF-8', { field: 'query' });
   }
 
   const query = new Map<string, string>();
   for (const [name, value] of new URLSearchParams(text)) {
     const field = name.slice(0, 64);
-    if (!known.includes(name)) return problem('query-invalid', `known here: ${known.join(', ') || 'none'}`, { field });
-    if (query.has(name)) return problem('query-invalid', 'appears twice', { field });
+    if (!known.includes(name))
+      return httpProblem('query-invalid', `known here: ${known.join(', ') || 'none'}`, { field });
+    if (query.has(name)) return httpProblem('query-invalid', 'appears twice', { field });
     query.set(name, value);
   }
   return query;
 }
 
-export function integer(text: string | undefined, parameter: RouteParameter): number | Problem {
+export function parseInteger(text: string | undefined, parameter: RouteParameter): number | Problem {
   const { name, min = 0, max = Number.MAX_SAFE_INTEGER, fallback = 0 } = parameter;
   if (text === undefined) return fallback;
   const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
   if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
-  return problem('query-invalid', `an integer from ${min} to ${max}`, { field: name });
+  return httpProblem('query-invalid', `an integer from ${min} to ${max}`, { field: name });
 }
 
-export function choice<const Choice extends string>(
+export function parseChoice<const Choice extends string>(
   text: string | undefined,
   { name, choices }: { readonly name: string; readonly choices: readonly [Choice, ...Choice[]] },
 ): Choice | Problem {
-  const found = text === undefined ? choices[0] : choices.find((candidate) => candidate === text);
-  return found ?? problem('query-invalid', `one of ${choices.join(', ')}`, { field: name });
+  const match = text === undefined ? choices[0] : choices.find((candidate) => candidate === text);
+  return match ?? httpProblem('query-invalid', `one of ${choices.join(', ')}`, { field: name });
 }

@@ -4,7 +4,7 @@
 //
 // Programs decide by the code, which never changes its meaning. Messages are for people and may change.
 
-import { describeLack, type Extent } from '../../protocol/chain/gaps.ts';
+import { describeMissingBlock, type Extent } from '../../protocol/chain/gaps.ts';
 import type { RefusalBasis } from '../gateway/finality.ts';
 
 /** For each code, the status and the meaning. The meaning is also the message, unless the caller has a better one. */
@@ -115,7 +115,7 @@ const BASES: Partial<Record<ProblemCode, RefusalBasis>> = {
   'no-outcome': 'application',
 };
 
-export const basisOf = ({ code, basis }: Problem): RefusalBasis | undefined => basis ?? BASES[code];
+export const refusalBasisOf = ({ code, basis }: Problem): RefusalBasis | undefined => basis ?? BASES[code];
 
 export interface Problem {
   readonly status: number;
@@ -133,20 +133,20 @@ export interface Problem {
 
 type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds' | 'mayBeOrdered' | 'basis'>>;
 
-export function problem(code: ProblemCode, message: string = problems[code][1], more: Details = {}): Problem {
+export function httpProblem(code: ProblemCode, message: string = problems[code][1], more: Details = {}): Problem {
   return { status: problems[code][0], code, message, ...more };
 }
 
 /** Returns the problem with the message of the table. */
-export const plainProblem = (code: ProblemCode, more: Details): Problem => problem(code, undefined, more);
+export const standardProblem = (code: ProblemCode, more: Details): Problem => httpProblem(code, undefined, more);
 
 /** Returns the problem for a block that the log lacks. */
-export const missingBlock = (code: ProblemCode, extent: Extent, height: number, field: string): Problem =>
-  problem(code, describeLack(extent, height), { field, basis: { from: height, to: height } });
+export const missingBlockProblem = (code: ProblemCode, extent: Extent, height: number, field: string): Problem =>
+  httpProblem(code, describeMissingBlock(extent, height), { field, basis: { from: height, to: height } });
 
 /** Returns the problem for a block above this node's head. */
-export const undecidedBlock = (head: number, field: string): Problem =>
-  problem('block-not-found', `the last decided block is ${head}`, { field, basis: 'chain' });
+export const undecidedBlockProblem = (head: number, field: string): Problem =>
+  httpProblem('block-not-found', `the last decided block is ${head}`, { field, basis: 'chain' });
 
 /** True if the same request can succeed later or at another node, without any change. */
 export const isRetryable = ({ status, code }: Problem): boolean =>

@@ -1,11 +1,11 @@
 // The HTTP requests that wait for a bundle of one submitter (submitter.ts). This is a fair queue: addresses
 // get equal bytes of the bundles, by deficit round robin. The connections of one address take turns too.
 //
-// The queue also measures how fast it moves while it is not empty. From that rate, `waitMs` estimates how long a new
+// The queue also measures how fast it moves while it is not empty. From that rate, `estimateWaitMs` estimates how long a new
 // request would wait. So the submitter can refuse a request at once, instead of letting it time out.
 
-import { SubmissionTurns } from '../access/turns.ts';
-import type { MempoolShares } from '../gateway/mempool-shares.ts';
+import { FairSubmissionQueue } from '../access/turns.ts';
+import type { AddressQuota } from '../gateway/mempool-shares.ts';
 import { DeficitRoundRobin } from '../gateway/uplink-queue.ts';
 import type { Submission } from './submission.ts';
 
@@ -19,42 +19,42 @@ const MEASURED_MS = 2_000;
 const TRANSACTION_OBJECT_BYTES = 256;
 
 /** Returns a request's memory in bytes. */
-const memoryOf = ({ bundleBytes, transactions }: Submission): number =>
+const memoryBytesOf = ({ bundleBytes, transactions }: Submission): number =>
   bundleBytes + TRANSACTION_OBJECT_BYTES * transactions.length;
 
-export interface Queued extends Submission {
+export interface QueuedRequest extends Submission {
   readonly address: string;
   readonly connection?: object | undefined;
 }
 
-export class RequestQueue<Request extends Queued> {
+export class RequestQueue<Request extends QueuedRequest> {
   /** The sum of `bundleBytes`. */
   bytes = 0;
   /** By address. None is empty. */
-  readonly #queues = new Map<string, { readonly requests: SubmissionTurns<Request>; bytes: number }>();
+  readonly #queues = new Map<string, { readonly requests: FairSubmissionQueue<Request>; bytes: number }>();
   readonly #addresses = new DeficitRoundRobin<string>();
-  readonly #shares: MempoolShares;
+  readonly #memoryQuota: AddressQuota;
   readonly #now: () => number;
   /** The bytes that were taken from `since` until `until`. The queue was never empty in that time. */
-  #taken = { bytes: 0, since: 0, until: 0 };
+  #throughput = { bytes: 0, since: 0, until: 0 };
 
   /** `shares` counts the memory of each address. `now` is a monotonic clock in ms. */
-  constructor(shares: MempoolShares, now: () => number) {
-    this.#shares = shares;
+  constructor(shares: AddressQuota, now: () => number) {
+    this.#memoryQuota = shares;
     this.#now = now;
   }
 
   add(request: Request): void {
     const { address, bundleBytes } = request;
-    if (this.bytes === 0) this.#taken = { bytes: 0, since: this.#now(), until: 0 };
+    if (this.bytes === 0) this.#throughput = { bytes: 0, since: this.#now(), until: 0 };
 
-    const queue = this.#queues.get(address) ?? { requests: new SubmissionTurns<Request>(), bytes: 0 };
+    const queue = this.#queues.get(address) ?? { requests: new FairSubmissionQueue<Request>(), bytes: 0 };
     this.#queues.set(address, queue);
     queue.requests.add(request, bundleBytes, request.connection);
     queue.bytes += bundleBytes;
 
     this.#addresses.charge(address, 0);
-    this.#shares.reserve(address, memoryOf(request));
+    this.#memoryQuota.adjustUsage(address, memoryBytesOf(request));
     this.bytes += bundleBytes;
   }
 
@@ -67,20 +67,20 @@ export class RequestQueue<Request extends Queued> {
     queue.bytes -= bundleBytes;
     if (queue.requests.first === undefined) {
       this.#queues.delete(address);
-      this.#addresses.leave(address);
+      this.#addresses.removeUnlessInDebt(address);
     }
 
-    this.#shares.reserve(address, -memoryOf(request));
+    this.#memoryQuota.adjustUsage(address, -memoryBytesOf(request));
     this.bytes -= bundleBytes;
     return true;
   }
 
   /** [LINK-32] Removes and returns as many requests as fit into these limits, and at least one if any is queued. */
-  take(bytesMax: number, transactionsMax: number): Request[] {
+  takeBatch(bytesMax: number, transactionsMax: number): Request[] {
     const taken: Request[] = [];
     let bytes = 0;
     let transactions = 0;
-    for (let request = this.#next(); request !== undefined; request = this.#next()) {
+    for (let request = this.#nextRequest(); request !== undefined; request = this.#nextRequest()) {
       transactions += request.transactions.length;
       const exceedsLimits = bytes + request.bundleBytes > bytesMax || transactions > transactionsMax;
       if (taken.length > 0 && exceedsLimits) break;
@@ -91,25 +91,29 @@ export class RequestQueue<Request extends Queued> {
       taken.push(request);
     }
 
-    const before = this.#taken;
+    const before = this.#throughput;
     const until = this.#now();
     const weight = until - before.since > 2 * MEASURED_MS ? 1 / 2 : 1;
-    this.#taken = { bytes: weight * (before.bytes + bytes), since: until - weight * (until - before.since), until };
+    this.#throughput = {
+      bytes: weight * (before.bytes + bytes),
+      since: until - weight * (until - before.since),
+      until,
+    };
     return taken;
   }
 
-  #next(): Request | undefined {
-    for (let address = this.#addresses.next(); address !== undefined; address = this.#addresses.next()) {
+  #nextRequest(): Request | undefined {
+    for (let address = this.#addresses.nextToServe(); address !== undefined; address = this.#addresses.nextToServe()) {
       const first = this.#queues.get(address)?.requests.first;
       if (first !== undefined) return first;
-      this.#addresses.leave(address);
+      this.#addresses.removeUnlessInDebt(address);
     }
     return undefined;
   }
 
   /** Returns how long a new request of this address would wait, in ms. Returns 0 while the rate is not known. */
-  waitMs(address: string): number {
-    const { bytes, since, until } = this.#taken;
+  estimateWaitMs(address: string): number {
+    const { bytes, since, until } = this.#throughput;
     if (until - since < MEASURED_MS) return 0;
 
     // Each other address sends at most as much as this one meanwhile.

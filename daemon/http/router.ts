@@ -5,18 +5,18 @@
 // answer is 405 and names the allowed methods.
 
 import type { Route } from './exchange.ts';
-import { type Problem, problem } from './problem.ts';
+import { httpProblem, type Problem } from './problem.ts';
 
-export type Matched =
+export type RouteMatch =
   | { readonly route: Route; readonly path: ReadonlyMap<string, string>; readonly search: string }
   | { readonly problem: Problem /** The allowed methods, if the path exists. */; readonly allow: string | null };
 
 /** The question for a page of a list may hold two keys of the greatest length, in hex. */
 const urlCharsMax = 7_168;
 
-export function matchRoute(routes: readonly Route[], method: string, url: string): Matched {
+export function matchRoute(routes: readonly Route[], method: string, url: string): RouteMatch {
   if (url.length > urlCharsMax)
-    return { problem: problem('path-invalid', `a URL has at most ${urlCharsMax} characters`), allow: null };
+    return { problem: httpProblem('path-invalid', `a URL has at most ${urlCharsMax} characters`), allow: null };
 
   const mark = url.indexOf('?');
   const path = mark < 0 ? url : url.slice(0, mark);
@@ -24,31 +24,32 @@ export function matchRoute(routes: readonly Route[], method: string, url: string
 
   const allowed: string[] = [];
   for (const route of routes) {
-    const found = segmentsOf(route.path, path);
-    if (found === undefined) continue;
+    const pathParameters = matchPathPattern(route.path, path);
+    if (pathParameters === undefined) continue;
 
     // HEAD is GET without the response body.
-    if (method === route.method || (method === 'HEAD' && route.method === 'GET')) return { route, path: found, search };
+    if (method === route.method || (method === 'HEAD' && route.method === 'GET'))
+      return { route, path: pathParameters, search };
     allowed.push(...(route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]));
   }
 
-  if (allowed.length === 0) return { problem: problem('not-found'), allow: null };
+  if (allowed.length === 0) return { problem: httpProblem('not-found'), allow: null };
   const allow = allowed.join(', ');
-  return { problem: problem('method-not-allowed', `allowed here: ${allow}`), allow };
+  return { problem: httpProblem('method-not-allowed', `allowed here: ${allow}`), allow };
 }
 
-function segmentsOf(pattern: string, path: string): ReadonlyMap<string, string> | undefined {
+function matchPathPattern(pattern: string, path: string): ReadonlyMap<string, string> | undefined {
   const names = pattern.split('/');
   const values = path.split('/');
   // `{path}` takes all remaining segments.
   if (names.at(-1) === '{path}' && values.length > names.length) values.push(values.splice(names.length - 1).join('/'));
   if (names.length !== values.length) return undefined;
 
-  const found = new Map<string, string>();
+  const pathParameters = new Map<string, string>();
   for (const [index, name] of names.entries()) {
     const value = values[index] ?? '';
-    if (name.startsWith('{')) found.set(name.slice(1, -1), value);
+    if (name.startsWith('{')) pathParameters.set(name.slice(1, -1), value);
     else if (name !== value) return undefined;
   }
-  return found;
+  return pathParameters;
 }

@@ -13,27 +13,35 @@ import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
-import { tellIncidents } from '../inspect/reports/incidents.ts';
+import { mergeIncidentLists } from '../inspect/reports/incidents.ts';
 import { notReadyCodes } from '../inspect/why/diagnosis.ts';
 import type { Report } from '../inspect/why/schema.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { appFate, appList, appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
-import type { Deliveries } from './deliver.ts';
-import type { Events } from './events.ts';
-import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
-import { evidenceForm, grantsForm } from './forms.ts';
-import { type Operation, openapiOf } from './openapi.ts';
-import { locationOf, parameters } from './parameters.ts';
-import { plainProblem, problem } from './problem.ts';
+import {
+  serveAppQuery,
+  serveFate,
+  serveList,
+  serveOutcomes,
+  serveProof,
+  serveResults,
+  serveStatement,
+} from './app-routes.ts';
+import type { DeliverRoute } from './deliver.ts';
+import type { EventStreams } from './events.ts';
+import { type Exchange, jsonReply, type Route, type RouteResult } from './exchange.ts';
+import { evidenceToJson, grantsToJson } from './forms.ts';
+import { buildOpenapiDocument, type Operation } from './openapi.ts';
+import { parameterLocation, parameters } from './parameters.ts';
+import { httpProblem, standardProblem } from './problem.ts';
 import type { BlockRoutes } from './reads.ts';
 import * as schemas from './schemas.ts';
-import { type LoopHealth, type NodeInfo, notReady, statusForm } from './status.ts';
-import { checkpointNote, tile } from './tiled-log.ts';
-import type { Transactions } from './transactions.ts';
-import type { Why } from './why.ts';
+import { findNotReadyReason, type LoopHealth, type NodeInfo, statusToJson } from './status.ts';
+import { serveCheckpointNote, serveTile } from './tiled-log.ts';
+import type { TransactionsRoute } from './transactions.ts';
+import type { DiagnosisRoutes } from './why.ts';
 
 /** The text of a scrape (daemon/telemetry/metrics.ts). */
 export interface MetricsSource {
@@ -46,10 +54,10 @@ export interface RouteParts {
   readonly app: AppService | undefined;
   readonly reads: BlockRoutes;
   readonly tracker: ReceiptTracker;
-  readonly events: Events;
-  readonly why: Why;
-  readonly transactions: Transactions;
-  readonly deliveries: Deliveries;
+  readonly events: EventStreams;
+  readonly why: DiagnosisRoutes;
+  readonly transactions: TransactionsRoute;
+  readonly deliveries: DeliverRoute;
   readonly health: LoopHealth;
   readonly metrics: MetricsSource;
   readonly node: NodeInfo;
@@ -58,12 +66,12 @@ export interface RouteParts {
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
-  readonly reporter: Pick<Reporter, 'healthStatus' | 'incidents' | 'scraped' | 'diskDaysToFull'>;
+  readonly reporter: Pick<Reporter, 'healthStatus' | 'incidents' | 'onMetricsScraped' | 'diskDaysToFull'>;
   report(): Report;
 }
 
 /** Returns a row of the table. The compiler holds the JSON that `handle` returns against the row's schemas. */
-function route<Ok extends z.ZodType>(
+function defineRoute<Ok extends z.ZodType>(
   id: string,
   role: Route['role'],
   path: string,
@@ -76,7 +84,7 @@ function route<Ok extends z.ZodType>(
 }
 
 const BYTES = 'application/octet-stream';
-const binary = (description: string) => z.string().meta({ format: 'binary', description });
+const binarySchema = (description: string) => z.string().meta({ format: 'binary', description });
 const proofParameters = [parameters.atLeast, parameters.epoch, parameters.consistency, parameters.challenge];
 const appProblems = ['app-absent', 'app-unavailable', 'no-quorum', 'path-invalid'] as const;
 
@@ -89,12 +97,12 @@ export const epochsReply = ({ last, proofs }: EpochChain) => ({
 });
 
 const transactions = [
-  route('postTransactions', 'submit', '/v1/transactions', {
+  defineRoute('postTransactions', 'submit', '/v1/transactions', {
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
     description:
       'Without an answer, after 202, or after a `retryable` error, send the same bytes again to any node. They may then be ordered twice, so a ledger applies each signer and id once.',
     parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.proofs, parameters.epoch],
-    body: { 'application/json': schemas.submission, [BYTES]: binary('The bytes of one transaction.') },
+    body: { 'application/json': schemas.submission, [BYTES]: binarySchema('The bytes of one transaction.') },
     answer: schemas.submitted,
     accepted: 'Taken, but not known here to be decided.',
     problems: [
@@ -125,25 +133,25 @@ const transactions = [
       'disk-low',
       'sessions-full',
     ],
-    handle: ({ transactions }, exchange) => transactions.post(exchange),
+    handle: ({ transactions }, exchange) => transactions.handlePost(exchange),
   }),
-  route('deliver', 'read', '/v1/deliver', {
+  defineRoute('deliver', 'read', '/v1/deliver', {
     summary: "The users' transactions after a position, in order. Waits if there are none.",
     description: 'The answer has no proof, so ask a node that you run yourself, such as that of `synod observe`.',
     parameters: [parameters.after, parameters.firstBlock, parameters.transactions, parameters.patience],
     answer: schemas.delivery,
     problems: ['position-invalid', 'position-foreign', 'position-pruned', 'block-not-found', 'draining'],
     isFeed: true,
-    handle: ({ deliveries }, exchange) => deliveries.answer(exchange),
+    handle: ({ deliveries }, exchange) => deliveries.servePage(exchange),
   }),
-  route('getReceipt', 'read', '/v1/receipts/{position}', {
+  defineRoute('getReceipt', 'read', '/v1/receipts/{position}', {
     summary: 'The receipt of the transaction at a position, as a file for `synod verify`.',
     parameters: [parameters.position, parameters.epoch],
     answer: schemas.transactionReceipt,
     problems: ['position-invalid', 'position-foreign', 'position-pruned', 'block-not-found'],
-    handle: ({ reads }, exchange) => reads.receipt(exchange),
+    handle: ({ reads }, exchange) => reads.serveReceipt(exchange),
   }),
-  route('getBundle', 'read', '/v1/bundles/{digest}', {
+  defineRoute('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',
     description: 'At the `location` of a 202, any node also says whether the bundle is pending, expired or pruned.',
     parameters: [
@@ -152,79 +160,79 @@ const transactions = [
     ],
     answer: schemas.committed,
     problems: ['path-invalid', 'bundle-not-found', 'bundle-pending', 'bundle-expired', 'bundle-pruned'],
-    handle: ({ reads }, exchange) => reads.bundle(exchange),
+    handle: ({ reads }, exchange) => reads.serveBundle(exchange),
   }),
 ];
 
 const blocks = [
-  route('getBlocks', 'read', '/v1/blocks', {
+  defineRoute('getBlocks', 'read', '/v1/blocks', {
     summary: 'Headers of decided blocks.',
     parameters: [parameters.from, parameters.limit],
     answer: schemas.headers,
     problems: ['block-pruned'],
-    handle: ({ reads }, exchange) => reads.headers(exchange),
+    handle: ({ reads }, exchange) => reads.serveHeaders(exchange),
   }),
-  route('getBlock', 'read', '/v1/blocks/{height}', {
+  defineRoute('getBlock', 'read', '/v1/blocks/{height}', {
     summary: 'A decided block, with its certificate.',
     parameters: [parameters.height, parameters.encoding],
     answer: schemas.block,
     problems: ['path-invalid', 'block-not-found', 'block-pruned'],
-    handle: ({ reads }, exchange) => reads.block(exchange),
+    handle: ({ reads }, exchange) => reads.serveBlock(exchange),
   }),
-  route('getCheckpoint', 'public', '/v1/log/checkpoint', {
+  defineRoute('getCheckpoint', 'public', '/v1/log/checkpoint', {
     summary: 'The newest stable checkpoint, as a signed note.',
     type: 'text/plain',
     answer: z.string().describe('See c2sp.org/tlog-checkpoint, and docs/reference/wire.md, "Checkpoint notes".'),
     problems: ['checkpoint-not-found'],
-    handle: ({ replica, epochs }) => checkpointNote(replica, epochs),
+    handle: ({ replica, epochs }) => serveCheckpointNote(replica, epochs),
   }),
-  route('getTile', 'read', '/v1/log/tile/{path}', {
+  defineRoute('getTile', 'read', '/v1/log/tile/{path}', {
     summary: 'A tile of the log tree, which has one leaf per block.',
     parameters: [parameters.tile],
     type: BYTES,
-    answer: binary('Hashes of 32 bytes, or entries, each after its length (2 bytes, big-endian).'),
+    answer: binarySchema('Hashes of 32 bytes, or entries, each after its length (2 bytes, big-endian).'),
     problems: ['path-invalid', 'tile-not-found', 'tile-pruned'],
-    handle: ({ replica }, exchange) => tile(replica, exchange),
+    handle: ({ replica }, exchange) => serveTile(replica, exchange),
   }),
 ];
 
 const replica = [
-  route('getGrants', 'read', '/v1/grants', {
+  defineRoute('getGrants', 'read', '/v1/grants', {
     summary: 'The issuers and their grants.',
     answer: schemas.grants,
-    handle: ({ replica }) => json(200, grantsForm(replica)),
+    handle: ({ replica }) => jsonReply(200, grantsToJson(replica)),
   }),
-  route('getEvidence', 'read', '/v1/evidence', {
+  defineRoute('getEvidence', 'read', '/v1/evidence', {
     summary: 'The conflicting statements that this replica has seen, and the new-views that it entered.',
     answer: schemas.evidenceList,
-    handle: ({ evidence }) => json(200, evidenceForm(evidence ?? { pieces: [], newViews: [] })),
+    handle: ({ evidence }) => jsonReply(200, evidenceToJson(evidence ?? { pieces: [], newViews: [] })),
   }),
-  route('getEvidenceFile', 'read', '/v1/evidence/{id}', {
+  defineRoute('getEvidenceFile', 'read', '/v1/evidence/{id}', {
     summary: 'One item as a file, for `synod verify` and `synod audit forks`.',
     parameters: [parameters.evidence],
     type: BYTES,
-    answer: binary('See docs/reference/wire.md, "Evidence files".'),
+    answer: binarySchema('See docs/reference/wire.md, "Evidence files".'),
     problems: ['evidence-not-found'],
     async handle({ evidence }, { path }) {
       const body = await evidence?.read(path.get('id') ?? '');
-      return body ? { status: 200, contentType: BYTES, body } : plainProblem('evidence-not-found', { field: 'id' });
+      return body ? { status: 200, contentType: BYTES, body } : standardProblem('evidence-not-found', { field: 'id' });
     },
   }),
-  route('queryApplication', 'read', '/v1/query/{path}', {
+  defineRoute('queryApplication', 'read', '/v1/query/{path}', {
     summary: 'Asks the application.',
     parameters: [parameters.queryPath, parameters.data, parameters.atLeast],
     answer: schemas.queryAnswer,
     problems: [...appProblems, 'app-refused'],
-    handle: ({ app }, exchange) => appQuery(app, exchange),
+    handle: ({ app }, exchange) => serveAppQuery(app, exchange),
   }),
-  route('getProof', 'read', '/v1/proofs/{path}', {
+  defineRoute('getProof', 'read', '/v1/proofs/{path}', {
     summary: "Asks the application, and adds a quorum's statements. The answer is a file for `synod verify`.",
     parameters: [parameters.queryPath, parameters.data, parameters.seen, ...proofParameters],
     answer: schemas.certifiedAnswer,
     problems: [...appProblems, 'app-refused'],
-    handle: ({ app, epochs }, exchange) => appProof(app, exchange, epochs),
+    handle: ({ app, epochs }, exchange) => serveProof(app, exchange, epochs),
   }),
-  route('getList', 'read', '/v1/list', {
+  defineRoute('getList', 'read', '/v1/list', {
     summary: "A page of a ledger's keys and values, with the proof that none is missing, as a file for `synod verify`.",
     parameters: [
       parameters.prefix,
@@ -236,9 +244,9 @@ const replica = [
     ],
     answer: schemas.list,
     problems: [...appProblems, 'app-refused'],
-    handle: ({ app, epochs }, exchange) => appList(app, exchange, epochs),
+    handle: ({ app, epochs }, exchange) => serveList(app, exchange, epochs),
   }),
-  route('getFate', 'read', '/v1/fates/{transaction}', {
+  defineRoute('getFate', 'read', '/v1/fates/{transaction}', {
     summary:
       "The proof that a ledger's transaction is applied, refused or never to be applied, as a file for `synod verify`.",
     description:
@@ -247,90 +255,92 @@ const replica = [
     answer: schemas.fate,
     accepted: 'The fate is not known yet.',
     problems: [...appProblems, 'app-refused', 'fate-pruned'],
-    handle: ({ app, epochs }, exchange) => appFate(app, exchange, epochs),
+    handle: ({ app, epochs }, exchange) => serveFate(app, exchange, epochs),
   }),
-  route('getOutcome', 'read', '/v1/outcomes/{hash}', {
+  defineRoute('getOutcome', 'read', '/v1/outcomes/{hash}', {
     summary: "A transaction's outcome with its proof, as a file for `synod verify`.",
     parameters: [parameters.transaction, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],
-    handle: ({ app, epochs }, exchange) => appOutcomes(app, exchange, epochs),
+    handle: ({ app, epochs }, exchange) => serveOutcomes(app, exchange, epochs),
   }),
-  route('getOutcomes', 'read', '/v1/outcomes', {
+  defineRoute('getOutcomes', 'read', '/v1/outcomes', {
     summary:
       'A page of consecutive outcomes with their proof. Ask on from the next number. After an empty page, give its height as `seen` to wait for new ones.',
     parameters: [parameters.number, parameters.seen, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],
-    handle: ({ app, epochs }, exchange) => appOutcomes(app, exchange, epochs),
+    handle: ({ app, epochs }, exchange) => serveOutcomes(app, exchange, epochs),
   }),
-  route('getResults', 'read', '/v1/results/{height}', {
+  defineRoute('getResults', 'read', '/v1/results/{height}', {
     summary: "This node's claim of the results of a block, by the index of a receipt.",
     parameters: [parameters.executed],
     answer: schemas.results,
     problems: [...appProblems, 'app-not-kept'],
-    handle: ({ app, tracker }, exchange) => appResults(app, exchange, tracker),
+    handle: ({ app, tracker }, exchange) => serveResults(app, exchange, tracker),
   }),
-  route('getStatement', 'read', '/v1/statements/{height}', {
+  defineRoute('getStatement', 'read', '/v1/statements/{height}', {
     summary: "This member's signed statement of the application hash.",
     parameters: [parameters.executed],
     answer: schemas.statement,
     problems: [...appProblems, 'app-not-kept'],
-    handle: ({ app, epochs }, exchange) => appStatement(app, exchange, epochs),
+    handle: ({ app, epochs }, exchange) => serveStatement(app, exchange, epochs),
   }),
-  route('getReadPoint', 'read', '/v1/read-point', {
+  defineRoute('getReadPoint', 'read', '/v1/read-point', {
     summary: 'A height, decided here, that covers every result reported to anyone before this request.',
     answer: schemas.readPoint,
     problems: ['reads-unsupported', 'reads-full', 'read-unconfirmed'],
-    handle: ({ reads }) => reads.readPoint(),
+    handle: ({ reads }) => reads.serveReadPoint(),
   }),
-  route('getStatus', 'read', '/v1/status', {
+  defineRoute('getStatus', 'read', '/v1/status', {
     summary: 'The status of this replica, and what it waits for.',
     answer: schemas.status,
     handle: ({ replica, node, report, reporter }) =>
-      json(200, statusForm(replica, node, report(), reporter.diskDaysToFull)),
+      jsonReply(200, statusToJson(replica, node, report(), reporter.diskDaysToFull)),
   }),
-  route('getWhy', 'read', '/v1/why', {
+  defineRoute('getWhy', 'read', '/v1/why', {
     summary: "This replica's own diagnosis, with the facts behind it.",
     answer: schemas.why,
-    handle: ({ why }) => json(200, why.why()),
+    handle: ({ why }) => jsonReply(200, why.ownDiagnosis()),
   }),
-  route('getHealthStatus', 'read', '/v1/health-status', {
+  defineRoute('getHealthStatus', 'read', '/v1/health-status', {
     summary:
       'Are the users of the network served? This node asks all members for signed reports, which can take seconds.',
     answer: schemas.overview,
-    handle: async ({ reporter }) => json(200, await reporter.healthStatus()),
+    handle: async ({ reporter }) => jsonReply(200, await reporter.healthStatus()),
   }),
-  route('getIncidents', 'read', '/v1/incidents', {
+  defineRoute('getIncidents', 'read', '/v1/incidents', {
     summary: 'The troubles that this node has seen in the last days: when, what users got, and the cause.',
     answer: schemas.incidents,
-    handle: ({ reporter }) => json(200, tellIncidents(new Map([['', reporter.incidents]]), 1, hostTime())),
+    handle: ({ reporter }) => jsonReply(200, mergeIncidentLists(new Map([['', reporter.incidents]]), 1, hostTime())),
   }),
-  route('getExplanation', 'read', '/v1/explain/{subject}', {
+  defineRoute('getExplanation', 'read', '/v1/explain/{subject}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',
     parameters: [parameters.subject],
     answer: schemas.progress,
     problems: ['path-invalid'],
-    handle: ({ why }, exchange) => why.explain(exchange),
+    handle: ({ why }, exchange) => why.serveExplanation(exchange),
   }),
-  route('getEvents', 'read', '/v1/events', {
+  defineRoute('getEvents', 'read', '/v1/events', {
     summary: 'The feed of the console, as server-sent events, twice per second.',
     type: 'text/event-stream',
     answer: schemas.update,
-    handle: ({ events }, exchange) => events.answer(exchange),
+    handle: ({ events }, exchange) => events.openStream(exchange),
   }),
-  route('getEpochs', 'public', '/v1/epochs', {
+  defineRoute('getEpochs', 'public', '/v1/epochs', {
     summary: 'The epoch proofs. With the genesis document they prove the members of every epoch.',
     type: BYTES,
-    answer: binary('synod-v1:epochs and a zero, the chain id, then each proof after its length (4 bytes, big-endian).'),
+    answer: binarySchema(
+      'synod-v1:epochs and a zero, the chain id, then each proof after its length (4 bytes, big-endian).',
+    ),
     handle: ({ epochs }) => epochsReply(epochs),
   }),
-  route('getGenesis', 'public', '/v1/genesis', {
+  defineRoute('getGenesis', 'public', '/v1/genesis', {
     summary: 'The genesis document, byte for byte: its hash is the chain id.',
     answer: z.record(z.string(), z.unknown()),
     handle: ({ genesisDocument }) => genesisReply(genesisDocument),
   }),
-  route('getOpenapi', 'public', '/v1/openapi.json', {
+  defineRoute('getOpenapi', 'public', '/v1/openapi.json', {
     summary: 'The OpenAPI 3.1 document of this API.',
     answer: z.record(z.string(), z.unknown()),
     handle: () => ({ status: 200, contentType: 'application/json', body: openapiText() }),
@@ -338,17 +348,17 @@ const replica = [
 ];
 
 const operations = [
-  route('getHealth', 'probe', '/healthz', {
+  defineRoute('getHealth', 'probe', '/healthz', {
     summary: "Is the process alive and its event loop responsive? For a supervisor's liveness probe.",
     answer: schemas.alive,
     problems: ['loop-slow'],
     handle({ health }) {
-      const { responsive, medianMs, maxMs } = health.read();
-      if (!responsive) return problem('loop-slow', `the event loop is late by ${medianMs} ms`);
-      return json(200, { alive: true, eventLoopDelayMs: { median: medianMs, max: maxMs } });
+      const { responsive, medianMs, maxMs } = health.lastMeasurement();
+      if (!responsive) return httpProblem('loop-slow', `the event loop is late by ${medianMs} ms`);
+      return jsonReply(200, { alive: true, eventLoopDelayMs: { median: medianMs, max: maxMs } });
     },
   }),
-  route('getReady', 'probe', '/readyz', {
+  defineRoute('getReady', 'probe', '/readyz', {
     summary: 'Can this node serve a user now? For a load balancer.',
     description: 'A refusal gives the same reason as /v1/why. Do not restart the node for it.',
     answer: schemas.ready,
@@ -356,17 +366,17 @@ const operations = [
     handle({ replica, report }) {
       const own = report();
       const { explanation } = own;
-      const reason = notReady(own, replica.document);
-      if (reason !== null) return problem(reason.code, reason.message, { retryAfterSeconds: 1 });
-      return json(200, { ready: true, height: explanation.height, view: explanation.view });
+      const reason = findNotReadyReason(own, replica.document);
+      if (reason !== null) return httpProblem(reason.code, reason.message, { retryAfterSeconds: 1 });
+      return jsonReply(200, { ready: true, height: explanation.height, view: explanation.view });
     },
   }),
-  route('getMetrics', 'metrics', '/metrics', {
+  defineRoute('getMetrics', 'metrics', '/metrics', {
     summary: 'Metrics for Prometheus.',
     type: 'text/plain',
     answer: z.string().describe('Text exposition format.'),
     async handle({ metrics, reporter }) {
-      reporter.scraped();
+      reporter.onMetricsScraped();
       return { status: 200, contentType: metrics.contentType, body: await metrics.scrape() };
     },
   }),
@@ -379,11 +389,11 @@ let text: string | undefined;
 
 /** Returns the OpenAPI document. The first call builds it. */
 export function openapiText(): string {
-  text ??= `${JSON.stringify(openapiOf(routeTable))}\n`;
+  text ??= `${JSON.stringify(buildOpenapiDocument(routeTable))}\n`;
   return text;
 }
 
-export const routesOf = (parts: RouteParts): readonly Route[] =>
+export const bindRoutes = (parts: RouteParts): readonly Route[] =>
   Object.values(routeTable)
     .flat()
     .map(({ role, method, path, parameters = [], isFeed = false, handle }) => ({
@@ -391,6 +401,6 @@ export const routesOf = (parts: RouteParts): readonly Route[] =>
       role,
       method,
       path,
-      query: parameters.filter((each) => locationOf(path, each) === 'query').map(({ name }) => name),
-      answer: (exchange) => handle(parts, exchange),
+      query: parameters.filter((each) => parameterLocation(path, each) === 'query').map(({ name }) => name),
+      handle: (exchange) => handle(parts, exchange),
     }));

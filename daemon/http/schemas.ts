@@ -27,7 +27,7 @@ export {
   networkOverviewSchema as overview,
   updateSchema as update,
 } from '../inspect/reports/feed.ts';
-export { toldIncidentsSchema as incidents } from '../inspect/reports/incidents.ts';
+export { mergedIncidentsSchema as incidents } from '../inspect/reports/incidents.ts';
 
 const int = z.int();
 const count = int.min(0);

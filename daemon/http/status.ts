@@ -1,32 +1,32 @@
 // The answers of /v1/status, /readyz and /healthz.
 //
 // The two probes ask different questions. /healthz asks whether the event loop responds (`LoopHealth`); if not, a
-// restart may help. /readyz asks whether this node can serve a user now (`notReady`); if not, a load balancer should
+// restart may help. /readyz asks whether this node can serve a user now (`findNotReadyReason`); if not, a load balancer should
 // choose another node, and a restart does not help. Readiness comes from the same diagnosis as /v1/why, so both give
 // the same reason.
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { diagnose, notReadyOf } from '../inspect/why/diagnosis.ts';
-import { marginForm } from '../inspect/why/margin.ts';
+import { diagnose, findNotReadyCause } from '../inspect/why/diagnosis.ts';
+import { marginToJson } from '../inspect/why/margin.ts';
 import type { Report } from '../inspect/why/schema.ts';
-import { describeCause, describeWait, formatterOf } from '../inspect/why/words.ts';
+import { createFormatter, describeCause, describeWait } from '../inspect/why/words.ts';
 import { LoopDelays } from '../loop-delay.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { formats } from '../version.ts';
 import type { rules } from './schemas.ts';
 
 /** Returns null if the replica can serve a user now. Uses the codes and words of /v1/why. */
-export function notReady(report: Report, document: EpochDocument) {
+export function findNotReadyReason(report: Report, document: EpochDocument) {
   const { explanation } = report;
-  const cause = notReadyOf(diagnose(report).causes, report);
+  const cause = findNotReadyCause(diagnose(report).causes, report);
   return cause
-    ? { code: cause.code, message: describeCause(cause, formatterOf(explanation, namesOf(document))) }
+    ? { code: cause.code, message: describeCause(cause, createFormatter(explanation, memberNamesOf(document))) }
     : null;
 }
 
-const namesOf = ({ members }: EpochDocument): string[] => members.map(({ name }) => name);
+const memberNamesOf = ({ members }: EpochDocument): string[] => members.map(({ name }) => name);
 
 export type RulesStatus = JsonOf<typeof rules>;
 
@@ -39,17 +39,17 @@ export interface NodeInfo {
   readonly rules?: (epoch: Epoch) => RulesStatus;
 }
 
-export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report, diskDaysToFull: number | null) {
+export function statusToJson(replica: ReplicaPort, node: NodeInfo, report: Report, diskDaysToFull: number | null) {
   const { genesis, document, self, log } = replica;
   const { explanation } = report;
-  const reason = notReady(report, document);
-  const named = (id: ReplicaId) => ({ replica: id, name: nameOf(document, id) });
+  const reason = findNotReadyReason(report, document);
+  const withMemberName = (id: ReplicaId) => ({ replica: id, name: memberNameOf(document, id) });
   const { epoch, view, phase, height, hash, stable, highestSeen, mempool, inFlight, viewChanges, timeoutMs } =
     explanation;
 
   return {
     node: {
-      ...(node.observer === undefined ? named(self) : { replica: self, name: node.observer, observer: true }),
+      ...(node.observer === undefined ? withMemberName(self) : { replica: self, name: node.observer, observer: true }),
       version: node.version,
       formats,
       startedAt: node.startedAt,
@@ -67,7 +67,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report,
     reason,
     epoch,
     view,
-    primary: named(explanation.primary),
+    primary: withMemberName(explanation.primary),
     phase,
     height,
     hash: toHex(hash),
@@ -81,17 +81,17 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report,
     inFlight,
     viewChanges,
     timeoutMs,
-    margin: marginForm(diagnose(report).margin, named),
+    margin: marginToJson(diagnose(report).margin, withMemberName),
     waits: explanation.waits.map((wait) => ({
       ...wait,
-      missing: wait.missing.map(named),
-      words: describeWait(wait, formatterOf(explanation, namesOf(document))),
+      missing: wait.missing.map(withMemberName),
+      words: describeWait(wait, createFormatter(explanation, memberNamesOf(document))),
     })),
-    peers: explanation.peers.map((peer) => ({ ...peer, ...named(peer.replica) })),
+    peers: explanation.peers.map((peer) => ({ ...peer, ...withMemberName(peer.replica) })),
   };
 }
 
-function nameOf(document: EpochDocument, id: ReplicaId): string {
+function memberNameOf(document: EpochDocument, id: ReplicaId): string {
   return document.members[id]?.name ?? `replica ${id}`;
 }
 
@@ -116,7 +116,7 @@ export class LoopHealth {
   }
 
   /** Returns the figures of the last complete window. */
-  read(): { readonly responsive: boolean; readonly medianMs: number; readonly maxMs: number } {
+  lastMeasurement(): { readonly responsive: boolean; readonly medianMs: number; readonly maxMs: number } {
     return { responsive: this.#last.medianMs <= medianDelayMsMax, ...this.#last };
   }
 

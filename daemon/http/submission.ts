@@ -9,7 +9,7 @@ import { type Bytes, decodeHex } from '../../crypto/bytes.ts';
 import { InexactJson, parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
-import { type Problem, plainProblem, problem } from './problem.ts';
+import { httpProblem, type Problem, standardProblem } from './problem.ts';
 
 /** Upper bounds of the encoding overhead, per bundle and per transaction (docs/reference/wire.md, "Bundles"). */
 export const bundleOverheadBytes = 128;
@@ -35,14 +35,14 @@ export function parseSubmission(
   const [type = '', ...options] = (contentType ?? '').toLowerCase().split(';');
   switch (type.trim()) {
     case 'application/octet-stream':
-      return checked([body], parameters, '');
+      return checkSizeLimits([body], parameters, '');
     case 'application/json':
       if (options.some((option) => !/^\s*charset=("?)utf-8\1\s*$/.test(option)))
-        return problem('content-type-unsupported', 'JSON must be UTF-8', { field: 'content-type' });
-      return fromJson(body, parameters);
+        return httpProblem('content-type-unsupported', 'JSON must be UTF-8', { field: 'content-type' });
+      return parseJsonSubmission(body, parameters);
     default:
       // A web page cannot send either type to another site without a CORS preflight, so it cannot submit here.
-      return plainProblem('content-type-unsupported', { field: 'content-type' });
+      return standardProblem('content-type-unsupported', { field: 'content-type' });
   }
 }
 
@@ -51,13 +51,13 @@ export function parseSubmission(
  * fields, and 35 ms for as much nesting.
  * A valid body has one comma per transaction and two opening brackets, and neither in its strings.
  */
-function tooRich(body: Bytes, { bundleTransactionsMax }: Parameters): Problem | null {
+function checkJsonComplexity(body: Bytes, { bundleTransactionsMax }: Parameters): Problem | null {
   const brackets = countByte(body, OPENING_BRACKET, bracketsMax) + countByte(body, OPENING_BRACE, bracketsMax);
-  if (brackets > bracketsMax) return problem('body-invalid', 'the body has too many lists or objects');
+  if (brackets > bracketsMax) return httpProblem('body-invalid', 'the body has too many lists or objects');
 
   const commasMax = bundleTransactionsMax + fieldsMax;
   if (countByte(body, COMMA, commasMax) <= commasMax) return null;
-  return problem('transactions-too-many', `at most ${bundleTransactionsMax} at once`, { field: 'transactions' });
+  return httpProblem('transactions-too-many', `at most ${bundleTransactionsMax} at once`, { field: 'transactions' });
 }
 
 /** Returns how often a byte occurs, but stops counting above `max`. */
@@ -68,34 +68,34 @@ function countByte(body: Bytes, byte: number, max: number): number {
   return count;
 }
 
-function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
-  const refused = tooRich(body, parameters);
+function parseJsonSubmission(body: Bytes, parameters: Parameters): Submission | Problem {
+  const refused = checkJsonComplexity(body, parameters);
   if (refused !== null) return refused;
 
   const text = decodeUtf8(body);
-  if (text === undefined) return problem('body-not-json', 'the body is not UTF-8');
+  if (text === undefined) return httpProblem('body-not-json', 'the body is not UTF-8');
   let json: unknown;
   try {
     json = parseExact(text);
   } catch (error) {
-    return error instanceof InexactJson ? problem('body-invalid', error.message) : problem('body-not-json');
+    return error instanceof InexactJson ? httpProblem('body-invalid', error.message) : httpProblem('body-not-json');
   }
   if (typeof json !== 'object' || json === null || Array.isArray(json))
-    return problem('body-invalid', 'the body is not a JSON object');
+    return httpProblem('body-invalid', 'the body is not a JSON object');
 
   const fields = new Map<string, unknown>(Object.entries(json));
   for (const name of fields.keys())
     if (name !== 'transactions' && name !== 'encoding')
-      return problem('body-invalid', 'only transactions and encoding are known here', { field: name.slice(0, 64) });
+      return httpProblem('body-invalid', 'only transactions and encoding are known here', { field: name.slice(0, 64) });
 
   const encoding = fields.get('encoding');
   if (encoding !== 'hex' && encoding !== 'base64')
-    return problem('body-invalid', 'must be "hex" or "base64"', { field: 'encoding' });
+    return httpProblem('body-invalid', 'must be "hex" or "base64"', { field: 'encoding' });
 
   const list = fields.get('transactions');
-  if (!Array.isArray(list)) return problem('body-invalid', 'must be a list of strings', { field: 'transactions' });
+  if (!Array.isArray(list)) return httpProblem('body-invalid', 'must be a list of strings', { field: 'transactions' });
   if (list.length > parameters.bundleTransactionsMax)
-    return problem('transactions-too-many', `at most ${parameters.bundleTransactionsMax} at once`, {
+    return httpProblem('transactions-too-many', `at most ${parameters.bundleTransactionsMax} at once`, {
       field: 'transactions',
     });
 
@@ -104,10 +104,11 @@ function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
   const transactions: Bytes[] = [];
   for (const [index, item] of list.entries()) {
     const bytes = typeof item === 'string' ? decode(item, allocate) : undefined;
-    if (bytes === undefined) return problem('body-invalid', `is not ${encoding}`, { field: `transactions.${index}` });
+    if (bytes === undefined)
+      return httpProblem('body-invalid', `is not ${encoding}`, { field: `transactions.${index}` });
     transactions.push(bytes);
   }
-  return checked(transactions, parameters, 'transactions');
+  return checkSizeLimits(transactions, parameters, 'transactions');
 }
 
 /** Returns an allocator with one buffer for all these texts. A buffer for each would keep the garbage collector busy. */
@@ -121,21 +122,25 @@ function sharedAllocator(texts: readonly unknown[], bytesPerChar: number): (leng
   };
 }
 
-function checked(transactions: readonly Bytes[], parameters: Parameters, field: string): Submission | Problem {
-  if (transactions.length === 0) return problem('body-invalid', 'at least one transaction', { field });
+function checkSizeLimits(transactions: readonly Bytes[], parameters: Parameters, field: string): Submission | Problem {
+  if (transactions.length === 0) return httpProblem('body-invalid', 'at least one transaction', { field });
 
   let bundleBytes = bundleOverheadBytes;
   for (const [index, { length }] of transactions.entries()) {
     const at = field === '' ? {} : { field: `${field}.${index}` };
     if (length === 0)
-      return problem(field === '' ? 'body-empty' : 'transaction-empty', 'a transaction has at least one byte', at);
+      return httpProblem(field === '' ? 'body-empty' : 'transaction-empty', 'a transaction has at least one byte', at);
     if (length > parameters.transactionBytesMax)
-      return problem('transaction-too-large', `a transaction has at most ${parameters.transactionBytesMax} bytes`, at);
+      return httpProblem(
+        'transaction-too-large',
+        `a transaction has at most ${parameters.transactionBytesMax} bytes`,
+        at,
+      );
     bundleBytes += length + transactionOverheadBytes;
   }
 
   if (bundleBytes > parameters.bundleBytesMax)
-    return problem(
+    return httpProblem(
       'bundle-too-large',
       `together at most ${parameters.bundleBytesMax} bytes`,
       field === '' ? {} : { field },

@@ -18,8 +18,13 @@
 //
 // Example: four members, and a shortest flight of 200 ms. A bundle may leave every 10 ms, and 40 may be in flight.
 
-import { randomSession } from '../../client/runtime.ts';
-import { isSoonForgotten, lacksRoom, type NoRoom, validBlocksOf } from '../../client/submit/session-rules.ts';
+import { randomSessionId } from '../../client/runtime.ts';
+import {
+  bundleValidityBlocks,
+  isCapacityRefusal,
+  isSessionNearExpiry,
+  type NoRoom,
+} from '../../client/submit/session-rules.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
@@ -28,14 +33,14 @@ import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/gran
 import { isControlValid } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { deferred } from '../deferred.ts';
-import type { Delivered } from '../gateway/block-source.ts';
-import type { MempoolShares } from '../gateway/mempool-shares.ts';
+import type { DecidedBundle } from '../gateway/block-source.ts';
+import type { AddressQuota } from '../gateway/mempool-shares.ts';
 import type { Lifetime, ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
 import type { BundleSender, UplinkQueue } from '../gateway/uplink-queue.ts';
-import { writeProblem } from '../gateway/write-access.ts';
+import { checkWriteAccess } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { nextBlockTime } from '../quorum-clock.ts';
-import { type Queued, RequestQueue } from './request-queue.ts';
+import { type QueuedRequest, RequestQueue } from './request-queue.ts';
 import type { Submission } from './submission.ts';
 
 /** Bundles in flight that need not be full. Later requests wait, and so share a signature. */
@@ -76,12 +81,12 @@ export interface CarryingBundle {
   readonly digest: Hash;
   /** Index in the bundle of the request's first transaction. */
   readonly firstInBundle: number;
-  readonly life: Lifetime;
+  readonly lifetime: Lifetime;
 }
 
 export interface CommittedJob extends CarryingBundle {
   /** Null if the bundle may be in blocks that this replica lacks. If there is a receipt, another replica has it. */
-  readonly delivered: Delivered | null;
+  readonly delivered: DecidedBundle | null;
 }
 
 export interface Refused {
@@ -100,16 +105,16 @@ export interface Job {
   /** Set when the job's bundle is signed. Null until then. */
   readonly position: CarryingBundle | null;
   /** Set this before a user learns `position`. The job then never moves to another bundle. */
-  isNamed: boolean;
+  isPinnedToBundle: boolean;
   /** [RLY-5] Set this right after `submit`, if the user waits for `accepted`. */
   awaitsAcceptance: boolean;
 }
 
-interface OpenJob extends Job, Queued {
+interface OpenJob extends Job, QueuedRequest {
   position: CarryingBundle | null;
   attempts: number;
-  accept(result: OrRefused<CarryingBundle> | null): void;
-  commit(result: OrRefused<CommittedJob>): void;
+  resolveAccepted(result: OrRefused<CarryingBundle> | null): void;
+  resolveCommitted(result: OrRefused<CommittedJob>): void;
 }
 
 interface Session {
@@ -124,15 +129,15 @@ interface Session {
 interface Flight {
   readonly digest: Hash;
   readonly jobs: readonly OpenJob[];
-  readonly life: Lifetime;
+  readonly lifetime: Lifetime;
   readonly sentAt: number;
   /** True if no other bundle was in flight when this one left. */
   readonly isLone: boolean;
   /** True once the bundle was pooled. From then on, other replicas may have it. */
-  isOut: boolean;
+  wasPooled: boolean;
 }
 
-interface Landed extends Flight {
+interface EndedFlight extends Flight {
   readonly session: Session;
 }
 
@@ -142,7 +147,7 @@ export interface SubmitterParts {
   readonly uplink: UplinkQueue;
   readonly signer: ClientSigner;
   /** The memory of queued requests, by address. */
-  readonly shares: MempoolShares;
+  readonly memoryQuota: AddressQuota;
   /** A monotonic clock, in milliseconds. */
   readonly now: () => number;
   readonly expirySeconds?: number | undefined;
@@ -155,9 +160,9 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   readonly #signer: ClientSigner;
   readonly #sessions: Session[] = [];
   /** The sessions with a bundle in flight, oldest bundle first. */
-  readonly #byDigest = new Map<string, Session>();
+  readonly #inFlight = new Map<string, Session>();
   readonly #queue: RequestQueue<OpenJob>;
-  readonly #urgent: RequestQueue<OpenJob>;
+  readonly #urgentQueue: RequestQueue<OpenJob>;
   /** The shortest flight since the last lone one, and when the last bundle left. */
   #shortestMs = 0;
   #sentAt = 0;
@@ -172,13 +177,13 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     this.#replica = parts.replica;
     this.#tracker = parts.tracker;
     this.#signer = parts.signer;
-    this.#queue = new RequestQueue(parts.shares, parts.now);
-    this.#urgent = new RequestQueue(parts.shares, parts.now);
+    this.#queue = new RequestQueue(parts.memoryQuota, parts.now);
+    this.#urgentQueue = new RequestQueue(parts.memoryQuota, parts.now);
   }
 
   /** Returns why the grants forbid these transactions under this submitter's key, or null. */
-  forbids({ transactions }: Pick<Submission, 'transactions'>): AccessProblem | null {
-    return writeProblem(this.#replica, { client: this.#signer.publicKey, transactions });
+  checkGrant({ transactions }: Pick<Submission, 'transactions'>): AccessProblem | null {
+    return checkWriteAccess(this.#replica, { client: this.#signer.publicKey, transactions });
   }
 
   /** Queues a request that may take `limitMs`, or refuses it. */
@@ -187,113 +192,116 @@ export class Submitter implements ReceiptWaiter, BundleSender {
 
     // Refuse at once if the request would time out in the queue. After `excessMs`, the queue is short enough.
     const address = isSelfAuthorised({ transactions }) ? URGENT : from;
-    const excessMs = this.#queueOf(address).waitMs(address) - queuedPartMax * limitMs;
+    const excessMs = this.#queueOf(address).estimateWaitMs(address) - queuedPartMax * limitMs;
     if (excessMs > 0) return { refused: 'busy', retryAfterSeconds: Math.ceil(excessMs / 1000) };
-    if (!this.#parts.shares.hasRoom(address)) return { refused: 'busy' };
+    if (!this.#parts.memoryQuota.hasRoom(address)) return { refused: 'busy' };
 
     // Peers would punish this replica for an invalid control transaction, as for a bad signature.
     if (!isControlValid({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
 
-    const forbidden = this.forbids({ transactions });
+    const forbidden = this.checkGrant({ transactions });
     if (forbidden !== null) return { refused: forbidden };
 
-    const job = openJob({ transactions, bundleBytes, address, connection });
+    const job = createJob({ transactions, bundleBytes, address, connection });
     this.#queueOf(address).add(job);
-    this.#schedule();
+    this.#scheduleSend();
     return job;
   }
 
   #queueOf(address: string): RequestQueue<OpenJob> {
-    return address === URGENT ? this.#urgent : this.#queue;
+    return address === URGENT ? this.#urgentQueue : this.#queue;
   }
 
   /** Withdraws a request, unless it is already in a bundle. */
   withdraw(job: Job): void {
     const open = job as OpenJob; // `submit` makes every job
-    if (this.#queueOf(open.address).delete(open)) refuse(open, 'busy');
+    if (this.#queueOf(open.address).delete(open)) refuseJob(open, 'busy');
   }
 
   drain(): void {
     this.#draining = true;
-    for (const queue of [this.#urgent, this.#queue])
-      for (const job of queue.take(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)) refuse(job, 'draining');
+    for (const queue of [this.#urgentQueue, this.#queue])
+      for (const job of queue.takeBatch(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)) refuseJob(job, 'draining');
   }
 
   /**
    * [EPO-15] Called when the epoch has ended. Bundles in flight continue in the next epoch, without this submitter.
    * Their clients are told at once where to ask for the receipt.
    */
-  leaveEpoch(): void {
+  onEpochEnded(): void {
     this.drain();
     for (const { flight } of this.#sessions) {
-      const landed = flight === null ? null : this.#land(flight.digest);
-      if (landed !== null) this.#elsewhere(landed);
+      const ended = flight === null ? null : this.#endFlight(flight.digest);
+      if (ended !== null) this.#resolveAsUnknown(ended);
     }
   }
 
   // ---- from the tracker ----
 
-  delivered(bundles: readonly Delivered[]): void {
+  onReceipts(bundles: readonly DecidedBundle[]): void {
     for (const delivered of bundles) {
-      const landed = this.#land(delivered.bundle.digest);
-      if (landed === null) continue;
-      landed.session.sequence += 1;
+      const ended = this.#endFlight(delivered.bundle.digest);
+      if (ended === null) continue;
+      ended.session.sequence += 1;
       // A lone bundle shows the present path, even if that has become longer.
-      const flightMs = this.#parts.now() - landed.sentAt;
-      if (landed.isLone || flightMs < this.#shortestMs) this.#shortestMs = flightMs;
+      const flightMs = this.#parts.now() - ended.sentAt;
+      if (ended.isLone || flightMs < this.#shortestMs) this.#shortestMs = flightMs;
 
-      for (const job of landed.jobs) {
-        const position = positionOf(job);
-        job.accept(position);
-        job.commit({ ...position, delivered });
+      for (const job of ended.jobs) {
+        const position = bundlePositionOf(job);
+        job.resolveAccepted(position);
+        job.resolveCommitted({ ...position, delivered });
       }
     }
 
-    this.#schedule();
+    this.#scheduleSend();
   }
 
-  admission(digest: Hash, code: TrackerCode, final: boolean): void {
-    const flight = this.#byDigest.get(toHex(digest))?.flight;
+  onAdmission(digest: Hash, code: TrackerCode, final: boolean): void {
+    const flight = this.#inFlight.get(toHex(digest))?.flight;
     if (flight === undefined || flight === null) return;
 
     if (!final) {
-      flight.isOut = true;
-      for (const job of flight.jobs) if (job.position !== null) job.accept(job.position);
+      flight.wasPooled = true;
+      for (const job of flight.jobs) if (job.position !== null) job.resolveAccepted(job.position);
       return;
     }
 
     // Keep the session occupied until the lookup ends. Otherwise the next bundle would get the same sequence.
-    if (code === 'expired') return void this.#expired(flight);
+    if (code === 'expired') return void this.#onBundleExpired(flight);
 
-    const landed = this.#land(digest);
-    if (landed === null) return;
+    const ended = this.#endFlight(digest);
+    if (ended === null) return;
     switch (code) {
       case 'sequence-passed':
         // Only this process has the key, and it abandons a session if it does not know whether a bundle was ordered.
         // So this same bundle was ordered, in blocks that a state transfer skipped.
-        return this.#elsewhere(landed);
+        return this.#resolveAsUnknown(ended);
       case 'busy':
         // The tracker could not check whether the bundle was ordered, or an observer has given the bundle up.
         // Neither counts as an acceptance (RLY-3).
-        for (const job of landed.jobs) job.accept(null);
-        return this.#elsewhere(landed);
+        for (const job of ended.jobs) job.resolveAccepted(null);
+        return this.#resolveAsUnknown(ended);
       case 'not-granted':
       case 'grant-refused':
         // After a change of the grants, another replica could still order its copy.
-        return landed.isOut ? this.#elsewhere(landed) : this.#refuseAll(landed.jobs, code);
+        return ended.wasPooled ? this.#resolveAsUnknown(ended) : this.#refuseJobs(ended.jobs, code);
       case 'app-refused':
         // Only an observer gets this code. A faulty member may still use the bundle's sequence number [RLY-4].
-        renew(landed.session);
+        renewSession(ended.session);
         this.#sharesBundles = false;
-        return this.#refuseAll(landed.jobs, code);
+        return this.#refuseJobs(ended.jobs, code);
       case 'sequence-gap':
       case 'sequence-taken':
         // The replicas forgot the session. Retry in a new one.
-        renew(landed.session);
-        return this.#again(landed.jobs);
+        renewSession(ended.session);
+        return this.#requeueJobs(ended.jobs);
       default:
-        return this.#refuseAll(landed.jobs, lacksRoom(code) || code === 'control-refused' ? code : 'not-ordered');
+        return this.#refuseJobs(
+          ended.jobs,
+          isCapacityRefusal(code) || code === 'control-refused' ? code : 'not-ordered',
+        );
     }
   }
 
@@ -301,69 +309,72 @@ export class Submitter implements ReceiptWaiter, BundleSender {
    * Refuses an expired bundle only if all blocks that could hold it were searched.
    * After a state transfer, some may be missing.
    */
-  async #expired({ digest, life }: Flight): Promise<void> {
-    const fate = await this.#tracker.fate(digest, life).catch(() => 'open');
-    if (typeof fate !== 'string') return this.delivered([fate]);
+  async #onBundleExpired({ digest, lifetime }: Flight): Promise<void> {
+    const fate = await this.#tracker.findFate(digest, lifetime).catch(() => 'open');
+    if (typeof fate !== 'string') return this.onReceipts([fate]);
 
-    const landed = this.#land(digest);
-    if (landed === null) return;
-    if (fate === 'never') this.#refuseAll(landed.jobs, 'not-ordered');
-    else this.#elsewhere(landed);
+    const ended = this.#endFlight(digest);
+    if (ended === null) return;
+    if (fate === 'never') this.#refuseJobs(ended.jobs, 'not-ordered');
+    else this.#resolveAsUnknown(ended);
   }
 
   /**
    * Tells the clients where to ask for the receipt.
    * The bundle may be in blocks that this replica lacks, so a retry could order it twice.
    */
-  #elsewhere({ session, jobs }: Landed): void {
-    renew(session);
+  #resolveAsUnknown({ session, jobs }: EndedFlight): void {
+    renewSession(session);
     for (const job of jobs) {
-      const position = positionOf(job);
-      job.accept(position);
-      job.commit({ ...position, delivered: null });
+      const position = bundlePositionOf(job);
+      job.resolveAccepted(position);
+      job.resolveCommitted({ ...position, delivered: null });
     }
-    this.#schedule();
+    this.#scheduleSend();
   }
 
   // ---- out ----
 
-  #schedule(): void {
+  #scheduleSend(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;
     setImmediate(() => {
       this.#scheduled = false;
-      this.#fill();
+      this.#sendQueuedJobs();
     });
   }
 
-  #fill(): void {
+  #sendQueuedJobs(): void {
     // A control or grant transaction skips the fair queues. It gets its own bundle, so that no other request is
     // refused with it [EPO-8] [LINK-34].
-    while (this.#urgent.bytes > 0 && this.#byDigest.size < flightsMax + flightsUsual)
-      this.#send(this.#urgent.take(0, 0));
+    while (this.#urgentQueue.bytes > 0 && this.#inFlight.size < flightsMax + flightsUsual)
+      this.#signAndSubmitBundle(this.#urgentQueue.takeBatch(0, 0));
 
     const { uplink } = this.#parts;
     while (this.#queue.bytes > 0 && uplink.isFree) {
       const sentBytes = this.sendBundle();
-      if (sentBytes === 0) return this.#awaitGap();
+      if (sentBytes === 0) return this.#armPacingTimer();
     }
 
     // If requests are left, the uplink is full. Its queue calls `sendBundle` when this submitter is next.
-    if (this.#queue.bytes > 0) uplink.join(this);
+    if (this.#queue.bytes > 0) uplink.addSender(this);
   }
 
-  #awaitGap(): void {
-    const waitMs = this.#pacedAt() - this.#parts.now();
+  #armPacingTimer(): void {
+    const waitMs = this.#nextPacedSendAt() - this.#parts.now();
     clearTimeout(this.#gapTimer);
     if (Number.isFinite(waitMs))
-      this.#gapTimer = setTimeout(() => this.#fill(), Math.max(1, Math.ceil(waitMs))).unref();
+      this.#gapTimer = setTimeout(() => this.#sendQueuedJobs(), Math.max(1, Math.ceil(waitMs))).unref();
   }
 
   /** Returns when a paced bundle may leave. Infinity if it must wait until another flight has ended. */
-  #pacedAt(): number {
+  #nextPacedSendAt(): number {
     const spanMs = pacedSlack * this.#shortestMs;
-    const gapMs = Math.max(this.#parts.uplink.gapMs(this.#replica.document.members.length), spanMs / flightsPacedMax);
-    const hasPacedSlot = this.#byDigest.size + 1 <= spanMs / gapMs;
+    const gapMs = Math.max(
+      this.#parts.uplink.pacingGapMs(this.#replica.document.members.length),
+      spanMs / flightsPacedMax,
+    );
+    const hasPacedSlot = this.#inFlight.size + 1 <= spanMs / gapMs;
     return hasPacedSlot ? this.#sentAt + gapMs : Number.POSITIVE_INFINITY;
   }
 
@@ -371,21 +382,21 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     const { bundleBytesMax, bundleTransactionsMax } = this.#replica.document.parameters;
     const bytesMax = Math.min(bundleBytesMax, this.#parts.uplink.bundleBytes);
     const queuedBytes = this.#queue.bytes;
-    if (queuedBytes === 0 || !this.#mayFly(bytesMax)) return 0;
+    if (queuedBytes === 0 || !this.#canSendAnotherBundle(bytesMax)) return 0;
 
     // With a limit of 0 bytes, the queue gives exactly one request.
-    const jobs = this.#queue.take(this.#sharesBundles ? bytesMax : 0, bundleTransactionsMax);
-    this.#send(jobs);
+    const jobs = this.#queue.takeBatch(this.#sharesBundles ? bytesMax : 0, bundleTransactionsMax);
+    this.#signAndSubmitBundle(jobs);
     return queuedBytes - this.#queue.bytes;
   }
 
   /** True if one more bundle of this size may be in flight. */
-  #mayFly(bundleBytes: number): boolean {
-    const inFlight = this.#byDigest.size;
-    if (inFlight < flightsUsual || this.#parts.now() >= this.#pacedAt()) return true;
+  #canSendAnotherBundle(bundleBytes: number): boolean {
+    const inFlight = this.#inFlight.size;
+    if (inFlight < flightsUsual || this.#parts.now() >= this.#nextPacedSendAt()) return true;
 
     // Beyond those, only a full bundle may leave, and only while the oldest one is not stuck in some queue.
-    const [oldest] = this.#byDigest.values();
+    const [oldest] = this.#inFlight.values();
     const oldestFlightMs = this.#parts.now() - (oldest?.flight?.sentAt ?? 0);
     const canFillBundle = this.#queue.bytes >= bundleBytes;
     const isBelowLimit = inFlight < Math.min(flightsMax, flightBytesMax / bundleBytes);
@@ -393,44 +404,44 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   }
 
   /** Signs one bundle for these jobs, and gives it to the replica. */
-  #send(jobs: readonly OpenJob[]): void {
+  #signAndSubmitBundle(jobs: readonly OpenJob[]): void {
     const { height } = this.#replica.head();
     const session = this.#acquireIdleSession(height);
     const validUntil = height + this.#validBlocksFor(session.sequence);
     const expiresAt = nextBlockTime(this.#replica) + 1_000 * (this.#parts.expirySeconds ?? EXPIRY_SECONDS);
-    const life = { above: height, validUntil, expiresAt };
+    const lifetime = { above: height, validUntil, expiresAt };
 
     // The bundle can be invalid, because its transactions may have been checked against an earlier epoch's limits.
-    const bundle = this.#buildSignedBundle(jobs, session, life);
-    if (isRefusal(bundle)) return this.#refuseAll(jobs, 'not-ordered');
-    this.#beginFlight(bundle.digest, jobs, session, life);
+    const bundle = this.#buildSignedBundle(jobs, session, lifetime);
+    if (isRefusal(bundle)) return this.#refuseJobs(jobs, 'not-ordered');
+    this.#beginFlight(bundle.digest, jobs, session, lifetime);
 
     const awaitsAcceptance = jobs.some((job) => job.awaitsAcceptance);
-    const isSubmitted = this.#tracker.wait(bundle, this) && this.#replica.submit(bundle, { awaitsAcceptance });
+    const isSubmitted = this.#tracker.tryAddWaiter(bundle, this) && this.#replica.submit(bundle, { awaitsAcceptance });
     if (isSubmitted) return;
 
     // The bundle has not left this node, so a refusal is safe.
-    this.#tracker.forget(bundle.digest, this);
-    this.#land(bundle.digest);
-    this.#refuseAll(jobs, 'busy');
+    this.#tracker.removeWaiter(bundle.digest, this);
+    this.#endFlight(bundle.digest);
+    this.#refuseJobs(jobs, 'busy');
   }
 
   /** Returns a session without a bundle in flight. Renews that session if the replicas may soon forget it. */
   #acquireIdleSession(height: number): Session {
-    const areAllBusy = this.#sessions.length === this.#byDigest.size;
+    const areAllBusy = this.#sessions.length === this.#inFlight.size;
     if (areAllBusy) this.#sessions.push(newSession());
     const session = this.#sessions.find(({ flight }) => flight === null);
     assert(session !== undefined, 'there are more sessions than bundles in flight');
 
     const { sequence, validUntil } = session;
-    const expiresSoon = sequence > 1 && isSoonForgotten(validUntil - height, this.#validBlocksFor(sequence - 1));
-    if (expiresSoon) renew(session);
+    const expiresSoon = sequence > 1 && isSessionNearExpiry(validUntil - height, this.#validBlocksFor(sequence - 1));
+    if (expiresSoon) renewSession(session);
     return session;
   }
 
   /** Returns for how many blocks a bundle with this sequence number is valid. */
   #validBlocksFor(sequence: number): number {
-    return validBlocksOf(sequence, validBlocksWanted, this.#replica.document.parameters);
+    return bundleValidityBlocks(sequence, validBlocksWanted, this.#replica.document.parameters);
   }
 
   /** Returns the bundle as the replicas will decode it, or their refusal. */
@@ -450,81 +461,81 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   }
 
   /** Gives each job its position in the bundle, and occupies the session. */
-  #beginFlight(digest: Hash, jobs: readonly OpenJob[], session: Session, life: Lifetime): void {
+  #beginFlight(digest: Hash, jobs: readonly OpenJob[], session: Session, lifetime: Lifetime): void {
     let firstInBundle = 0;
     for (const job of jobs) {
-      job.position = { digest, firstInBundle, life };
+      job.position = { digest, firstInBundle, lifetime };
       firstInBundle += job.transactions.length;
     }
 
-    session.validUntil = life.validUntil;
+    session.validUntil = lifetime.validUntil;
     this.#sentAt = this.#parts.now();
-    const isLone = this.#byDigest.size === 0;
-    session.flight = { digest, jobs, life, sentAt: this.#sentAt, isLone, isOut: false };
-    this.#byDigest.set(toHex(digest), session);
+    const isLone = this.#inFlight.size === 0;
+    session.flight = { digest, jobs, lifetime, sentAt: this.#sentAt, isLone, wasPooled: false };
+    this.#inFlight.set(toHex(digest), session);
   }
 
   /** Ends a bundle's flight, and frees its session. Returns null if the bundle is not in flight. */
-  #land(digest: Hash): Landed | null {
+  #endFlight(digest: Hash): EndedFlight | null {
     const key = toHex(digest);
-    const session = this.#byDigest.get(key);
+    const session = this.#inFlight.get(key);
     const flight = session?.flight ?? null;
     if (session === undefined || flight === null) return null;
 
-    this.#byDigest.delete(key);
+    this.#inFlight.delete(key);
     session.flight = null;
     return { ...flight, session };
   }
 
-  #again(jobs: readonly OpenJob[]): void {
+  #requeueJobs(jobs: readonly OpenJob[]): void {
     for (const job of jobs) {
       job.attempts += 1;
-      const mayRetry = job.attempts < attemptsMax && !this.#draining && !job.isNamed;
+      const mayRetry = job.attempts < attemptsMax && !this.#draining && !job.isPinnedToBundle;
       if (mayRetry) {
         job.position = null;
         this.#queueOf(job.address).add(job);
-      } else refuse(job, 'not-ordered');
+      } else refuseJob(job, 'not-ordered');
     }
-    this.#schedule();
+    this.#scheduleSend();
   }
 
-  #refuseAll(jobs: readonly OpenJob[], refused: SubmitRefusal): void {
-    for (const job of jobs) refuse(job, refused);
-    this.#schedule();
+  #refuseJobs(jobs: readonly OpenJob[], refused: SubmitRefusal): void {
+    for (const job of jobs) refuseJob(job, refused);
+    this.#scheduleSend();
   }
 }
 
 function newSession(): Session {
   // Random, so that two processes with the same key never share a session.
-  return { id: randomSession(), sequence: 1, validUntil: 0, flight: null };
+  return { id: randomSessionId(), sequence: 1, validUntil: 0, flight: null };
 }
 
-function renew(session: Session): void {
+function renewSession(session: Session): void {
   Object.assign(session, newSession());
 }
 
-function openJob(request: Queued): OpenJob {
+function createJob(request: QueuedRequest): OpenJob {
   const accepted = deferred<OrRefused<CarryingBundle> | null>();
   const committed = deferred<OrRefused<CommittedJob>>();
   return {
     ...request,
     position: null,
-    isNamed: false,
+    isPinnedToBundle: false,
     awaitsAcceptance: false,
     attempts: 0,
     accepted: accepted.promise,
     committed: committed.promise,
-    accept: accepted.resolve,
-    commit: committed.resolve,
+    resolveAccepted: accepted.resolve,
+    resolveCommitted: committed.resolve,
   };
 }
 
-function positionOf({ position }: OpenJob): CarryingBundle {
+function bundlePositionOf({ position }: OpenJob): CarryingBundle {
   assert(position !== null, 'a job in flight has its position');
   return position;
 }
 
-function refuse(job: OpenJob, refused: SubmitRefusal): void {
-  job.accept({ refused });
-  job.commit({ refused });
+function refuseJob(job: OpenJob, refused: SubmitRefusal): void {
+  job.resolveAccepted({ refused });
+  job.resolveCommitted({ refused });
 }

@@ -5,13 +5,13 @@
 // A token's submitter is made at the token's first request, because its key cannot be derived without the token.
 
 import { clientSigner } from '../../keys/client-key.ts';
-import { type Bearer, TOKENS_MAX } from '../access/tokens.ts';
+import { TOKENS_MAX, type TokenHolder } from '../access/tokens.ts';
 import { Submitter, type SubmitterParts } from './submitter.ts';
 
 export class Submitters {
   readonly #parts: SubmitterParts;
   /** By client key, least recently used first. */
-  readonly #all = new Map<string, Submitter>();
+  readonly #byClientKey = new Map<string, Submitter>();
   #draining = false;
 
   /** `parts.signer` signs for requests without a token. */
@@ -23,21 +23,22 @@ export class Submitters {
    * Returns the submitter that signs with this token's key. For null, returns the one for requests without a
    * token.
    */
-  of(bearer: Bearer | null): Submitter {
+  forToken(bearer: TokenHolder | null): Submitter {
     const key = bearer?.clientKey ?? '';
-    const submitter = this.#all.get(key) ?? this.#create(bearer);
-    this.#all.delete(key);
+    const submitter = this.#byClientKey.get(key) ?? this.#createSubmitter(bearer);
+    this.#byClientKey.delete(key);
 
     // A submitter that is dropped here still finishes its requests.
-    const [oldest = ''] = this.#all.keys();
-    if (this.#all.size > TOKENS_MAX) this.#all.delete(oldest);
-    this.#all.set(key, submitter);
+    const [oldest = ''] = this.#byClientKey.keys();
+    if (this.#byClientKey.size > TOKENS_MAX) this.#byClientKey.delete(oldest);
+    this.#byClientKey.set(key, submitter);
     return submitter;
   }
 
-  #create(bearer: Bearer | null): Submitter {
+  #createSubmitter(bearer: TokenHolder | null): Submitter {
     const { replica } = this.#parts;
-    const signer = bearer === null ? this.#parts.signer : clientSigner(bearer.secret(), replica.genesis.chainId);
+    const signer =
+      bearer === null ? this.#parts.signer : clientSigner(bearer.deriveSecretKey(), replica.genesis.chainId);
     const submitter = new Submitter({ ...this.#parts, signer });
     if (this.#draining) submitter.drain();
     return submitter;
@@ -45,11 +46,11 @@ export class Submitters {
 
   drain(): void {
     this.#draining = true;
-    for (const submitter of this.#all.values()) submitter.drain();
+    for (const submitter of this.#byClientKey.values()) submitter.drain();
   }
 
-  leaveEpoch(): void {
+  onEpochEnded(): void {
     this.#draining = true;
-    for (const submitter of this.#all.values()) submitter.leaveEpoch();
+    for (const submitter of this.#byClientKey.values()) submitter.onEpochEnded();
   }
 }

@@ -5,13 +5,13 @@
 // its own proofs from the tiles and compares them with the checkpoint, so tiles need no signature.
 
 import { concat } from '../../crypto/bytes.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { type EpochChain, exportCheckpointNote } from '../../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import { TILE_WIDTH, type Tile } from '../../storage/log-tree.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Exchange, Reply } from './exchange.ts';
-import { type Problem, problem } from './problem.ts';
+import { httpProblem, type Problem } from './problem.ts';
 
 const levelMax = 63;
 const tilePath = /^(entries|0|[1-9]\d?)\/(?!x000)((?:x\d{3}\/){0,6}\d{3})(?:\.p\/([1-9]\d{0,2}))?$/;
@@ -19,11 +19,11 @@ const tilePath = /^(entries|0|[1-9]\d?)\/(?!x000)((?:x\d{3}\/){0,6}\d{3})(?:\.p\
 const lookupsPer = { leaf: 1 / 4, node: 2 } as const;
 
 /** [WIRE-50] Returns the newest stable checkpoint as a signed note, unless its epoch has ended (EPO-30). */
-export async function checkpointNote(
+export async function serveCheckpointNote(
   { log, crypto, genesis }: ReplicaPort,
   epochs: EpochChain,
 ): Promise<Reply<never> | Problem> {
-  const none = problem('checkpoint-not-found');
+  const none = httpProblem('checkpoint-not-found');
   const stored = (await log.readCheckpoint())?.certificate ?? null;
   if (stored === null) return none;
 
@@ -40,22 +40,27 @@ export async function checkpointNote(
  * [WIRE-50] Returns a hash tile or an entry bundle.
  * The address pays before the read, so parallel requests gain nothing.
  */
-export async function tile({ log }: ReplicaPort, { path, account }: Exchange): Promise<Reply<never> | Problem> {
+export async function serveTile({ log }: ReplicaPort, { path, account }: Exchange): Promise<Reply<never> | Problem> {
   const blame = { field: 'path' };
   const wanted = parseTilePath(path.get('path') ?? '');
-  if (wanted === null) return problem('path-invalid', 'name a tile like 0/x001/234, 1/000.p/17 or entries/000', blame);
+  if (wanted === null)
+    return httpProblem('path-invalid', 'name a tile like 0/x001/234, 1/000.p/17 or entries/000', blame);
 
   const { level, width } = wanted;
   const lookups = width * (level === 'entries' || level === 0 ? lookupsPer.leaf : lookupsPer.node);
-  await account.inTurn(() => account.surcharge(lookups * account.prices.lookup));
+  await account.runWhenSolvent(() => account.surcharge(lookups * account.prices.lookup));
 
   const items = await log.readTile(wanted);
   if (items === 'undecided')
-    return problem('tile-not-found', `the log has ${log.head} leaves here: ask for a partial tile, or later`, blame);
+    return httpProblem(
+      'tile-not-found',
+      `the log has ${log.head} leaves here: ask for a partial tile, or later`,
+      blame,
+    );
   if (items === 'pruned')
-    return problem(
+    return httpProblem(
       'tile-pruned',
-      `blocks below ${contiguousFrom(log)} are missing here: ask a node that has kept every block`,
+      `blocks below ${lowestContiguousHeight(log)} are missing here: ask a node that has kept every block`,
       { ...blame, basis: { from: 1, to: log.head } },
     );
 

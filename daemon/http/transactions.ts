@@ -18,18 +18,18 @@ import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { isNoOp } from '../../protocol/engine/no-op.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import { ABANDONED, Owner } from '../access/turns.ts';
+import { ABANDONED, RequestScope } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { PagedOutcome } from '../app/block-proofs.ts';
 import { transactionHashHex } from '../app/contract/skips.ts';
-import type { Delivered } from '../gateway/block-source.ts';
-import type { MempoolShares } from '../gateway/mempool-shares.ts';
-import { HUNG_UP, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import type { DecidedBundle } from '../gateway/block-source.ts';
+import type { AddressQuota } from '../gateway/mempool-shares.ts';
+import { classifyAppAnswer, HUNG_UP, type OpenRequest, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { withBody } from './body.ts';
-import { type BundleSlice, committedForm, leanCommittedForm, receiptsFit } from './committed.ts';
-import { type Exchange, isFault, json } from './exchange.ts';
-import { choice, integer, parameters } from './parameters.ts';
-import { type Problem, plainProblem, problem } from './problem.ts';
+import { type BundleSlice, committedToJson, committedToShortJson, doReceiptsFitInAnswer } from './committed.ts';
+import { type Exchange, isProblem, jsonReply } from './exchange.ts';
+import { parameters, parseChoice, parseInteger } from './parameters.ts';
+import { httpProblem, type Problem, standardProblem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
 import type { CommittedJob, Job, Refused, Submitter } from './submitter.ts';
 import type { Submitters } from './submitters.ts';
@@ -42,7 +42,7 @@ const passesPerByte = 8;
 const COPIES_MAX = 16;
 /** A shorter timeout still leaves a request this long to be admitted. */
 const ADMIT_MS_MIN = 1_000;
-const TOO_MANY_OUTCOMES = problem(
+const TOO_MANY_OUTCOMES = httpProblem(
   'transactions-too-many',
   `wait=outcome takes ${OUTCOMES_PER_REQUEST}; after many epochs, that needs proofs=shared or a later epoch`,
   { field: 'wait' },
@@ -63,34 +63,34 @@ export interface TransactionsOptions {
   /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
   /** For the bodies that are not parsed yet. */
-  readonly memory: MempoolShares;
+  readonly memory: AddressQuota;
   readonly epochs: EpochChain;
 }
 
-export class Transactions {
+export class TransactionsRoute {
   readonly #options: TransactionsOptions;
 
   constructor(options: TransactionsOptions) {
     this.#options = options;
   }
 
-  async post(exchange: Exchange) {
+  async handlePost(exchange: Exchange) {
     const { query, owner, account, counted } = exchange;
     const { submitters, memory } = this.#options;
     const arrivedAt = performance.now();
-    const submitter = submitters.of(exchange.bearer ?? null);
+    const submitter = submitters.forToken(exchange.bearer ?? null);
 
     const wanted = this.#parseSubmitQuery(query);
-    if (isFault(wanted)) return wanted;
+    if (isProblem(wanted)) return wanted;
     const { wait, waitMs, withReceipts, isShared, known } = wanted;
 
     // The limit allows for hex, which is the wider of the two encodings.
     const bytesMax = 2 * this.#options.parameters().bundleBytesMax + bodyOverheadBytes;
     const job = await withBody(exchange, { bytesMax, memory }, async (body) => {
-      const queuing = account.inTurn(() => this.#submit(submitter, body, exchange, waitMs));
-      return owner.within(Math.max(waitMs, ADMIT_MS_MIN), queuing);
+      const queuing = account.runWhenSolvent(() => this.#parseAndQueue(submitter, body, exchange, waitMs));
+      return owner.withTimeout(Math.max(waitMs, ADMIT_MS_MIN), queuing);
     });
-    if (isFault(job)) return job;
+    if (isProblem(job)) return job;
 
     // The metrics count the request when its bundle is decided or refused, which may be after a 202.
     let hasHungUp = false;
@@ -100,34 +100,44 @@ export class Transactions {
     const deadline = new Promise<null>((resolve) => {
       const remainingMs = Math.round(arrivedAt + waitMs - performance.now());
       timer = setTimeout(resolve, Math.max(1, remainingMs), null);
-      void owner.gone.then(() => resolve(null));
+      void owner.cancelled.then(() => resolve(null));
     });
 
     try {
-      return await this.#follow({ counted, submitter, account, job, wait, withReceipts, isShared, known, deadline });
+      return await this.#awaitReply({
+        counted,
+        submitter,
+        account,
+        job,
+        wait,
+        withReceipts,
+        isShared,
+        known,
+        deadline,
+      });
     } finally {
       // Only a client that leaves before the answer has hung up. After a 202, the client has what it asked for.
-      hasHungUp = owner.isGone;
+      hasHungUp = owner.isCancelled;
       clearTimeout(timer);
     }
   }
 
   #parseSubmitQuery(query: Exchange['query']) {
-    const known = integer(query.get('epoch'), parameters.epoch);
-    if (isFault(known)) return known;
+    const known = parseInteger(query.get('epoch'), parameters.epoch);
+    if (isProblem(known)) return known;
 
-    const wait = choice(query.get('wait'), parameters.wait);
-    if (isFault(wait)) return wait;
-    if (wait === 'outcome' && this.#options.app === undefined) return problem('app-absent');
+    const wait = parseChoice(query.get('wait'), parameters.wait);
+    if (isProblem(wait)) return wait;
+    if (wait === 'outcome' && this.#options.app === undefined) return httpProblem('app-absent');
 
-    const receipts = choice(query.get('receipts'), parameters.receipts);
-    if (isFault(receipts)) return receipts;
+    const receipts = parseChoice(query.get('receipts'), parameters.receipts);
+    if (isProblem(receipts)) return receipts;
 
-    const proofs = choice(query.get('proofs'), parameters.proofs);
-    if (isFault(proofs)) return proofs;
+    const proofs = parseChoice(query.get('proofs'), parameters.proofs);
+    if (isProblem(proofs)) return proofs;
 
-    const waitMs = integer(query.get('timeout'), parameters.timeout);
-    if (isFault(waitMs)) return waitMs;
+    const waitMs = parseInteger(query.get('timeout'), parameters.timeout);
+    if (isProblem(waitMs)) return waitMs;
 
     return { known, wait, waitMs, withReceipts: receipts === 'each', isShared: proofs === 'shared' };
   }
@@ -144,7 +154,7 @@ export class Transactions {
   }
 
   /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing pays the surcharge. */
-  async #submit(
+  async #parseAndQueue(
     submitter: Submitter,
     body: Bytes,
     { request: { headers }, query, address, account, owner }: Exchange,
@@ -159,21 +169,21 @@ export class Transactions {
     };
 
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
-    if (isFault(submission)) return chargeAndRefuse(submission);
+    if (isProblem(submission)) return chargeAndRefuse(submission);
 
     // If the proofs of the outcomes would not fit into the answer, refuse before anything is ordered.
     const wantsOutcomes = query.get('wait') === 'outcome';
     const outcomeCount = wantsOutcomes ? submission.transactions.length : 0;
     const knownEpoch = Number(query.get('epoch') ?? 0);
     const proofsFit =
-      query.get('proofs') === 'shared' || receiptsFit(epochs.last.epoch, outcomeCount, epochs, knownEpoch);
+      query.get('proofs') === 'shared' || doReceiptsFitInAnswer(epochs.last.epoch, outcomeCount, epochs, knownEpoch);
     if (outcomeCount > OUTCOMES_PER_REQUEST || !proofsFit) return chargeAndRefuse(TOO_MANY_OUTCOMES);
     unpaidMicros += submission.transactions.length * prices.transaction;
 
-    const accessProblem = submitter.forbids(submission);
-    if (accessProblem !== null) return chargeAndRefuse(refusal({ refused: accessProblem }));
+    const accessProblem = submitter.checkGrant(submission);
+    if (accessProblem !== null) return chargeAndRefuse(refusalToProblem({ refused: accessProblem }));
 
-    if (wantsOutcomes) app?.expectProof();
+    if (wantsOutcomes) app?.subscribeToStatements();
     let verdict = app?.admit(submission.transactions, account) ?? 'valid';
     if (verdict instanceof Promise) {
       // Charge before the wait, or the time account would let its next request through for free.
@@ -182,17 +192,19 @@ export class Transactions {
       verdict = await verdict;
 
       // If the request has timed out meanwhile, its answer has promised that nothing was submitted.
-      if (owner.isGone) throw ABANDONED;
+      if (owner.isCancelled) throw ABANDONED;
     }
 
     if (verdict === 'busy')
       return chargeAndRefuse(
-        problem('app-unavailable', 'the application is down or behind; try another replica', { retryAfterSeconds: 1 }),
+        httpProblem('app-unavailable', 'the application is down or behind; try another replica', {
+          retryAfterSeconds: 1,
+        }),
       );
-    if (verdict !== 'valid') return chargeAndRefuse(problem('app-refused', verdict.refused));
+    if (verdict !== 'valid') return chargeAndRefuse(httpProblem('app-refused', verdict.refused));
 
     const job = submitter.submit(submission, address, waitMs, owner.connection);
-    if ('refused' in job) return chargeAndRefuse(refusal(job));
+    if ('refused' in job) return chargeAndRefuse(refusalToProblem(job));
 
     job.awaitsAcceptance = query.get('wait') === 'accepted';
     account.charge(unpaidMicros);
@@ -200,38 +212,38 @@ export class Transactions {
   }
 
   /** Returns the answer when the job has come as far as `wait` asks, or at the deadline. */
-  async #follow(request: Following) {
+  async #awaitReply(request: PendingSubmission) {
     const { account, job, wait, withReceipts, isShared, known, deadline } = request;
     if (wait === 'accepted') {
       const accepted = await Promise.race([job.accepted, deadline]);
-      if (accepted === null) return underWay('pending', request);
-      return 'refused' in accepted ? refusal(accepted) : underWay('accepted', request);
+      if (accepted === null) return replyPendingOrWithdraw('pending', request);
+      return 'refused' in accepted ? refusalToProblem(accepted) : replyPendingOrWithdraw('accepted', request);
     }
 
     const committed = await Promise.race([job.committed, deadline]);
-    if (committed === null) return underWay('pending', request);
-    if ('refused' in committed) return refusal(committed);
+    if (committed === null) return replyPendingOrWithdraw('pending', request);
+    if ('refused' in committed) return refusalToProblem(committed);
 
     // Without a receipt, the bundle may be in blocks that this replica lacks.
     const { delivered } = committed;
-    if (delivered === null) return underWay('pending', request);
+    if (delivered === null) return replyPendingOrWithdraw('pending', request);
 
-    const results = wait === 'outcome' ? await this.#outcomes(request, delivered) : [];
+    const results = wait === 'outcome' ? await this.#proveOutcomes(request, delivered) : [];
     const outcomes = results.flatMap((result) => ('refused' in result ? [] : result));
     const unproven = listUnprovenOutcomes(job, results, delivered.maker.chain.block.header.height);
 
     const { epochs } = this.#options;
     const slice: BundleSlice = { first: committed.firstInBundle, count: job.transactions.length, known };
     const makeReply = () => {
-      const form = committedForm(delivered, slice, { epochs, withReceipts, isShared, outcomes });
-      const reply = json(200, { ...form, ...(unproven.length > 0 && { unproven }) });
-      return { ...reply, lean: () => json(200, leanCommittedForm(delivered, slice)) };
+      const form = committedToJson(delivered, slice, { epochs, withReceipts, isShared, outcomes });
+      const reply = jsonReply(200, { ...form, ...(unproven.length > 0 && { unproven }) });
+      return { ...reply, lean: () => jsonReply(200, committedToShortJson(delivered, slice)) };
     };
 
     // The price of a transaction covers its position, so only an answer with proofs is charged.
     const hasProofs = withReceipts || wait === 'outcome';
     if (!hasProofs) return makeReply();
-    return await account.inTurn(() => {
+    return await account.runWhenSolvent(() => {
       const reply = makeReply();
       account.charge(passesPerByte * reply.body.length * account.prices.byte);
       return reply;
@@ -239,18 +251,21 @@ export class Transactions {
   }
 
   /** Returns the proved outcome of each transaction, or the reason why this node has none now. */
-  async #outcomes({ job, account, deadline, counted }: Following, { maker }: Delivered): Promise<OutcomeResult[]> {
-    const app = this.#options.app!; // `post` refuses wait=outcome without an application
+  async #proveOutcomes(
+    { job, account, deadline, counted }: PendingSubmission,
+    { maker }: DecidedBundle,
+  ): Promise<OutcomeResult[]> {
+    const app = this.#options.app!; // `handlePost` refuses wait=outcome without an application
     const requestScope = account.owner!; // the time account of every request has one
     const { height } = maker.chain.block.header;
 
     // All requests of a block share its proofs. The result is null if the application misses the deadline.
-    const proving = app.executor.reach(height, deadline).then(() => app.blockProofs.of(height));
+    const proving = app.executor.waitForHeight(height, deadline).then(() => app.blockProofs.proveBlock(height));
     const outcomesOfBlock = await Promise.race([proving, deadline]);
 
     // Further queries get a scope of their own: they end at the deadline, but the request must still be answered.
-    const queryScope = new Owner(requestScope.connection);
-    void deadline.then(queryScope.leave);
+    const queryScope = new RequestScope(requestScope.connection);
+    void deadline.then(queryScope.cancel);
 
     let queries = 0;
     const findOutcome = async (hash: string): Promise<OutcomeResult> => {
@@ -261,13 +276,13 @@ export class Transactions {
       // A copy of an earlier transaction has its outcome in an earlier block, and needs a query.
       if (queries >= COPIES_MAX) return { refused: 'not-in-block' };
       queries += 1;
-      return await queryOutcome(app, hash, height, account.for(queryScope, 'fate'), deadline);
+      return await queryOutcome(app, hash, height, account.scopedTo(queryScope, 'fate'), deadline);
     };
     const results = await Promise.all(job.transactions.map(transactionHashHex).map(findOutcome));
 
     const firstRefusal = results.find((result) => 'refused' in result)?.refused;
-    const metricLabel = firstRefusal === 'app-unavailable' ? firstRefusal : resultOfApp(firstRefusal);
-    counted?.next('fate').end(requestScope.isGone ? HUNG_UP : metricLabel);
+    const metricLabel = firstRefusal === 'app-unavailable' ? firstRefusal : classifyAppAnswer(firstRefusal);
+    counted?.beginFollowUp('fate').end(requestScope.isCancelled ? HUNG_UP : metricLabel);
     return results;
   }
 }
@@ -281,7 +296,7 @@ async function queryOutcome(
   deadline: Promise<null>,
 ): Promise<OutcomeResult> {
   const question = { path: OWN_PATHS.outcome, data: Buffer.from(hash, 'hex'), height };
-  const proving = Promise.race([app.prove(question, account), deadline]);
+  const proving = Promise.race([app.queryWithProof(question, account), deadline]);
   const answer = await proving.catch((error) => (error === ABANDONED ? null : Promise.reject(error)));
   if (answer === null) return APP_UNAVAILABLE;
   if ('refused' in answer) return answer;
@@ -299,7 +314,7 @@ function listUnprovenOutcomes({ transactions }: Job, results: readonly OutcomeRe
   });
 }
 
-interface Following {
+interface PendingSubmission {
   readonly counted: OpenRequest | undefined;
   readonly account: TimeAccount;
   readonly submitter: Submitter;
@@ -317,26 +332,26 @@ interface Following {
  * Returns the reply for a request that is not known to be decided, with the URL of its fate.
  * If the request is in no bundle, withdraws and refuses it.
  */
-function underWay(status: 'accepted' | 'pending', { submitter, job }: Following) {
+function replyPendingOrWithdraw(status: 'accepted' | 'pending', { submitter, job }: PendingSubmission) {
   if (job.position === null) {
     submitter.withdraw(job);
-    return refusal({ refused: 'busy' });
+    return refusalToProblem({ refused: 'busy' });
   }
 
-  job.isNamed = true;
-  const { digest, firstInBundle, life } = job.position;
-  const { above, expiresAt } = life;
+  job.isPinnedToBundle = true;
+  const { digest, firstInBundle, lifetime } = job.position;
+  const { above, expiresAt } = lifetime;
   const bundle = toHex(digest);
   const transactionCount = job.transactions.length;
 
   const slice = `first=${firstInBundle}&count=${transactionCount}`;
   const location = `/v1/bundles/${bundle}?${slice}&above=${above}&expiresAt=${expiresAt}`;
-  return json(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location });
+  return jsonReply(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location });
 }
 
-function refusal({ refused, retryAfterSeconds = 1 }: Refused): Problem {
+function refusalToProblem({ refused, retryAfterSeconds = 1 }: Refused): Problem {
   if (refused === 'app-refused')
-    return problem(refused, "the members' application refuses a transaction of the bundle", { mayBeOrdered: true });
+    return httpProblem(refused, "the members' application refuses a transaction of the bundle", { mayBeOrdered: true });
   const isFinal = refused === 'control-refused' || refused === 'grant-refused' || refused === 'not-granted';
-  return plainProblem(refused, isFinal ? {} : { retryAfterSeconds });
+  return standardProblem(refused, isFinal ? {} : { retryAfterSeconds });
 }

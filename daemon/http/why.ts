@@ -10,10 +10,10 @@ import { isForApp } from '../../client/system.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
+import { isBlockMissing } from '../../protocol/chain/gaps.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/explain.ts';
-import { costOf } from '../../protocol/engine/mempool-limits.ts';
-import type { Candidate } from '../../protocol/explanation.ts';
+import { memoryCostOf } from '../../protocol/engine/mempool-limits.ts';
+import type { CandidateBlock } from '../../protocol/explanation.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
@@ -21,44 +21,44 @@ import type { RecentRefusals } from '../gateway/refused.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../inspect/subject.ts';
 import { describeBundle, describeHeight } from '../inspect/subject.ts';
 import { type Diagnosis, diagnose, isBetweenViews } from '../inspect/why/diagnosis.ts';
-import { diagnosisForm } from '../inspect/why/form.ts';
+import { diagnosisToJson } from '../inspect/why/form.ts';
 import type { Report } from '../inspect/why/schema.ts';
-import { describeCause, formatterOf } from '../inspect/why/words.ts';
+import { createFormatter, describeCause } from '../inspect/why/words.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type Exchange, json } from './exchange.ts';
-import { problem } from './problem.ts';
+import { type Exchange, jsonReply } from './exchange.ts';
+import { httpProblem } from './problem.ts';
 
 /** Explanations that read the log at once. */
 const readsMax = 2;
 /** The number of recent blocks to search for a transaction. Only an application has an index of transactions. */
 const blocksSearchedMax = 64;
 
-export interface WhyParts {
+export interface DiagnosisRoutesParts {
   readonly replica: ReplicaPort;
-  readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
-  readonly refusals: Pick<RecentRefusals, 'of'>;
-  readonly app?: Pick<AppService, 'positionOf' | 'results'> | undefined;
+  readonly tracker: Pick<ReceiptTracker, 'getCertifiedBlock' | 'findReceipt'>;
+  readonly refusals: Pick<RecentRefusals, 'find'>;
+  readonly app?: Pick<AppService, 'locateTransaction' | 'readBlockResults'> | undefined;
   report(): Report;
 }
 
-export class Why {
-  readonly #parts: WhyParts;
+export class DiagnosisRoutes {
+  readonly #parts: DiagnosisRoutesParts;
   #reads = 0;
 
-  constructor(parts: WhyParts) {
+  constructor(parts: DiagnosisRoutesParts) {
     this.#parts = parts;
   }
 
   /** Returns this replica's own diagnosis, and its input. */
-  why() {
+  ownDiagnosis() {
     const { genesis, document, self } = this.#parts.replica;
     const report = this.#parts.report();
     const members = document.members.map(({ name }) => name);
     const { draining, writingMs, service, app, duplicates, failures, throttled, isUplinkFull } = report;
     return {
-      replica: this.#named(self),
+      replica: this.#withMemberName(self),
       chain: { name: genesis.name, chainId: toHex(genesis.chainId), members },
-      ...diagnosisForm(report, members, (id) => this.#named(id)),
+      ...diagnosisToJson(report, members, (id) => this.#withMemberName(id)),
       appState: report.state,
       damage: report.damage,
       slowUplink: report.slowUplink,
@@ -66,44 +66,46 @@ export class Why {
     };
   }
 
-  async explain({ path, account }: Exchange) {
-    if (this.#reads >= readsMax) return problem('busy', 'too many explanations at once', { retryAfterSeconds: 1 });
+  async serveExplanation({ path, account }: Exchange) {
+    if (this.#reads >= readsMax) return httpProblem('busy', 'too many explanations at once', { retryAfterSeconds: 1 });
     this.#reads += 1;
-    const found = await this.progress(path.get('subject') ?? '', account).finally(() => (this.#reads -= 1));
-    return 'stage' in found ? json(200, found) : found;
+    const found = await this.explainProgress(path.get('subject') ?? '', account).finally(() => (this.#reads -= 1));
+    return 'stage' in found ? jsonReply(200, found) : found;
   }
 
   /** Returns how far a height or a digest has come, or a problem. */
-  async progress(subject: string, account: TimeAccount) {
+  async explainProgress(subject: string, account: TimeAccount) {
     const digest = subject.length === 64 ? fromHex(subject) : undefined;
     const height = /^\d{1,16}$/.test(subject) ? Number(subject) : 0;
     const isHeight = Number.isSafeInteger(height) && height > 0;
     if (digest === undefined && !isHeight)
-      return problem('path-invalid', 'a height is an integer from 1, a digest 64 characters of hex', {
+      return httpProblem('path-invalid', 'a height is an integer from 1, a digest 64 characters of hex', {
         field: 'subject',
       });
 
-    return digest === undefined ? this.#height(asHeight(height), account) : this.#bundle(asHash(digest), account);
+    return digest === undefined
+      ? this.#explainHeight(asHeight(height), account)
+      : this.#explainBundle(asHash(digest), account);
   }
 
   // ---- a height ---------------------------------------------------------------------------------------------------
 
-  async #height(height: Height, account: TimeAccount) {
-    const facts = await this.#heightFacts(height, account);
-    return { replica: this.#named(this.#parts.replica.self), ...this.#heightForm(facts) };
+  async #explainHeight(height: Height, account: TimeAccount) {
+    const facts = await this.#gatherHeightFacts(height, account);
+    return { replica: this.#withMemberName(this.#parts.replica.self), ...this.#heightToJson(facts) };
   }
 
-  async #heightFacts(height: Height, account: TimeAccount): Promise<HeightFacts> {
+  async #gatherHeightFacts(height: Height, account: TimeAccount): Promise<HeightFacts> {
     const { replica, tracker } = this.#parts;
     const { log, document } = replica;
     // Read the log first, so that the core's answer is at least as recent.
-    const chain = await tracker.chain(height, account);
+    const chain = await tracker.getCertifiedBlock(height, account);
     const explanation = replica.explainHeight(height);
 
     // The core does not know the blocks below a gap.
     const isPast = explanation.stage === 'decided' || explanation.stage === 'pruned';
     return {
-      explanation: isPast ? { ...explanation, stage: lacks(log, height) ? 'pruned' : 'decided' } : explanation,
+      explanation: isPast ? { ...explanation, stage: isBlockMissing(log, height) ? 'pruned' : 'decided' } : explanation,
       decided: chain === undefined ? null : decidedFacts(chain),
       head: replica.head().height,
       lowest: log.lowest,
@@ -111,14 +113,14 @@ export class Why {
       quorum: quorumsOf(document).quorum,
       members: document.members.length,
       trusted: !isByzantine(document.protocol),
-      diagnosis: this.#diagnosis(),
+      diagnosis: this.#diagnose(),
     };
   }
 
-  #heightForm(facts: HeightFacts) {
+  #heightToJson(facts: HeightFacts) {
     const { explanation, decided, head, lowest, quorum, diagnosis } = facts;
     const { height, stage, view, candidates } = explanation;
-    const named = (ids: readonly ReplicaId[]) => ids.map((id) => this.#named(id));
+    const withMemberNames = (ids: readonly ReplicaId[]) => ids.map((id) => this.#withMemberName(id));
     return {
       height,
       stage,
@@ -126,116 +128,120 @@ export class Why {
       head,
       lowest,
       quorum,
-      words: describeHeight(facts, this.#formatter()),
+      words: describeHeight(facts, this.#createFormatter()),
       decided:
         decided === null
           ? null
           : {
               ...decided,
               hash: toHex(decided.hash),
-              proposer: this.#named(decided.proposer),
-              certified: { ...decided.certified, signers: named(decided.certified.signers) },
+              proposer: this.#withMemberName(decided.proposer),
+              certified: { ...decided.certified, signers: withMemberNames(decided.certified.signers) },
             },
-      candidates: candidates.map((candidate) => this.#candidateForm(candidate)),
-      causes: stage === 'decided' || stage === 'pruned' ? [] : this.#causes(diagnosis),
+      candidates: candidates.map((candidate) => this.#candidateToJson(candidate)),
+      causes: stage === 'decided' || stage === 'pruned' ? [] : this.#describeCauses(diagnosis),
     };
   }
 
-  #candidateForm({ hash, block, prepares, commits, ...rest }: Candidate) {
-    const named = (ids: readonly ReplicaId[]) => ids.map((id) => this.#named(id));
+  #candidateToJson({ hash, block, prepares, commits, ...rest }: CandidateBlock) {
+    const withMemberNames = (ids: readonly ReplicaId[]) => ids.map((id) => this.#withMemberName(id));
     return {
       hash: toHex(hash),
-      block: block === null ? null : { ...block, proposer: this.#named(block.proposer) },
-      prepares: named(prepares),
-      commits: named(commits),
+      block: block === null ? null : { ...block, proposer: this.#withMemberName(block.proposer) },
+      prepares: withMemberNames(prepares),
+      commits: withMemberNames(commits),
       ...rest,
     };
   }
 
   // ---- a bundle, or a transaction -----------------------------------------------------------------------------------
 
-  async #bundle(asked: Hash, account: TimeAccount) {
-    const facts = await this.#bundleFacts(asked, account);
+  async #explainBundle(wantedHash: Hash, account: TimeAccount) {
+    const facts = await this.#gatherBundleFacts(wantedHash, account);
     const { stage, transaction, height, index, result, mempool, refused, digest } = facts;
-    const block = facts.block ?? (height === null ? null : await this.#heightFacts(height, account));
+    const block = facts.block ?? (height === null ? null : await this.#gatherHeightFacts(height, account));
 
     return {
-      replica: this.#named(this.#parts.replica.self),
-      digest: toHex(asked),
+      replica: this.#withMemberName(this.#parts.replica.self),
+      digest: toHex(wantedHash),
       bundle: digest === null ? null : toHex(digest),
       transaction,
       stage,
-      words: describeBundle(facts, this.#formatter()),
+      words: describeBundle(facts, this.#createFormatter()),
       height,
       index,
       result,
       mempool,
       refused,
-      block: block === null ? null : this.#heightForm(block),
-      causes: stage === 'pooled' ? this.#causes(facts.diagnosis) : [],
+      block: block === null ? null : this.#heightToJson(block),
+      causes: stage === 'pooled' ? this.#describeCauses(facts.diagnosis) : [],
     };
   }
 
-  async #bundleFacts(asked: Hash, account: TimeAccount): Promise<BundleFacts & { readonly digest: Hash | null }> {
+  async #gatherBundleFacts(
+    wantedHash: Hash,
+    account: TimeAccount,
+  ): Promise<BundleFacts & { readonly digest: Hash | null }> {
     const { replica, tracker, refusals } = this.#parts;
     const explanation = replica.explain();
-    const none = {
-      digest: asked,
+    const defaults = {
+      digest: wantedHash,
       transaction: null,
       height: null,
       index: null,
       mempool: null,
       refused: null,
       block: null,
-      diagnosis: this.#diagnosis(),
+      diagnosis: this.#diagnose(),
       primary: isBetweenViews(explanation) ? null : explanation.primary,
       self: replica.self,
     } as const;
 
-    const delivered = await tracker.find(asked, account);
+    const delivered = await tracker.findReceipt(wantedHash, account);
     if (delivered !== null) {
       const { header } = delivered.maker.chain.block;
-      return { ...none, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
+      return { ...defaults, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
     }
 
     // A copy of an executed transaction may wait in the mempool.
-    const executed = await this.#executedTransaction(asked, account);
-    if (executed !== null) return { ...none, ...executed };
+    const executed = await this.#findExecutedTransaction(wantedHash, account);
+    if (executed !== null) return { ...defaults, ...executed };
 
     // For the search in the mempool, and for the one in the log.
     account.surcharge(2 * SEARCHED_COST_MAX * account.prices.byte);
-    const { digest, transaction, height, mempool } = replica.explainBundle(asked);
+    const { digest, transaction, height, mempool } = replica.explainBundle(wantedHash);
     if (digest !== null && height !== null) {
-      const block = await this.#heightFacts(height, account);
-      const stage = stageIn(block);
-      return { ...none, digest, transaction, stage, height, mempool, block, diagnosis: block.diagnosis };
+      const block = await this.#gatherHeightFacts(height, account);
+      const stage = bundleStageOf(block);
+      return { ...defaults, digest, transaction, stage, height, mempool, block, diagnosis: block.diagnosis };
     }
-    if (digest !== null && mempool !== null) return { ...none, digest, transaction, stage: 'pooled', mempool };
+    if (digest !== null && mempool !== null) return { ...defaults, digest, transaction, stage: 'pooled', mempool };
 
-    const refused = refusals.of(asked);
-    if (refused !== null) return { ...none, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
-    const decided = await this.#decidedTransaction(asked, account);
-    return decided === null ? { ...none, digest: null, stage: 'unknown' } : { ...none, ...decided };
+    const refused = refusals.find(wantedHash);
+    if (refused !== null) return { ...defaults, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
+    const decided = await this.#searchRecentBlocks(wantedHash, account);
+    return decided === null ? { ...defaults, digest: null, stage: 'unknown' } : { ...defaults, ...decided };
   }
 
   /** Asks the application for the transaction's position, and checks that in the log. */
-  async #executedTransaction(asked: Hash, account: TimeAccount) {
+  async #findExecutedTransaction(wantedHash: Hash, account: TimeAccount) {
     const { app, tracker, replica } = this.#parts;
-    const [height, index = 0] = (await app?.positionOf(asked, account)) ?? [];
-    const block = height === undefined ? undefined : (await tracker.chain(asHeight(height), account))?.block;
+    const [height, index = 0] = (await app?.locateTransaction(wantedHash, account)) ?? [];
+    const block =
+      height === undefined ? undefined : (await tracker.getCertifiedBlock(asHeight(height), account))?.block;
 
     const own = (block?.bundles ?? [])
       .flatMap(({ digest, transactions }) => transactions.map((bytes, transaction) => ({ bytes, digest, transaction })))
       .flatMap((each, index) => (isForApp(each.bytes) ? { ...each, index } : []));
     const { bytes, ...found } = own[index] ?? { bytes: null };
-    if (block === undefined || bytes === null || !equalBytes(replica.crypto.sha256(bytes), asked)) return null;
+    if (block === undefined || bytes === null || !equalBytes(replica.crypto.sha256(bytes), wantedHash)) return null;
 
-    const result = (await app?.results(block.header.height, own.length, account))?.[index];
+    const result = (await app?.readBlockResults(block.header.height, own.length, account))?.[index];
     return { ...found, stage: 'decided' as const, height: block.header.height, result };
   }
 
   /** Searches the newest blocks, for a few milliseconds at most. */
-  async #decidedTransaction(asked: Hash, account: TimeAccount) {
+  async #searchRecentBlocks(wantedHash: Hash, account: TimeAccount) {
     const { replica, tracker } = this.#parts;
     const { sha256 } = replica.crypto;
     const head = replica.head().height;
@@ -243,16 +249,16 @@ export class Why {
 
     let cost = 0;
     for (let height: number = head; height >= lowest; height--) {
-      const chain = await tracker.chain(asHeight(height), account);
+      const chain = await tracker.getCertifiedBlock(asHeight(height), account);
       if (chain === undefined) continue;
 
       let index = 0;
       for (const bundle of chain.block.bundles) {
         const { digest, transactions } = bundle;
-        cost += costOf(bundle);
+        cost += memoryCostOf(bundle);
         if (cost > SEARCHED_COST_MAX) return null;
 
-        const transaction = transactions.findIndex((each) => equalBytes(sha256(each), asked));
+        const transaction = transactions.findIndex((each) => equalBytes(sha256(each), wantedHash));
         if (transaction >= 0)
           return {
             stage: 'decided' as const,
@@ -269,24 +275,24 @@ export class Why {
 
   // ---- shared -------------------------------------------------------------------------------------------------------
 
-  #diagnosis(): Diagnosis {
+  #diagnose(): Diagnosis {
     return diagnose(this.#parts.report());
   }
 
-  #causes({ causes }: Diagnosis) {
-    const formatter = this.#formatter();
+  #describeCauses({ causes }: Diagnosis) {
+    const formatter = this.#createFormatter();
     return causes.map((cause) => ({ code: cause.code, words: describeCause(cause, formatter) }));
   }
 
-  #formatter() {
+  #createFormatter() {
     const { replica } = this.#parts;
-    return formatterOf(
+    return createFormatter(
       replica.explain(),
       replica.document.members.map(({ name }) => name),
     );
   }
 
-  #named(replica: ReplicaId) {
+  #withMemberName(replica: ReplicaId) {
     return { replica, name: this.#parts.replica.document.members[replica]?.name ?? `replica ${replica}` };
   }
 }
@@ -295,7 +301,7 @@ function decidedFacts({
   block,
   links,
   certificate,
-}: Awaited<ReturnType<ReceiptTracker['chain']>> & object): DecidedFacts {
+}: Awaited<ReturnType<ReceiptTracker['getCertifiedBlock']>> & object): DecidedFacts {
   const { header, hash } = block;
   return {
     hash,
@@ -312,7 +318,7 @@ function decidedFacts({
 }
 
 /** A bundle in a block has the stage of that block. */
-function stageIn({ explanation: { stage } }: HeightFacts): BundleStage {
+function bundleStageOf({ explanation: { stage } }: HeightFacts): BundleStage {
   if (stage === 'unknown') return 'proposed';
   return stage === 'pruned' ? 'decided' : stage;
 }

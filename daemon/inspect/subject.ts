@@ -7,10 +7,10 @@
 import { printable } from '../../protocol/base/printable.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
-import { describeLack, type Gap } from '../../protocol/chain/gaps.ts';
-import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
+import { describeMissingBlock, type Gap } from '../../protocol/chain/gaps.ts';
+import type { CandidateBlock, HeightExplanation, PooledBundleView } from '../../protocol/explanation.ts';
 import type { Diagnosis } from './why/diagnosis.ts';
-import { age, counted, describeCause, type Formatter, named } from './why/words.ts';
+import { describeCause, type Formatter, formatDuration, joinMemberNames, pluralize } from './why/words.ts';
 
 /** A decided block, as read from the log. */
 export interface DecidedFacts {
@@ -51,7 +51,7 @@ export interface BundleFacts {
   readonly index: number | null;
   /** The application's result for a decided transaction, if the application gives one. */
   readonly result?: 'applied' | { readonly refused: string } | undefined;
-  readonly mempool: Pooled | null;
+  readonly mempool: PooledBundleView | null;
   /** The last answer to its submission at this replica, and when. */
   readonly refused: { readonly code: AdmissionCode; readonly at: Millis } | null;
   /** How far its block has come. */
@@ -77,19 +77,19 @@ export function describeHeight(facts: HeightFacts, formatter: Formatter): string
   const { height, stage, candidates, view } = explanation;
   switch (stage) {
     case 'pruned':
-      return `block ${height} is decided, but no longer stored: ${describeLack({ lowest, gaps }, height)}`;
+      return `block ${height} is decided, but no longer stored: ${describeMissingBlock({ lowest, gaps }, height)}`;
     case 'decided':
       return decided === null ? `block ${height} is decided` : describeDecided(height, decided, formatter);
     case 'committed':
-      return `block ${height} ${trusted ? 'is accepted by a majority' : 'has a commit certificate'}, and is not decided here: it, or a block below it, has not come; the last decided one is ${head}${because(facts, formatter)}`;
+      return `block ${height} ${trusted ? 'is accepted by a majority' : 'has a commit certificate'}, and is not decided here: it, or a block below it, has not come; the last decided one is ${head}${describeBlockingCause(facts, formatter)}`;
     case 'unknown':
-      return `block ${height} is not proposed in view ${view}: the last decided one is ${head}${because(facts, formatter)}`;
+      return `block ${height} is not proposed in view ${view}: the last decided one is ${head}${describeBlockingCause(facts, formatter)}`;
     case 'proposed':
     case 'prepared': {
       const each = candidates.map((candidate) => describeCandidate(facts, candidate, formatter));
       const faulty = trusted ? '' : ', a replica is faulty';
       const rivals = candidates.length > 1 ? `${candidates.length} rival blocks were seen${faulty}: ` : '';
-      return `block ${height} is ${stage}, not decided: ${rivals}${each.join('; ')}${because(facts, formatter)}`;
+      return `block ${height} is ${stage}, not decided: ${rivals}${each.join('; ')}${describeBlockingCause(facts, formatter)}`;
     }
   }
 }
@@ -100,29 +100,29 @@ function describeDecided(
   formatter: Formatter,
 ) {
   const own = certified.height === height ? '' : `, by the certificate of block ${certified.height}`;
-  const contents = `${counted(transactions, 'transaction')} in ${counted(bundles, 'bundle')}`;
-  return `block ${height} is decided${own}: ${named(certified.signers, formatter)} signed in view ${certified.view}; ${contents}, proposed by ${formatter.nameOf(proposer)} at ${new Date(time).toISOString()}`;
+  const contents = `${pluralize(transactions, 'transaction')} in ${pluralize(bundles, 'bundle')}`;
+  return `block ${height} is decided${own}: ${joinMemberNames(certified.signers, formatter)} signed in view ${certified.view}; ${contents}, proposed by ${formatter.nameOf(proposer)} at ${new Date(time).toISOString()}`;
 }
 
 function describeCandidate(
   { quorum, members, explanation, trusted }: HeightFacts,
-  candidate: Candidate,
+  candidate: CandidateBlock,
   formatter: Formatter,
 ): string {
   const { prepares, commits, acceptedAt, preparedAt, block } = candidate;
   const all = Array.from({ length: members }, (_, id) => id as ReplicaId); // members are numbered from 0
-  const votes = (phase: string, voted: readonly ReplicaId[], since: Millis | null) => {
+  const describeVotes = (phase: string, voted: readonly ReplicaId[], since: Millis | null) => {
     const missing = all.filter((id) => !voted.includes(id));
-    const lasting = since === null ? '' : ` for ${age(formatter.at - since)}`;
-    const who = voted.length === 0 ? '' : ` (${named(voted, formatter)})`;
-    return `${voted.length} of ${members} ${phase}s${who}, ${quorum} are needed, missing ${named(missing, formatter)}${lasting}`;
+    const lasting = since === null ? '' : ` for ${formatDuration(formatter.at - since)}`;
+    const who = voted.length === 0 ? '' : ` (${joinMemberNames(voted, formatter)})`;
+    return `${voted.length} of ${members} ${phase}s${who}, ${quorum} are needed, missing ${joinMemberNames(missing, formatter)}${lasting}`;
   };
 
   const here = block === null ? 'the block itself is not here, ' : '';
-  if (trusted) return `${here}${votes('acceptance', commits, acceptedAt)}`;
+  if (trusted) return `${here}${describeVotes('acceptance', commits, acceptedAt)}`;
   return explanation.stage === 'prepared' && (preparedAt !== null || prepares.length >= quorum)
-    ? `${here}${votes('commit', commits, preparedAt)}`
-    : `${here}${votes('prepare', prepares, acceptedAt)}`;
+    ? `${here}${describeVotes('commit', commits, preparedAt)}`
+    : `${here}${describeVotes('prepare', prepares, acceptedAt)}`;
 }
 
 export function describeBundle(facts: BundleFacts, formatter: Formatter): string {
@@ -132,9 +132,9 @@ export function describeBundle(facts: BundleFacts, formatter: Formatter): string
     case 'unknown':
       return 'neither a bundle nor a transaction of this digest waits here, is in an undecided block or among the searched blocks, or was refused recently';
     case 'expired':
-      return `${it} has expired${ago(refused, formatter)}: its last height has passed, and no block that is kept here holds it`;
+      return `${it} has expired${describeRefusalAge(refused, formatter)}: its last height has passed, and no block that is kept here holds it`;
     case 'refused':
-      return `${it} was refused${ago(refused, formatter)}: ${refused === null ? '' : refusals[refused.code]}`;
+      return `${it} was refused${describeRefusalAge(refused, formatter)}: ${refused === null ? '' : admissionTexts[refused.code]}`;
     case 'decided':
       return `${it} is decided: block ${height}, index ${index}${describeResult(facts)}`;
     case 'pooled':
@@ -149,35 +149,39 @@ const describeResult = ({ result }: BundleFacts): string =>
     ? ''
     : `; the application has ${result === 'applied' ? 'applied it' : `refused it: ${printable(result.refused)}`}`;
 
-function describePooled(facts: BundleFacts, mempool: Pooled, formatter: Formatter): string {
-  const waits = `waits in the mempool for ${age(formatter.at - mempool.since)}, behind ${counted(mempool.ahead, 'bundle')}, valid until block ${mempool.validUntil}`;
+function describePooled(facts: BundleFacts, mempool: PooledBundleView, formatter: Formatter): string {
+  const waits = `waits in the mempool for ${formatDuration(formatter.at - mempool.since)}, behind ${pluralize(mempool.ahead, 'bundle')}, valid until block ${mempool.validUntil}`;
   const first =
     mempool.sequence > mempool.nextSequence
       ? `; its session needs number ${mempool.nextSequence} first, this is ${mempool.sequence}`
       : '';
-  return `${waits}${first}; ${describeForwarding(facts, mempool, formatter)}${because(facts, formatter)}`;
+  return `${waits}${first}; ${describeForwarding(facts, mempool, formatter)}${describeBlockingCause(facts, formatter)}`;
 }
 
 /** Says whether the primary has been given the bundle. */
-function describeForwarding({ primary, self }: BundleFacts, { forwardedAt }: Pooled, formatter: Formatter): string {
+function describeForwarding(
+  { primary, self }: BundleFacts,
+  { forwardedAt }: PooledBundleView,
+  formatter: Formatter,
+): string {
   if (primary === null) return 'no view is active, so there is no primary';
   const name = formatter.nameOf(primary);
   if (primary === self) return `${name} is the primary and has not proposed it`;
   if (forwardedAt === null) return `not sent to ${name}, the primary`;
-  return `sent to ${name}, the primary, ${age(formatter.at - forwardedAt)} ago`;
+  return `sent to ${name}, the primary, ${formatDuration(formatter.at - forwardedAt)} ago`;
 }
 
-const ago = (refused: BundleFacts['refused'], formatter: Formatter): string =>
-  refused === null ? '' : ` ${age(formatter.at - refused.at)} ago`;
+const describeRefusalAge = (refused: BundleFacts['refused'], formatter: Formatter): string =>
+  refused === null ? '' : ` ${formatDuration(formatter.at - refused.at)} ago`;
 
 /** Returns the cause that blocks this replica, if any. */
-function because({ diagnosis }: { readonly diagnosis: Diagnosis }, formatter: Formatter): string {
+function describeBlockingCause({ diagnosis }: { readonly diagnosis: Diagnosis }, formatter: Formatter): string {
   const cause = diagnosis.causes.find(({ code }) => code !== 'member-away');
   return cause === undefined ? '' : `. Why not yet: ${describeCause(cause, formatter)} [${printable(cause.code)}]`;
 }
 
 /** The answers to a submission, in words. Those that are not refusals are listed only for completeness. */
-export const refusals: Record<AdmissionCode, string> = {
+export const admissionTexts: Record<AdmissionCode, string> = {
   pooled: 'it was accepted',
   known: 'it is already in the mempool',
   'disk-low': 'the disks of too many members were nearly full; it may be sent again',

@@ -34,12 +34,12 @@ export class TurnBill {
   }
 
   /** Notes a verified message, with the peer that brought it and what the frame has cost so far. */
-  add(signed: Verified<ReplicaMessage>, from: ReplicaId, channel: Channel, ms: number): void {
+  addMessage(signed: Verified<ReplicaMessage>, from: ReplicaId, channel: Channel, ms: number): void {
     this.#costs.set(signed, { from, channel, ms, isRequested: false });
   }
 
   /** Runs the step with these inputs, charges every noted frame, and returns the step's Ready. */
-  chargeStep(inputs: readonly Input[], step: (observer?: StepObserver) => Ready): Ready {
+  runStepAndCharge(inputs: readonly Input[], step: (observer?: StepObserver) => Ready): Ready {
     if (this.#costs.size === 0) return step();
 
     let rulesCost = () => 0;
@@ -54,12 +54,16 @@ export class TurnBill {
     });
 
     const hasProgress = ready.records.length + ready.pledges.length + ready.deliver.length > 0;
-    const rulesMs = hasProgress ? 0 : this.#shares.divideRules(rulesCost(), inputs.length);
-    for (const [signed, cost] of this.#costs) this.#charge(signed, cost, cost.ms + rulesMs);
+    const rulesMs = hasProgress ? 0 : this.#shares.apportionRulesCost(rulesCost(), inputs.length);
+    for (const [signed, cost] of this.#costs) this.#chargeSender(signed, cost, cost.ms + rulesMs);
     return ready;
   }
 
-  #charge({ message, sender }: Verified<ReplicaMessage>, { from, channel, isRequested }: FrameCost, ms: number): void {
+  #chargeSender(
+    { message, sender }: Verified<ReplicaMessage>,
+    { from, channel, isRequested }: FrameCost,
+    ms: number,
+  ): void {
     // [SHARE-4] The owner of a batch pays for a requested relay too, or withholding would be free.
     const isPaidByOwner = sender === from || isRequested;
     if (message.kind === 'batch' && isPaidByOwner) this.#shares.chargeBatch(sender, message.bundles, ms);

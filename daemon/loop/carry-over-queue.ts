@@ -8,7 +8,7 @@
 import type { Protocol } from '../../protocol/base/modes.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { type EpochTransition, goesOn } from '../../protocol/engine/begin-epoch.ts';
+import { type EpochTransition, survivesEpochChange } from '../../protocol/engine/begin-epoch.ts';
 import { LOOP_LIMITS } from './limits.ts';
 
 export interface CarryOverParts {
@@ -40,13 +40,13 @@ export class CarryOverQueue {
 
   /** Takes the first turn at once. Bundles that still wait from an earlier epoch also go to the new destination. */
   begin(bundles: readonly SignedBundle[], from: Protocol, destination: Destination): void {
-    for (const bundle of bundles) this.#push(bundle, from);
+    for (const bundle of bundles) this.#enqueue(bundle, from);
     this.#destination = destination;
-    this.#take(destination);
+    this.#submitWaiting(destination);
   }
 
   /** True if new bundles must queue here, because they may follow a waiting bundle in their session. */
-  get isOpen(): boolean {
+  get hasWaitingBundles(): boolean {
     return this.#waiting.length > 0;
   }
 
@@ -54,19 +54,19 @@ export class CarryOverQueue {
    * Puts a client's new bundle behind the others. Returns false if there is no room.
    * @param from the protocol of this epoch
    */
-  follow(bundle: SignedBundle, from: Protocol): boolean {
+  tryEnqueue(bundle: SignedBundle, from: Protocol): boolean {
     if (this.#waiting.length >= LOOP_LIMITS.bundlesMax || this.#bytes >= LOOP_LIMITS.bundleBytesMax) return false;
-    this.#push(bundle, from);
+    this.#enqueue(bundle, from);
     return true;
   }
 
-  #push(bundle: SignedBundle, from: Protocol): void {
+  #enqueue(bundle: SignedBundle, from: Protocol): void {
     this.#waiting.push({ bundle, from });
     this.#bytes += bundle.payload.length;
   }
 
   /** Submits as many waiting bundles as one turn has time and room for, and defers the rest. */
-  #take(destination: Destination): void {
+  #submitWaiting(destination: Destination): void {
     if (destination !== this.#destination) return;
 
     const { refuse, now, defer } = this.#parts;
@@ -78,7 +78,7 @@ export class CarryOverQueue {
       const isOutOfTime = taken > 0 && now() - began > LOOP_LIMITS.turnMsMax;
       if (isOutOfTime) break;
 
-      if (!goesOn(bundle, { from, ...destination })) {
+      if (!survivesEpochChange(bundle, { from, ...destination })) {
         refuse(bundle.digest, 'bundle-invalid');
       } else if (destination.submit(bundle)) {
         submitted += 1;
@@ -93,6 +93,6 @@ export class CarryOverQueue {
     }
 
     this.#waiting.splice(0, taken);
-    if (this.isOpen) defer(() => this.#take(destination));
+    if (this.hasWaitingBundles) defer(() => this.#submitWaiting(destination));
   }
 }

@@ -6,7 +6,7 @@
 //      other bulk data. A full queue drops the frame, and the peer retransmits it later.
 //   2. A vote, a status or a small batch is decoded at once, to see whether it needs a turn. A vote waits until it can
 //      complete a quorum (LOOP-1). This cuts the steps for a block from six to three.
-//   3. `take` serves the queues for one turn, and drops each frame that the core does not want.
+//   3. `drainInto` serves the queues for one turn, and drops each frame that the core does not want.
 //   4. The signatures of the remaining frames are verified. An invalid frame is refused with a code. Every other
 //      frame becomes an input.
 //
@@ -24,7 +24,7 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
-import { countsIn, epochIn } from '../../protocol/verify/verify.ts';
+import { countsInEpoch, epochOfMessage } from '../../protocol/verify/verify.ts';
 import type {
   CompactBlock,
   PrePrepare,
@@ -34,12 +34,12 @@ import type {
   Vote,
 } from '../../protocol/wire/replica-messages.ts';
 import { TurnBill } from './bill.ts';
-import { type Channel, canBeCarried, channelOf, isAnswer, isRequestKind, isVote } from './kinds.ts';
+import { type Channel, channelOf, isFetchAnswerKind, isFetchRequestKind, isRelayable, isVote } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 import type { PeerShares } from './shares.ts';
 
 /** A frame as it came, from an authenticated peer. */
-export interface Arrived<Frame> {
+export interface ReceivedFrame<Frame> {
   readonly from: ReplicaId;
   readonly frame: Frame;
   /** The key that the peer authenticated with. Undefined if that is its key in the current epoch. */
@@ -47,45 +47,45 @@ export interface Arrived<Frame> {
 }
 
 /** Why a frame yields no message: it is invalid, or belongs to another epoch (null if that epoch is unknown). */
-export type NotOpened = { readonly refused: string; readonly kind: string } | { readonly ofEpoch: Epoch | null };
+export type UndecodedFrame = { readonly refused: string; readonly kind: string } | { readonly ofEpoch: Epoch | null };
 
 /** How frames become messages. In the daemon they are bytes, in the simulator messages that go by value. */
-export interface Opener<Frame> {
+export interface FrameDecoder<Frame> {
   readonly epoch: Epoch;
   sizeOf(frame: Frame): number;
   /** Returns undefined for an unknown kind. */
   kindOf(frame: Frame): string | undefined;
-  open(arrived: Arrived<Frame>): SignedMessage<ReplicaMessage> | NotOpened;
+  decode(arrived: ReceivedFrame<Frame>): SignedMessage<ReplicaMessage> | UndecodedFrame;
   /** Verifies signatures and certificates. On failure, counts the refusal and returns null. */
-  check(
+  verify(
     signed: SignedMessage<ReplicaMessage>,
-    arrived: Pick<Arrived<Frame>, 'from' | 'key'>,
+    arrived: Pick<ReceivedFrame<Frame>, 'from' | 'key'>,
   ): Verified<ReplicaMessage> | null;
 }
 
 export interface InboxParts<Frame> {
-  readonly core: Pick<Core, 'wants' | 'presses'>;
+  readonly core: Pick<Core, 'isWorthVerifying' | 'needsStepNow'>;
   /** Absent if members are trusted, or if work takes no time, as in the simulator. */
   readonly shares?: PeerShares | undefined;
-  readonly opener: Opener<Frame>;
+  readonly decoder: FrameDecoder<Frame>;
   /** Milliseconds of any clock. */
   readonly now: () => number;
   /** Called for a frame that an honest peer would not send. */
-  readonly refused: (from: ReplicaId, code: string, kind: string) => void;
+  readonly onRefused: (from: ReplicaId, code: string, kind: string) => void;
   /** Called when a frame is dropped because its sender's share of the queue is full. */
-  readonly dropped: () => void;
+  readonly onDropped: () => void;
 }
 
 /** Small, frequent kinds. They are decoded on arrival, to see whether a turn is due. */
-const mayWait: Partial<Record<string, true>> = { prepare: true, commit: true, status: true, batch: true };
+const DEFERRABLE_KINDS: Partial<Record<string, true>> = { prepare: true, commit: true, status: true, batch: true };
 const SMALL_BYTES = 8 << 10;
 
-const nobody: ReadonlySet<ReplicaId> = new Set();
+const NO_VOTERS: ReadonlySet<ReplicaId> = new Set();
 
 /** [SHARE-3] A turn serves the queues with the lowest number first. */
 const PRIORITY = { usual: 0, afterVotes: 1, inDebt: 2 } as const;
 
-interface Queued<Frame> extends Arrived<Frame> {
+interface QueuedFrame<Frame> extends ReceivedFrame<Frame> {
   readonly at: number;
   /** Counts the frames of all peers. */
   readonly number: number;
@@ -101,16 +101,16 @@ interface Queued<Frame> extends Arrived<Frame> {
  */
 type QueueName = Channel | 'answers';
 
-function queueOf(kind: string | undefined): QueueName {
-  if (isAnswer(kind)) return 'answers';
-  return isRequestKind(kind) ? 'bulk' : channelOf(kind);
+function queueNameOf(kind: string | undefined): QueueName {
+  if (isFetchAnswerKind(kind)) return 'answers';
+  return isFetchRequestKind(kind) ? 'bulk' : channelOf(kind);
 }
 
 /** The waiting frames of one peer. A frame's kind decides its queue, whichever connection brought it. */
-interface Queue<Frame> {
+interface FrameQueue<Frame> {
   readonly from: ReplicaId;
   readonly channel: Channel;
-  readonly frames: Queued<Frame>[];
+  readonly frames: QueuedFrame<Frame>[];
   bytes: number;
   /** When the queue last had its turn, as a count of frames taken. */
   servedAt: number;
@@ -118,21 +118,21 @@ interface Queue<Frame> {
 
 export class PeerInbox<Frame> {
   readonly #parts: InboxParts<Frame>;
-  readonly #queues: Record<QueueName, Map<ReplicaId, Queue<Frame>>> = {
+  readonly #queues: Record<QueueName, Map<ReplicaId, FrameQueue<Frame>>> = {
     vote: new Map(),
     bulk: new Map(),
     answers: new Map(),
   };
   /** The queues that are not empty. */
-  readonly #filled = new Set<Queue<Frame>>();
+  readonly #nonEmptyQueues = new Set<FrameQueue<Frame>>();
   #pushed = 0;
   #taken = 0;
   #isBehind = false;
   /** The votes in the queue, and the votes that the current turn has verified. */
-  readonly #waiting = new CastVotes();
-  readonly #votes = new CastVotes();
+  readonly #queuedVotes = new CastVotes();
+  readonly #verifiedVotes = new CastVotes();
   /** [EPO-22] Frames from peers that have already begun the next epoch. */
-  readonly #early = new Map<ReplicaId, { readonly frames: Arrived<Frame>[]; bytes: number }>();
+  readonly #nextEpochFrames = new Map<ReplicaId, { readonly frames: ReceivedFrame<Frame>[]; bytes: number }>();
 
   constructor(parts: InboxParts<Frame>) {
     this.#parts = parts;
@@ -143,7 +143,7 @@ export class PeerInbox<Frame> {
     return this.#pushed - this.#taken;
   }
   get bytes(): number {
-    return [...this.#filled].reduce((sum, { bytes }) => sum + bytes, 0);
+    return [...this.#nonEmptyQueues].reduce((sum, { bytes }) => sum + bytes, 0);
   }
   /** True if the last turn had no time for all frames that were due. */
   get isBehind(): boolean {
@@ -151,7 +151,9 @@ export class PeerInbox<Frame> {
   }
   /** When the oldest waiting frame arrived, or null. The backlog of a peer in debt does not count: it is no stall. */
   get oldestAt(): number | null {
-    const times = [...this.#filled].flatMap((queue) => (this.#owes(queue) ? [] : queue.frames[0]!.at)); // not empty
+    const times = [...this.#nonEmptyQueues].flatMap((queue) =>
+      this.#isSenderInDebt(queue) ? [] : queue.frames[0]!.at,
+    ); // not empty
     return times.length === 0 ? null : Math.min(...times);
   }
 
@@ -162,55 +164,55 @@ export class PeerInbox<Frame> {
   isBlocked(from: ReplicaId, channel: Channel): boolean {
     const { shares } = this.#parts;
     const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
-    const votes = this.#queue(from, 'vote');
-    const bulk = this.#queue(from, 'bulk');
-    const answers = this.#queue(from, 'answers');
+    const votes = this.#queueFor(from, 'vote');
+    const bulk = this.#queueFor(from, 'bulk');
+    const answers = this.#queueFor(from, 'answers');
 
     const bytes = votes.bytes + bulk.bytes + answers.bytes;
-    if (bytes >= frameBytesPerPeerMax || shares?.isThrottled(from, 'vote')) return true;
+    if (bytes >= frameBytesPerPeerMax || shares?.checkThrottled(from, 'vote')) return true;
 
     // The bulk connection is blocked earlier, so that the peer's votes still have room.
     const frames = bulk.frames.length + answers.frames.length;
     const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || frames >= framesPerPeerMax / 2;
-    return channel === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
+    return channel === 'bulk' && (isHalfFull || shares?.checkThrottled(from, 'bulk') === true);
   }
 
   /**
    * Queues a frame, and returns true if a turn is due. Frames beyond a queue's limit are dropped;
    * the peer will retransmit.
    */
-  push(arrived: Arrived<Frame>): boolean {
-    const { opener, now, dropped, shares } = this.#parts;
+  push(arrived: ReceivedFrame<Frame>): boolean {
+    const { decoder, now, onDropped, shares } = this.#parts;
     const { from, frame, key } = arrived;
-    const kind = opener.kindOf(frame);
-    const queue = this.#queue(from, queueOf(kind));
-    const cost = shares?.meterFrame(opener.sizeOf(frame));
+    const kind = decoder.kindOf(frame);
+    const queue = this.#queueFor(from, queueNameOf(kind));
+    const readCostMs = shares?.meterFrame(decoder.sizeOf(frame));
 
     const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
-    if (isFull) dropped();
-    const preview = isFull ? 'unwanted' : this.#glance(arrived, kind);
+    if (isFull) onDropped();
+    const preview = isFull ? 'unwanted' : this.#tryDecodeEarly(arrived, kind);
     if (preview === 'unwanted') {
-      shares?.charge(from, 'vote', cost?.() ?? 0);
+      shares?.charge(from, 'vote', readCostMs?.() ?? 0);
       return false;
     }
 
     const signed = preview === 'undecoded' ? null : preview;
-    queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed, costMs: cost?.() ?? 0 });
-    queue.bytes += opener.sizeOf(frame);
-    this.#filled.add(queue);
+    queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed, costMs: readCostMs?.() ?? 0 });
+    queue.bytes += decoder.sizeOf(frame);
+    this.#nonEmptyQueues.add(queue);
 
-    if (shares?.isThrottled(from, queue.channel)) return false;
-    return signed === null || this.presses(signed.message, signed.sender);
+    if (shares?.checkThrottled(from, queue.channel)) return false;
+    return signed === null || this.trackAndCheckUrgency(signed.message, signed.sender);
   }
 
-  #queue(from: ReplicaId, name: QueueName): Queue<Frame> {
+  #queueFor(from: ReplicaId, name: QueueName): FrameQueue<Frame> {
     const channel = name === 'answers' ? 'bulk' : name;
     const queue = this.#queues[name].get(from) ?? { from, channel, frames: [], bytes: 0, servedAt: 0 };
     this.#queues[name].set(from, queue);
     return queue;
   }
 
-  #owes({ from, channel }: Queue<Frame>): boolean {
+  #isSenderInDebt({ from, channel }: FrameQueue<Frame>): boolean {
     return this.#parts.shares?.isInDebt(from, channel) === true;
   }
 
@@ -218,60 +220,61 @@ export class PeerInbox<Frame> {
    * [LOOP-1] True if this waiting message, or this replica's own pledge, needs a turn now. Also notes a vote as
    * waiting.
    */
-  presses(message: ReplicaMessage, sender: ReplicaId): boolean {
+  trackAndCheckUrgency(message: ReplicaMessage, sender: ReplicaId): boolean {
     const { core } = this.#parts;
-    if (core.presses === undefined) return true;
-    if (!isVote(message)) return core.presses(message, sender, nobody);
+    if (core.needsStepNow === undefined) return true;
+    if (!isVote(message)) return core.needsStepNow(message, sender, NO_VOTERS);
 
-    this.#waiting.add(message, sender);
-    return core.presses(message, sender, this.#waiting.like(message));
+    this.#queuedVotes.add(message, sender);
+    return core.needsStepNow(message, sender, this.#queuedVotes.votersFor(message));
   }
 
   /**
    * Decodes a frame of a kind that may wait.
    * Returns 'undecoded' for other kinds and for irregular frames, which the turn handles.
    */
-  #glance(arrived: Arrived<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | 'undecoded' {
-    const { opener, core } = this.#parts;
-    const canWait = core.presses !== undefined && arrived.key === undefined && mayWait[kind] !== undefined;
-    if (!canWait || opener.sizeOf(arrived.frame) > SMALL_BYTES) return 'undecoded';
+  #tryDecodeEarly(arrived: ReceivedFrame<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | 'undecoded' {
+    const { decoder, core } = this.#parts;
+    const canWait =
+      core.needsStepNow !== undefined && arrived.key === undefined && DEFERRABLE_KINDS[kind] !== undefined;
+    if (!canWait || decoder.sizeOf(arrived.frame) > SMALL_BYTES) return 'undecoded';
 
-    const signed = opener.open(arrived);
+    const signed = decoder.decode(arrived);
     if (!('message' in signed)) return 'undecoded';
 
     const { message, sender } = signed;
-    const isOfThisEpoch = 'epoch' in message && message.epoch === opener.epoch;
+    const isOfThisEpoch = 'epoch' in message && message.epoch === decoder.epoch;
     if (sender !== arrived.from || !isOfThisEpoch) return 'undecoded';
 
-    return core.wants(message, sender) ? signed : 'unwanted';
+    return core.isWorthVerifying(message, sender) ? signed : 'unwanted';
   }
 
   /**
    * Turns as many frames into inputs as one turn has time for.
    * If peers have shares, returns the bill of these inputs, with which the caller must run the step.
    */
-  take(inputs: Input[]): TurnBill | undefined {
+  drainInto(inputs: Input[]): TurnBill | undefined {
     const { now, shares } = this.#parts;
     const bill = shares && new TurnBill(shares);
     const began = now();
 
     // This replica's own votes count towards the quorums that make further votes unnecessary (LOOP-2).
-    this.#waiting.clear();
-    this.#votes.clear();
+    this.#queuedVotes.clear();
+    this.#verifiedVotes.clear();
     for (const input of inputs) {
       if (input.type !== 'own' || !isVote(input.signed.message)) continue;
-      this.#votes.add(input.signed.message, input.signed.sender);
-      shares?.voted();
+      this.#verifiedVotes.add(input.signed.message, input.signed.sender);
+      shares?.recordOwnVote();
     }
 
-    const ranks = new Map<Queue<Frame>, number>();
-    for (const queue of this.#filled) this.#rank(queue, ranks);
+    const ranks = new Map<FrameQueue<Frame>, number>();
+    for (const queue of this.#nonEmptyQueues) this.#rankQueue(queue, ranks);
 
     while (ranks.size > 0) {
       const [queue] = [...ranks].reduce((first, other) => (other[1] < first[1] ? other : first));
       this.#processNextFrame(queue, inputs, bill);
       // Only the queue that was served can have got into debt, so the others keep their ranks.
-      this.#rank(queue, ranks);
+      this.#rankQueue(queue, ranks);
       if (now() - began > LOOP_LIMITS.turnMsMax) break;
     }
 
@@ -280,16 +283,16 @@ export class PeerInbox<Frame> {
   }
 
   /** Removes the queue's oldest frame, and adds its message to `inputs` if that is wanted and valid. */
-  #processNextFrame(queue: Queue<Frame>, inputs: Input[], bill: TurnBill | undefined): void {
-    const { opener, shares } = this.#parts;
+  #processNextFrame(queue: FrameQueue<Frame>, inputs: Input[], bill: TurnBill | undefined): void {
+    const { decoder, shares } = this.#parts;
     const { from, frame, key, signed, costMs } = queue.frames.shift()!; // a ranked queue is not empty
-    queue.bytes -= opener.sizeOf(frame);
+    queue.bytes -= decoder.sizeOf(frame);
     queue.servedAt = ++this.#taken;
-    if (queue.frames.length === 0) this.#filled.delete(queue);
+    if (queue.frames.length === 0) this.#nonEmptyQueues.delete(queue);
 
     const arrived = { from, frame, key };
     const readCostMs = shares?.meterWork();
-    const verified = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
+    const verified = signed === null ? this.#decodeAndVerify(arrived) : this.#verifyIfWanted(arrived, signed);
     const ms = costMs + (readCostMs?.() ?? 0);
 
     // A dropped frame causes no further work, so its sender pays now. Other frames are charged after the step.
@@ -298,8 +301,8 @@ export class PeerInbox<Frame> {
       return;
     }
 
-    this.#noteVote(verified);
-    bill?.add(verified, from, queue.channel, ms);
+    this.#recordVerifiedVote(verified);
+    bill?.addMessage(verified, from, queue.channel, ms);
     inputs.push({ type: 'message', signed: verified, ...(verified.sender !== from && { via: from }) });
   }
 
@@ -308,70 +311,74 @@ export class PeerInbox<Frame> {
    * order of arrival. Otherwise votes come first, and the queues are served in rotation. A peer in debt always comes
    * last.
    */
-  #rank(queue: Queue<Frame>, ranks: Map<Queue<Frame>, number>): void {
+  #rankQueue(queue: FrameQueue<Frame>, ranks: Map<FrameQueue<Frame>, number>): void {
     const { from, channel, frames, servedAt } = queue;
     const [next] = frames;
-    if (next === undefined || this.#parts.shares?.isThrottled(from, channel)) return void ranks.delete(queue);
+    if (next === undefined || this.#parts.shares?.checkThrottled(from, channel)) return void ranks.delete(queue);
 
     // No count of frames exceeds `#pushed`, so the priority always decides first.
     const order = this.#isBehind ? servedAt : next.number;
     ranks.set(queue, this.#priorityOf(queue) * (this.#pushed + 1) + order);
   }
 
-  #priorityOf(queue: Queue<Frame>): number {
-    if (this.#owes(queue)) return PRIORITY.inDebt;
+  #priorityOf(queue: FrameQueue<Frame>): number {
+    if (this.#isSenderInDebt(queue)) return PRIORITY.inDebt;
     return this.#isBehind && queue.channel === 'bulk' ? PRIORITY.afterVotes : PRIORITY.usual;
   }
 
   /** [LOOP-2] Notes a verified message of this turn, if it is a vote or a proposal. */
-  #noteVote({ message, sender }: SignedMessage<ReplicaMessage>): void {
-    if (isVote(message)) this.#votes.add(message, sender);
-    if (message.kind === 'pre-prepare' || message.kind === 'compact-block') this.#votes.proposed(message, sender);
+  #recordVerifiedVote({ message, sender }: SignedMessage<ReplicaMessage>): void {
+    if (isVote(message)) this.#verifiedVotes.add(message, sender);
+    if (message.kind === 'pre-prepare' || message.kind === 'compact-block')
+      this.#verifiedVotes.addProposal(message, sender);
   }
 
   /** Returns all waiting frames for the next epoch, starting with those that were kept for it. */
-  leave(): readonly Arrived<Frame>[] {
-    const waiting = [...this.#filled].flatMap(({ frames }) => frames).sort((a, b) => a.number - b.number);
-    return [...[...this.#early.values()].flatMap(({ frames }) => frames), ...waiting];
+  framesForNextEpoch(): readonly ReceivedFrame<Frame>[] {
+    const waiting = [...this.#nonEmptyQueues].flatMap(({ frames }) => frames).sort((a, b) => a.number - b.number);
+    return [...[...this.#nextEpochFrames.values()].flatMap(({ frames }) => frames), ...waiting];
   }
 
   /** Decodes and verifies a frame. Returns null if the frame is refused, unwanted, or of another epoch. */
-  #open(arrived: Arrived<Frame>): Verified<ReplicaMessage> | null {
+  #decodeAndVerify(arrived: ReceivedFrame<Frame>): Verified<ReplicaMessage> | null {
     const { from, frame, key } = arrived;
-    const { opener } = this.#parts;
+    const { decoder } = this.#parts;
 
     // [EPO-23] Every frame under another key belongs to a later epoch, except answers to this replica's requests.
-    if (key !== undefined && !isAnswer(opener.kindOf(frame))) return this.#keep(arrived);
+    if (key !== undefined && !isFetchAnswerKind(decoder.kindOf(frame))) return this.#bufferForNextEpoch(arrived);
 
-    const signed = opener.open(arrived);
-    if ('ofEpoch' in signed) return this.#ofOtherEpoch(arrived, signed.ofEpoch);
+    const signed = decoder.decode(arrived);
+    if ('ofEpoch' in signed) return this.#onOtherEpochFrame(arrived, signed.ofEpoch);
     if ('refused' in signed) {
       // [LANE-4] A relayed batch may bear a key that its owner has only in another epoch.
       const mayBeHonest = signed.refused === 'sender-unknown' && signed.kind === 'batch';
-      return mayBeHonest ? null : this.#refuse(from, signed.refused, signed.kind);
+      return mayBeHonest ? null : this.#refuseFrame(from, signed.refused, signed.kind);
     }
 
-    const epoch = epochIn(signed.message);
+    const epoch = epochOfMessage(signed.message);
     const { kind } = signed.message;
-    const isOfOtherEpoch = epoch !== null && !countsIn(opener.epoch, epoch, kind) && kind !== 'status';
-    return isOfOtherEpoch ? this.#ofOtherEpoch(arrived, epoch) : this.#check(arrived, signed);
+    const isOfOtherEpoch = epoch !== null && !countsInEpoch(decoder.epoch, epoch, kind) && kind !== 'status';
+    return isOfOtherEpoch ? this.#onOtherEpochFrame(arrived, epoch) : this.#verifyIfWanted(arrived, signed);
   }
 
   /** Verifies a decoded message if the core wants it. Returns null if the message is unwanted or refused. */
-  #check(arrived: Arrived<Frame>, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
-    const { core, opener } = this.#parts;
+  #verifyIfWanted(
+    arrived: ReceivedFrame<Frame>,
+    signed: SignedMessage<ReplicaMessage>,
+  ): Verified<ReplicaMessage> | null {
+    const { core, decoder } = this.#parts;
     const { from } = arrived;
     const { message, sender } = signed;
-    const equalVoters = isVote(message) ? this.#votes.like(message) : undefined;
-    if (!core.wants(message, sender, equalVoters)) return null;
+    const equalVoters = isVote(message) ? this.#verifiedVotes.votersFor(message) : undefined;
+    if (!core.isWorthVerifying(message, sender, equalVoters)) return null;
 
     // Only some kinds may be relayed (PBFT-NV-5, LANE-4). Other messages must come from their signer.
-    if (sender !== from && !canBeCarried(message.kind)) return this.#refuse(from, 'not-the-sender', message.kind);
-    return opener.check(signed, arrived);
+    if (sender !== from && !isRelayable(message.kind)) return this.#refuseFrame(from, 'not-the-sender', message.kind);
+    return decoder.verify(signed, arrived);
   }
 
-  #refuse(from: ReplicaId, code: string, kind: string): null {
-    this.#parts.refused(from, code, kind);
+  #refuseFrame(from: ReplicaId, code: string, kind: string): null {
+    this.#parts.onRefused(from, code, kind);
     return null;
   }
 
@@ -379,23 +386,23 @@ export class PeerInbox<Frame> {
    * [EPO-13] [EPO-22] Keeps a frame of the next epoch, and ignores those of other epochs without blaming the sender.
    * Each peer has its own share of the space, and retransmits what does not fit.
    */
-  #ofOtherEpoch(arrived: Arrived<Frame>, epoch: Epoch | null): null {
-    const { opener } = this.#parts;
-    const isKept = epoch === opener.epoch + 1 && !isAnswer(opener.kindOf(arrived.frame));
-    return isKept ? this.#keep(arrived) : null;
+  #onOtherEpochFrame(arrived: ReceivedFrame<Frame>, epoch: Epoch | null): null {
+    const { decoder } = this.#parts;
+    const isKept = epoch === decoder.epoch + 1 && !isFetchAnswerKind(decoder.kindOf(arrived.frame));
+    return isKept ? this.#bufferForNextEpoch(arrived) : null;
   }
 
   /** Keeps a frame for the next epoch, if its sender's share has room. Returns null, because there is no input now. */
-  #keep(arrived: Arrived<Frame>): null {
+  #bufferForNextEpoch(arrived: ReceivedFrame<Frame>): null {
     const { from, frame } = arrived;
-    const bytes = this.#parts.opener.sizeOf(frame);
-    const kept = this.#early.get(from) ?? { frames: [], bytes: 0 };
+    const bytes = this.#parts.decoder.sizeOf(frame);
+    const buffered = this.#nextEpochFrames.get(from) ?? { frames: [], bytes: 0 };
     const { earlyFramesPerPeerMax, earlyBytesPerPeerMax } = LOOP_LIMITS;
-    if (kept.frames.length >= earlyFramesPerPeerMax || kept.bytes + bytes > earlyBytesPerPeerMax) return null;
+    if (buffered.frames.length >= earlyFramesPerPeerMax || buffered.bytes + bytes > earlyBytesPerPeerMax) return null;
 
-    kept.frames.push(arrived);
-    kept.bytes += bytes;
-    this.#early.set(from, kept);
+    buffered.frames.push(arrived);
+    buffered.bytes += bytes;
+    this.#nextEpochFrames.set(from, buffered);
     return null;
   }
 }
@@ -409,9 +416,9 @@ class CastVotes {
   readonly #positions = new Map<number, Map<number, VotesAtPosition>>();
 
   /** Returns the replicas that have cast this vote. Beyond a quorum, no further vote needs a check. */
-  like({ kind, view, height, hash }: Vote): ReadonlySet<ReplicaId> {
+  votersFor({ kind, view, height, hash }: Vote): ReadonlySet<ReplicaId> {
     const votes = this.#positions.get(height)?.get(view)?.[kind];
-    if (votes === undefined) return nobody;
+    if (votes === undefined) return NO_VOTERS;
     const voters = new Set<ReplicaId>();
     for (const [voter, voted] of votes) if (voted !== null && equalBytes(voted, hash)) voters.add(voter);
     return voters;
@@ -429,7 +436,7 @@ class CastVotes {
    * Notes a proposal. The core may count the proposal as its sender's prepare (PBFT-PP-5), or refuse it.
    * So no prepare of that sender is sure to count.
    */
-  proposed(proposal: PrePrepare | CompactBlock, sender: ReplicaId): void {
+  addProposal(proposal: PrePrepare | CompactBlock, sender: ReplicaId): void {
     const { height } = (proposal.kind === 'compact-block' ? proposal : proposal.block).header;
     this.add({ kind: 'prepare', view: proposal.view, height, hash: null }, sender);
   }

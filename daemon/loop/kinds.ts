@@ -37,19 +37,27 @@ const CHANNELS: Partial<Record<ReplicaMessage['kind'], Channel>> = {
 // Other keys give undefined.
 export const channelOf = (kind: string | undefined): Channel => CHANNELS[kind as ReplicaMessage['kind']] ?? 'vote';
 
-const CARRIED = new Set(['new-view', 'view-change', 'prepare', 'commit', 'checkpoint', 'batch', 'compact-block']);
+const RELAYABLE_KINDS = new Set([
+  'new-view',
+  'view-change',
+  'prepare',
+  'commit',
+  'checkpoint',
+  'batch',
+  'compact-block',
+]);
 
 /** True for messages that any peer may relay, because their signatures prove them. */
-export const canBeCarried = (kind: ReplicaMessage['kind']): boolean => CARRIED.has(kind);
+export const isRelayable = (kind: ReplicaMessage['kind']): boolean => RELAYABLE_KINDS.has(kind);
 
-export const isRequest = (message: ReplicaMessage): message is FetchRequest => isRequestKind(message.kind);
+export const isFetchRequest = (message: ReplicaMessage): message is FetchRequest => isFetchRequestKind(message.kind);
 
-export function isRequestKind(kind: string | undefined): boolean {
+export function isFetchRequestKind(kind: string | undefined): boolean {
   return kind === 'fetch-block' || kind === 'fetch-blocks' || kind === 'fetch-checkpoint' || kind === 'fetch-state';
 }
 
 /** True for answers to requests. Certificates or a known digest prove them. */
-export function isAnswer(kind: string | undefined): boolean {
+export function isFetchAnswerKind(kind: string | undefined): boolean {
   return kind === 'blocks' || kind === 'block-data' || kind === 'checkpoint-proof' || kind === 'state-chunk';
 }
 
@@ -58,7 +66,7 @@ export function isVote(message: ReplicaMessage): message is Vote {
 }
 
 /** Returns the height of a proposal. Null for other messages. */
-export function proposedIn(message: ReplicaMessage): Height | null {
+export function proposedHeightOf(message: ReplicaMessage): Height | null {
   if (message.kind === 'pre-prepare') return message.block.header.height;
   if (message.kind === 'compact-block') return message.header.height;
   if (message.kind === 'append-entries') return message.entry?.value.header.height ?? null;

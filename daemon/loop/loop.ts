@@ -8,7 +8,7 @@
 //        ▲                                                                       │
 //        └────── own votes, once they are durable and signed ────────────────────┘
 //
-// The owner of the loop calls `turn` after the loop has called `wake`, and at `wakeAt` at the latest. Under load more
+// The owner of the loop calls `runTurn` after the loop has called `scheduleTurn`, and at `wakeAt` at the latest. Under load more
 // inputs share one turn, and more votes share one write, so the cost for each input falls.
 //
 // Invariants:
@@ -16,7 +16,7 @@
 //   - A vote is signed and counted only after its write is durable.
 //   - Every queue has a bound (limits.ts). A bundle (a client's list of transactions) beyond the bound is refused, and
 //     a frame beyond the bound is dropped.
-//   - After the epoch has ended, no turn runs. `leave` returns the waiting bundles and frames for the next epoch.
+//   - After the epoch has ended, no turn runs. `unprocessedInputs` returns the waiting bundles and frames for the next epoch.
 //
 // Example: a PBFT backup among four members. The proposal causes the first turn, which starts a write. The replica's
 // own prepare comes back, and completes no quorum, so it waits. Another backup's prepare completes the quorum, and
@@ -33,12 +33,12 @@
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
-import type { Core, Input, Ready, Serving } from '../../protocol/core.ts';
-import { type BlockSigner, type Proven, withProofs } from '../../protocol/engine/crash-proof.ts';
+import { type Extent, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
+import type { Core, Input, Ready, ServeRequest } from '../../protocol/core.ts';
+import { type BlockSigner, type Proven, withBlockProofs } from '../../protocol/engine/crash-proof.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import { asVerified, type FetchBlock } from '../../protocol/wire/replica-messages.ts';
-import type { Arrived, PeerInbox } from './inbox.ts';
+import type { PeerInbox, ReceivedFrame } from './inbox.ts';
 import type { FetchAnswer } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 
@@ -56,24 +56,24 @@ export interface LoopParts<Frame> {
    * [STALL-1] Returns this replica's stalls since the last call, and its `lag` if that has changed.
    * `lateMs` is how late this step is.
    */
-  readonly stalls: (lateMs: number) => readonly Input[];
+  readonly drainStalls: (lateMs: number) => readonly Input[];
   readonly step: Core['step'];
   readonly deliver: (blocks: readonly Proven[]) => void;
   /** Duties 1 to 3 (persister.ts). */
-  readonly speak: (ready: Ready) => void;
+  readonly persistThenSend: (ready: Ready) => void;
   /** [LIVE-1] Answers a request from this replica's own log. The answer is null if the log cannot give the block. */
-  readonly askLog: (request: FetchBlock, take: (answer: FetchAnswer | null) => void) => void;
+  readonly fetchFromOwnLog: (request: FetchBlock, take: (answer: FetchAnswer | null) => void) => void;
   /** [BUDGET-3] Answers a peer's request, and then calls `done` with the bytes that have left. */
-  readonly serve: (serving: Serving, done: (bytes: number) => void) => void;
+  readonly serveRequest: (serving: ServeRequest, done: (bytes: number) => void) => void;
   /** Called when a turn is due. */
-  readonly wake: () => void;
+  readonly scheduleTurn: () => void;
 }
 
 /** Unprocessed inputs, for the next epoch. */
-export interface Left<Frame> {
+export interface UnprocessedInputs<Frame> {
   readonly bundles: readonly SignedBundle[];
   /** Senders have their ids of the epoch that has ended. */
-  readonly frames: readonly Arrived<Frame>[];
+  readonly frames: readonly ReceivedFrame<Frame>[];
 }
 
 export class Loop<Frame> {
@@ -102,20 +102,20 @@ export class Loop<Frame> {
   }
 
   /** Inputs that wait for the next turn, besides frames. */
-  get waiting(): number {
+  get queuedInputs(): number {
     return this.#inputs.length;
   }
 
   // ---- what comes in ----------------------------------------------------------------------------------------------
 
   /** Queues a peer's frame, and asks for a turn if the frame cannot wait. */
-  frame(arrived: Arrived<Frame>): void {
-    if (this.#parts.inbox.push(arrived)) this.#parts.wake();
+  enqueueFrame(arrived: ReceivedFrame<Frame>): void {
+    if (this.#parts.inbox.push(arrived)) this.#parts.scheduleTurn();
   }
 
-  input(input: Input): void {
+  enqueueInput(input: Input): void {
     this.#inputs.push(input);
-    this.#parts.wake();
+    this.#parts.scheduleTurn();
   }
 
   /** Queues a client's bundle for the next turn. Returns false if the queue is full. */
@@ -125,49 +125,49 @@ export class Loop<Frame> {
 
     this.#bundles += 1;
     this.#bundleBytes += bundle.payload.length;
-    this.input({ type: 'bundle', bundle });
+    this.enqueueInput({ type: 'bundle', bundle });
     return true;
   }
 
   /** Takes inputs from the persister, such as this replica's own pledges. */
-  back(inputs: readonly Input[]): void {
+  enqueueFromPersister(inputs: readonly Input[]): void {
     this.#inputs.push(...inputs);
-    if (inputs.some((input) => this.#isDue(input))) this.#parts.wake();
+    if (inputs.some((input) => this.#trackAndCheckUrgency(input))) this.#parts.scheduleTurn();
   }
 
   /** [LOOP-1] True if the input needs a turn now. An own vote that completes no quorum can wait. */
-  #isDue(input: Input): boolean {
-    return input.type !== 'own' || this.#parts.inbox.presses(input.signed.message, this.#parts.self);
+  #trackAndCheckUrgency(input: Input): boolean {
+    return input.type !== 'own' || this.#parts.inbox.trackAndCheckUrgency(input.signed.message, this.#parts.self);
   }
 
   // ---- a turn -----------------------------------------------------------------------------------------------------
 
   /** Runs one turn, and returns the Ready after passing it on. Null if the core needed no step. */
-  turn(now: Millis): Ready | null {
-    const { inbox, step, blockSigner, deliver, speak } = this.#parts;
+  runTurn(now: Millis): Ready | null {
+    const { inbox, step, blockSigner, deliver, persistThenSend } = this.#parts;
     if (this.#hasEnded) return null;
 
     const inputs = this.#inputs;
     this.#inputs = [];
     this.#bundles = 0;
     this.#bundleBytes = 0;
-    const bill = inbox.take(inputs);
+    const bill = inbox.drainInto(inputs);
     this.#addStorageInputs(inputs);
 
     // The core needs no step if no frame was wanted and no timer is due.
     if (inputs.length === 0 && now < this.#wakeAt) return null;
 
-    const allInputs = [...this.#ownStalls(now), ...inputs];
-    const output = bill?.chargeStep(inputs, (observer) => step(allInputs, now, observer)) ?? step(allInputs, now);
-    const ready = withProofs(output, blockSigner);
+    const allInputs = [...this.#drainTimingInputs(now), ...inputs];
+    const output = bill?.runStepAndCharge(inputs, (observer) => step(allInputs, now, observer)) ?? step(allInputs, now);
+    const ready = withBlockProofs(output, blockSigner);
     this.#wakeAt = ready.wakeAt;
     this.#hasEnded = ready.ended !== null;
 
     // Deliver first: sending wakes the peers, which would compete for the processor while a client waits.
     if (ready.deliver.length > 0) deliver(ready.deliver);
-    speak(this.#withoutOwnRequests(ready));
+    persistThenSend(this.#divertOwnRequests(ready));
     for (const each of ready.serve)
-      this.#parts.serve(each, (bytes) => this.input({ type: 'answered', peer: each.to, bytes }));
+      this.#parts.serveRequest(each, (bytes) => this.enqueueInput({ type: 'answered', peer: each.to, bytes }));
 
     // The core may have ended before it took every bundle, so pass them all on. The next mempool recognizes duplicates.
     if (this.#hasEnded) this.#inputs.unshift(...inputs.filter(({ type }) => type === 'bundle'));
@@ -176,7 +176,7 @@ export class Loop<Frame> {
 
   /** Adds an input if the log's lowest block has changed, and one if the disk has become low or has recovered. */
   #addStorageInputs(inputs: Input[]): void {
-    const lowest = contiguousFrom(this.#parts.log);
+    const lowest = lowestContiguousHeight(this.#parts.log);
     if (lowest !== this.#lowest) {
       this.#lowest = lowest;
       inputs.push({ type: 'retained', lowest });
@@ -190,18 +190,19 @@ export class Loop<Frame> {
   }
 
   /** [LIVE-1] Passes the core's requests to itself on to the log, and returns the rest. */
-  #withoutOwnRequests(ready: Ready): Ready {
-    const { self, askLog } = this.#parts;
+  #divertOwnRequests(ready: Ready): Ready {
+    const { self, fetchFromOwnLog } = this.#parts;
     if (!ready.send.some(({ to }) => to === self)) return ready;
 
-    const take = (message: FetchAnswer | null) => {
+    const onAnswer = (message: FetchAnswer | null) => {
       if (message === null) return;
       // The answer never leaves this process, so it needs no signature.
       const answer = { sender: self, message, payload: encodePayload(message), signature: new Uint8Array(64) };
-      this.input({ type: 'message', signed: asVerified(answer) });
+      this.enqueueInput({ type: 'message', signed: asVerified(answer) });
     };
 
-    for (const { to, message } of ready.send) if (to === self && message.kind === 'fetch-block') askLog(message, take);
+    for (const { to, message } of ready.send)
+      if (to === self && message.kind === 'fetch-block') fetchFromOwnLog(message, onAnswer);
     return { ...ready, send: ready.send.filter(({ to }) => to !== self) };
   }
 
@@ -209,21 +210,21 @@ export class Loop<Frame> {
    * Returns inputs for the stalls since the last step and for a change of the wall clock.
    * They precede all other inputs.
    */
-  #ownStalls(now: Millis): Input[] {
-    const { stalls, wallAheadMs } = this.#parts;
-    const told: Input[] = [...stalls(now - this.#wakeAt)];
+  #drainTimingInputs(now: Millis): Input[] {
+    const { drainStalls, wallAheadMs } = this.#parts;
+    const inputs: Input[] = [...drainStalls(now - this.#wakeAt)];
 
     const aheadMs = wallAheadMs();
     if (aheadMs !== this.#wallAheadMs) {
       this.#wallAheadMs = aheadMs;
-      told.push({ type: 'wall', aheadMs });
+      inputs.push({ type: 'wall', aheadMs });
     }
-    return told;
+    return inputs;
   }
 
   /** [EPO-12] Returns the unprocessed bundles and frames after the epoch has ended. */
-  leave(): Left<Frame> {
+  unprocessedInputs(): UnprocessedInputs<Frame> {
     const bundles = this.#inputs.flatMap((input) => (input.type === 'bundle' ? [input.bundle] : []));
-    return { bundles, frames: this.#parts.inbox.leave() };
+    return { bundles, frames: this.#parts.inbox.framesForNextEpoch() };
   }
 }

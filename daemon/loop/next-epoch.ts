@@ -7,12 +7,12 @@
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
-import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
+import { type Extent, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import type { Core } from '../../protocol/core.ts';
 import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { Arrived } from './inbox.ts';
+import type { ReceivedFrame } from './inbox.ts';
 
 /** An epoch that has ended, and the epoch that follows it. */
 export interface EpochPair {
@@ -34,7 +34,7 @@ export interface Predecessor extends EpochPair {
  * [EPO-12] Returns the state from which the next core starts: that of the previous core, or else `recovered`.
  * @param recovered the log, if a quarantined guard has had to read it
  */
-export function startAfter(before: Predecessor, log: Extent, recovered: RecoveredLog | null): CoreStart {
+export function nextCoreStart(before: Predecessor, log: Extent, recovered: RecoveredLog | null): CoreStart {
   const chainState = before.core.successor;
   assert(
     chainState !== null && equalBytes(chainState.document.hash, before.next.hash),
@@ -43,7 +43,7 @@ export function startAfter(before: Predecessor, log: Extent, recovered: Recovere
 
   const connected = renumberPeers(before);
   if (recovered !== null) return { log: recovered, connected };
-  return { log: null, inherited: { chainState, lowest: contiguousFrom(log) }, connected };
+  return { log: null, inherited: { chainState, lowest: lowestContiguousHeight(log) }, connected };
 }
 
 /** Returns the numbers of the peers in the next epoch. Omits the peers whose keys are no longer members' keys. */
@@ -58,8 +58,8 @@ function renumberPeers({ ended, next, peers }: Predecessor): ReplicaId[] {
  */
 export function readdressFrames<Frame>(
   { ended, next }: EpochPair,
-  frames: readonly Arrived<Frame>[],
-): Arrived<Frame>[] {
+  frames: readonly ReceivedFrame<Frame>[],
+): ReceivedFrame<Frame>[] {
   const memberByKey = new Map(next.members.map((member) => [toHex(member.publicKey), member]));
   return frames.flatMap(({ from, frame, key }) => {
     const sender = ended.members[from]!; // only members have queues

@@ -1,49 +1,49 @@
 // Decodes and verifies the frames from peers, for the inbox (inbox.ts). The inbox decides which frame is next; this
 // file supplies the codec and the cryptography. The daemon and the simulator both use it.
 //
-// The work has two stages. `open` decodes a frame, and `check` verifies its signatures and certificates. In between,
+// The work has two stages. `decode` decodes a frame, and `verify` verifies its signatures and certificates. In between,
 // the inbox asks whether the core still wants the message, so a late vote costs no signature check. A frame of another
 // epoch is reported as such, and is no offence.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import type { Seen } from '../../protocol/base/seen.ts';
+import type { SignatureCache } from '../../protocol/base/seen.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { signersOf } from '../../protocol/verify/epoch-chain.ts';
 import {
+  decodePeerFrame,
   dependsOnEpoch,
   epochOfFrame,
-  openFrame,
   type VerifyContext,
   type verifyMessage,
 } from '../../protocol/verify/verify.ts';
 import { decodeFrame, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
-import type { InboxParts, Opener } from './inbox.ts';
+import type { FrameDecoder, InboxParts } from './inbox.ts';
 
 /** Returns the context in which a member of this epoch verifies frames. `seen` remembers valid signatures. */
-export function verifyContextOf(document: EpochDocument, crypto: Crypto, seen?: Seen): VerifyContext {
+export function verifyContextOf(document: EpochDocument, crypto: Crypto, seen?: SignatureCache): VerifyContext {
   return { ...signersOf(document, crypto, seen), parameters: document.parameters, document };
 }
 
-export interface OpenerParts extends Pick<InboxParts<Bytes>, 'refused'> {
+export interface FrameDecoderParts extends Pick<InboxParts<Bytes>, 'onRefused'> {
   readonly verify: VerifyContext;
   /** Calls `verifyMessage`. The daemon measures each call, and the simulator shares the results among its replicas. */
   readonly runVerification: typeof verifyMessage;
 }
 
 /** Returns the decoder of the frames that arrive in the epoch of `verify`. */
-export function frameOpener({ verify, refused, runVerification }: OpenerParts): Opener<Bytes> {
+export function createFrameDecoder({ verify, onRefused, runVerification }: FrameDecoderParts): FrameDecoder<Bytes> {
   return {
     epoch: verify.epoch,
     sizeOf: (frame) => frame.length,
     kindOf: kindInFrame,
 
-    open: ({ from, frame: bytes, key }) => {
-      const context = key === undefined ? verify : underKey(verify, from, key);
+    decode: ({ from, frame: bytes, key }) => {
+      const context = key === undefined ? verify : withPeerKey(verify, from, key);
       const frame = decodeFrame(bytes);
       if (isRefusal(frame)) return { refused: frame.refused, kind: 'frame' };
-      const signed = openFrame(frame, context);
+      const signed = decodePeerFrame(frame, context);
       if (!isRefusal(signed)) return signed;
 
       const epoch = epochOfFrame(frame, context);
@@ -51,12 +51,12 @@ export function frameOpener({ verify, refused, runVerification }: OpenerParts): 
       return { ofEpoch: epoch };
     },
 
-    check: (signed, { from, key }) => {
+    verify: (signed, { from, key }) => {
       const checked = runVerification(signed, verify, key);
       if (!isRefusal(checked)) return checked;
 
       const isInnocentRelay = from !== signed.sender && dependsOnEpoch(checked);
-      if (!isInnocentRelay) refused(from, checked.refused, signed.message.kind);
+      if (!isInnocentRelay) onRefused(from, checked.refused, signed.message.kind);
       return null;
     },
   };
@@ -65,7 +65,7 @@ export function frameOpener({ verify, refused, runVerification }: OpenerParts): 
 /**
  * Returns a context in which the peer already has this key, only to open its frame. The content is verified as usual.
  */
-const underKey = (verify: VerifyContext, from: ReplicaId, publicKey: Bytes): VerifyContext => ({
+const withPeerKey = (verify: VerifyContext, from: ReplicaId, publicKey: Bytes): VerifyContext => ({
   ...verify,
   members: verify.members.map((member) => (member.id === from ? { ...member, publicKey } : member)),
 });

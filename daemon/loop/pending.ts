@@ -7,40 +7,46 @@
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { View } from '../../protocol/base/types.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import type { Pledged, Ready } from '../../protocol/core.ts';
+import type { OutgoingPledge, Ready } from '../../protocol/core.ts';
 
-export interface Pending {
+export interface PendingWrite {
   records: LogRecord[];
-  pledges: Pledged[];
+  pledges: OutgoingPledge[];
   lock: Certificate | null;
   lead: View | null;
   readmit: Ready['readmit'];
 }
 
-export const nothingPending = (): Pending => ({ records: [], pledges: [], lock: null, lead: null, readmit: null });
+export const emptyPendingWrite = (): PendingWrite => ({
+  records: [],
+  pledges: [],
+  lock: null,
+  lead: null,
+  readmit: null,
+});
 
 /**
  * True if a vote or its precondition waits, so a write must begin now. Records alone can wait:
  * the quorum that prepared them holds them.
  */
-export const isUrgent = ({ pledges, lock, lead, readmit }: Pending): boolean =>
+export const isUrgent = ({ pledges, lock, lead, readmit }: PendingWrite): boolean =>
   pledges.length > 0 || lead !== null || lock !== null || readmit !== null;
 
-export const isEmpty = (pending: Pending): boolean => pending.records.length === 0 && !isUrgent(pending);
+export const isEmpty = (pending: PendingWrite): boolean => pending.records.length === 0 && !isUrgent(pending);
 
 /** How long records may wait to share a write, if no vote depends on them. */
 export const LAZY_WRITE_MS_MAX = 20;
 
 /** Adds the durable parts of a Ready. [EPO-12] If the epoch has ended, keeps only the records and drops all pledges. */
-export function gather(pending: Pending, ready: Ready): void {
+export function addToPendingWrite(pending: PendingWrite, ready: Ready): void {
   pending.records.push(...ready.records);
   if (ready.ended !== null) {
-    Object.assign(pending, { ...nothingPending(), records: pending.records });
+    Object.assign(pending, { ...emptyPendingWrite(), records: pending.records });
     return;
   }
 
   pending.pledges.push(...ready.pledges);
-  forgetStale(pending, ready);
+  dropStalePledges(pending, ready);
   pending.lock = ready.lock ?? pending.lock;
   pending.lead = ready.lead ?? pending.lead;
   pending.readmit = ready.readmit ?? pending.readmit;
@@ -50,7 +56,7 @@ export function gather(pending: Pending, ready: Ready): void {
  * Drops pledges that became useless while the disk was slow:
  * for decided heights, past views, or checkpoints below a stable one.
  */
-function forgetStale(pending: Pending, { deliver, pledges, events }: Ready): void {
+function dropStalePledges(pending: PendingWrite, { deliver, pledges, events }: Ready): void {
   let decided: number = deliver.at(-1)?.block.header.height ?? 0;
   let view = 0;
   let stable = 0;

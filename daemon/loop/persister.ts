@@ -6,8 +6,8 @@
 //
 //   idle ──take──▶ pending ──begin──▶ writing ──stored('log'), stored('guard')──▶ sign, send, return to the core
 //
-// The caller does the writing. It calls `begin` when `due` says so, writes the two files in parallel, and calls
-// `stored` for each. Records without a pledge may wait briefly, to share a write with the next vote.
+// The caller does the writing. It calls `beginWrite` when `due` says so, writes the two files in parallel, and calls
+// `onFileDurable` for each. Records without a pledge may wait briefly, to share a write with the next vote.
 //
 // Invariants:
 //   - One write runs at a time. The Readys that arrive meanwhile share the next write (group commit).
@@ -24,23 +24,23 @@ import type { VoteGuard } from '../../keys/guard/rules.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { Height, View } from '../../protocol/base/types.ts';
 import type { LogPosition, LogRecord } from '../../protocol/chain/log-records.ts';
-import type { Audience, Input, Pledged, Ready } from '../../protocol/core.ts';
+import type { Audience, Input, OutgoingPledge, Ready } from '../../protocol/core.ts';
 import { encodeCertificate, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
-import { gather, isEmpty, isUrgent, nothingPending, type Pending } from './pending.ts';
+import { addToPendingWrite, emptyPendingWrite, isEmpty, isUrgent, type PendingWrite } from './pending.ts';
 
 /** A pledge with its encoded message. */
-export type EncodedPledge = Pledged & { readonly payload: Bytes };
+export type EncodedPledge = OutgoingPledge & { readonly payload: Bytes };
 
 /** Signs and sends messages. */
-export interface Voice {
+export interface MessageSender {
   /** Signs and sends a message that is not a pledge. */
-  sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void;
+  signAndSend(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void;
   /** Returns null if the guard refuses to sign. */
-  sign(pledge: EncodedPledge): Verified<ReplicaPledge> | null;
+  signPledge(pledge: EncodedPledge): Verified<ReplicaPledge> | null;
   send(to: Audience, signed: SignedMessage<ReplicaMessage>): void;
   /** Called when the guard refuses to record a pledge or a `lead`. */
-  refused(kind: string, why: GuardRefusal): void;
+  onGuardRefusal(kind: string, why: GuardRefusal): void;
 }
 
 export interface PersisterParts {
@@ -54,13 +54,13 @@ export interface PersisterParts {
     moveFloor(floor: LogPosition): void;
   };
   readonly guard: {
-    readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit'>;
+    readonly rules: Pick<VoteGuard, 'recordAllowedPledges' | 'tryRecordLead' | 'readmit'>;
     /** As durable as the marks. */
     readonly floor: LogPosition;
   };
-  readonly voice: Voice;
+  readonly sender: MessageSender;
   /** Returns inputs to the core. */
-  readonly back: (inputs: readonly Input[]) => void;
+  readonly returnToCore: (inputs: readonly Input[]) => void;
 }
 
 export type StoredIn = 'log' | 'guard';
@@ -74,39 +74,39 @@ export interface Write {
 }
 
 /** The work that waits for a write. */
-interface Batch {
-  readonly missing: Set<StoredIn>;
+interface WriteInProgress {
+  readonly unsyncedFiles: Set<StoredIn>;
   readonly pledges: readonly EncodedPledge[];
   /** The pledges that the guard has recorded; it refused the others. */
-  readonly kept: readonly EncodedPledge[];
+  readonly allowed: readonly EncodedPledge[];
   /** The view that this replica leads from now on. */
   readonly led: View | null;
-  readonly readmit: Pending['readmit'];
+  readonly readmit: PendingWrite['readmit'];
 }
 
 export class Persister {
   readonly #parts: PersisterParts;
-  readonly #lag: WriteLag;
-  #pending = nothingPending();
+  readonly #writeLag: WriteLag;
+  #pending = emptyPendingWrite();
   #pendingBytes = 0;
   /** [EPO-12] After the epoch has ended, records are written without delay. */
   #hasEnded = false;
   /** Set while a write is in progress. */
-  #batch: Batch | null = null;
+  #batch: WriteInProgress | null = null;
 
   constructor(parts: PersisterParts) {
     this.#parts = parts;
-    this.#lag = new WriteLag(parts.viewTimeoutMs);
+    this.#writeLag = new WriteLag(parts.viewTimeoutMs);
   }
 
   /** Sends `send` and `resend`, and queues the rest for the next write. */
-  take(ready: Ready): void {
-    const { voice } = this.#parts;
-    for (const { to, message } of ready.send) voice.sendStatement(to, message);
-    for (const { to, signed } of ready.resend) voice.send(to, signed);
+  sendAndQueueWrite(ready: Ready): void {
+    const { sender } = this.#parts;
+    for (const { to, message } of ready.send) sender.signAndSend(to, message);
+    for (const { to, signed } of ready.resend) sender.send(to, signed);
 
-    gather(this.#pending, ready);
-    this.#pendingBytes += sizeOf(ready.records);
+    addToPendingWrite(this.#pending, ready);
+    this.#pendingBytes += recordsBytes(ready.records);
     this.#hasEnded ||= ready.ended !== null;
   }
 
@@ -135,13 +135,13 @@ export class Persister {
    * not affect the others.
    * The marks refer to the log's position before this write (GRD-13).
    */
-  begin(): Write {
+  beginWrite(): Write {
     assert(this.#batch === null && !this.isEmpty, 'one write at a time, and no empty write');
 
     const pending = this.#pending;
-    this.#pending = nothingPending();
+    this.#pending = emptyPendingWrite();
     this.#pendingBytes = 0;
-    this.#lag.begin(this.#parts.now());
+    this.#writeLag.begin(this.#parts.now());
 
     const { records } = pending;
     const guard = isUrgent(pending);
@@ -149,27 +149,27 @@ export class Persister {
     if (records.length > 0) missing.add('log');
     if (guard) missing.add('guard');
 
-    const promised = guard ? this.#remember(pending) : { pledges: [], kept: [], led: null };
-    this.#batch = { missing, ...promised, readmit: pending.readmit };
+    const promised = guard ? this.#recordInGuard(pending) : { pledges: [], allowed: [], led: null };
+    this.#batch = { unsyncedFiles: missing, ...promised, readmit: pending.readmit };
     return { records, guard };
   }
 
   /**
    * Has the guard record the pledges, the lock, the lead and the readmission in memory. Returns what it has allowed.
    */
-  #remember({ pledges, lock, lead, readmit }: Pending): Pick<Batch, 'pledges' | 'kept' | 'led'> {
-    const { log, voice } = this.#parts;
+  #recordInGuard({ pledges, lock, lead, readmit }: PendingWrite): Pick<WriteInProgress, 'pledges' | 'allowed' | 'led'> {
+    const { log, sender } = this.#parts;
     const { rules } = this.#parts.guard;
 
     const encoded = pledges.map((each) => ({ payload: encodePayload(each.pledge), ...each }));
-    const kept = rules.rememberAllowed(
+    const kept = rules.recordAllowedPledges(
       {
         pledges: encoded,
         lock: lock === null ? null : encodeCertificate(lock),
         log: log.position,
         decided: log.head,
       },
-      ({ pledge }, why) => voice.refused(pledge.kind, why),
+      ({ pledge }, why) => sender.onGuardRefusal(pledge.kind, why),
     );
 
     if (readmit !== null) {
@@ -177,57 +177,57 @@ export class Persister {
       rules.readmit({ view, height, lock: encodeCertificate(prepared) }); // REC-4
     }
 
-    const isLed = lead !== null && rules.leadIfAllowed(lead, (why) => voice.refused('lead', why));
-    return { pledges: encoded, kept, led: isLed ? lead : null };
+    const isLed = lead !== null && rules.tryRecordLead(lead, (why) => sender.onGuardRefusal('lead', why));
+    return { pledges: encoded, allowed: kept, led: isLed ? lead : null };
   }
 
   /** Notes that one file is durable. If both are, sends the pledges and returns true. */
-  stored(file: StoredIn): boolean {
-    const { log, guard, now, back } = this.#parts;
+  onFileDurable(file: StoredIn): boolean {
+    const { log, guard, now, returnToCore } = this.#parts;
     const batch = this.#batch;
     assert(batch !== null, 'a write is under way');
 
-    batch.missing.delete(file);
-    if (batch.missing.size > 0) return false;
+    batch.unsyncedFiles.delete(file);
+    if (batch.unsyncedFiles.size > 0) return false;
 
     this.#batch = null;
-    this.#lag.end(now());
+    this.#writeLag.end(now());
     log.moveFloor(guard.floor);
-    back(this.#speak(batch));
+    returnToCore(this.#signAndSendPledges(batch));
     return true;
   }
 
   /** Signs and sends the pledges, which are now durable. Returns the inputs for the core. */
-  #speak({ pledges, kept, led, readmit }: Batch): Input[] {
-    const { voice } = this.#parts;
+  #signAndSendPledges({ pledges, allowed, led, readmit }: WriteInProgress): Input[] {
+    const { sender } = this.#parts;
     const inputs: Input[] = [];
     if (led !== null) inputs.push({ type: 'leading', view: led });
     if (readmit !== null) inputs.push({ type: 'readmitted', view: readmit.view, height: readmit.height });
 
-    for (const each of kept) {
-      const signed = voice.sign(each);
+    for (const each of allowed) {
+      const signed = sender.signPledge(each);
       if (signed === null) continue;
-      if (each.broadcast) voice.send(each.to ?? 'all', signed);
+      if (each.broadcast) sender.send(each.to ?? 'all', signed);
       inputs.push({ type: 'own', signed });
     }
 
-    for (const each of pledges) if (!kept.includes(each)) inputs.push({ type: 'refused', pledge: each.pledge });
+    for (const each of pledges) if (!allowed.includes(each)) inputs.push({ type: 'refused', pledge: each.pledge });
     return inputs;
   }
 
   /** The duration of the current write so far; 0 if there is none. */
   get writingMs(): number {
-    return this.#lag.writingMs(this.#parts.now());
+    return this.#writeLag.writingMs(this.#parts.now());
   }
 
   /** [STALL-1] Returns the whole milliseconds for which slow writes have stalled this replica since the last call. */
   takeStallMs(): number {
-    return this.#lag.take(this.#parts.now());
+    return this.#writeLag.takeStallMs(this.#parts.now());
   }
 }
 
 /** Returns the size of the blocks and state chunks. Other records are small. */
-export function sizeOf(records: readonly LogRecord[]): number {
+export function recordsBytes(records: readonly LogRecord[]): number {
   let size = 0;
   for (const record of records) {
     if (record.type === 'block') size += record.bytes.header.length + record.bytes.body.length;
@@ -244,9 +244,9 @@ export class WriteLag {
   readonly #quietMs: number;
   #began: number | null = null;
   /** Reported milliseconds of the current write. */
-  #told = 0;
+  #reportedMs = 0;
   /** Unreported milliseconds of finished writes. */
-  #untold = 0;
+  #unreportedMs = 0;
 
   constructor(viewTimeoutMs: number) {
     this.#quietMs = viewTimeoutMs * QUIET_SHARE;
@@ -255,11 +255,11 @@ export class WriteLag {
   /** All times are milliseconds of the same clock. */
   begin(at: number): void {
     this.#began = at;
-    this.#told = 0;
+    this.#reportedMs = 0;
   }
 
   end(at: number): void {
-    this.#untold += this.#lag(at);
+    this.#unreportedMs += this.#unreportedLagMs(at);
     this.#began = null;
   }
 
@@ -269,18 +269,18 @@ export class WriteLag {
   }
 
   /** Returns the whole milliseconds of stall that are not yet reported. */
-  take(at: number): number {
-    const running = this.#lag(at);
-    const ms = Math.floor(this.#untold + running);
+  takeStallMs(at: number): number {
+    const running = this.#unreportedLagMs(at);
+    const ms = Math.floor(this.#unreportedMs + running);
     if (ms === 0) return 0;
 
-    this.#told += running;
-    this.#untold = this.#untold + running - ms;
+    this.#reportedMs += running;
+    this.#unreportedMs = this.#unreportedMs + running - ms;
     return ms;
   }
 
-  #lag(at: number): number {
+  #unreportedLagMs(at: number): number {
     const ms = this.writingMs(at);
-    return ms > this.#quietMs ? ms - this.#told : 0;
+    return ms > this.#quietMs ? ms - this.#reportedMs : 0;
   }
 }

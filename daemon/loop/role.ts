@@ -9,21 +9,21 @@
 import type { Epoch } from '../../protocol/base/types.ts';
 
 /** An epoch, and whether it lists this node's name with one of the node's keys. */
-export interface Listing {
+export interface EpochMembership {
   readonly epoch: Epoch;
   readonly isMember: boolean;
 }
 
 /** Where an observer stops: in the latest known epoch, and also as its `member`, or not before a given epoch. */
-export type Goal = 'latest' | 'member' | Epoch;
+export type ObserverGoal = 'latest' | 'member' | Epoch;
 
 export type Role =
   | { readonly kind: 'member' }
-  | { readonly kind: 'observer'; readonly until: Goal }
+  | { readonly kind: 'observer'; readonly until: ObserverGoal }
   | { readonly kind: 'refuse' };
 
 /** The things that a process knows without its files. */
-export interface Course {
+export interface RoleHistory {
   /** True under `start --observe`. */
   readonly mayObserve: boolean;
   /**
@@ -34,19 +34,19 @@ export interface Course {
   readonly last: 'none' | 'arrived' | 'gave-up' | 'epoch-ended' | 'behind';
 }
 
-export interface Situation extends Course {
+export interface RoleFacts extends RoleHistory {
   /** The epoch of the log. */
-  readonly own: Listing;
+  readonly own: EpochMembership;
   /** The latest epoch whose proof is known. */
-  readonly latest: Listing;
+  readonly latest: EpochMembership;
   /** The epoch in the guard of the key that `own` lists. Null if it lists none. */
-  readonly marks: Epoch | null;
+  readonly guardEpoch: Epoch | null;
 }
 
 /** Returns the node's next role. The first case that applies decides. */
-export function nextRole(situation: Situation): Role {
-  const { last, own, latest, marks } = situation;
-  const goal = goalWithoutFiles(situation);
+export function nextRole(situation: RoleFacts): Role {
+  const { last, own, latest, guardEpoch } = situation;
+  const goal = forcedObserverGoal(situation);
   if (goal !== null) return { kind: 'observer', until: goal };
 
   const isOver = latest.epoch > own.epoch;
@@ -54,7 +54,7 @@ export function nextRole(situation: Situation): Role {
   if (!own.isMember) return isOver && latest.isMember ? { kind: 'observer', until: latest.epoch } : { kind: 'refuse' };
 
   // [REC-10] The guard has dropped the marks of the log's epoch, so the key could vote twice there.
-  if (marks !== null && marks > own.epoch) return { kind: 'observer', until: marks };
+  if (guardEpoch !== null && guardEpoch > own.epoch) return { kind: 'observer', until: guardEpoch };
 
   // [EPO-32] If no node serves the end of the epoch, its members may still have to decide it.
   // [EPO-14] A member that has just decided the end of one epoch goes on as a member of the next.
@@ -63,7 +63,7 @@ export function nextRole(situation: Situation): Role {
 }
 
 /** Returns the goal if `nextRole` says "observer" whatever the files hold. An observer may have no guard to open. */
-export function goalWithoutFiles({ mayObserve, last }: Course): Goal | null {
+export function forcedObserverGoal({ mayObserve, last }: RoleHistory): ObserverGoal | null {
   // [EPO-19] The peers no longer accept this member's old identity.
   if (last === 'behind') return mayObserve ? 'member' : 'latest';
   // [EPO-17] With `--observe`, a node starts by following the chain until an epoch lists it.
@@ -71,11 +71,11 @@ export function goalWithoutFiles({ mayObserve, last }: Course): Goal | null {
 }
 
 /** True if an observer whose log is in the epoch `own` has reached its goal. */
-export function hasArrived(goal: Goal, own: Listing, latest: Epoch): boolean {
+export function isObserverAtGoal(goal: ObserverGoal, own: EpochMembership, latest: Epoch): boolean {
   if (own.epoch < latest) return false;
   if (goal === 'member') return own.isMember;
   return goal === 'latest' || own.epoch >= goal;
 }
 
 /** [EPO-32] True if an observer with this goal gives up when no blocks arrive. */
-export const mayGiveUp = (goal: Goal): boolean => goal !== 'member';
+export const mayGiveUp = (goal: ObserverGoal): boolean => goal !== 'member';

@@ -39,7 +39,7 @@ import type {
   StateChunk,
 } from '../../protocol/wire/replica-messages.ts';
 import type { FetchAnswer, FetchRequest } from './kinds.ts';
-import { type Eventually, now, type Reading, run } from './reading.ts';
+import { awaitRead, type MaybePromise, type ReadSteps, runReads } from './reading.ts';
 
 /** Blocks in one answer; the frame is the tighter bound for all but tiny ones. */
 const BLOCKS_PER_ANSWER_MAX = 256;
@@ -53,28 +53,28 @@ const TREES_MAX = 8;
 
 /** The part of a log that the server reads (storage/port.ts). */
 export interface ServedLog {
-  readBlock(height: Height, hash: Hash): Eventually<BlockBytes | undefined>;
+  readBlock(height: Height, hash: Hash): MaybePromise<BlockBytes | undefined>;
   readDecidedRange(query: {
     readonly from: Height;
     readonly to: Height;
     readonly bytesMax: number;
     readonly headersOnly?: boolean;
     readonly toCertificate?: boolean;
-  }): Eventually<{ readonly blocks: readonly StoredBlock[] }>;
-  readCheckpoint(height?: Height): Eventually<(StoredCheckpoint & { readonly header: Bytes | null }) | undefined>;
-  readStateChunk(checkpointHeight: Height, chunk: number): Eventually<Bytes | undefined>;
-  pin(owner: Asker, height: Height): void;
+  }): MaybePromise<{ readonly blocks: readonly StoredBlock[] }>;
+  readCheckpoint(height?: Height): MaybePromise<(StoredCheckpoint & { readonly header: Bytes | null }) | undefined>;
+  readStateChunk(checkpointHeight: Height, chunk: number): MaybePromise<Bytes | undefined>;
+  pin(owner: Requester, height: Height): void;
 }
 
 /** A member's number, or the address or key of a client. */
-type Asker = number | string;
+type Requester = number | string;
 
 export class FetchServer {
   readonly #log: ServedLog;
   readonly #sha256: Sha256;
   readonly #wire: WireContext;
   /** The state trees of the most recently requested checkpoints. A transfer requests all chunks of one. */
-  readonly #trees = new Map<Height, Eventually<MerkleTree | null>>();
+  readonly #trees = new Map<Height, MaybePromise<MerkleTree | null>>();
 
   constructor({ log, sha256, wire }: { log: ServedLog; sha256: Sha256; wire: WireContext }) {
     this.#log = log;
@@ -86,36 +86,40 @@ export class FetchServer {
    * Returns the answer, or null if this replica lacks the data. Rejects only if the log does. [LOG-20] The log pins a
    * requested checkpoint for `asker`.
    */
-  answer(request: FetchRequest, asker?: Asker, bytesMax?: number): Eventually<FetchAnswer | null> {
-    return run(this.reading(request, asker, bytesMax));
+  answer(request: FetchRequest, asker?: Requester, bytesMax?: number): MaybePromise<FetchAnswer | null> {
+    return runReads(this.answerInSteps(request, asker, bytesMax));
   }
 
   /**
    * Computes the same answer as `answer`, for a caller that runs the steps itself. `bytesMax` shortens a range of
    * blocks.
    */
-  *reading(request: FetchRequest, asker?: Asker, bytesMax = PAYLOAD_BYTES_MAX): Reading<FetchAnswer | null> {
+  *answerInSteps(
+    request: FetchRequest,
+    asker?: Requester,
+    bytesMax = PAYLOAD_BYTES_MAX,
+  ): ReadSteps<FetchAnswer | null> {
     switch (request.kind) {
       case 'fetch-blocks':
-        return yield* this.#blocks(request, Math.min(bytesMax, PAYLOAD_BYTES_MAX));
+        return yield* this.#readBlocks(request, Math.min(bytesMax, PAYLOAD_BYTES_MAX));
       case 'fetch-block': {
-        const bytes = yield* now(this.#log.readBlock(request.height, request.hash));
-        return bytes === undefined ? null : { kind: 'block-data', block: this.#decode(bytes) };
+        const bytes = yield* awaitRead(this.#log.readBlock(request.height, request.hash));
+        return bytes === undefined ? null : { kind: 'block-data', block: this.#decodeBlock(bytes) };
       }
       case 'fetch-checkpoint':
-        return yield* this.#checkpoint(asker);
+        return yield* this.#readCheckpointProof(asker);
       case 'fetch-state':
         if (asker !== undefined) this.#log.pin(asker, request.height);
-        return yield* this.#chunk(request);
+        return yield* this.#readProvedChunk(request);
     }
   }
 
   /**
    * Returns the first blocks of the range that fit into a frame, are of one epoch, and are covered by a certificate.
    */
-  *#blocks({ from, to }: FetchBlocks, bytesMax: number): Reading<Blocks> {
+  *#readBlocks({ from, to }: FetchBlocks, bytesMax: number): ReadSteps<Blocks> {
     const last = asHeight(Math.min(to, from + BLOCKS_PER_ANSWER_MAX - 1));
-    const range = yield* now(this.#log.readDecidedRange({ from, to: last, bytesMax, toCertificate: true }));
+    const range = yield* awaitRead(this.#log.readDecidedRange({ from, to: last, bytesMax, toCertificate: true }));
 
     const blocks: CertifiedBlock[] = [];
     let bytes = LIST_HEADER_BYTES;
@@ -123,7 +127,7 @@ export class FetchServer {
       const certificate = stored.certificate === null ? null : decodeCertificate(stored.certificate);
       if (certificate !== null && isRefusal(certificate))
         throw new Error(`the log holds a malformed certificate at ${stored.height}`);
-      const entry: CertifiedBlock = { block: this.#decode(stored.bytes), certificate };
+      const entry: CertifiedBlock = { block: this.#decodeBlock(stored.bytes), certificate };
 
       // [EPO-14] An answer is verified against the members of one epoch.
       if (blocks.length > 0 && entry.block.header.epoch !== blocks[0]!.block.header.epoch) break;
@@ -136,14 +140,14 @@ export class FetchServer {
     const certified = blocks.findLastIndex((entry) => entry.certificate !== null);
     if (certified >= 0 || blocks.length === 0)
       return { kind: 'blocks', blocks: blocks.slice(0, certified + 1), tail: null };
-    return yield* this.#withTail(blocks);
+    return yield* this.#withProofTail(blocks);
   }
 
   /**
    * Used if no block that fits has its own certificate.
    * Adds the headers up to the next certified block, and drops blocks to make room.
    */
-  *#withTail(blocks: CertifiedBlock[]): Reading<Blocks> {
+  *#withProofTail(blocks: CertifiedBlock[]): ReadSteps<Blocks> {
     let bytes = blocks.reduce((sum, entry) => sum + certifiedBlockBytes(entry), TAIL_BYTES_MAX);
     // The first block always stays, so `pop` returns a block.
     while (blocks.length > 1 && bytes > PAYLOAD_BYTES_MAX) bytes -= certifiedBlockBytes(blocks.pop()!);
@@ -151,7 +155,7 @@ export class FetchServer {
     const last = blocks.at(-1)!; // never emptied
     const from = asHeight(last.block.header.height + 1);
     const to = asHeight(last.block.header.height + LINKS_MAX);
-    const { blocks: above } = yield* now(
+    const { blocks: above } = yield* awaitRead(
       this.#log.readDecidedRange({ from, to, bytesMax: PAYLOAD_BYTES_MAX, headersOnly: true }),
     );
 
@@ -167,8 +171,8 @@ export class FetchServer {
     };
   }
 
-  *#checkpoint(asker: Asker | undefined): Reading<CheckpointProof | null> {
-    const stored = yield* now(this.#log.readCheckpoint());
+  *#readCheckpointProof(asker: Requester | undefined): ReadSteps<CheckpointProof | null> {
+    const stored = yield* awaitRead(this.#log.readCheckpoint());
     if (stored === undefined || stored.certificate === null || stored.header === null) return null;
     if (asker !== undefined) this.#log.pin(asker, stored.height);
 
@@ -177,27 +181,27 @@ export class FetchServer {
     return { kind: 'checkpoint-proof', checkpoint, headerBytes: stored.header };
   }
 
-  *#chunk({ height, chunk }: FetchState): Reading<StateChunk | null> {
+  *#readProvedChunk({ height, chunk }: FetchState): ReadSteps<StateChunk | null> {
     if (chunk >= STATE_CHUNKS) return null;
-    const checkpoint = yield* now(this.#log.readCheckpoint(height));
+    const checkpoint = yield* awaitRead(this.#log.readCheckpoint(height));
     if (checkpoint?.certificate == null) return null;
 
     const content = decodeCheckpointContent(checkpoint.content);
     if (isRefusal(content)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
 
-    const tree = yield* now(this.#treeAt(height, content.stateDigest));
-    const bytes = yield* this.#bytes(height, chunk);
+    const tree = yield* awaitRead(this.#stateTreeAt(height, content.stateDigest));
+    const bytes = yield* this.#readChunkBytes(height, chunk);
 
     // The log may have deleted this state during the read, so the bytes are compared with their leaf.
     if (tree === null || !equalBytes(leafHash(this.#sha256, bytes), tree.leaf(chunk))) return null;
     return { kind: 'state-chunk', height, chunk, bytes, proof: tree.inclusionProof(chunk) };
   }
 
-  #treeAt(height: Height, digest: Hash): Eventually<MerkleTree | null> {
+  #stateTreeAt(height: Height, digest: Hash): MaybePromise<MerkleTree | null> {
     const cached = this.#trees.get(height);
     if (cached !== undefined) return cached;
 
-    const tree = run(this.#hashState(height, digest));
+    const tree = runReads(this.#buildStateTree(height, digest));
     this.#trees.set(height, tree);
     // A failed read must not answer the later requests too.
     if (tree instanceof Promise) tree.catch(() => this.#trees.delete(height));
@@ -207,19 +211,19 @@ export class FetchServer {
   }
 
   /** Returns null if the log deleted this state during the read, because a newer checkpoint became stable. */
-  *#hashState(height: Height, digest: Hash): Reading<MerkleTree | null> {
+  *#buildStateTree(height: Height, digest: Hash): ReadSteps<MerkleTree | null> {
     const leaves: Bytes[] = [];
-    for (let i = 0; i < STATE_CHUNKS; i++) leaves.push(leafHash(this.#sha256, yield* this.#bytes(height, i)));
+    for (let i = 0; i < STATE_CHUNKS; i++) leaves.push(leafHash(this.#sha256, yield* this.#readChunkBytes(height, i)));
     const tree = new MerkleTree(this.#sha256, leaves);
     return equalBytes(tree.root(), digest) ? tree : null;
   }
 
   /** A chunk that was never written is empty. */
-  *#bytes(height: Height, chunk: number): Reading<Bytes> {
-    return (yield* now(this.#log.readStateChunk(height, chunk))) ?? new Uint8Array(0);
+  *#readChunkBytes(height: Height, chunk: number): ReadSteps<Bytes> {
+    return (yield* awaitRead(this.#log.readStateChunk(height, chunk))) ?? new Uint8Array(0);
   }
 
-  #decode(bytes: BlockBytes): Block {
+  #decodeBlock(bytes: BlockBytes): Block {
     const block = decodeStoredBlock(bytes, this.#wire);
     if (isRefusal(block)) throw new Error(`the log holds a malformed block: ${block.refused} ${block.field}`);
     return block;

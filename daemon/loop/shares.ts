@@ -117,7 +117,7 @@ class HonestLevel {
   }
 
   /** Adds a charge of the peer, and returns by how much the level has risen. */
-  add(peer: ReplicaId, ms: number): number {
+  addCharge(peer: ReplicaId, ms: number): number {
     const { above, below } = SHARE_LIMITS.levelDistanceMs;
     const beforeMs = this.#levelMs;
     const chargedMs = Math.min(beforeMs + above, Math.max(beforeMs - below, this.#chargedOf(peer)) + ms);
@@ -143,12 +143,12 @@ export class PeerShares {
   readonly #incomeMs = { vote: 0, bulk: 0 };
   readonly #levels: Record<Channel, HonestLevel>;
   /** When each peer, and this replica's own clients, last brought a bundle. */
-  readonly #sources = new Map<ReplicaId, number>();
+  readonly #lastOfferAt = new Map<ReplicaId, number>();
   /**
    * By digest: what each peer has paid for a body, so that a copy takes nobody's refund.
    * Twice as many bodies as the store holds.
    */
-  readonly #paid = new BoundedCache<Map<ReplicaId, number>, string>(12_288);
+  readonly #refundsByDigest = new BoundedCache<Map<ReplicaId, number>, string>(12_288);
   readonly #throttled = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
   #contendedAt = Number.NEGATIVE_INFINITY;
   #primary: ReplicaId | undefined;
@@ -176,14 +176,14 @@ export class PeerShares {
   charge(peer: ReplicaId, channel: Channel, ms: number): void {
     const { chargeMsMax, levelFactor } = SHARE_LIMITS;
     this.#addDebt(peer, channel, ms);
-    this.#incomeMs[channel] += levelFactor * this.#levels[channel].add(peer, Math.min(ms, chargeMsMax[channel]));
+    this.#incomeMs[channel] += levelFactor * this.#levels[channel].addCharge(peer, Math.min(ms, chargeMsMax[channel]));
   }
 
   /**
    * [SHARE-1] Divides the time of the core's rules among the inputs and the old batches, which the rules must visit.
    * Charges the owners of those batches, and returns the part of one input.
    */
-  divideRules(ms: number, inputCount: number): number {
+  apportionRulesCost(ms: number, inputCount: number): number {
     const oldBatches = [...(this.#parts.core.countOldBatches?.() ?? [])];
     const oldCount = oldBatches.reduce((sum, [, count]) => sum + count, 0);
     const partMs = ms / (inputCount + oldCount / SHARE_PRICES.batchesPerInput);
@@ -197,7 +197,7 @@ export class PeerShares {
   /** Adds `ms` to the debt of the time account. A negative amount is a refund. */
   #addDebt(peer: ReplicaId, channel: Channel, ms: number): void {
     const { chargeMsMax, creditMs } = SHARE_LIMITS;
-    const account = this.#account(peer, channel);
+    const account = this.#settleAccount(peer, channel);
     account.debtMs += Math.min(ms, chargeMsMax[channel]);
 
     // Time that nobody else wanted is not owed later.
@@ -206,22 +206,22 @@ export class PeerShares {
 
   /** True if the peer has spent half of its credit. A flood stays near the whole credit, now above it and now below. */
   isInDebt(peer: ReplicaId, channel: Channel): boolean {
-    return this.#account(peer, channel).debtMs > SHARE_LIMITS.creditMs / 2;
+    return this.#settleAccount(peer, channel).debtMs > SHARE_LIMITS.creditMs / 2;
   }
 
   /** [SHARE-2] True if the peer's frames of this channel must wait. Also records that wait for the report. */
-  isThrottled(peer: ReplicaId, channel: Channel): boolean {
+  checkThrottled(peer: ReplicaId, channel: Channel): boolean {
     const at = this.#parts.now();
-    if (!this.#isContended(at) || this.#account(peer, channel).debtMs <= SHARE_LIMITS.creditMs) return false;
+    if (!this.#isContended(at) || this.#settleAccount(peer, channel).debtMs <= SHARE_LIMITS.creditMs) return false;
 
     const before = this.#throttled.get(peer);
-    const goesOn = before !== undefined && at - before.at < SHARE_LIMITS.reportMs;
-    this.#throttled.set(peer, { since: goesOn ? before.since : at, at });
+    const isOngoing = before !== undefined && at - before.at < SHARE_LIMITS.reportMs;
+    this.#throttled.set(peer, { since: isOngoing ? before.since : at, at });
     return true;
   }
 
   /** Returns the peers that keep asking for more than their share. */
-  throttled(): ReplicaId[] {
+  throttledPeers(): ReplicaId[] {
     const { reportMs } = SHARE_LIMITS;
     const now = this.#parts.now();
     return [...this.#throttled].flatMap(([peer, { since, at }]) =>
@@ -230,7 +230,7 @@ export class PeerShares {
   }
 
   /** Notes a vote of this replica. */
-  voted(): void {
+  recordOwnVote(): void {
     this.#contendedAt = this.#parts.now();
   }
 
@@ -238,24 +238,24 @@ export class PeerShares {
    * [SHARE-4] Notes bundles that a peer or this replica's clients want ordered.
    * Every other peer earns a part of their price.
    */
-  offered(source: ReplicaId, bundles: readonly SignedBundle[]): void {
+  recordOfferedBundles(source: ReplicaId, bundles: readonly SignedBundle[]): void {
     if (bundles.length === 0) return;
 
     // The source's account is marked as if it had already received this income, so only the others earn it.
-    const earnedMs = priceOf(bundles) / 2 / this.#faulty;
-    this.#account(source, 'bulk').incomeMs += earnedMs;
+    const earnedMs = orderingPriceMs(bundles) / 2 / this.#faulty;
+    this.#settleAccount(source, 'bulk').incomeMs += earnedMs;
     this.#incomeMs.bulk += earnedMs;
-    this.#sources.set(source, this.#parts.now());
+    this.#lastOfferAt.set(source, this.#parts.now());
   }
 
   /** [SHARE-4] Charges the owner of a verified batch that has cost `ms`, and notes what a decision will refund. */
   chargeBatch(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): void {
     const { core, now } = this.#parts;
-    const priceMs = priceOf(bundles);
+    const priceMs = orderingPriceMs(bundles);
     const dueMs = Math.max(ms, priceMs);
-    this.offered(from, bundles);
+    this.recordOfferedBundles(from, bundles);
 
-    const hasRival = [...this.#sources].some(([id, at]) => id !== from && now() - at < SHARE_LIMITS.contentionMs);
+    const hasRival = [...this.#lastOfferAt].some(([id, at]) => id !== from && now() - at < SHARE_LIMITS.contentionMs);
     // A flood can slow the blocks until votes are rare, and that must not lift the shares.
     if (hasRival && bundles.length > 0) this.#contendedAt = now();
 
@@ -263,8 +263,8 @@ export class PeerShares {
     for (const bundle of isRefundable ? bundles : []) {
       const key = toHex(bundle.digest);
       // Each body has its own price. Otherwise small bodies that are decided would pay for a large one that is not.
-      const refundMs = (dueMs * priceOf([bundle])) / priceMs;
-      this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, refundMs));
+      const refundMs = (dueMs * orderingPriceMs([bundle])) / priceMs;
+      this.#refundsByDigest.set(key, (this.#refundsByDigest.get(key) ?? new Map()).set(from, refundMs));
     }
 
     // The price has already given the other peers their income, so only the rest counts for the level.
@@ -273,9 +273,9 @@ export class PeerShares {
   }
 
   /** [SHARE-4] Refunds what peers have paid for these decided bundles. */
-  decided(bundles: readonly SignedBundle[]): void {
+  refundDecided(bundles: readonly SignedBundle[]): void {
     for (const { digest } of bundles)
-      for (const [peer, ms] of this.#paid.get(toHex(digest)) ?? []) this.#addDebt(peer, 'bulk', -ms);
+      for (const [peer, ms] of this.#refundsByDigest.get(toHex(digest)) ?? []) this.#addDebt(peer, 'bulk', -ms);
   }
 
   #isContended(now: number): boolean {
@@ -297,7 +297,7 @@ export class PeerShares {
   }
 
   /** [SHARE-1] Returns the time account, after paying with the time and the income since the last call. */
-  #account(peer: ReplicaId, channel: Channel): TimeAccount {
+  #settleAccount(peer: ReplicaId, channel: Channel): TimeAccount {
     const { primary } = this.#parts.core;
     // A new primary's proposals must not wait for what it sent during the view change.
     if (primary !== undefined && primary !== this.#primary) this.#accounts.bulk.delete(primary);
@@ -317,7 +317,7 @@ export class PeerShares {
 }
 
 /** Returns the estimated time to order these bundles, in ms. */
-function priceOf(bundles: readonly SignedBundle[]): number {
+function orderingPriceMs(bundles: readonly SignedBundle[]): number {
   const { bundle, transaction, session, byteOut } = SHARE_PRICES;
   let ms = 0;
   for (const { sequence, transactions, payload } of bundles)

@@ -18,7 +18,7 @@ import type { LogStore } from '../../storage/log-store.ts';
  * Returns the accepted blocks from the decided head up to `end`, in order.
  * Null if one is missing, or if one certificate cannot prove so many (LOG-22).
  */
-export function blocksUpTo(
+export function acceptedBlocksUpTo(
   end: Pick<EndBlock, 'height' | 'hash'>,
   { log, recovered }: { readonly log: Pick<LogStore, 'head'>; readonly recovered: Pick<RecoveredLog, 'accepted'> },
 ): Block[] | null {

@@ -16,7 +16,7 @@ import { isControl } from '../../protocol/verify/verify.ts';
 import type { Submitted } from '../app/calls.ts';
 import { deferred } from '../deferred.ts';
 import type { Gateway } from '../gateway/gateway.ts';
-import { MempoolShares } from '../gateway/mempool-shares.ts';
+import { AddressQuota } from '../gateway/mempool-shares.ts';
 import { bundleOverheadBytes, type Submission, transactionOverheadBytes } from '../http/submission.ts';
 import { Submitter } from '../http/submitter.ts';
 import type { ReplicaPort } from '../ports.ts';
@@ -31,7 +31,7 @@ interface Parts {
   /** Resolves when the node's services are open. */
   readonly gateway: Promise<Gateway>;
   readonly nodeKey: () => SecretKey;
-  readonly service: () => ServiceMeter;
+  readonly serviceMeter: () => ServiceMeter;
 }
 
 export class AppSubmitter {
@@ -41,7 +41,7 @@ export class AppSubmitter {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    parts.replica.subscribe({ ended: () => this.#current?.submitter.leaveEpoch() });
+    parts.replica.subscribe({ onEpochEnded: () => this.#current?.submitter.onEpochEnded() });
   }
 
   drain(): void {
@@ -50,30 +50,33 @@ export class AppSubmitter {
 
   submit = async (transactions: readonly Bytes[]): Promise<Submitted> => {
     const gateway = await this.#parts.gateway;
-    const submission = this.#firstBundle(transactions);
+    const submission = this.#packFirstBundle(transactions);
     const { length: count } = submission.transactions;
-    if (count === 0) return { count: 1, refused: this.#problemOf(transactions[0]) ?? 'too-large' };
+    if (count === 0) return { count: 1, refused: this.#checkTransaction(transactions[0]) ?? 'too-large' };
 
     // In the metrics, this request stands for the users of a driver's own RPC.
-    const counted = this.#parts.service().begin('application', 'receipt');
-    const result = await this.#order(this.#submitterOf(gateway), submission);
+    const requestMetric = this.#parts.serviceMeter().beginRequest('application', 'receipt');
+    const result = await this.#submitAndAwaitCommit(this.#submitterForCurrentKey(gateway), submission);
     // A tick is no evidence that users are served.
     const success = submission.transactions.some(isForApp) ? SERVED : WITHDRAWN;
-    counted.end('refused' in result ? result.refused : success);
+    requestMetric.end('refused' in result ? result.refused : success);
 
     // A node that is behind may not know its own grant yet (FINAL-1).
     const lacksGrant = 'refused' in result && result.refused === 'not-granted';
-    if (lacksGrant && gateway.finality?.whyProvisional('chain')) return { count, refused: 'busy' };
+    if (lacksGrant && gateway.finality?.reasonToRetry('chain')) return { count, refused: 'busy' };
     return { count, ...result };
   };
 
-  async #order(submitter: Submitter, submission: Submission): Promise<{ refused: string } | { height: number }> {
+  async #submitAndAwaitCommit(
+    submitter: Submitter,
+    submission: Submission,
+  ): Promise<{ refused: string } | { height: number }> {
     const job = submitter.submit(submission, 'application', ANSWER_MS_MAX);
     if ('refused' in job) return { refused: job.refused };
 
-    const late = deferred<null>();
-    const timer = setTimeout(late.resolve, ANSWER_MS_MAX, null).unref();
-    const result = await Promise.race([job.committed, late.promise]);
+    const deadline = deferred<null>();
+    const timer = setTimeout(deadline.resolve, ANSWER_MS_MAX, null).unref();
+    const result = await Promise.race([job.committed, deadline.promise]);
     clearTimeout(timer);
     submitter.withdraw(job);
 
@@ -82,20 +85,20 @@ export class AppSubmitter {
     return height === undefined ? { refused: 'unknown' } : { height };
   }
 
-  #problemOf(transaction: Bytes | undefined): string | null {
+  #checkTransaction(transaction: Bytes | undefined): string | null {
     if (!transaction?.length || isControl(transaction) || isGrant(transaction)) return 'malformed';
     return transaction.length > this.#parts.replica.document.parameters.transactionBytesMax ? 'too-large' : null;
   }
 
   /** Returns the first transactions, as far as they are valid and fit into one bundle. */
-  #firstBundle(all: readonly Bytes[]): Submission {
+  #packFirstBundle(all: readonly Bytes[]): Submission {
     const { bundleBytesMax, bundleTransactionsMax } = this.#parts.replica.document.parameters;
     const transactions: Bytes[] = [];
     let bundleBytes = bundleOverheadBytes;
 
     for (const transaction of all.slice(0, bundleTransactionsMax)) {
       const bytes = bundleBytes + transactionOverheadBytes + transaction.length;
-      if (bytes > bundleBytesMax || this.#problemOf(transaction) !== null) break;
+      if (bytes > bundleBytesMax || this.#checkTransaction(transaction) !== null) break;
       bundleBytes = bytes;
       transactions.push(transaction);
     }
@@ -103,13 +106,16 @@ export class AppSubmitter {
   }
 
   /** Returns the submitter of the node's present key. */
-  #submitterOf({ tracker, uplink, now }: Gateway): Submitter {
+  #submitterForCurrentKey({ tracker, uplink, now }: Gateway): Submitter {
     const { replica } = this.#parts;
     const nodeKey = this.#parts.nodeKey();
     if (this.#current?.nodeKey !== nodeKey) {
       const signer = clientSigner(nodeKey, replica.genesis.chainId);
-      const shares = new MempoolShares(QUEUED_BYTES_MAX);
-      this.#current = { nodeKey, submitter: new Submitter({ replica, tracker, uplink, signer, shares, now }) };
+      const shares = new AddressQuota(QUEUED_BYTES_MAX);
+      this.#current = {
+        nodeKey,
+        submitter: new Submitter({ replica, tracker, uplink, signer, memoryQuota: shares, now }),
+      };
     }
     return this.#current.submitter;
   }

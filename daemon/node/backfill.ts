@@ -20,7 +20,7 @@
 // gap is now 100 to 499, and the next node is asked for that.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { FollowChain } from '../../client/follow/follow-chain.ts';
+import { StreamVerifier } from '../../client/follow/follow-chain.ts';
 import { ClientError, type FollowedBlock } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -29,18 +29,18 @@ import type { BlockHeader } from '../../protocol/chain/block.ts';
 import { gapAt } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { bodyOf, encodeCertificate } from '../../protocol/wire/codec.ts';
+import { encodeCertificate, reuseOrEncodeBody } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { FilledBlock } from '../../storage/port.ts';
 import type { DamageRecord } from '../damage.ts';
 import type { UnavailableBlocks } from '../gateway/finality.ts';
 import type { KnownNode } from '../nodes/line.ts';
-import type { Nodes } from '../nodes/nodes.ts';
-import { SourceFault, type Transfer, type Turn } from '../nodes/transfer.ts';
+import type { RemoteNodes } from '../nodes/nodes.ts';
+import { SourceFault, type SourceTurn, type Transfer } from '../nodes/transfer.ts';
 import type { Logger } from '../ports.ts';
 
 /** The interval between two looks at the gaps, and the longest rest. */
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** A write holds this much, and the blocks up to the next certificate. */
 const WRITE_BYTES = 1 << 20;
 const WRITE_BLOCKS = 128;
@@ -58,9 +58,9 @@ export interface BackfillParts {
   readonly unavailableBlocks?: UnavailableBlocks;
   readonly log: Pick<LogStore, 'gaps' | 'fill'>;
   readonly genesis: Genesis;
-  readonly nodes: Nodes;
-  readonly disk: { readonly isShort: boolean; filled(headers: readonly BlockHeader[]): void };
-  readonly damage?: Pick<DamageRecord, 'found'>;
+  readonly nodes: RemoteNodes;
+  readonly disk: { readonly isShort: boolean; onGapFilled(headers: readonly BlockHeader[]): void };
+  readonly damage?: Pick<DamageRecord, 'recordDamage'>;
   readonly logger: Pick<Logger, 'info' | 'warn' | 'debug'>;
 }
 
@@ -73,7 +73,7 @@ export class Backfill {
 
   constructor(parts: BackfillParts) {
     this.#parts = parts;
-    this.#ended = this.#run();
+    this.#ended = this.#fillGapsUntilClosed();
   }
 
   async close(): Promise<void> {
@@ -81,24 +81,24 @@ export class Backfill {
     await this.#ended;
   }
 
-  get #isWanted(): boolean {
+  get #shouldFetch(): boolean {
     const { log, disk } = this.#parts;
     return log.gaps.length > 0 && !disk.isShort && !this.#closing.signal.aborted;
   }
 
-  async #run(): Promise<void> {
+  async #fillGapsUntilClosed(): Promise<void> {
     const { log, nodes, genesis, logger } = this.#parts;
     const { signal } = this.#closing;
     let transfer: Transfer | undefined;
-    while (await pause(LOOK_MS + (transfer?.pauseMs ?? 0), true, { signal, ref: false }).catch(() => false)) {
-      if (this.#isWanted) {
+    while (await pause(POLL_MS + (transfer?.pauseMs ?? 0), true, { signal, ref: false }).catch(() => false)) {
+      if (this.#shouldFetch) {
         if (transfer === undefined) logger.warn({ gaps: log.gaps }, 'the log lacks blocks: asking other nodes');
-        transfer ??= nodes.transfer({ what: 'old blocks', progress: () => ({ gaps: log.gaps }), logger, signal });
+        transfer ??= nodes.createTransfer({ what: 'old blocks', progress: () => ({ gaps: log.gaps }), logger, signal });
 
         // A stream adds the epochs that it proves. The node must not learn them from one source (EPO-30).
         const epochs = new EpochChain({ genesis, crypto: native });
         for (const proof of nodes.epochs.proofs) epochs.add(proof);
-        await this.#runRound(transfer, epochs);
+        await this.#runFetchRound(transfer, epochs);
       }
 
       if (transfer === undefined || log.gaps.length > 0) continue;
@@ -109,17 +109,17 @@ export class Backfill {
   }
 
   /** [FINAL-1] Asks each node once, and notes whether the remaining gaps are unavailable. */
-  async #runRound(transfer: Transfer, epochs: EpochChain): Promise<void> {
+  async #runFetchRound(transfer: Transfer, epochs: EpochChain): Promise<void> {
     const { log, nodes, unavailableBlocks } = this.#parts;
     const { gaps } = log;
     const denials = new Map<KnownNode, Denial>();
-    await transfer.round(async (turn) => {
-      const denial = await this.#ask(turn, epochs);
+    await transfer.tryEachSource(async (turn) => {
+      const denial = await this.#fetchGapsFrom(turn, epochs);
       if (denial !== null) denials.set(turn.node, denial);
-      return !this.#isWanted;
+      return !this.#shouldFetch;
     });
 
-    const isDenied = transfer.futileRounds > 0 && this.#areCredible([...denials.keys()]);
+    const isDenied = transfer.futileRounds > 0 && this.#areDenialsCredible([...denials.keys()]);
     this.#deniedRounds = isDenied ? this.#deniedRounds + 1 : 0;
     const pruned = [...denials.values()].filter((denial) => denial === 'pruned');
     const haveAllPruned = isDenied && pruned.length >= nodes.all.length;
@@ -128,7 +128,7 @@ export class Backfill {
   }
 
   /** True for f+1 members, for one source, or for all nodes that can be asked. A former member is not a source. */
-  #areCredible(deniers: readonly KnownNode[]): boolean {
+  #areDenialsCredible(deniers: readonly KnownNode[]): boolean {
     const { epochs, all } = this.#parts.nodes;
     const names = new Set(deniers.map(({ name }) => name));
     const wasMember = (name: string) =>
@@ -141,16 +141,16 @@ export class Backfill {
   }
 
   /** Takes the missing blocks that this node has. Returns null if the turn ends early. Rejects if the node fails. */
-  async #ask(turn: Turn, epochs: EpochChain): Promise<Denial | null> {
+  async #fetchGapsFrom(turn: SourceTurn, epochs: EpochChain): Promise<Denial | null> {
     const { log } = this.#parts;
     let denial: Denial = 'pruned';
-    for (let from = 1, isChasing = false; this.#isWanted && !turn.isOver(); ) {
+    for (let from = 1, isChasing = false; this.#shouldFetch && !turn.isTurnOver(); ) {
       const gap = log.gaps.find(({ from: first, to }) => (log.gaps.length < SPLIT_GAPS_MAX ? to : first) >= from);
       if (gap === undefined) return denial;
       from = Math.max(from, gap.from);
 
       try {
-        if ((await this.#take(turn, certifiedRunsOf(turn, epochs, from, gap.to))) < gap.to) return null;
+        if ((await this.#storeStream(turn, streamCertifiedRuns(turn, epochs, from, gap.to))) < gap.to) return null;
         [from, isChasing] = [gap.to + 1, false];
       } catch (error) {
         if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
@@ -166,7 +166,7 @@ export class Backfill {
   }
 
   /** Stores the stream's blocks while they are wanted. Returns the last height. */
-  async #take(turn: Turn, stream: AsyncIterable<FollowedBlock>): Promise<number> {
+  async #storeStream(turn: SourceTurn, stream: AsyncIterable<FollowedBlock>): Promise<number> {
     const unwritten: FollowedBlock[] = [];
     let last = 0;
     let bytes = 0;
@@ -180,92 +180,100 @@ export class Backfill {
         if (block.certificate === null) continue;
 
         // The gap ends here, or retention has passed this height meanwhile.
-        if (!this.#isWanted || gapAt(this.#parts.log.gaps, last + 1) === undefined) break;
+        if (!this.#shouldFetch || gapAt(this.#parts.log.gaps, last + 1) === undefined) break;
         if (bytes < WRITE_BYTES && unwritten.length < WRITE_BLOCKS) continue;
 
-        await this.#store(turn, unwritten.splice(0));
-        const restMs = Math.min(REST_FACTOR * (performance.now() - began), LOOK_MS);
+        await this.#storeBlocks(turn, unwritten.splice(0));
+        const restMs = Math.min(REST_FACTOR * (performance.now() - began), POLL_MS);
         await pause(restMs, null, { signal: this.#closing.signal });
         [bytes, began] = [0, performance.now()];
       }
       return last;
     } finally {
-      await this.#store(turn, unwritten);
+      await this.#storeBlocks(turn, unwritten);
     }
   }
 
-  async #store(turn: Turn, blocks: readonly FollowedBlock[]): Promise<void> {
+  async #storeBlocks(turn: SourceTurn, blocks: readonly FollowedBlock[]): Promise<void> {
     const { log, disk, logger, unavailableBlocks } = this.#parts;
     if (blocks.length === 0) return;
 
     const { gaps } = log;
-    const result = await log.fill(blocks.map(filledOf));
+    const result = await log.fill(blocks.map(toFilledBlock));
     if (result === 'unlinked') {
       logger.warn(
         { code: 'history-fork', height: blocks[0]?.header.height },
         'certified blocks do not link to this log',
       );
-      await this.#parts.damage?.found('fork', `a fork: the certified block ${blocks[0]?.header.height} does not fit`);
+      await this.#parts.damage?.recordDamage(
+        'fork',
+        `a fork: the certified block ${blocks[0]?.header.height} does not fit`,
+      );
       throw new SourceFault('history-fork');
     }
 
     const isNew = ({ height }: BlockHeader) => gapAt(gaps, height) && !gapAt(log.gaps, height);
     const filled = blocks.map(({ header }) => header).filter(isNew);
-    disk.filled(filled);
-    turn.gained(filled.length);
+    disk.onGapFilled(filled);
+    turn.recordProgress(filled.length);
     if (filled.length > 0 && unavailableBlocks) unavailableBlocks.gaps = [];
     if (result === 'unprovable') throw new SourceFault(result);
   }
 }
 
 /** [LOG-22] Yields the verified blocks from `from` to `to`, and those above up to the certificate that proves them. */
-async function* certifiedRunsOf(
-  turn: Turn,
+async function* streamCertifiedRuns(
+  turn: SourceTurn,
   epochs: EpochChain,
   from: number,
   to: number,
 ): AsyncGenerator<FollowedBlock> {
-  const certified = yield* blocksOf(turn, epochs, asHeight(from), asHeight(to));
-  if (certified > to) yield* blocksOf(turn, epochs, asHeight(to + 1), asHeight(certified));
+  const certified = yield* streamVerifiedBlocks(turn, epochs, asHeight(from), asHeight(to));
+  if (certified > to) yield* streamVerifiedBlocks(turn, epochs, asHeight(to + 1), asHeight(certified));
 }
 
 /**
  * Yields verified blocks while the turn lasts, and returns the height of the last certificate.
  * Throws `pruned`, or the node's fault.
  */
-async function* blocksOf({ line, isOver }: Turn, epochs: EpochChain, from: Height, to: Height) {
-  const chain = new FollowChain({ epochs, from, to, headersOnly: false });
-  for await (const message of line.follow(from, to)) {
+async function* streamVerifiedBlocks(
+  { connection, isTurnOver }: SourceTurn,
+  epochs: EpochChain,
+  from: Height,
+  to: Height,
+) {
+  const chain = new StreamVerifier({ epochs, from, to, headersOnly: false });
+  for await (const message of connection.followBlocks(from, to)) {
     if (message.kind === 'follow-end') {
       const { code, lowest } = message;
-      const lacksBlock = code === 'pruned' || (code === 'draining' && lowest > chain.next);
-      if (lacksBlock) throw new ClientError('pruned', { height: chain.next, lowest, end: code });
+      const lacksBlock = code === 'pruned' || (code === 'draining' && lowest > chain.nextHeight);
+      if (lacksBlock) throw new ClientError('pruned', { height: chain.nextHeight, lowest, end: code });
       // Before the first block, this is the end of the previous stream.
-      if (message.code === 'reached' && chain.next + chain.unproved === from) continue;
+      if (message.code === 'reached' && chain.nextHeight + chain.unprovedCount === from) continue;
       throw new SourceFault(message.code);
     }
-    const firstUnproved = chain.next;
+    const firstUnproved = chain.nextHeight;
     for (const block of message.blocks) {
-      const proved = chain.take(block);
+      const proved = chain.verifyBlock(block);
       if ('refused' in proved) throw new SourceFault(proved.refused);
       yield* proved;
-      if (chain.next > to) return chain.next - 1;
+      if (chain.nextHeight > to) return chain.nextHeight - 1;
     }
 
     // A turn ends only after a whole frame with a certificate: on a thin link, that frame may be all of the turn.
     // The frames that came before the end of a connection still count.
-    const hasProved = chain.next > firstUnproved;
-    if (hasProved && line.isOpen && isOver()) return chain.next - 1;
+    const hasProved = chain.nextHeight > firstUnproved;
+    if (hasProved && connection.isOpen && isTurnOver()) return chain.nextHeight - 1;
   }
-  throw new SourceFault(line.code);
+  throw new SourceFault(connection.code);
 }
 
-function filledOf({ header, headerBytes, hash, bundles, certificate }: FollowedBlock): FilledBlock {
+function toFilledBlock({ header, headerBytes, hash, bundles, certificate }: FollowedBlock): FilledBlock {
   if (bundles === null) throw new Error('a stream of whole blocks has bodies');
   return {
     height: header.height,
     hash,
-    bytes: { header: headerBytes, body: bodyOf(bundles) },
+    bytes: { header: headerBytes, body: reuseOrEncodeBody(bundles) },
     certificate: certificate === null ? null : encodeCertificate(certificate),
     bundles: bundles.map(({ digest }) => digest),
   };

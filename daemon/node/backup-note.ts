@@ -14,11 +14,11 @@ const schema = z.object({
   withLog: z.boolean().optional(),
 });
 
-export const noteOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'last-backup');
+export const backupNotePath = ({ dataDir }: NodeConfig): string => join(dataDir, 'last-backup');
 
-export function readNote(config: NodeConfig) {
+export function readBackupNote(config: NodeConfig) {
   try {
-    return schema.parse(JSON.parse(readFileSync(noteOf(config), 'utf8')));
+    return schema.parse(JSON.parse(readFileSync(backupNotePath(config), 'utf8')));
   } catch {
     return null; // missing or damaged
   }

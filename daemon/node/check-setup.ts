@@ -10,13 +10,13 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { assertAtHome } from '../../keys/guard/home.ts';
-import { decodeFile } from '../../keys/guard/slots.ts';
+import { pinOrCheckFileIdentity } from '../../keys/guard/home.ts';
+import { decodeSlotFile } from '../../keys/guard/slots.ts';
 import { openKeyFile } from '../../keys/key-file.ts';
-import { textOf } from '../../keys/text-file.ts';
+import { decodeTextFile } from '../../keys/text-file.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { readOrEmpty } from '../../storage/damage/check-files.ts';
-import { Tokens } from '../access/tokens.ts';
+import { TokenStore } from '../access/tokens.ts';
 import { loadConfig, loadGenesis } from '../config.ts';
 import { writeEpochs } from './epoch-files.ts';
 import type { NodeContext } from './node-context.ts';
@@ -27,10 +27,10 @@ const RETRY_MS = 20;
 /** A new passphrase or a new key changes far more bytes of a key file. */
 const DECAYED_BYTES_MAX = 16;
 
-/** Returns the check. `signStates` gives the files of the vote guards that are open. */
-export function setupCheck(context: NodeContext, epochs: EpochChain, signStates: () => readonly string[]) {
+/** Returns the check. `signStatePaths` gives the files of the vote guards that are open. */
+export function createSetupCheck(context: NodeContext, epochs: EpochChain, signStatePaths: () => readonly string[]) {
   const { config, genesis, damage } = context;
-  const firstFailing = async (paths: readonly string[], isSound: (path: string) => Promise<boolean> | boolean) => {
+  const findDamagedFile = async (paths: readonly string[], isSound: (path: string) => Promise<boolean> | boolean) => {
     const passesCheck = (path: string) =>
       Promise.resolve(path)
         .then(isSound)
@@ -44,56 +44,56 @@ export function setupCheck(context: NodeContext, epochs: EpochChain, signStates:
     return null;
   };
 
-  const keysAtStart = new Map(keysOf(config).map((path) => [path, readOrEmpty(path).catch(() => undefined)]));
-  const isChain = (path: string) => {
+  const keysAtStart = new Map(keyPathsOf(config).map((path) => [path, readOrEmpty(path).catch(() => undefined)]));
+  const isOwnGenesis = (path: string) => {
     const loaded = loadGenesis(native, path);
     return !('refused' in loaded) && equalBytes(loaded.genesis.chainId, genesis.chainId);
   };
-  const tokens = new Tokens(config.dataDir);
+  const tokens = new TokenStore(config.dataDir);
 
   return async function* (): AsyncGenerator<void> {
     const next = loadConfig(config.file);
-    const token = tokens.names().find((name) => tokens.read(name) === null);
+    const token = tokens.listNames().find((name) => tokens.readRecord(name) === null);
     const file =
       'refused' in next
-        ? await firstFailing([config.file], (path) => !('refused' in loadConfig(path)))
-        : ((await firstFailing([next.genesis], isChain)) ??
-          (await firstFailing(keysOf(next), async (path) => isKey(path, await keysAtStart.get(path)))));
+        ? await findDamagedFile([config.file], (path) => !('refused' in loadConfig(path)))
+        : ((await findDamagedFile([next.genesis], isOwnGenesis)) ??
+          (await findDamagedFile(keyPathsOf(next), async (path) => isKeyFileSound(path, await keysAtStart.get(path)))));
 
-    await damage.checked('setup', file ?? (token === undefined ? null : `the token ${token}`));
-    await damage.checked('sign-state', await firstFailing(signStates(), isSignState));
-    await checkEpochs(context, epochs);
+    await damage.recordCheckResult('setup', file ?? (token === undefined ? null : `the token ${token}`));
+    await damage.recordCheckResult('sign-state', await findDamagedFile(signStatePaths(), isSignStateSound));
+    await checkAndRepairEpochsFile(context, epochs);
     yield;
   };
 }
 
-const keysOf = ({ key, nextKey }: NodeContext['config']): string[] => (nextKey === null ? [key] : [key, nextKey]);
+const keyPathsOf = ({ key, nextKey }: NodeContext['config']): string[] => (nextKey === null ? [key] : [key, nextKey]);
 
 /** The passphrase is gone, so an encrypted key can only be compared with the bytes that it had at the start. */
-async function isKey(path: string, before: Buffer | undefined): Promise<boolean> {
+async function isKeyFileSound(path: string, before: Buffer | undefined): Promise<boolean> {
   const bytes = await readOrEmpty(path);
   const changed = before?.length === bytes.length ? bytes.filter((byte, at) => byte !== before[at]).length : 0;
   if (changed > 0 && changed <= DECAYED_BYTES_MAX) return false;
-  return openKeyFile(textOf(bytes), path).then(Boolean, (error) => error.code === 'key-passphrase-missing');
+  return openKeyFile(decodeTextFile(bytes), path).then(Boolean, (error) => error.code === 'key-passphrase-missing');
 }
 
-async function isSignState(path: string): Promise<boolean> {
-  await assertAtHome(path);
-  return decodeFile(await readOrEmpty(path)) !== undefined;
+async function isSignStateSound(path: string): Promise<boolean> {
+  await pinOrCheckFileIdentity(path);
+  return decodeSlotFile(await readOrEmpty(path)) !== undefined;
 }
 
 /** A valid file that is behind is no damage, because the node writes it a moment after an epoch has begun. */
-async function checkEpochs({ config, genesis, damage }: NodeContext, epochs: EpochChain): Promise<void> {
+async function checkAndRepairEpochsFile({ config, genesis, damage }: NodeContext, epochs: EpochChain): Promise<void> {
   const bytes = await readOrEmpty(config.epochsFile);
   const isCurrent =
     bytes.length === 0 ? epochs.last.epoch === 0 : equalBytes(bytes, encodeEpochsFile(genesis.chainId, epochs.proofs));
 
   if (!isCurrent) {
     const stored = decodeEpochsFile(bytes, genesis);
-    if ('refused' in stored && bytes.length > 0) await damage.found('epochs', stored.problem);
+    if ('refused' in stored && bytes.length > 0) await damage.recordDamage('epochs', stored.problem);
     if ('refused' in stored || stored.last.epoch < epochs.last.epoch)
       await writeEpochs(config.epochsFile, epochs, genesis);
   }
 
-  await damage.healed('epochs');
+  await damage.recordHealed('epochs');
 }

@@ -22,9 +22,9 @@ import type { FetchedState } from '../../protocol/engine/observer.ts';
 import { type EpochChain, verifyCheckpointProof } from '../../protocol/verify/verify.ts';
 import type { CheckpointHere, StateHere } from '../../protocol/wire/client-messages.ts';
 import { decodePayload, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
-import type { Line } from '../nodes/line.ts';
-import type { Nodes } from '../nodes/nodes.ts';
-import { SourceFault, type TransferOptions, type Turn } from '../nodes/transfer.ts';
+import type { NodeConnection } from '../nodes/line.ts';
+import type { RemoteNodes } from '../nodes/nodes.ts';
+import { SourceFault, type SourceTurn, type TransferOptions } from '../nodes/transfer.ts';
 
 /** [PBFT-CU-8] The chunks that are requested at once. Between `min` and `max`, they have about `bytes` together. */
 const IN_FLIGHT = { min: 4, max: 32, bytes: 1 << 20 };
@@ -33,7 +33,7 @@ const { sha256 } = native;
 type Proof = NonNullable<CheckpointHere['proof']>;
 
 export interface CheckpointRequest extends Pick<TransferOptions, 'logger' | 'turnMs'> {
-  readonly nodes: Nodes;
+  readonly nodes: RemoteNodes;
   /** The checkpoint must be above this height. */
   readonly above: Height;
   /** Holds the unfinished checkpoints. The caller deletes it when the log no longer needs one. */
@@ -43,41 +43,45 @@ export interface CheckpointRequest extends Pick<TransferOptions, 'logger' | 'tur
 /** [EPO-20] [WIRE-36] Returns the state of a stable checkpoint. Null if a round over all nodes has brought nothing. */
 export async function fetchCheckpoint(request: CheckpointRequest): Promise<FetchedState | null> {
   const { nodes, above } = request;
-  let draft: Draft | undefined;
-  const progress = () => ({ height: draft?.proof.checkpoint.height, chunks: draft?.chunks.size, of: STATE_CHUNKS });
-  const transfer = nodes.transfer({ ...request, what: 'a checkpoint', progress });
+  let download: CheckpointDownload | undefined;
+  const progress = () => ({
+    height: download?.proof.checkpoint.height,
+    chunks: download?.chunks.size,
+    of: STATE_CHUNKS,
+  });
+  const transfer = nodes.createTransfer({ ...request, what: 'a checkpoint', progress });
 
-  const attempt = async (turn: Turn) => {
-    for await (const proof of candidates(request, turn.line)) {
-      draft = await Draft.open(request.folder, proof);
-      if (!(await draft.fetch(turn))) continue;
+  const attempt = async (turn: SourceTurn) => {
+    for await (const proof of candidateCheckpoints(request, turn.connection)) {
+      download = await CheckpointDownload.open(request.folder, proof);
+      if (!(await download.fetchMissingChunks(turn))) continue;
       // The end of this epoch may have become known during the download [EPO-30].
-      return draft.chunks.size === STATE_CHUNKS && problemOf(proof, nodes.epochs, above) === null;
+      return download.chunks.size === STATE_CHUNKS && checkCheckpointProof(proof, nodes.epochs, above) === null;
     }
     throw new SourceFault('state-gone');
   };
 
-  for (let began = performance.now(); !(await transfer.round(attempt)); began = performance.now()) {
+  for (let began = performance.now(); !(await transfer.tryEachSource(attempt)); began = performance.now()) {
     if (transfer.futileRounds > 0) return null;
     if (performance.now() - began > transfer.turnMs) transfer.turnMs *= 2;
   }
 
-  const { proof, chunks } = draft!; // an attempt has succeeded
+  const { proof, chunks } = download!; // an attempt has succeeded
   return { certificate: proof.checkpoint, headerBytes: proof.headerBytes, chunks };
 }
 
 /** Returns the verified proof of the node's newest stable checkpoint. Rejects with a code if there is none above. */
-export async function askCheckpoint(line: Line, above: Height): Promise<Proof> {
-  const answer = await line.ask({ kind: 'query-checkpoint' }, 'checkpoint-here');
+export async function fetchCheckpointProof(connection: NodeConnection, above: Height): Promise<Proof> {
+  const answer = await connection.query({ kind: 'query-checkpoint' }, 'checkpoint-here');
   const proof = answer?.message.proof;
-  if (!proof) throw new SourceFault(answer === null ? line.code : 'checkpoint-none');
+  if (!proof) throw new SourceFault(answer === null ? connection.code : 'checkpoint-none');
 
-  const problem = problemOf(proof, line.request.epochs, above);
+  const problem = checkCheckpointProof(proof, connection.request.epochs, above);
   if (problem !== null) throw new SourceFault(problem);
   return proof;
 }
 
-function problemOf(proof: Proof, epochs: EpochChain, above: Height): string | null {
+function checkCheckpointProof(proof: Proof, epochs: EpochChain, above: Height): string | null {
   if (proof.checkpoint.height <= above) return 'checkpoint-below';
 
   const signers = epochs.signersOf(proof.checkpoint.epoch);
@@ -88,27 +92,30 @@ function problemOf(proof: Proof, epochs: EpochChain, above: Height): string | nu
 }
 
 /** Yields the unfinished checkpoints, oldest first, and then the node's own. Keeps as many as there are nodes. */
-async function* candidates({ nodes, folder, above }: CheckpointRequest, line: Line): AsyncGenerator<Proof> {
+async function* candidateCheckpoints(
+  { nodes, folder, above }: CheckpointRequest,
+  connection: NodeConnection,
+): AsyncGenerator<Proof> {
   const names = (await readdir(folder).catch(() => [])).sort((a, b) => Number(a) - Number(b));
   for (const [index, name] of names.entries()) {
-    const proof = (await readAnswer<CheckpointHere>('checkpoint-here', join(folder, name, 'proof')))?.proof;
+    const proof = (await readSavedAnswer<CheckpointHere>('checkpoint-here', join(folder, name, 'proof')))?.proof;
     const isKept = names.length - index <= nodes.all.length;
-    if (isKept && proof && problemOf(proof, nodes.epochs, above) === null) yield proof;
+    if (isKept && proof && checkCheckpointProof(proof, nodes.epochs, above) === null) yield proof;
     else await rm(join(folder, name), { recursive: true, force: true });
   }
 
-  yield await askCheckpoint(line, above);
+  yield await fetchCheckpointProof(connection, above);
 }
 
 /** Returns null if the file is missing or malformed. */
-async function readAnswer<Answer extends CheckpointHere | StateHere>(kind: Answer['kind'], path: string) {
+async function readSavedAnswer<Answer extends CheckpointHere | StateHere>(kind: Answer['kind'], path: string) {
   const bytes = await readFile(path).catch(() => null);
   const message = bytes && decodePayload(kind, bytes, { sha256, parameters: storedParameters });
   return message === null || isRefusal(message) ? null : (message as Answer);
 }
 
 /** The verified chunks of one checkpoint. */
-class Draft {
+class CheckpointDownload {
   readonly proof: Proof;
   readonly chunks = new Map<number, Bytes>();
   readonly #folder: string;
@@ -118,52 +125,52 @@ class Draft {
     this.proof = proof;
   }
 
-  static async open(parent: string, proof: Proof): Promise<Draft> {
+  static async open(parent: string, proof: Proof): Promise<CheckpointDownload> {
     const folder = join(parent, String(proof.checkpoint.height));
-    const draft = new Draft(folder, proof);
+    const download = new CheckpointDownload(folder, proof);
     await mkdir(folder, { recursive: true, mode: 0o700 });
     await writeFile(join(folder, 'proof'), encodePayload({ kind: 'checkpoint-here', proof }));
 
     for (const name of await readdir(folder)) {
-      const answer = await readAnswer<StateHere>('state-here', join(folder, name));
-      if (answer !== null) draft.#add(answer);
+      const answer = await readSavedAnswer<StateHere>('state-here', join(folder, name));
+      if (answer !== null) download.#tryAddChunk(answer);
     }
-    return draft;
+    return download;
   }
 
   /** Takes missing chunks until the turn is over. Returns false if the node no longer has this state. */
-  async fetch({ line, isOver, gained }: Turn): Promise<boolean> {
+  async fetchMissingChunks({ connection, isTurnOver, recordProgress }: SourceTurn): Promise<boolean> {
     const { height } = this.proof.checkpoint;
     const missing = [...Array(STATE_CHUNKS).keys()].filter((chunk) => !this.chunks.has(chunk));
-    const asked: Promise<Received<'state-here'> | null>[] = [];
+    const requests: Promise<Received<'state-here'> | null>[] = [];
     let largest = 0;
 
     for (const [taken, wanted] of missing.entries()) {
       // Only the chunks after the first have similar sizes.
       const fit = taken < 2 ? 0 : Math.min(IN_FLIGHT.max, IN_FLIGHT.bytes / largest);
-      for (const chunk of missing.slice(asked.length, taken + Math.max(IN_FLIGHT.min, fit)))
-        asked.push(line.ask({ kind: 'query-state', height, chunk }, 'state-here'));
+      for (const chunk of missing.slice(requests.length, taken + Math.max(IN_FLIGHT.min, fit)))
+        requests.push(connection.query({ kind: 'query-state', height, chunk }, 'state-here'));
 
-      const answer = await asked[taken];
-      if (!answer) throw new SourceFault(line.code);
+      const answer = await requests[taken];
+      if (!answer) throw new SourceFault(connection.code);
       const { message, frame } = answer;
       if (message.height !== height || message.chunk !== wanted) throw new SourceFault('state-unasked');
       if (message.found === null) return false;
-      if (!this.#add(message)) throw new SourceFault('state-chunk-proof');
+      if (!this.#tryAddChunk(message)) throw new SourceFault('state-chunk-proof');
 
       // Most chunks are tiny, and a busy event loop would take longer than the write.
       writeFileSync(join(this.#folder, String(wanted)), frame.payload);
       largest = Math.max(largest, message.found.bytes.length);
-      gained(1);
+      recordProgress(1);
 
       // The answers that came before the end of a connection still count.
-      if (line.isOpen && isOver()) break;
+      if (connection.isOpen && isTurnOver()) break;
     }
     return true;
   }
 
   /** Returns false if the chunk does not lead to the certified digest. */
-  #add({ chunk, found }: StateHere): boolean {
+  #tryAddChunk({ chunk, found }: StateHere): boolean {
     if (found === null) return false;
     const root = this.proof.checkpoint.stateDigest;
     const leaf = leafHash(sha256, found.bytes);

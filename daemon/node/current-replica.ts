@@ -1,7 +1,7 @@
 // A process runs one replica for each epoch (epoch-run.ts). This class presents them as one to the transport, the APIs
 // and the metrics (EPO-12, ADR 10). So connections and subscriptions survive an epoch change.
 //
-// Nearly every method only delegates. The work is in `enter`, which switches synchronously, and passes on the input
+// Nearly every method only delegates. The work is in `switchTo`, which switches synchronously, and passes on the input
 // that the old replica has not used. daemon/loop/carry-over-queue.ts takes the bundles, and
 // daemon/loop/next-epoch.ts readdresses the frames.
 
@@ -12,7 +12,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Grant } from '../../protocol/chain/grant.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
-import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
+import { activeGrantAt, type Grants } from '../../protocol/engine/grants.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type {
   BundleExplanation,
@@ -26,133 +26,135 @@ import { CarryOverQueue } from '../loop/carry-over-queue.ts';
 import { readdressFrames } from '../loop/next-epoch.ts';
 import type { Channel, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
-import type { EvidenceBook } from '../replica/evidence-book.ts';
+import type { EvidenceStore } from '../replica/evidence-book.ts';
 import type { Replica } from '../replica/replica.ts';
 
 export class CurrentReplica implements ReplicaPort, PeerEvents {
   readonly genesis: Genesis;
   readonly crypto: Crypto;
   readonly log: LogStore;
-  #now: Replica;
+  #replica: Replica;
   readonly #subscribers = new Set<ReplicaEvents>();
   /** Bundles that are invalid in the next epoch are refused permanently, and their clients are told. */
   readonly #carryOver = new CarryOverQueue({
     refuse: (digest, code) => {
-      for (const each of this.#subscribers) each.admission?.(digest, code);
+      for (const each of this.#subscribers) each.onAdmission?.(digest, code);
     },
     now: () => performance.now(),
     defer: (run) => setImmediate(run),
   });
 
-  readonly #evidence: EvidenceBook | undefined;
+  readonly #evidence: EvidenceStore | undefined;
   readonly #clock = new QuorumClock(() => {
-    const { core, clock } = this.#now.view;
+    const { core, clock } = this.#replica.view;
     const aheadMs = core.quorumAheadMs;
     return aheadMs === null ? null : clock.now() + aheadMs;
   });
 
-  constructor(first: Replica, evidence?: EvidenceBook) {
+  constructor(first: Replica, evidence?: EvidenceStore) {
     ({ genesis: this.genesis, crypto: this.crypto, log: this.log } = first.view);
-    this.#now = first;
+    this.#replica = first;
     this.#evidence = evidence;
-    this.#listen(first);
+    this.#forwardEventsOf(first);
   }
 
   /**
    * [EPO-15] [EPO-22] Switches to the next replica at once, with the connections, the pooled bundles, and all input
    * since the epoch ended.
    */
-  enter(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
-    const ended = this.#now.document;
-    const { bundles, frames } = this.#now.leave();
+  switchTo(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
+    const ended = this.#replica.document;
+    const { bundles, frames } = this.#replica.stopAndTakeInputs();
 
-    this.#now = next;
-    this.#listen(next);
+    this.#replica = next;
+    this.#forwardEventsOf(next);
     next.start(transport);
 
     const destination = { to: next.document, crypto: this.crypto, submit: next.submit.bind(next) };
     this.#carryOver.begin([...waiting, ...bundles], ended.protocol, destination);
-    for (const { from, frame } of readdressFrames({ ended, next: next.document }, frames)) next.frame(from, frame);
+    for (const { from, frame } of readdressFrames({ ended, next: next.document }, frames)) next.onFrame(from, frame);
   }
 
-  #listen(replica: Replica): void {
-    const all = this.#subscribers;
+  #forwardEventsOf(replica: Replica): void {
+    const subscribers = this.#subscribers;
     replica.subscribe({
-      decided: (blocks) => {
-        for (const each of all) each.decided?.(blocks);
+      onDecided: (blocks) => {
+        for (const each of subscribers) each.onDecided?.(blocks);
       },
-      admission: (digest, code) => {
-        for (const each of all) each.admission?.(digest, code);
+      onAdmission: (digest, code) => {
+        for (const each of subscribers) each.onAdmission?.(digest, code);
       },
-      event: (event) => {
-        for (const each of all) each.event?.(event);
+      onCoreEvent: (event) => {
+        for (const each of subscribers) each.onCoreEvent?.(event);
       },
-      fatal: (error) => {
-        for (const each of all) each.fatal?.(error);
+      onFatalError: (error) => {
+        for (const each of subscribers) each.onFatalError?.(error);
       },
     });
   }
 
   /** Tells the subscribers that the epoch has ended, and that this node is no member of the next one. */
-  over(end: EpochEnd): void {
-    for (const each of this.#subscribers) each.ended?.(end, Promise.resolve(true));
+  notifyEpochEnded(end: EpochEnd): void {
+    for (const each of this.#subscribers) each.onEpochEnded?.(end, Promise.resolve(true));
   }
 
   // ---- from the transport -------------------------------------------------------------------------------------------
 
-  frame(from: ReplicaId, bytes: Uint8Array, key?: Uint8Array): void {
-    this.#now.frame(from, bytes, key);
+  onFrame(from: ReplicaId, bytes: Uint8Array, key?: Uint8Array): void {
+    this.#replica.onFrame(from, bytes, key);
   }
-  connected(peer: ReplicaId): void {
-    this.#now.connected(peer);
+  onConnected(peer: ReplicaId): void {
+    this.#replica.onConnected(peer);
   }
-  disconnected(peer: ReplicaId): void {
-    this.#now.disconnected(peer);
+  onDisconnected(peer: ReplicaId): void {
+    this.#replica.onDisconnected(peer);
   }
-  overloaded(peer: ReplicaId, channel: Channel): boolean {
-    return this.#now.overloaded(peer, channel);
+  isOverloaded(peer: ReplicaId, channel: Channel): boolean {
+    return this.#replica.overloaded(peer, channel);
   }
 
   // ---- for the APIs -------------------------------------------------------------------------------------------------
 
   get document(): EpochDocument {
-    return this.#now.document;
+    return this.#replica.document;
   }
   get self(): ReplicaId {
-    return this.#now.view.self;
+    return this.#replica.view.self;
   }
   submit(bundle: SignedBundle): boolean {
-    return this.#carryOver.isOpen ? this.#carryOver.follow(bundle, this.document.protocol) : this.#now.submit(bundle);
+    return this.#carryOver.hasWaitingBundles
+      ? this.#carryOver.tryEnqueue(bundle, this.document.protocol)
+      : this.#replica.submit(bundle);
   }
   readPoint(): ReturnType<ReplicaPort['readPoint']> {
     return isByzantine(this.document.protocol) ? Promise.resolve({ refused: 'reads-unsupported' }) : this.readHeight();
   }
   readHeight(): ReturnType<ReplicaPort['readPoint']> {
-    return this.#now.readHeight();
+    return this.#replica.readHeight();
   }
   /** Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
   explain(): Explanation {
-    const explanation = this.#now.view.core.explain();
-    const kept = this.#evidence?.guiltyAmong(this.document.members) ?? [];
-    if (kept.length === 0) return explanation;
-    return { ...explanation, proven: [...new Set([...explanation.proven, ...kept])].sort((a, b) => a - b) };
+    const explanation = this.#replica.view.core.explain();
+    const storedCulprits = this.#evidence?.guiltyAmong(this.document.members) ?? [];
+    if (storedCulprits.length === 0) return explanation;
+    return { ...explanation, proven: [...new Set([...explanation.proven, ...storedCulprits])].sort((a, b) => a - b) };
   }
   evidence(): Uint8Array[] {
-    return this.#evidence?.against(this.document.members) ?? [];
+    return this.#evidence?.piecesAgainst(this.document.members) ?? [];
   }
   grants(): Grants {
-    return this.#now.view.core.grants();
+    return this.#replica.view.core.grants();
   }
 
   grantOf(key: Uint8Array): Grant | null {
-    return grantAt(this.grants(), key, nextBlockTime(this));
+    return activeGrantAt(this.grants(), key, nextBlockTime(this));
   }
 
   explainHeight(height: Height): HeightExplanation {
-    return this.#now.view.core.explainHeight(height);
+    return this.#replica.view.core.explainHeight(height);
   }
   chainTime(): number {
-    return this.#now.view.core.chainTime;
+    return this.#replica.view.core.chainTime;
   }
 
   quorumTime(): number | null {
@@ -160,36 +162,36 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
 
   explainMempool(): MempoolExplanation {
-    return this.#now.view.core.explainMempool();
+    return this.#replica.view.core.explainMempool();
   }
 
-  uplink(): UplinkLoad {
-    return this.#now.view.core.uplink();
+  uplinkLoad(): UplinkLoad {
+    return this.#replica.view.core.uplinkLoad();
   }
 
   explainBundle(digest: Hash): BundleExplanation {
-    return this.#now.view.core.explainBundle(digest);
+    return this.#replica.view.core.explainBundle(digest);
   }
-  throttled(): ReplicaId[] {
-    return this.#now.throttled();
+  throttledPeers(): ReplicaId[] {
+    return this.#replica.throttledPeers();
   }
   isUplinkFull(): boolean {
-    return this.#now.isUplinkFull();
+    return this.#replica.isUplinkFull();
   }
-  writingMs(): number {
-    return this.#now.writingMs();
+  currentWriteMs(): number {
+    return this.#replica.currentWriteMs();
   }
   head(): ReturnType<ReplicaPort['head']> {
-    return this.#now.head();
+    return this.#replica.head();
   }
   queueDepths(): ReturnType<Replica['queueDepths']> {
-    return this.#now.queueDepths();
+    return this.#replica.queueDepths();
   }
   subscribe(events: ReplicaEvents): () => void {
     this.#subscribers.add(events);
     return () => this.#subscribers.delete(events);
   }
   drain(): Promise<void> {
-    return this.#now.drain();
+    return this.#replica.drain();
   }
 }

@@ -28,13 +28,13 @@ import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Meter } from '../ports.ts';
 import type { Recorder } from '../replica/recorder.ts';
-import { folderAt } from '../replica/segment-files.ts';
+import { recordingFolderAt } from '../replica/segment-files.ts';
 import type { Log } from '../transport/log.ts';
 
 const MIB = 2 ** 20;
 const RESERVE_BYTES = 128 * MIB;
-const LOOK_MS = 1_000;
-const LOOKS_PER_MINUTE = 60_000 / LOOK_MS;
+const POLL_MS = 1_000;
+const POLLS_PER_MINUTE = 60_000 / POLL_MS;
 const TREND_MINUTES = 60;
 /** The console shows no forecast from a shorter trend. */
 const TREND_MINUTES_MIN = 10;
@@ -52,7 +52,7 @@ const SEGMENTS_PER_RETENTION = 8;
 
 type DiskConfig = Pick<NodeConfig, 'dataDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
 
-export async function spaceOf({ dataDir, diskReserveMiB }: DiskConfig) {
+export async function readDiskSpace({ dataDir, diskReserveMiB }: DiskConfig) {
   const { bavail, blocks, bsize } = await statfs(dataDir);
   const reserve = diskReserveMiB === undefined ? Math.min(RESERVE_BYTES, (blocks * bsize) / 10) : diskReserveMiB * MIB;
   const free = bavail * bsize;
@@ -60,9 +60,9 @@ export async function spaceOf({ dataDir, diskReserveMiB }: DiskConfig) {
 }
 
 /** Deletes flight recordings, the oldest first, until twice the reserve is free. */
-export async function dropRecordings(config: DiskConfig, logger: Pick<Log, 'warn'>): Promise<void> {
-  const folder = folderAt(config.recorderDir);
-  while ((await spaceOf(config)).isShort) {
+export async function deleteRecordingsIfShort(config: DiskConfig, logger: Pick<Log, 'warn'>): Promise<void> {
+  const folder = recordingFolderAt(config.recorderDir);
+  while ((await readDiskSpace(config)).isShort) {
     const [oldest] = await folder.list();
     if (oldest === undefined) return;
     await folder.remove(oldest.number);
@@ -71,7 +71,7 @@ export async function dropRecordings(config: DiskConfig, logger: Pick<Log, 'warn
 }
 
 /** Returns the largest size of a segment that `retainMiB` allows. Pruning frees only whole segments. */
-export const segmentBytesOf = ({ retainMiB }: Pick<NodeConfig, 'retainMiB'>): number =>
+export const segmentBytesMaxOf = ({ retainMiB }: Pick<NodeConfig, 'retainMiB'>): number =>
   ((retainMiB ?? Number.POSITIVE_INFINITY) * MIB) / SEGMENTS_PER_RETENTION;
 
 /** [SEG-6] Applies `retainMiB` to a log that no process has open. Returns true if that has freed space. */
@@ -89,7 +89,7 @@ export async function pruneClosedLog(
 
 type Sized = Pick<BlockHeader, 'height' | 'payloadBytes' | 'bundleCount'>;
 
-const bytesOf = ({ payloadBytes, bundleCount }: Sized): number =>
+const storedBytesOf = ({ payloadBytes, bundleCount }: Sized): number =>
   BLOCK_BYTES + payloadBytes + bundleCount * BUNDLE_BYTES;
 
 /**
@@ -102,11 +102,11 @@ export class BlockBudget {
   #marks: { readonly height: number; readonly bytes: number }[];
   #head: { readonly height: number; readonly bytes: number };
 
-  /** `found` is the log at the start. Its blocks are assumed to have equal sizes. */
-  constructor(bytesMax: number, found: Extent & { readonly head: number; readonly bytes: number }) {
-    const { lowest, head, bytes } = found;
-    const gaps = found.gaps.filter(({ from }) => from > lowest);
-    const blocksTo = (height: number) =>
+  /** `initial` is the log at the start. Its blocks are assumed to have equal sizes. */
+  constructor(bytesMax: number, initial: Extent & { readonly head: number; readonly bytes: number }) {
+    const { lowest, head, bytes } = initial;
+    const gaps = initial.gaps.filter(({ from }) => from > lowest);
+    const countBlocksUpTo = (height: number) =>
       gaps.reduce((sum, { from, to }) => (to <= height ? sum - (to - from + 1) : sum), height - lowest + 1);
     const edges = gaps.flatMap(({ from, to }) => [from - 1, to]);
 
@@ -114,23 +114,23 @@ export class BlockBudget {
     this.#head = { height: head, bytes };
     this.#marks = [
       { height: lowest - 1, bytes: 0 },
-      ...edges.map((height) => ({ height, bytes: (bytes * blocksTo(height)) / blocksTo(head) })),
+      ...edges.map((height) => ({ height, bytes: (bytes * countBlocksUpTo(height)) / countBlocksUpTo(head) })),
       this.#head,
     ];
   }
 
-  add(header: Sized): void {
+  countNewBlock(header: Sized): void {
     // The heights that a checkpoint has skipped take no space.
     if (header.height > this.#head.height + 1)
       this.#marks.push(this.#head, { ...this.#head, height: header.height - 1 });
 
-    this.#head = { height: header.height, bytes: this.#head.bytes + bytesOf(header) };
+    this.#head = { height: header.height, bytes: this.#head.bytes + storedBytesOf(header) };
     if (this.#head.bytes - this.#marks.at(-1)!.bytes >= this.#bytesMax / MARKS) this.#marks.push(this.#head);
   }
 
   /** Counts consecutive blocks that have filled a gap. */
-  insert(headers: readonly Sized[]): void {
-    const bytes = headers.reduce((sum, header) => sum + bytesOf(header), 0);
+  countBackfilledBlocks(headers: readonly Sized[]): void {
+    const bytes = headers.reduce((sum, header) => sum + storedBytesOf(header), 0);
     const from = headers[0]?.height ?? 0;
     if (from <= this.#marks[0]!.height) this.#marks.unshift({ ...this.#marks[0]!, height: from - 1 });
 
@@ -157,7 +157,7 @@ interface DiskParts {
     LogStore,
     'lowest' | 'gaps' | 'head' | 'sizeBytes' | 'retainAtMost' | 'setCatchingUp' | 'prune' | 'reclaim' | 'sealingProblem'
   >;
-  readonly recorder: Pick<Recorder, 'rest'> | null;
+  readonly recorder: Pick<Recorder, 'pauseAndCloseFile'> | null;
   readonly meter: Pick<Meter, 'gauge'>;
   readonly logger: Pick<Log, 'warn' | 'info'>;
 }
@@ -172,12 +172,12 @@ export class DiskWatch {
   /** [LOG-8] Gives the value for `LogStore.setCatchingUp`. The node's role sets this. */
   isCatchingUp = (): boolean => false;
   readonly #parts: DiskParts;
-  readonly #blocks: BlockBudget | null;
+  readonly #blockBudget: BlockBudget | null;
   /** Free bytes, once a minute. */
   #trend: number[] = [];
-  #looks = 0;
+  #polls = 0;
   #timer: NodeJS.Timeout | undefined;
-  #looking: Promise<void>;
+  #polling: Promise<void>;
   #pruning: Promise<void> | null = null;
   /** The log's head at the last check. */
   #head = -1;
@@ -200,44 +200,44 @@ export class DiskWatch {
     }
 
     const watch = new DiskWatch(parts, blocks);
-    await watch.#looking;
+    await watch.#polling;
     return watch;
   }
 
   private constructor(parts: DiskParts, blocks: BlockBudget | null) {
     this.#parts = parts;
-    this.#blocks = blocks;
-    this.#looking = this.#keepLooking();
+    this.#blockBudget = blocks;
+    this.#polling = this.#pollAndReschedule();
   }
 
-  decided(blocks: readonly { readonly block: { readonly header: BlockHeader } }[]): void {
-    if (this.#blocks === null) return;
-    for (const { block } of blocks) this.#blocks.add(block.header);
-    this.#parts.log.retainAtMost(this.#blocks.blocksMax);
+  onBlocksDecided(blocks: readonly { readonly block: { readonly header: BlockHeader } }[]): void {
+    if (this.#blockBudget === null) return;
+    for (const { block } of blocks) this.#blockBudget.countNewBlock(block.header);
+    this.#parts.log.retainAtMost(this.#blockBudget.blocksMax);
   }
 
-  filled(headers: readonly BlockHeader[]): void {
-    if (this.#blocks === null) return;
-    this.#blocks.insert(headers);
-    this.#parts.log.retainAtMost(this.#blocks.blocksMax);
+  onGapFilled(headers: readonly BlockHeader[]): void {
+    if (this.#blockBudget === null) return;
+    this.#blockBudget.countBackfilledBlocks(headers);
+    this.#parts.log.retainAtMost(this.#blockBudget.blocksMax);
   }
 
   /** Does not wait for pruning, which ends when the log closes. */
   async close(): Promise<void> {
-    await this.#looking;
+    await this.#polling;
     clearTimeout(this.#timer);
   }
 
-  async #keepLooking(): Promise<void> {
+  async #pollAndReschedule(): Promise<void> {
     // If the volume fails, the next write reports that and stops the replica.
-    await this.#look().catch(() => undefined);
+    await this.#checkDiskSpace().catch(() => undefined);
     this.#timer = setTimeout(() => {
-      this.#looking = this.#keepLooking();
-    }, LOOK_MS).unref();
+      this.#polling = this.#pollAndReschedule();
+    }, POLL_MS).unref();
   }
 
   /** Applies the retention without waiting for new blocks, whose writes usually carry the deletions. */
-  async #prune(): Promise<void> {
+  async #pruneLog(): Promise<void> {
     const { log } = this.#parts;
     await log.prune();
     if (this.isShort) await log.reclaim();
@@ -251,21 +251,21 @@ export class DiskWatch {
     this.#sealingProblem = problem?.code;
   }
 
-  async #look(): Promise<void> {
+  async #checkDiskSpace(): Promise<void> {
     const { config, log, recorder, meter, logger } = this.#parts;
-    if ((await spaceOf(config)).isShort) {
-      await recorder?.rest(RECORDER_REST_MS);
-      await dropRecordings(config, logger);
+    if ((await readDiskSpace(config)).isShort) {
+      await recorder?.pauseAndCloseFile(RECORDER_REST_MS);
+      await deleteRecordingsIfShort(config, logger);
     }
 
-    const { free, reserve, isShort } = await spaceOf(config);
+    const { free, reserve, isShort } = await readDiskSpace(config);
     this.isShort = isShort;
     log.setCatchingUp(this.isCatchingUp());
     this.#reportSealingProblem();
 
     if (isShort || log.head === this.#head)
-      this.#pruning ??= this.#prune()
-        .catch(() => undefined) // as in #keepLooking
+      this.#pruning ??= this.#pruneLog()
+        .catch(() => undefined) // as in #pollAndReschedule
         .finally(() => {
           this.#pruning = null;
         });
@@ -281,7 +281,7 @@ export class DiskWatch {
     meter.gauge('synod_disk_low', Number(this.isLow));
     this.outlook = { freeBytes: free, daysToFull: this.outlook?.daysToFull ?? null };
 
-    if (this.#looks++ % LOOKS_PER_MINUTE !== 0) return;
+    if (this.#polls++ % POLLS_PER_MINUTE !== 0) return;
     const perMinute = ((this.#trend[0] ?? free) - free) / Math.max(1, this.#trend.length);
     this.#trend = [...this.#trend, free].slice(-TREND_MINUTES);
     const days = perMinute > 0 ? free / perMinute / (24 * 60) : Number.POSITIVE_INFINITY;

@@ -17,7 +17,7 @@ import { native } from '../../crypto/native.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHeight, type Epoch, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { nextHeld } from '../../protocol/chain/gaps.ts';
+import { nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -25,10 +25,10 @@ import { controlIn, isForgedEnd } from '../../protocol/verify/epoch-chain.ts';
 import type { EpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
-import { writeWhole } from '../../storage/files.ts';
+import { writeFileAtomically } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger } from '../ports.ts';
-import { forgedEpoch, forkedHistory, unknownRules } from './history-error.ts';
+import { forgedEpochError, historyForkError, unknownRulesError } from './history-error.ts';
 
 export interface EpochsOptions {
   readonly path: string;
@@ -43,7 +43,13 @@ export interface EpochsOptions {
  * [EPO-11] Returns the known epochs. Completes the file from the log, up to this epoch if possible.
  * @throws HistoryError epoch-forged, history-fork or rules-unknown
  */
-export async function keepEpochs({ path, genesis, log, document, logger }: EpochsOptions): Promise<EpochChain> {
+export async function loadAndUpdateEpochs({
+  path,
+  genesis,
+  log,
+  document,
+  logger,
+}: EpochsOptions): Promise<EpochChain> {
   const chain = (await readEpochs(path, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = chain.last.epoch;
 
@@ -64,27 +70,27 @@ export async function addEpochsFromLog(chain: EpochChain, log: LogStore, own: Ep
   // The file is written after the log, so it may be several epochs behind.
   while (chain.last.epoch < own.epoch) {
     const { epoch } = chain.last;
-    const proof = await proofOutOf(log, epoch);
+    const proof = await readEpochProof(log, epoch);
     if (proof === null) break;
 
     const added = chain.addEnd(proof);
-    if ('refused' in added && isForgedEnd(native.sha256, proof, added)) throw forgedEpoch(epoch + 1, 'the log');
+    if ('refused' in added && isForgedEnd(native.sha256, proof, added)) throw forgedEpochError(epoch + 1, 'the log');
     // For an epoch without blocks, the log gives the proof of the epoch before (REC-31).
     if (chain.last.epoch === epoch) break;
   }
 
-  await checkHistory(log, chain);
-  if (chain.rulesOutEpoch(own)) throw forkedHistory(own.epoch - 1, own.start.height);
+  await assertLogMatchesEpochs(log, chain);
+  if (chain.rulesOutEpoch(own)) throw historyForkError(own.epoch - 1, own.start.height);
 }
 
 /** [EPO-30] Throws if the log and a known epoch proof disagree about the last block of an epoch. */
-async function checkHistory(log: LogStore, { documents }: EpochChain): Promise<void> {
+async function assertLogMatchesEpochs(log: LogStore, { documents }: EpochChain): Promise<void> {
   for (const { epoch, start } of documents) {
     const { height, hash } = start;
     if (height < Math.max(1, log.lowest) || height > log.head) continue;
     const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 0, headersOnly: true });
     const header = blocks[0]?.bytes.header;
-    if (header !== undefined && !equalBytes(native.sha256(header), hash)) throw forkedHistory(epoch - 1, height);
+    if (header !== undefined && !equalBytes(native.sha256(header), hash)) throw historyForkError(epoch - 1, height);
   }
 }
 
@@ -98,12 +104,12 @@ export function addEpoch(
   logger: Logger,
 ): void {
   assert(certificate !== null, 'the caller of a core has put its proof in');
-  // If earlier epoch proofs are missing, this one proves nothing. keepEpochs has logged that.
+  // If earlier epoch proofs are missing, this one proves nothing. loadAndUpdateEpochs has logged that.
   if (chain.last.epoch < next.epoch - 1)
     return logger.warn({ epoch: next.epoch }, 'this epoch is not added to those that are served');
 
   const added = chain.addEnd({ ...proof, certificate });
-  if ('refused' in added && added.refused === 'epoch-fork') throw forkedHistory(next.epoch - 1, next.start.height);
+  if ('refused' in added && added.refused === 'epoch-fork') throw historyForkError(next.epoch - 1, next.start.height);
   assert(!('refused' in added), () => `a client accepts the proof of a decided epoch: ${JSON.stringify(added)}`);
 }
 
@@ -124,8 +130,8 @@ export async function readEpochs(
   const chain = decodeEpochsFile(bytes, genesis);
   if (chain instanceof EpochChain) return chain;
 
-  if (chain.beyond !== undefined) throw unknownRules(chain.beyond);
-  if (chain.forged !== undefined) throw forgedEpoch(chain.forged, path);
+  if (chain.beyond !== undefined) throw unknownRulesError(chain.beyond);
+  if (chain.forged !== undefined) throw forgedEpochError(chain.forged, path);
   logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the epochs file is invalid');
   return null;
 }
@@ -133,8 +139,8 @@ export async function readEpochs(
 /**
  * Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them.
  */
-async function proofOutOf(log: LogStore, epoch: Epoch): Promise<EpochProof | null> {
-  const height = await lastOf(log, epoch);
+async function readEpochProof(log: LogStore, epoch: Epoch): Promise<EpochProof | null> {
+  const height = await findLastHeightOfEpoch(log, epoch);
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
   const stored = blocks[0];
   if (stored === undefined || stored.certificate === null) return null;
@@ -147,12 +153,12 @@ async function proofOutOf(log: LogStore, epoch: Epoch): Promise<EpochProof | nul
 }
 
 /** Returns the highest stored height in this epoch or an earlier one. Epochs rise with the height. */
-async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
+async function findLastHeightOfEpoch(log: LogStore, epoch: Epoch): Promise<Height> {
   let from: number = log.lowest;
   let to: number = log.head;
   while (from < to) {
     const middle = Math.ceil((from + to) / 2);
-    const height = nextHeld(log, middle);
+    const height = nextStoredHeight(log, middle);
     const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 0, headersOnly: true });
     const header = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].bytes.header);
     if (header === undefined || header.epoch > epoch) to = middle - 1;
@@ -163,4 +169,4 @@ async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
 
 /** Durably writes the epochs that are known now. */
 export const writeEpochs = (path: string, chain: EpochChain, { chainId }: Genesis): Promise<void> =>
-  writeWhole(path, encodeEpochsFile(chainId, chain.proofs));
+  writeFileAtomically(path, encodeEpochsFile(chainId, chain.proofs));

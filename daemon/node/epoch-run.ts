@@ -10,7 +10,7 @@ import { randomBytes } from 'node:crypto';
 import { native } from '../../crypto/native.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
-import { certificateIn, recoveryOf } from '../../keys/guard/recovery.ts';
+import { decodeStoredCertificate, guardRecoveryOf } from '../../keys/guard/recovery.ts';
 import type { GuardState } from '../../keys/guard/rules.ts';
 import { isFrozen } from '../../keys/guard/sign-state.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -29,10 +29,10 @@ import { verifyContextOf } from '../loop/opener.ts';
 import type { PeerTransport } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
 import type { Clock } from '../replica/clock.ts';
-import type { EvidenceBook } from '../replica/evidence-book.ts';
+import type { EvidenceStore } from '../replica/evidence-book.ts';
 import { Recorder } from '../replica/recorder.ts';
 import { Replica } from '../replica/replica.ts';
-import { folderAt } from '../replica/segment-files.ts';
+import { recordingFolderAt } from '../replica/segment-files.ts';
 import { version } from '../version.ts';
 import type { LastWriteFile } from './last-write.ts';
 import type { NodeContext } from './node-context.ts';
@@ -44,7 +44,7 @@ const SEEN_SIGNATURES_MAX = 8_192;
  * Hooks for tests that put an adversary around a real replica (test/support/lying-replica.ts).
  * Only code can set them: no flag, file or message can.
  */
-export interface Between {
+export interface TestHooks {
   core?(core: Core, membership: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
   peers?(transport: PeerTransport): PeerTransport;
 }
@@ -55,13 +55,13 @@ export interface LastingParts extends NodeContext {
   readonly clock: Clock;
   readonly lastWrite: LastWriteFile;
   readonly disk: { readonly isLow: boolean };
-  readonly evidence: EvidenceBook;
+  readonly evidence: EvidenceStore;
   /** Null if recording is off. */
   readonly recorder: Recorder | null;
-  readonly between: Between;
+  readonly testHooks: TestHooks;
 }
 
-export interface Beginning {
+export interface EpochRunStart {
   readonly own: EpochDocument;
   /** The core's initial state, from the log or from the previous epoch run. */
   readonly from: Pick<CoreRecovery, 'log' | 'inherited' | 'connected'>;
@@ -86,10 +86,10 @@ export interface EpochRun {
  * @throws GuardError guard-memory-lost
  */
 export function beginEpochRun(
-  surroundings: LastingParts,
-  { own, from, guard, marks: state, self, before }: Beginning,
+  parts: LastingParts,
+  { own, from, guard, marks: state, self, before }: EpochRunStart,
 ): EpochRun {
-  const { config, genesis, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
+  const { config, genesis, log, clock, disk, metrics, evidence, recorder, logger, testHooks } = parts;
   const { epoch } = own;
   const { quarantined, abstained } = state;
   if (isFrozen(state)) throw new GuardError('guard-frozen', { member: config.member, epoch });
@@ -103,14 +103,14 @@ export function beginEpochRun(
     { genesis, document: own, self, crypto: native },
     {
       ...from,
-      guard: recoveryOf(state),
+      guard: guardRecoveryOf(state),
       quarantine: quarantined ? { nonce: randomBytes(32), abstained } : null,
     },
     clock.now(),
   );
-  if (before !== undefined) core.takeOver(before);
-  between.core?.(core, { genesis, self });
-  recorder?.enter({ epoch: own, self }, core);
+  if (before !== undefined) core.inheritFrom(before);
+  testHooks.core?.(core, { genesis, self });
+  recorder?.enterEpoch({ epoch: own, self }, core);
 
   const verify = verifyContextOf(own, native, new SeenSignatures(SEEN_SIGNATURES_MAX));
   log.retainAtLeast(own.parameters.retainBlocksMin);
@@ -123,7 +123,7 @@ export function beginEpochRun(
     log,
     guard,
     clock,
-    written: isByzantine(own.protocol) ? undefined : () => surroundings.lastWrite.note(log.position),
+    written: isByzantine(own.protocol) ? undefined : () => parts.lastWrite.recordPosition(log.position),
     isDiskLow: () => disk.isLow,
     meter: metrics,
     logger,
@@ -132,19 +132,19 @@ export function beginEpochRun(
     blockSigner: isByzantine(own.protocol)
       ? undefined
       : { self, epoch, sign: (membership) => guard.signDecided(membership) },
-    head: headOf(from, genesis),
+    head: initialHeadOf(from, genesis),
   });
 
   return { own, self, core, replica };
 }
 
 /** Returns the recorder that all epochs share. Null if recording is off. */
-export function recorderOf(context: NodeContext, own: EpochDocument, self: ReplicaId): Recorder | null {
+export function createRecorder(context: NodeContext, own: EpochDocument, self: ReplicaId): Recorder | null {
   const { config, genesis, document, metrics, logger } = context;
   const { recorderMiB, recorderDir, member } = config;
   if (recorderMiB === 0) return null;
   return new Recorder({
-    folder: folderAt(recorderDir),
+    folder: recordingFolderAt(recorderDir),
     bytesMax: recorderMiB * 2 ** 20,
     chainId: genesis.chainId,
     genesisDocument: document,
@@ -159,8 +159,8 @@ export function recorderOf(context: NodeContext, own: EpochDocument, self: Repli
   });
 }
 
-function headOf(
-  { log: recovered, inherited }: Beginning['from'],
+function initialHeadOf(
+  { log: recovered, inherited }: EpochRunStart['from'],
   genesis: Genesis,
 ): { height: Height; hash: Hash; certificate: Certificate | null } {
   const { head } = inherited?.chainState ?? new ChainState({ crypto: native, genesis });
@@ -168,7 +168,7 @@ function headOf(
   if (recovered === null) return here;
 
   const certified = recovered.decided.findLast((block) => block.certificate !== null)?.certificate ?? null;
-  const certificate = certified === null ? null : certificateIn(certified);
+  const certificate = certified === null ? null : decodeStoredCertificate(certified);
   const last = recovered.decided.at(-1);
   if (last !== undefined) return { height: last.height, hash: last.hash, certificate };
 

@@ -18,17 +18,17 @@
 
 import { mkdir } from 'node:fs/promises';
 import { Backoff, withJitter } from '../../client/net/backoff.ts';
-import type { Learnt } from '../../client/net/epochs.ts';
+import type { EpochSyncResult } from '../../client/net/epochs.ts';
 import { native } from '../../crypto/native.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
-import { Nodes } from '../nodes/nodes.ts';
+import { RemoteNodes } from '../nodes/nodes.ts';
 import type { Logger } from '../ports.ts';
 import { readEpochs, writeEpochs } from './epoch-files.ts';
-import { unknownRules } from './history-error.ts';
+import { unknownRulesError } from './history-error.ts';
 
 const pauseMsMin = 1_000;
 const pauseMsMax = 15_000;
@@ -45,26 +45,26 @@ export interface ScoutParts {
   /** Returns the addresses from the config and from every known epoch. */
   readonly addresses: () => readonly string[];
   /** True if too few peers are connected to be sure that one is honest. */
-  readonly isLonely: () => boolean;
+  readonly hasTooFewPeers: () => boolean;
   /** The last decided block; at height 0 that of the genesis document. */
   readonly head: () => { readonly height: Height; readonly hash: Hash };
   /** Called when more epochs are known. */
-  readonly learnt: () => Promise<void>;
+  readonly onEpochsLearnt: () => Promise<void>;
   /** [EPO-19] Called once if the epoch has provably ended, and no peer helps this replica to reach the end. */
-  readonly behind: () => void;
+  readonly onLeftBehind: () => void;
   /** [EPO-32] This replica has decided a block that is not in the history that ended the epoch. Called once. */
-  readonly forked: (height: Height) => void;
+  readonly onFork: (height: Height) => void;
   /** [VER-8] Called once if a later epoch is proved, and this build does not know its rules. */
-  readonly outgrown: (epoch: EpochDocument) => void;
+  readonly onUnknownRules: (epoch: EpochDocument) => void;
   /** [REC-23] Called if operators have signed a recovery that this replica has not accepted. */
-  readonly recovered: () => void;
+  readonly onUnknownRecovery: () => void;
   readonly logger: Logger;
 }
 
 export class EpochScout {
   readonly #parts: ScoutParts;
   readonly #closing = new AbortController();
-  readonly #nodes: Nodes;
+  readonly #nodes: RemoteNodes;
   #timer: NodeJS.Timeout | undefined;
   readonly #backoff = new Backoff({ firstMs: 2 * pauseMsMin, maxMs: pauseMsMax });
   #next = 0;
@@ -72,12 +72,12 @@ export class EpochScout {
   #stuckAt: number | null = null;
   #compareAt = 0;
   /** When the end of the epoch was first known while enough others were connected. */
-  #overSince: number | null = null;
+  #epochEndKnownAt: number | null = null;
 
   constructor(parts: ScoutParts) {
     this.#parts = parts;
-    this.#nodes = nodesAt(parts.addresses, parts.epochs, this.#closing.signal);
-    this.#schedule(Math.max(pauseMsMin, 2 * parts.own.parameters.viewTimeoutMs));
+    this.#nodes = remoteNodesAt(parts.addresses, parts.epochs, this.#closing.signal);
+    this.#scheduleCheck(Math.max(pauseMsMin, 2 * parts.own.parameters.viewTimeoutMs));
   }
 
   close(): void {
@@ -85,27 +85,27 @@ export class EpochScout {
     clearTimeout(this.#timer);
   }
 
-  #schedule(ms: number): void {
+  #scheduleCheck(ms: number): void {
     if (this.#closing.signal.aborted) return;
-    this.#timer = setTimeout(() => void this.#look(), ms);
+    this.#timer = setTimeout(() => void this.#checkForLaterEpochs(), ms);
     this.#timer.unref();
   }
 
-  async #look(): Promise<void> {
-    const { isLonely, own, epochs, head, behind, forked, logger } = this.#parts;
+  async #checkForLaterEpochs(): Promise<void> {
+    const { hasTooFewPeers, own, epochs, head, onLeftBehind, onFork, logger } = this.#parts;
     const { height, hash } = head();
-    if (epochs.rulesOut({ epoch: own.epoch, height, hash })) return forked(height);
-    if (epochs.rulesOutEpoch(own)) return forked(own.start.height);
-    if (epochs.beyond !== null) return this.#parts.outgrown(epochs.beyond);
+    if (epochs.rulesOutBlock({ epoch: own.epoch, height, hash })) return onFork(height);
+    if (epochs.rulesOutEpoch(own)) return onFork(own.start.height);
+    if (epochs.beyond !== null) return this.#parts.onUnknownRules(epochs.beyond);
 
-    if (!isLonely()) {
+    if (!hasTooFewPeers()) {
       this.#backoff.reset();
       this.#stuckAt = null;
-      return this.#compare();
+      return this.#checkEpochsWhileConnected();
     }
 
-    this.#overSince = null;
-    if (epochs.last.epoch === own.epoch) await this.#ask();
+    this.#epochEndKnownAt = null;
+    if (epochs.last.epoch === own.epoch) await this.#fetchEpochsFromNextNode();
     if (this.#closing.signal.aborted) return;
 
     if (epochs.last.epoch > own.epoch) {
@@ -115,63 +115,63 @@ export class EpochScout {
           { epoch: own.epoch, latest: epochs.last.epoch },
           'this epoch has ended, and no reachable peer serves its last blocks',
         );
-        return behind();
+        return onLeftBehind();
       }
       this.#stuckAt = head().height;
-      return this.#schedule(pauseMsMin);
+      return this.#scheduleCheck(pauseMsMin);
     }
 
-    this.#schedule(withJitter(this.#backoff.takePauseMs()));
+    this.#scheduleCheck(withJitter(this.#backoff.takePauseMs()));
   }
 
   /**
    * [EPO-32] Checks for later epochs. Members of an ended epoch could keep a replica there, and sign any blocks for it.
    */
-  async #compare(): Promise<void> {
-    const { own, epochs, behind, logger } = this.#parts;
+  async #checkEpochsWhileConnected(): Promise<void> {
+    const { own, epochs, onLeftBehind, logger } = this.#parts;
     const now = performance.now();
     if (epochs.last.epoch > own.epoch) {
-      this.#overSince ??= now;
-      if (now - this.#overSince > leaveMsMax) {
+      this.#epochEndKnownAt ??= now;
+      if (now - this.#epochEndKnownAt > leaveMsMax) {
         logger.warn(
           { epoch: own.epoch, latest: epochs.last.epoch },
           'this epoch has ended, and its members do not serve its last blocks',
         );
-        return behind();
+        return onLeftBehind();
       }
     } else if (now >= this.#compareAt) {
       this.#compareAt = now + compareEveryMs;
-      await this.#ask();
+      await this.#fetchEpochsFromNextNode();
     }
 
-    this.#schedule(pauseMsMin);
+    this.#scheduleCheck(pauseMsMin);
   }
 
   /** Asks one address per call. */
-  async #ask(): Promise<void> {
-    const { epochs, learnt, logger } = this.#parts;
+  async #fetchEpochsFromNextNode(): Promise<void> {
+    const { epochs, onEpochsLearnt, logger } = this.#parts;
     const { all } = this.#nodes;
     const node = all[this.#next++ % all.length];
     if (node === undefined) return;
 
     const { url } = node;
-    const answer = await this.#nodes.learnEpochs(node);
+    const answer = await this.#nodes.fetchEpochsFrom(node);
     if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node reports a different end of an epoch');
-    sayUnknownRecovery(url, answer, logger);
-    if (answer.code === 'recovery-unknown') this.#parts.recovered();
+    maybeLogUnknownRecovery(url, answer, logger);
+    if (answer.code === 'recovery-unknown') this.#parts.onUnknownRecovery();
 
     if (answer.epochs === 0) return logger.debug({ url, code: answer.code }, 'asked for later epochs');
     logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
-    await learnt();
+    await onEpochsLearnt();
   }
 }
 
-function nodesAt(addresses: () => readonly string[], epochs: EpochChain, signal?: AbortSignal): Nodes {
-  return new Nodes({ list: () => addresses().map((url) => ({ name: url, url })), epochs, signal });
+function remoteNodesAt(addresses: () => readonly string[], epochs: EpochChain, signal?: AbortSignal): RemoteNodes {
+  return new RemoteNodes({ list: () => addresses().map((url) => ({ name: url, url })), epochs, signal });
 }
 
 /** [REC-23] Logs a recovery that this replica does not follow until its own operator accepts it. */
-function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void {
+function maybeLogUnknownRecovery(url: string, { code }: EpochSyncResult, logger: Logger): void {
   if (code === 'recovery-unknown')
     logger.error(
       { url, code },
@@ -183,13 +183,13 @@ function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void
  * [EPO-32] Asks every known address for later epochs before this replica trusts its peers.
  * Stores the result in the epochs file.
  */
-export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
+export async function fetchEpochsBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
   const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = epochs.last.epoch;
 
-  const nodes = nodesAt(() => knownAddresses(epochs, config.peers.values()), epochs);
-  for (const [url, answer] of await nodes.learnFromAll()) sayUnknownRecovery(url, answer, logger);
-  if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
+  const nodes = remoteNodesAt(() => knownAddresses(epochs, config.peers.values()), epochs);
+  for (const [url, answer] of await nodes.fetchEpochsFromAll()) maybeLogUnknownRecovery(url, answer, logger);
+  if (epochs.beyond !== null) throw unknownRulesError(epochs.beyond);
 
   if (epochs.last.epoch === before) return;
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });

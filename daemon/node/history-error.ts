@@ -7,7 +7,7 @@
 import { errnoOf } from '../../keys/errors.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import type { DamageRecord } from '../damage.ts';
 
 export class HistoryError extends Error {
@@ -24,7 +24,7 @@ export class HistoryError extends Error {
 }
 
 /** The error for a log that differs from the history that ended the epoch. */
-export const forkedHistory = (epoch: number, height: number): HistoryError =>
+export const historyForkError = (epoch: number, height: number): HistoryError =>
   new HistoryError(
     'history-fork',
     `the log has another history than the one that ended epoch ${epoch}: see block ${height}`,
@@ -32,7 +32,7 @@ export const forkedHistory = (epoch: number, height: number): HistoryError =>
   );
 
 /** The error for a node that received two ends of one epoch, and cannot choose between them. */
-export const unknownHistory = (epochsFile: string): HistoryError =>
+export const epochForkError = (epochsFile: string): HistoryError =>
   new HistoryError(
     'epoch-fork',
     'two histories are signed with keys of an epoch that has ended, and nothing here says which one is right',
@@ -40,7 +40,7 @@ export const unknownHistory = (epochsFile: string): HistoryError =>
   );
 
 /** The error for a file or a log which shows that the members began this epoch with an invalid change. */
-export const forgedEpoch = (epoch: number, path: string): HistoryError =>
+export const forgedEpochError = (epoch: number, path: string): HistoryError =>
   new HistoryError(
     'epoch-forged',
     `epoch ${epoch} is forged: ${path} shows that it began with a change that the operators had not signed`,
@@ -48,7 +48,7 @@ export const forgedEpoch = (epoch: number, path: string): HistoryError =>
   );
 
 /** The error for an epoch whose rules this build does not know. */
-export const unknownRules = ({ epoch, rules }: EpochDocument): HistoryError =>
+export const unknownRulesError = ({ epoch, rules }: EpochDocument): HistoryError =>
   new HistoryError(
     'rules-unknown',
     `epoch ${epoch} has rules ${rules}, and this version knows rules up to ${thisBuild.rules}`,
@@ -56,13 +56,13 @@ export const unknownRules = ({ epoch, rules }: EpochDocument): HistoryError =>
   );
 
 /** [DMG-9] Records the error that ends a node, if it shows a fork or a rollback. A core's assertions have no codes. */
-export async function recordEnd(damage: DamageRecord, error: unknown): Promise<void> {
+export async function recordForkOrRollback(damage: DamageRecord, error: unknown): Promise<void> {
   const code = errnoOf(error);
-  const message = reasonOf(error);
+  const message = errorMessageOf(error);
   if (code === 'history-fork' || /more than f replicas are faulty|a decided block never changes/.test(message))
-    await damage.found('fork', `a fork: ${message}`);
+    await damage.recordDamage('fork', `a fork: ${message}`);
   if (message.startsWith('guard-behind: '))
-    await damage.found('rollback', 'a rollback: a peer has shown a forgotten vote');
+    await damage.recordDamage('rollback', 'a rollback: a peer has shown a forgotten vote');
   if (code === 'storage-floor-passed')
-    await damage.found('rollback', 'a rollback: the sign-state is older than the log');
+    await damage.recordDamage('rollback', 'a rollback: the sign-state is older than the log');
 }

@@ -14,21 +14,21 @@ import { LayoutReader } from '../../protocol/base/layout.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { readOrEmpty } from '../../storage/damage/check-files.ts';
 import { syncDirectory } from '../../storage/files.ts';
-import { addChecksum, checksum, crcOf, encodeHeight, keys } from '../../storage/layout.ts';
+import { addChecksum, checksum, encodeHeight, keys, storedCrcOf } from '../../storage/layout.ts';
 
-const pathOf = (dataDir: string): string => join(dataDir, 'last-write');
+const lastWritePath = (dataDir: string): string => join(dataDir, 'last-write');
 
 /** Returns null if the file is missing or damaged. */
 export async function readLastWrite(dataDir: string): Promise<LogPosition | null> {
-  const value = await readOrEmpty(pathOf(dataDir));
-  if (checksum(keys.meta, value.subarray(0, -4)) !== crcOf(value)) return null;
+  const value = await readOrEmpty(lastWritePath(dataDir));
+  if (checksum(keys.meta, value.subarray(0, -4)) !== storedCrcOf(value)) return null;
   const reader = new LayoutReader(value);
   return { sequence: reader.u64(), hash: reader.bytes(32) };
 }
 
 /** Call this when a new log replaces the one that the file describes. */
-export async function forgetLastWrite(dataDir: string): Promise<void> {
-  await rm(pathOf(dataDir), { force: true });
+export async function deleteLastWriteFile(dataDir: string): Promise<void> {
+  await rm(lastWritePath(dataDir), { force: true });
   await syncDirectory(dataDir);
 }
 
@@ -39,12 +39,12 @@ export class LastWriteFile {
   #writing: Promise<void> = Promise.resolve();
 
   constructor(dataDir: string) {
-    this.#path = pathOf(dataDir);
+    this.#path = lastWritePath(dataDir);
   }
 
   /** All positions that arrive during one write share the next. A failing disk shows at the log's next write. */
-  note(position: LogPosition): void {
-    if (this.#next === null) this.#writing = this.#writing.then(() => this.#write()).catch(() => undefined);
+  recordPosition(position: LogPosition): void {
+    if (this.#next === null) this.#writing = this.#writing.then(() => this.#writePosition()).catch(() => undefined);
     this.#next = position;
   }
 
@@ -53,8 +53,8 @@ export class LastWriteFile {
     await this.#file?.close();
   }
 
-  async #write(): Promise<void> {
-    const { sequence, hash } = this.#next!; // `note` has set it
+  async #writePosition(): Promise<void> {
+    const { sequence, hash } = this.#next!; // `recordPosition` has set it
     this.#next = null;
     this.#file ??= await open(this.#path, constants.O_WRONLY | constants.O_CREAT, 0o600);
     await this.#file.write(addChecksum(keys.meta, encodeHeight(sequence), hash).value, 0, undefined, 0);

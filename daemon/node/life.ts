@@ -34,34 +34,34 @@ import { GuardError, type KeyError } from '../../keys/errors.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { isDamage } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
-import { type Course, type Goal, goalWithoutFiles } from '../loop/role.ts';
+import { forcedObserverGoal, type ObserverGoal, type RoleHistory } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
 import { readEpochs } from './epoch-files.ts';
-import { askBeforeStart } from './epoch-scout.ts';
-import { recordEnd } from './history-error.ts';
+import { fetchEpochsBeforeStart } from './epoch-scout.ts';
+import { recordForkOrRollback } from './history-error.ts';
 import { LogHealer } from './log-healer.ts';
 import { MemberNode } from './member.ts';
-import { bindFounder, loadKeys, type OwnKey } from './node-keys.ts';
-import { observe } from './observer.ts';
+import { loadKeys, maybeBindFounderKey, type OwnKey } from './node-keys.ts';
+import { runObserver } from './observer.ts';
 
 /** `fatal`: the cause is logged. `refused`: why the node is no member. */
-export type LifeEnd = 'stopped' | 'fatal' | { readonly refused: KeyError };
+export type LifecycleEnd = 'stopped' | 'fatal' | { readonly refused: KeyError };
 
 /** After `none`, the node chooses its role as at a start. */
-type RoleEnd = Course['last'] | Exclude<LifeEnd, 'stopped'>;
+type RoleEnd = RoleHistory['last'] | Exclude<LifecycleEnd, 'stopped'>;
 
-export class Life {
+export class NodeLifecycle {
   /** The error behind the end `fatal`. */
   fatal: Error | null = null;
   /** Is called when the node begins to work as a member or an observer. */
-  onRole = () => {};
+  onRoleStarted = () => {};
   readonly #config: NodeConfig;
   readonly #logger: Logger;
   readonly #healer: LogHealer;
-  #hasAsked = false;
+  #hasFetchedEpochs = false;
   readonly #stopping = new AbortController();
   /** Ends the current role. Null between roles, when there is nothing to finish. */
-  #finish: (() => Promise<unknown>) | null = null;
+  #stopCurrentRole: (() => Promise<unknown>) | null = null;
 
   constructor(config: NodeConfig, logger: Logger) {
     this.#config = config;
@@ -70,24 +70,24 @@ export class Life {
   }
 
   /** @throws KeyError, GuardError, StorageError, HistoryError or a system error, if the files or ports are unusable */
-  async run(genesis: Genesis, mayObserve: boolean): Promise<LifeEnd> {
+  async run(genesis: Genesis, mayObserve: boolean): Promise<LifecycleEnd> {
     const config = this.#config;
     const logger = this.#logger;
     const keys = await loadKeys(config, logger);
-    if (await bindFounder(config, keys, genesis))
+    if (await maybeBindFounderKey(config, keys, genesis))
       logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
 
     const { damage } = this.#healer;
     // After a recorded rollback the key may have forgotten votes, so the node must not start [DMG-9].
     if (damage.has('rollback')) throw new GuardError('guard-behind', { member: config.member });
     if (existsSync(config.epochsFile) && (await readEpochs(config.epochsFile, genesis, logger)) === null)
-      await damage.found('epochs', 'invalid at a start');
+      await damage.recordDamage('epochs', 'invalid at a start');
 
-    for (let last: Course['last'] = 'none'; !this.#stopping.signal.aborted; ) {
-      await this.#healer.prepare(genesis, keys).catch((error) => this.#endWith(error));
+    for (let last: RoleHistory['last'] = 'none'; !this.#stopping.signal.aborted; ) {
+      await this.#healer.rebuildLogIfDamaged(genesis, keys).catch((error) => this.#recordAndRethrow(error));
       const end: RoleEnd = await this.#runRole(genesis, keys, { mayObserve, last }).catch((error) => {
-        if (!isDamage(error)) return this.#endWith(error);
-        this.#healer.failed(error);
+        if (!isDamage(error)) return this.#recordAndRethrow(error);
+        this.#healer.onFatalDamage(error);
         return 'none';
       });
       if (end === 'fatal' || typeof end === 'object') return end;
@@ -96,57 +96,59 @@ export class Life {
     return 'stopped';
   }
 
-  async #endWith(error: unknown): Promise<never> {
-    await recordEnd(this.#healer.damage, error);
+  async #recordAndRethrow(error: unknown): Promise<never> {
+    await recordForkOrRollback(this.#healer.damage, error);
     throw error;
   }
 
-  async #runRole(genesis: Genesis, keys: readonly OwnKey[], course: Course): Promise<RoleEnd> {
+  async #runRole(genesis: Genesis, keys: readonly OwnKey[], course: RoleHistory): Promise<RoleEnd> {
     const healer = this.#healer;
-    if (healer.awaited !== null) return this.#observe(keys, healer.awaited.epoch).then(() => 'none');
+    if (healer.awaited !== null) return this.#runAsObserver(keys, healer.awaited.epoch).then(() => 'none');
 
-    const until = goalWithoutFiles(course);
-    if (until === null && !this.#hasAsked) {
-      await askBeforeStart(this.#config, genesis, this.#logger);
-      this.#hasAsked = true;
+    const until = forcedObserverGoal(course);
+    if (until === null && !this.#hasFetchedEpochs) {
+      await fetchEpochsBeforeStart(this.#config, genesis, this.#logger);
+      this.#hasFetchedEpochs = true;
     }
 
     const start =
       until === null ? await MemberNode.start(this.#config, keys, this.#logger, { ...course, healer }) : { until };
     if ('refused' in start) return start;
-    return start instanceof MemberNode ? this.#serve(start) : this.#observe(keys, start.until);
+    return start instanceof MemberNode ? this.#runAsMember(start) : this.#runAsObserver(keys, start.until);
   }
 
   /** Resolves when the current role has finished its work. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    await this.#finish?.();
+    await this.#stopCurrentRole?.();
   }
 
-  async #serve(node: MemberNode): Promise<RoleEnd> {
+  async #runAsMember(node: MemberNode): Promise<RoleEnd> {
     const { signal } = this.#healer;
-    this.onRole();
-    this.#finish = () => node.stop();
+    this.onRoleStarted();
+    this.#stopCurrentRole = () => node.stop();
 
     const interrupted = signal.aborted ? Promise.resolve() : once(signal, 'abort');
-    const done = node.done.catch((error) => (isDamage(error) ? this.#healer.failed(error) : Promise.reject(error)));
+    const done = node.done.catch((error) =>
+      isDamage(error) ? this.#healer.onFatalDamage(error) : Promise.reject(error),
+    );
     const end = (await Promise.race([done, interrupted.then(() => undefined)])) ?? 'none';
 
-    this.#finish = null;
+    this.#stopCurrentRole = null;
     this.fatal = node.fatal;
     if (end !== 'fatal' && !this.#stopping.signal.aborted) await node.stop();
     return end;
   }
 
-  async #observe(keys: readonly OwnKey[], until: Goal): Promise<RoleEnd> {
+  async #runAsObserver(keys: readonly OwnKey[], until: ObserverGoal): Promise<RoleEnd> {
     const healer = this.#healer;
     const signal = AbortSignal.any([this.#stopping.signal, healer.signal]);
-    this.onRole();
-    const observing = observe({ config: this.#config, keys, until, logger: this.#logger, signal, healer });
+    this.onRoleStarted();
+    const observing = runObserver({ config: this.#config, keys, until, logger: this.#logger, signal, healer });
 
     // If the observer fails, only `run` reports that.
-    this.#finish = () => new Promise((resolve) => observing.then(resolve, () => {}));
-    const hasArrived = await observing.finally(() => (this.#finish = null));
+    this.#stopCurrentRole = () => new Promise((resolve) => observing.then(resolve, () => {}));
+    const hasArrived = await observing.finally(() => (this.#stopCurrentRole = null));
     if (healer.signal.aborted) return 'none';
     return hasArrived ? 'arrived' : 'gave-up';
   }

@@ -3,9 +3,9 @@
 // A damaged block or segment needs nothing from this file but the record: the log shows a gap, and backfill.ts fills
 // it. All other damage needs a new engine, which no role may have open meanwhile:
 //
-//   1. If the volume has room, the healer interrupts the running role, and life.ts calls `prepare`.
-//   2. `prepare` sets the files aside, and builds a new log from their sound records (storage/damage/rebuild.ts).
-//   3. `prepare` settles the promises, the undecided records on which this member's votes depend:
+//   1. If the volume has room, the healer interrupts the running role, and life.ts calls `rebuildLogIfDamaged`.
+//   2. `rebuildLogIfDamaged` sets the files aside, and builds a new log from their sound records (storage/damage/rebuild.ts).
+//   3. `rebuildLogIfDamaged` settles the promises, the undecided records on which this member's votes depend:
 //        the journal proves them whole   The new log gets them, and the vote guard gets a floor in the new log.
 //        their epoch has ended           They no longer matter.
 //        otherwise, under PBFT           The key gives up the view of those votes (REC-6).
@@ -27,30 +27,30 @@ import { existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { native } from '../../crypto/native.ts';
-import { encodeSignState, type SignState, withoutLog } from '../../keys/guard/sign-state.ts';
+import { encodeSignState, type SignState, stateAfterLogLoss } from '../../keys/guard/sign-state.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch, asHeight, type Epoch } from '../../protocol/base/types.ts';
-import { without } from '../../protocol/chain/gaps.ts';
+import { gapsWithout } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { asidesOf, keepFiles, releaseFiles, setLogAside } from '../../storage/damage/aside.ts';
-import { fillGap, takeDecided, takePromises } from '../../storage/damage/rebuild.ts';
+import { checkAndHardLinkFiles, listDamagedCopies, removeHardLinks, setLogAside } from '../../storage/damage/aside.ts';
+import { fillGap, restoreDecided, restorePromises } from '../../storage/damage/rebuild.ts';
 import { openSalvage, type Salvage } from '../../storage/damage/salvage.ts';
-import { describeStorageDamage, isDamage, noRoom, StorageError } from '../../storage/errors.ts';
+import { describeStorageDamage, isDamage, noSpaceError, StorageError } from '../../storage/errors.ts';
 import { directoryBytes } from '../../storage/files.ts';
-import { floorsOf, noPosition, readJournal } from '../../storage/journal.ts';
+import { noPosition, readJournal, requiredPositions } from '../../storage/journal.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import type { NodeConfig } from '../config.ts';
 import { DamageRecord } from '../damage.ts';
 import type { Logger } from '../ports.ts';
-import { pruneClosedLog, segmentBytesOf, spaceOf } from './disk.ts';
+import { pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
-import { forgetLastWrite, readLastWrite } from './last-write.ts';
+import { deleteLastWriteFile, readLastWrite } from './last-write.ts';
 import { type OpenSignState, type OwnKey, withSignStates } from './node-keys.ts';
 
 /** A disk that destroys this many logs before one is whole needs its operator. */
@@ -62,7 +62,7 @@ const SETTLED = 'settled';
  * Returns the free bytes that the repair of an engine of this size needs. The index of the old records and the new log
  * each take a little more than the old engine, and both need room for their write-ahead logs and compactions.
  */
-export const roomForRepair = (engineBytes: number): number =>
+export const bytesNeededForRepair = (engineBytes: number): number =>
   2.25 * engineBytes + Math.min(engineBytes, 512 << 20) + (16 << 20);
 
 /** A member observes until its log is in this epoch, or has this height. */
@@ -86,9 +86,9 @@ export class LogHealer {
   #hasFailed = false;
   #hasReportedRoom = false;
   #interruption = new AbortController();
-  /** The log's head after the last `prepare`, and at the last `look`. */
+  /** The log's head after the last `rebuildLogIfDamaged`, and at the last `advanceRepair`. */
   readonly #heads = { prepared: 0, seen: 0 };
-  /** For each gap at the last `look`: its last height, and the highest stored one that could prove its blocks. */
+  /** For each gap at the last `advanceRepair`: its last height, and the highest stored one that could prove its blocks. */
   #gapEnds: readonly string[] = [];
 
   constructor(config: NodeConfig, logger: Logger) {
@@ -97,30 +97,30 @@ export class LogHealer {
     this.damage = new DamageRecord(config.dataDir, logger);
   }
 
-  /** Aborts when the current role must end for `prepare`. */
+  /** Aborts when the current role must end for `rebuildLogIfDamaged`. */
   get signal(): AbortSignal {
     return this.#interruption.signal;
   }
 
   /** The log's `onDamage`. */
-  readonly found = (error: StorageError, isGap: boolean): void => {
+  readonly onDamage = (error: StorageError, isGap: boolean): void => {
     this.findings += 1;
-    void this.damage.found('log', describeStorageDamage(error));
+    void this.damage.recordDamage('log', describeStorageDamage(error));
     if (isGap || this.#cause !== null) return;
     this.#cause = error;
     this.#logger.warn({ error: error.message }, 'a new log will be built, if the volume has room for the repair');
   };
 
   /** Reports damage that has ended a role, or has kept one from starting. */
-  failed(error: StorageError): void {
-    this.found(error, false);
+  onFatalDamage(error: StorageError): void {
+    this.onDamage(error, false);
     this.#hasFailed = true;
   }
 
   /** Call this once a second while a role runs. Returns true if the log lacks nothing that the damage has taken. */
-  async look(log: LogStore): Promise<boolean> {
+  async advanceRepair(log: LogStore): Promise<boolean> {
     // Without room, a node that can still vote must not give up its log.
-    if (this.#cause !== null) await this.#interruptIfRoom();
+    if (this.#cause !== null) await this.#interruptRoleIfRepairFits();
 
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
     this.#heads.seen = log.head;
@@ -136,12 +136,12 @@ export class LogHealer {
       if (!existsSync(folder)) continue;
 
       const next = asHeight(log.head + 1);
-      if (isStuck && ((await salvage.decided(next)) ?? (await log.readFromSegment(next))) !== undefined)
+      if (isStuck && ((await salvage.readDecided(next)) ?? (await log.readFromSegment(next))) !== undefined)
         this.#interruption.abort();
 
-      const { lowest, gaps, head } = await salvage.extent();
+      const { lowest, gaps, head } = await salvage.readExtent();
       if (hasMoved) await log.adoptSegments(lowest);
-      const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(without, log.gaps);
+      const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(gapsWithout, log.gaps);
       // A checkpoint from peers has skipped blocks, which only the old files may have. Or a peer has supplied a block
       // that proves the blocks below it.
       if (hasMoved) for (const gap of owed) await fillGap(log, salvage, gap.from, Math.min(gap.to, head));
@@ -151,40 +151,40 @@ export class LogHealer {
   }
 
   /** [DMG-4] Deletes the old files. Call this only when the log is complete, and all of it was checked. */
-  async finish(): Promise<void> {
+  async finishRepair(): Promise<void> {
     for (const [folder, salvage] of this.#salvages) {
       this.#salvages.delete(folder);
       await salvage.close();
       await rm(folder, { recursive: true, force: true });
     }
-    await this.damage.healed('log');
+    await this.damage.recordHealed('log');
   }
 
   /** Runs steps 2 and 3 if they are due. Call this before each role. @throws StorageError, GuardError */
-  async prepare(genesis: Genesis, keys: readonly OwnKey[]): Promise<void> {
+  async rebuildLogIfDamaged(genesis: Genesis, keys: readonly OwnKey[]): Promise<void> {
     const { logDir } = this.#config;
     this.#interruption = new AbortController();
     this.awaited = null;
 
     // The old log may still serve the next role, which will find the damage again.
-    if (this.#cause !== null && !this.#hasFailed && (await this.#findObstacle()) !== null) this.#cause = null;
+    if (this.#cause !== null && !this.#hasFailed && (await this.#findRepairObstacle()) !== null) this.#cause = null;
     this.#hasFailed = false;
-    if (this.#cause === null && asidesOf(logDir).length === 0) return;
+    if (this.#cause === null && listDamagedCopies(logDir).length === 0) return;
 
     await withSignStates(this.#config, keys, genesis.chainId, async (files) => {
       do {
-        await this.damage.found('log', 'an unfinished repair');
-        if (this.#cause !== null) await this.#setAsideIfRoom();
+        await this.damage.recordDamage('log', 'an unfinished repair');
+        if (this.#cause !== null) await this.#setLogAsideOrThrow();
         this.#cause = null;
-        await this.#rebuild(genesis, files).catch((error) =>
-          isDamage(error) ? this.found(error, false) : Promise.reject(error),
+        await this.#rebuildLog(genesis, files).catch((error) =>
+          isDamage(error) ? this.onDamage(error, false) : Promise.reject(error),
         );
       } while (this.#cause !== null);
     });
   }
 
-  async #interruptIfRoom(): Promise<void> {
-    const obstacle = await this.#findObstacle();
+  async #interruptRoleIfRepairFits(): Promise<void> {
+    const obstacle = await this.#findRepairObstacle();
     if (obstacle === null) this.#interruption.abort();
     else if (!this.#hasReportedRoom)
       this.#logger.error(
@@ -194,32 +194,32 @@ export class LogHealer {
     this.#hasReportedRoom = obstacle !== null;
   }
 
-  async #setAsideIfRoom(): Promise<void> {
-    if ((await this.#findObstacle()) !== null) await pruneClosedLog(this.#config, this.#logger);
-    const obstacle = await this.#findObstacle();
+  async #setLogAsideOrThrow(): Promise<void> {
+    if ((await this.#findRepairObstacle()) !== null) await pruneClosedLog(this.#config, this.#logger);
+    const obstacle = await this.#findRepairObstacle();
     if (obstacle !== null) throw obstacle;
     await setLogAside(this.#config.logDir);
   }
 
   /** Returns the reason why the damaged engine must not be replaced now, or null. */
-  async #findObstacle(): Promise<StorageError | null> {
+  async #findRepairObstacle(): Promise<StorageError | null> {
     const { logDir } = this.#config;
-    if (asidesOf(logDir).length >= ASIDES_MAX) return this.#cause;
+    if (listDamagedCopies(logDir).length >= ASIDES_MAX) return this.#cause;
 
-    const { free, reserve } = await spaceOf({ ...this.#config, ...(existsSync(logDir) && { dataDir: logDir }) });
-    const needed = reserve + roomForRepair(await directoryBytes(logDir, SEGMENTS_FOLDER).catch(() => 0));
-    return free >= needed ? null : noRoom('repairing the damaged engine', needed, free);
+    const { free, reserve } = await readDiskSpace({ ...this.#config, ...(existsSync(logDir) && { dataDir: logDir }) });
+    const needed = reserve + bytesNeededForRepair(await directoryBytes(logDir, SEGMENTS_FOLDER).catch(() => 0));
+    return free >= needed ? null : noSpaceError('repairing the damaged engine', needed, free);
   }
 
-  async #rebuild(genesis: Genesis, files: readonly OpenSignState[]): Promise<void> {
+  async #rebuildLog(genesis: Genesis, files: readonly OpenSignState[]): Promise<void> {
     const { logDir, dataDir, epochsFile } = this.#config;
     const chain = { sha256: native.sha256, chainId: genesis.chainId };
     const epochs = (await readEpochs(epochsFile, genesis, this.#logger)) ?? new EpochChain({ genesis, crypto: native });
     const reached = { floor: files[0]?.state.floor ?? null, lastWrite: await readLastWrite(dataDir) };
-    const folders = asidesOf(logDir);
-    const settled = join(folders[0]!, SETTLED); // `prepare` has found a folder, or made one
+    const folders = listDamagedCopies(logDir);
+    const settled = join(folders[0]!, SETTLED); // `rebuildLogIfDamaged` has found a folder, or made one
 
-    await keepFiles(logDir, true);
+    await checkAndHardLinkFiles(logDir, true);
     const kv = await openStore(logDir, { onFallback: (warning) => this.#logger.warn({}, warning) });
     let log: LogStore | undefined;
     try {
@@ -229,8 +229,8 @@ export class LogHealer {
 
       const floor = meetsFloors ? reached.floor : null;
       // The application's height is not known, so nothing may be pruned.
-      const retention = { retainBlocks: 'all', retainFrom: 0, segmentBytes: segmentBytesOf(this.#config) } as const;
-      const onDamage = (error: StorageError) => void this.damage.found('log', describeStorageDamage(error));
+      const retention = { retainBlocks: 'all', retainFrom: 0, segmentBytes: segmentBytesMaxOf(this.#config) } as const;
+      const onDamage = (error: StorageError) => void this.damage.recordDamage('log', describeStorageDamage(error));
       ({ log } = await openLogStore(kv, { ...chain, ...retention, floor, onDamage }));
 
       let epoch = epochs.documents[0]!; // the genesis document gives the first
@@ -238,62 +238,65 @@ export class LogHealer {
         this.#logger.warn({ folder }, 'taking the sound records from a damaged log');
         const salvage = this.#salvages.get(folder) ?? (await openSalvage(folder, chain));
         this.#salvages.set(folder, salvage);
-        epoch = await takeDecided(log, salvage, { crypto: native, genesis, epochs });
+        epoch = await restoreDecided(log, salvage, { crypto: native, genesis, epochs });
       }
       this.#heads.prepared = log.head;
 
-      if (!meetsFloors) this.awaited = await this.#settle(log, epoch, files, floorsOf(reached));
+      if (!meetsFloors) this.awaited = await this.#restorePromises(log, epoch, files, requiredPositions(reached));
       this.#logger.warn({ height: log.head, gaps: log.gaps, awaited: this.awaited }, 'the new log is built');
-      await releaseFiles(logDir, false);
+      await removeHardLinks(logDir, false);
 
       if (this.awaited !== null) return;
       for (const folder of folders) await writeFile(join(folder, SETTLED), '');
-      await this.damage.healed('promises');
+      await this.damage.recordHealed('promises');
     } finally {
       await (log ?? kv).close();
     }
   }
 
   /** [DMG-7] Step 3. `own` is the epoch of the new log. */
-  async #settle(
+  async #restorePromises(
     log: LogStore,
     own: EpochDocument,
     files: readonly OpenSignState[],
     floors: readonly LogPosition[],
   ): Promise<AwaitedLog | null> {
     const latest = files[0]!; // there is a floor
-    const write = ({ file }: OpenSignState, state: SignState) => file.write(encodeSignState(state));
+    const writeSignState = ({ file }: OpenSignState, state: SignState) => file.write(encodeSignState(state));
 
     // The floor belongs to the first log that was set aside since the promises were last settled [DMG-9].
-    const folder = asidesOf(this.#config.logDir).findLast((each) => !existsSync(join(each, SETTLED)));
-    const first = (await this.#salvages.get(folder ?? '')?.journalFirst()) ?? 0;
+    const folder = listDamagedCopies(this.#config.logDir).findLast((each) => !existsSync(join(each, SETTLED)));
+    const first = (await this.#salvages.get(folder ?? '')?.readFirstSequence()) ?? 0;
     const floor = latest.state.floor.sequence;
     if (floor > 0 && floor < first) throw new StorageError('storage-floor-passed', { floor, first });
 
     // From now on the sign-state alone says how far the old log had come.
-    await write(latest, { ...latest.state, floor: floors.at(-1)! });
-    await forgetLastWrite(this.#config.dataDir);
+    await writeSignState(latest, { ...latest.state, floor: floors.at(-1)! });
+    await deleteLastWriteFile(this.#config.dataDir);
 
     let result: 'taken' | 'lost' | number = 'lost';
     for (const salvage of this.#salvages.values())
-      if (result === 'lost') result = await takePromises(log, salvage, floors);
+      if (result === 'lost') result = await restorePromises(log, salvage, floors);
 
     const height = typeof result === 'number' ? result : undefined;
     const { epoch } = latest.state.marks;
     if (result !== 'taken' && own.epoch < epoch) return { epoch, height };
     if (result !== 'taken' && own.epoch === epoch && !isByzantine(own.protocol)) {
-      await this.damage.found(
+      await this.damage.recordDamage(
         'promises',
         `no vote before ${height === undefined ? 'the next epoch' : `block ${height}`}`,
       );
       return { epoch: asEpoch(epoch + 1), height };
     }
 
-    for (const other of files.slice(1)) await write(other, { ...other.state, floor: noPosition });
+    for (const other of files.slice(1)) await writeSignState(other, { ...other.state, floor: noPosition });
 
     // Sealing goes on meanwhile, and must not trim the journal past the new floor.
     log.moveFloor(log.position);
-    await write(latest, result === 'taken' ? { ...latest.state, floor: log.position } : withoutLog(latest.state));
+    await writeSignState(
+      latest,
+      result === 'taken' ? { ...latest.state, floor: log.position } : stateAfterLogLoss(latest.state),
+    );
     return null;
   }
 }

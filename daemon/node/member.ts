@@ -32,50 +32,58 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
-import { epochOf } from '../../protocol/engine/begin-epoch.ts';
-import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
+import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
-import { tracesIn } from '../../protocol/pbft/quarantine.ts';
+import { lastLoggedPosition } from '../../protocol/pbft/quarantine.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { isDamage } from '../../storage/errors.ts';
-import { keysBefore } from '../access/access.ts';
+import { memberKeysBefore } from '../access/access.ts';
 import type { NodeConfig } from '../config.ts';
-import { startAfter } from '../loop/next-epoch.ts';
-import { type Course, type Goal, nextRole, type Role } from '../loop/role.ts';
+import { nextCoreStart } from '../loop/next-epoch.ts';
+import { nextRole, type ObserverGoal, type Role, type RoleHistory } from '../loop/role.ts';
 import type { Logger, PeerTransport, ReplicaPort } from '../ports.ts';
 import { Clock } from '../replica/clock.ts';
-import { EvidenceBook } from '../replica/evidence-book.ts';
+import { EvidenceStore } from '../replica/evidence-book.ts';
 import { noOpBundle, submitNoOps } from '../replica/no-op.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { TransportEpoch } from '../transport/peers.ts';
 import { CurrentReplica } from './current-replica.ts';
-import { DiskWatch, dropRecordings } from './disk.ts';
-import { addEpoch, keepEpochs, writeEpochs } from './epoch-files.ts';
+import { DiskWatch, deleteRecordingsIfShort } from './disk.ts';
+import { addEpoch, loadAndUpdateEpochs, writeEpochs } from './epoch-files.ts';
 import {
-  type Beginning,
-  type Between,
   beginEpochRun,
+  createRecorder,
   type EpochRun,
+  type EpochRunStart,
   type LastingParts,
-  recorderOf,
+  type TestHooks,
 } from './epoch-run.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
-import { forkedHistory, recordEnd, unknownRules } from './history-error.ts';
+import { historyForkError, recordForkOrRollback, unknownRulesError } from './history-error.ts';
 import { LastWriteFile } from './last-write.ts';
 import type { LogHealer } from './log-healer.ts';
-import { type NodeContext, openContext } from './node-context.ts';
-import { guardOf, listingIn, membershipIn, type OwnKey, openLatestGuard, openSpare, signStateOf } from './node-keys.ts';
+import { type NodeContext, openNodeContext } from './node-context.ts';
+import {
+  findOrOpenGuard,
+  membershipIn,
+  membershipStatusIn,
+  type OwnKey,
+  openLatestGuard,
+  openNextKeyGuard,
+  signStatePathOf,
+} from './node-keys.ts';
 import { startBackfill } from './observer.ts';
 import { openNodeLog } from './own-log.ts';
 import { openServices, type Services } from './services.ts';
-import { watchTransferRequests } from './transfer-leadership.ts';
+import { watchLeadershipTransferRequests } from './transfer-leadership.ts';
 
 /** How a member ends by itself. The cause of `fatal` is logged; daemon/loop/role.ts explains the others. */
 export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
 
 /** The result of a start, if the files give the node another role than that of a member. */
-type NoMember = { readonly until: Goal } | { readonly refused: KeyError };
+type NoMember = { readonly until: ObserverGoal } | { readonly refused: KeyError };
 
 /** After a fatal error, how long to wait until evidence and the recording are written. */
 const FINAL_WRITES_MS_MAX = 2_000;
@@ -88,9 +96,9 @@ interface Guards {
 }
 
 /** The things that a member has before it opens its files. */
-interface MemberContext extends NodeContext, Pick<Course, 'mayObserve'> {
+interface MemberContext extends NodeContext, Pick<RoleHistory, 'mayObserve'> {
   readonly keys: readonly OwnKey[];
-  readonly between: Between;
+  readonly testHooks: TestHooks;
 }
 
 /** The parts of a member that outlive an epoch. */
@@ -101,11 +109,11 @@ interface Parts extends MemberContext, LastingParts {
 }
 
 /** An epoch run that is ready but has not begun. */
-interface Prepared {
+interface PreparedEpoch {
   readonly run: EpochRun;
   readonly guard: Guard;
   /** The peers that were connected when the core was made. */
-  readonly foreseen: readonly ReplicaId[];
+  readonly assumedPeers: readonly ReplicaId[];
 }
 
 export class MemberNode {
@@ -115,12 +123,12 @@ export class MemberNode {
   readonly #parts: Parts;
   readonly #replica: CurrentReplica;
   readonly #stopping = new AbortController();
-  #end!: (end: NodeEnd) => void;
-  #fail!: (error: unknown) => void;
-  // `#listen` sets these two before `start` returns the node.
+  #endRole!: (end: NodeEnd) => void;
+  #failRole!: (error: unknown) => void;
+  // `#openPorts` sets these two before `start` returns the node.
   #services!: Services;
   #peers!: PeerTransport;
-  #run: EpochRun;
+  #epochRun: EpochRun;
   /** The newest run, which may not have begun yet. */
   #newest: EpochRun;
   #scout: EpochScout | null = null;
@@ -135,15 +143,15 @@ export class MemberNode {
     config: NodeConfig,
     keys: readonly OwnKey[],
     logger: Logger,
-    { mayObserve, last, healer }: Course & { readonly healer?: LogHealer },
-    between: Between = {},
+    { mayObserve, last, healer }: RoleHistory & { readonly healer?: LogHealer },
+    testHooks: TestHooks = {},
   ): Promise<MemberNode | NoMember> {
-    const context = await openContext(config, logger, healer);
+    const context = await openNodeContext(config, logger, healer);
     try {
-      const node = await MemberNode.#open({ ...context, keys, mayObserve, between }, last);
+      const node = await MemberNode.#openFiles({ ...context, keys, mayObserve, testHooks }, last);
       if (node instanceof MemberNode) {
-        await node.#listen();
-        node.#begin();
+        await node.#openPorts();
+        node.#startReplica();
       } else await context.resources.close();
       return node;
     } catch (error) {
@@ -153,26 +161,26 @@ export class MemberNode {
   }
 
   /** Opens the node's files, and makes the core from them. */
-  static async #open(context: MemberContext, last: Course['last']): Promise<MemberNode | NoMember> {
+  static async #openFiles(context: MemberContext, last: RoleHistory['last']): Promise<MemberNode | NoMember> {
     const { config, keys, genesis, metrics, logger, resources } = context;
     // The guard gives the position that the log must have reached, and the log gives the guard's epoch.
     const latest = await openLatestGuard(config, keys, genesis.chainId);
     const guards: Guards = { current: latest, spare: null };
-    resources.defer(() => guards.current.close());
-    resources.defer(() => guards.spare?.close());
+    resources.onExit(() => guards.current.close());
+    resources.onExit(() => guards.spare?.close());
 
     // Not every file system reports its free space.
-    await dropRecordings(config, logger).catch(() => undefined);
+    await deleteRecordingsIfShort(config, logger).catch(() => undefined);
     const { log, recovered } = await openNodeLog(context, latest.state.floor);
 
-    const own = epochOf(native.sha256, genesis, recovered);
-    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
+    const own = epochOfLog(native.sha256, genesis, recovered);
+    const epochs = await loadAndUpdateEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
     const membership = membershipIn(own, config, keys);
-    if (!('refused' in membership)) guards.current = await guardOf([latest], membership.key, config, own);
+    if (!('refused' in membership)) guards.current = await findOrOpenGuard([latest], membership.key, config, own);
     const guard = guards.current;
     if (latest !== guard) await latest.close();
 
-    const role = roleIn({ ...context, epochs }, last, own, guard);
+    const role = roleInEpoch({ ...context, epochs }, last, own, guard);
     if (role.kind === 'observer') return role;
     assert('refused' in membership === (role.kind === 'refuse'), 'a node is refused for a reason');
     if ('refused' in membership) return membership;
@@ -180,10 +188,10 @@ export class MemberNode {
     // The log decides the epoch, so move the guard there [GRD-10].
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
     // Record this key's votes from the log now, because following the chain overwrites them.
-    if (guard.state.quarantined) await guard.abstain(tracesIn(recovered, own.epoch));
-    guards.spare = await openSpare(guard, config, keys, genesis.chainId);
+    if (guard.state.quarantined) await guard.abstain(lastLoggedPosition(recovered, own.epoch));
+    guards.spare = await openNextKeyGuard(guard, config, keys, genesis.chainId);
 
-    const evidence = await EvidenceBook.open({
+    const evidence = await EvidenceStore.open({
       directory: config.evidenceDir,
       genesis,
       document: own,
@@ -192,10 +200,10 @@ export class MemberNode {
       meter: metrics,
       logger,
     });
-    resources.defer(() => evidence.settle());
-    const recorder = recorderOf(context, own, membership.self);
-    const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
-    const lastWrite = resources.use(new LastWriteFile(config.dataDir));
+    resources.onExit(() => evidence.flush());
+    const recorder = createRecorder(context, own, membership.self);
+    const disk = resources.closeOnExit(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
+    const lastWrite = resources.closeOnExit(new LastWriteFile(config.dataDir));
 
     return new MemberNode(
       { ...context, guards, lastWrite, epochs, log, clock: new Clock(), disk, evidence, recorder },
@@ -203,15 +211,15 @@ export class MemberNode {
     );
   }
 
-  private constructor(parts: Parts, beginning: Beginning) {
+  private constructor(parts: Parts, beginning: EpochRunStart) {
     this.#parts = parts;
-    this.#run = beginEpochRun(parts, beginning);
-    this.#newest = this.#run;
-    parts.resources.defer(() => parts.recorder?.close(this.#newest.core));
-    this.#replica = new CurrentReplica(this.#run.replica, parts.evidence);
+    this.#epochRun = beginEpochRun(parts, beginning);
+    this.#newest = this.#epochRun;
+    parts.resources.onExit(() => parts.recorder?.close(this.#newest.core));
+    this.#replica = new CurrentReplica(this.#epochRun.replica, parts.evidence);
     this.done = new Promise((resolve, reject) => {
-      this.#end = resolve;
-      this.#fail = reject;
+      this.#endRole = resolve;
+      this.#failRole = reject;
     });
   }
 
@@ -220,12 +228,12 @@ export class MemberNode {
   }
 
   /** Opens the ports for peers and clients. */
-  async #listen(): Promise<void> {
-    const { config, keys, guards, epochs, disk, evidence, between } = this.#parts;
+  async #openPorts(): Promise<void> {
+    const { config, keys, guards, epochs, disk, evidence, testHooks } = this.#parts;
     const replica = this.#replica;
-    const transport = transportEpoch(this.#parts, this.#run);
-    const signStates = keys.map(({ path }) => signStateOf(config, path));
-    const isOpen = (key: Bytes) =>
+    const transport = transportSettingsFor(this.#parts, this.#epochRun);
+    const signStates = keys.map(({ path }) => signStatePathOf(config, path));
+    const hasOpenGuard = (key: Bytes) =>
       [guards.current, guards.spare].some((guard) => guard && equalBytes(guard.publicKey, key));
 
     this.#services = await openServices(this.#parts, {
@@ -233,25 +241,30 @@ export class MemberNode {
       epochs,
       disk,
       keys,
-      signStates: () => keys.flatMap(({ secret }, index) => (isOpen(secret.publicKey) ? signStates[index]! : [])),
+      signStatePaths: () =>
+        keys.flatMap(({ secret }, index) => (hasOpenGuard(secret.publicKey) ? signStates[index]! : [])),
       // A request may outlive this role, and its guard.
-      fill: () =>
+      submitNoOp: () =>
         this.#stopping.signal.aborted ||
         replica.submit(noOpBundle(replica, guards.current, replica.head().height, 'time')),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
-      transport: { ...transport, events: replica, overloaded: (peer, channel) => replica.overloaded(peer, channel) },
+      transport: {
+        ...transport,
+        events: replica,
+        isOverloaded: (peer, channel) => replica.isOverloaded(peer, channel),
+      },
       http: { evidence },
     });
 
-    this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;
+    this.#peers = testHooks.peers?.(this.#services.transport) ?? this.#services.transport;
   }
 
   /** Starts the replica in the epoch of its log. */
-  #begin(): void {
+  #startReplica(): void {
     const { config, genesis, guards, logger, resources } = this.#parts;
-    resources.defer(() => this.#scout?.close());
-    this.#replica.subscribe({ fatal: (error) => this.#endFatally(error) });
-    this.#watchEpoch();
+    resources.onExit(() => this.#scout?.close());
+    this.#replica.subscribe({ onFatalError: (error) => this.#endFatally(error) });
+    this.#watchForEpochEnd();
 
     if (guards.current.state.quarantined)
       logger.warn(
@@ -259,22 +272,28 @@ export class MemberNode {
         'in quarantine: what this key has signed is not known, so it votes for nothing until the others have gone on far enough',
       );
 
-    this.#run.replica.start(this.#peers);
-    resources.use(startBackfill(this.#parts));
-    resources.use(watchTransferRequests(config, logger, () => this.#run.replica.transferLeadership()));
+    this.#epochRun.replica.start(this.#peers);
+    resources.closeOnExit(startBackfill(this.#parts));
+    resources.closeOnExit(
+      watchLeadershipTransferRequests(config, logger, () => this.#epochRun.replica.transferLeadership()),
+    );
 
-    const position = { chain: toHex(genesis.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
+    const position = {
+      chain: toHex(genesis.chainId),
+      epoch: this.#epochRun.own.epoch,
+      height: this.#replica.head().height,
+    };
     logger.info({ ...this.#services.addresses, ...position }, 'started');
   }
 
   /** Watches for the end of the current epoch, in this replica and among the other members. */
-  #watchEpoch(): void {
+  #watchForEpochEnd(): void {
     const { config, genesis, guards, epochs, logger } = this.#parts;
-    const { own, replica } = this.#run;
+    const { own, replica } = this.#epochRun;
     replica.subscribe({
-      ended: (end, written) => {
+      onEpochEnded: (end, written) => {
         this.#scout?.close();
-        this.#entering = this.#enterEpoch(end, written).catch(this.#fail);
+        this.#entering = this.#enterEpoch(end, written).catch(this.#failRole);
       },
     });
 
@@ -282,13 +301,13 @@ export class MemberNode {
       own,
       epochs,
       addresses: () => knownAddresses(epochs, config.peers.values()),
-      isLonely: () => this.#services.transport.connectedPeers().length < quorumsOf(own).oneHonest,
+      hasTooFewPeers: () => this.#services.transport.connectedPeers().length < quorumsOf(own).oneHonest,
       head: () => this.#replica.head(),
-      forked: (height) => this.#fail(forkedHistory(own.epoch, height)),
-      learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
-      outgrown: (epoch) => this.#fail(unknownRules(epoch)),
-      behind: () => this.#end('behind'),
-      recovered: () => {
+      onFork: (height) => this.#failRole(historyForkError(own.epoch, height)),
+      onEpochsLearnt: () => writeEpochs(config.epochsFile, epochs, genesis),
+      onUnknownRules: (epoch) => this.#failRole(unknownRulesError(epoch)),
+      onLeftBehind: () => this.#endRole('behind'),
+      onUnknownRecovery: () => {
         this.#services.transport.lacksRecovery = true;
       },
       logger,
@@ -303,7 +322,7 @@ export class MemberNode {
     const { next } = end;
     // A later build goes on from the last block, so wait until that block is written [VER-8].
     if (!knowsRules(next)) {
-      if (await written) throw unknownRules(next);
+      if (await written) throw unknownRulesError(next);
       return;
     }
 
@@ -314,37 +333,37 @@ export class MemberNode {
       addEpoch(epochs, end, logger);
       // The file of a key that was replaced may still be open.
       if (!equalBytes(current.publicKey, membership.key.secret.publicKey)) await this.#finishing;
-      guard = await guardOf([current, spare], membership.key, config, next);
+      guard = await findOrOpenGuard([current, spare], membership.key, config, next);
     }
 
-    const release = () => (guard === current || guard === spare ? undefined : guard.close());
-    if (roleIn(this.#parts, 'epoch-ended', next, guard).kind !== 'member') {
-      await release();
+    const closeUnusedGuard = () => (guard === current || guard === spare ? undefined : guard.close());
+    if (roleInEpoch(this.#parts, 'epoch-ended', next, guard).kind !== 'member') {
+      await closeUnusedGuard();
       if (!(await written)) return;
-      this.#replica.over(end);
-      return this.#end('epoch-ended');
+      this.#replica.notifyEpochEnded(end);
+      return this.#endRole('epoch-ended');
     }
     assert(!('refused' in membership), 'a member is listed in its epoch');
 
     // The next epoch is prepared while the end of the last one is written.
     // Until that write is durable, nothing is sent, signed or marked [EPO-12].
-    const isWritten = async () => {
+    const awaitWriteOrCloseGuard = async () => {
       if ((await written) && !this.#stopping.signal.aborted) return true;
-      await release();
+      await closeUnusedGuard();
       return false;
     };
 
     let recovered: RecoveredLog | null = null;
-    if (marksIn(guard, next.epoch).quarantined) {
-      if (!(await isWritten())) return;
+    if (guardStateIn(guard, next.epoch).quarantined) {
+      if (!(await awaitWriteOrCloseGuard())) return;
       recovered = await this.#carryQuarantine(guard, end);
     }
     const prepared = this.#prepareEpoch(next, membership.self, guard, recovered);
 
-    if (!(await isWritten())) return;
+    if (!(await awaitWriteOrCloseGuard())) return;
     this.#switchEpoch(prepared, end);
-    this.#watchEpoch();
-    this.#finishSwitch(current);
+    this.#watchForEpochEnd();
+    this.#finishEpochSwitch(current);
   }
 
   /**
@@ -355,30 +374,30 @@ export class MemberNode {
     if (guard.state.epoch !== epoch) guard.beginEpoch(epoch);
     if (endsQuarantine === true) {
       guard.rules.endQuarantine(); // REC-14
-      await guard.settle();
+      await guard.flushToDisk();
     }
 
     // The last write may have ended the quarantine (REC-4).
     if (!guard.state.quarantined) return null;
     const recovered = await this.#parts.log.recover();
-    await guard.abstain(tracesIn(recovered, epoch));
+    await guard.abstain(lastLoggedPosition(recovered, epoch));
     return recovered;
   }
 
   /** Makes the next core from the log if that was read, and otherwise from the state of the current core. */
-  #prepareEpoch(own: EpochDocument, self: ReplicaId, guard: Guard, log: RecoveredLog | null): Prepared {
-    const { core, own: ended } = this.#run;
+  #prepareEpoch(own: EpochDocument, self: ReplicaId, guard: Guard, log: RecoveredLog | null): PreparedEpoch {
+    const { core, own: ended } = this.#epochRun;
     const peers = this.#services.transport.connectedPeers();
-    const from = startAfter({ core, ended, next: own, peers }, this.#parts.log, log);
-    const marks = marksIn(guard, own.epoch);
+    const from = nextCoreStart({ core, ended, next: own, peers }, this.#parts.log, log);
+    const marks = guardStateIn(guard, own.epoch);
     this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks, self, before: core });
-    return { run: this.#newest, guard, foreseen: from.connected };
+    return { run: this.#newest, guard, assumedPeers: from.connected };
   }
 
   /**
    * Moves all parts to the next epoch. This must stay synchronous, so that no message finds them in different epochs.
    */
-  #switchEpoch({ run, guard, foreseen }: Prepared, { next, waiting }: EpochEnd): void {
+  #switchEpoch({ run, guard, assumedPeers }: PreparedEpoch, { next, waiting }: EpochEnd): void {
     const { guards, evidence } = this.#parts;
     const { transport, gateway } = this.#services;
 
@@ -386,47 +405,51 @@ export class MemberNode {
     guards.current = guard;
     if (guard === guards.spare) guards.spare = null;
 
-    transport.enter(transportEpoch(this.#parts, run));
-    evidence.enter(run.own);
-    this.#run = run;
-    this.#replica.enter(run.replica, this.#peers, waiting);
+    transport.enterEpoch(transportSettingsFor(this.#parts, run));
+    evidence.enterEpoch(run.own);
+    this.#epochRun = run;
+    this.#replica.switchTo(run.replica, this.#peers, waiting);
 
     // Peers may have come or gone since the core was made.
     const connected = transport.connectedPeers();
-    for (const peer of connected) if (!foreseen.includes(peer)) this.#replica.connected(peer);
-    for (const peer of foreseen) if (!connected.includes(peer)) this.#replica.disconnected(peer);
-    gateway.enter(next.epoch);
+    for (const peer of connected) if (!assumedPeers.includes(peer)) this.#replica.onConnected(peer);
+    for (const peer of assumedPeers) if (!connected.includes(peer)) this.#replica.onDisconnected(peer);
+    gateway.enterEpoch(next.epoch);
   }
 
   /** Schedules the work that can wait for the first block of the epoch. */
-  #finishSwitch(before: Guard): void {
+  #finishEpochSwitch(before: Guard): void {
     const { config, genesis, guards, epochs, logger } = this.#parts;
     const { transport } = this.#services;
-    const { own, replica } = this.#run;
-    const decided = firstBlock(replica, this.#stopping.signal);
+    const { own, replica } = this.#epochRun;
+    const decided = waitForFirstBlock(replica, this.#stopping.signal);
 
     // If the quorum needs the new members, the first block cannot come before they are connected [EPO-24].
     const lacksQuorum = transport.connectedPeers().length + 1 < quorumsOf(own).quorum;
-    if (lacksQuorum) transport.meet();
-    else void decided.then(() => transport.meet());
+    if (lacksQuorum) transport.applyPeerChanges();
+    else void decided.then(() => transport.applyPeerChanges());
 
     this.#finishing = Promise.all([this.#finishing, decided]).then(async () => {
       logger.info({ epoch: own.epoch, height: own.start.height }, 'the next epoch has begun');
       await writeEpochs(config.epochsFile, epochs, genesis);
       if (before !== guards.current) await before.close();
     });
-    this.#finishing.catch(this.#fail);
+    this.#finishing.catch(this.#failRole);
   }
 
   /** Ends after a short wait for evidence and the recording. A disk that hangs must not keep the process alive. */
   #endFatally(error: Error): void {
     this.fatal ??= error;
     // The replica has stopped, but the process can go on with a new log [DMG-3].
-    if (isDamage(error)) return this.#fail(error);
+    if (isDamage(error)) return this.#failRole(error);
 
     const { evidence, recorder, damage } = this.#parts;
-    const kept = Promise.allSettled([evidence.settle(), recorder?.close(this.#newest.core), recordEnd(damage, error)]);
-    void Promise.race([kept, later(FINAL_WRITES_MS_MAX)]).finally(() => this.#end('fatal'));
+    const finalWrites = Promise.allSettled([
+      evidence.flush(),
+      recorder?.close(this.#newest.core),
+      recordForkOrRollback(damage, error),
+    ]);
+    void Promise.race([finalWrites, sleep(FINAL_WRITES_MS_MAX)]).finally(() => this.#endRole('fatal'));
   }
 
   /** Drains and closes. Resolves when everything is on disk and every port is free. */
@@ -445,21 +468,25 @@ export class MemberNode {
 /**
  * [EPO-35] Returns the node's role in this epoch. If the document lists one of the keys, `guard` must be that key's.
  */
-function roleIn(
+function roleInEpoch(
   { config, keys, epochs, mayObserve }: MemberContext & Pick<Parts, 'epochs'>,
-  last: Course['last'],
+  last: RoleHistory['last'],
   document: EpochDocument,
   guard: Guard,
 ): Role {
-  const own = listingIn(document, config, keys);
-  const latest = listingIn(epochs.last, config, keys);
-  return nextRole({ mayObserve, last, own, latest, marks: own.isMember ? guard.state.epoch : null });
+  const own = membershipStatusIn(document, config, keys);
+  const latest = membershipStatusIn(epochs.last, config, keys);
+  return nextRole({ mayObserve, last, own, latest, guardEpoch: own.isMember ? guard.state.epoch : null });
 }
 
-const marksIn = (guard: Guard, epoch: Epoch) => (guard.state.epoch === epoch ? guard.state : guard.stateIn(epoch));
+const guardStateIn = (guard: Guard, epoch: Epoch) =>
+  guard.state.epoch === epoch ? guard.state : guard.previewStateIn(epoch);
 
-function transportEpoch({ config, genesis, guards, epochs, logger }: Parts, { own, self }: EpochRun): TransportEpoch {
-  const former = keysBefore(epochs, own.epoch);
+function transportSettingsFor(
+  { config, genesis, guards, epochs, logger }: Parts,
+  { own, self }: EpochRun,
+): TransportEpoch {
+  const former = memberKeysBefore(epochs, own.epoch);
   return {
     self,
     credentials: {
@@ -471,32 +498,32 @@ function transportEpoch({ config, genesis, guards, epochs, logger }: Parts, { ow
       key: guards.current.publicKey,
       signStatement: (kind, payload) => guards.current.signStatement(kind, payload),
     },
-    peers: addressesOf(config, epochs, own.members, self, logger),
+    peers: peerAddressesOf(config, epochs, own.members, self, logger),
   };
 }
 
 /** Resolves when this replica decides its next block, after one view timeout, or on abort. */
-function firstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
+function waitForFirstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
-    const done = () => {
+    const stopWaiting = () => {
       clearTimeout(timer);
       unsubscribe();
-      ended.removeEventListener('abort', done);
+      ended.removeEventListener('abort', stopWaiting);
       resolve();
     };
 
-    const timer = setTimeout(done, replica.document.parameters.viewTimeoutMs);
-    const unsubscribe = replica.subscribe({ decided: done });
-    ended.addEventListener('abort', done);
+    const timer = setTimeout(stopWaiting, replica.document.parameters.viewTimeoutMs);
+    const unsubscribe = replica.subscribe({ onDecided: stopWaiting });
+    ended.addEventListener('abort', stopWaiting);
   });
 }
 
-const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms).unref());
+const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms).unref());
 
 /**
  * [EPO-25] Returns the address at which to dial each other member: from the config, unless an epoch has a newer one.
  */
-function addressesOf(
+function peerAddressesOf(
   { peers }: NodeConfig,
   epochs: EpochChain,
   members: EpochDocument['members'],
@@ -505,7 +532,7 @@ function addressesOf(
 ): Map<ReplicaId, string> {
   const addresses = new Map<ReplicaId, string>();
   for (const { id, name, address } of members) {
-    const url = addressOf(address, givenByConfig(epochs, name, peers.get(name)));
+    const url = chooseDialAddress(address, configuredAddress(epochs, name, peers.get(name)));
     if (url !== undefined) addresses.set(id, url);
     else if (id !== self) logger.warn({ peer: name }, 'this member has no address: it must dial this replica');
   }

@@ -17,12 +17,12 @@ class Resources {
   readonly #closers: (() => unknown)[] = [];
 
   /** Returns the resource, and closes it later. */
-  use<T extends { close(): unknown }>(resource: T): T {
-    this.defer(() => resource.close());
+  closeOnExit<T extends { close(): unknown }>(resource: T): T {
+    this.onExit(() => resource.close());
     return resource;
   }
 
-  defer(close: () => unknown): void {
+  onExit(close: () => unknown): void {
     this.#closers.push(close);
   }
 
@@ -52,7 +52,7 @@ export interface NodeContext extends LoadedGenesis {
 }
 
 /** Reads the genesis document and creates the data directory. The caller must close `resources`. */
-export async function openContext(
+export async function openNodeContext(
   config: NodeConfig,
   logger: Logger,
   healer = new LogHealer(config, logger),
@@ -63,6 +63,6 @@ export async function openContext(
 
   const resources = new Resources();
   const { damage } = healer;
-  const metrics = resources.use(new Metrics());
+  const metrics = resources.closeOnExit(new Metrics());
   return { ...loaded, config, logger, resources, damage, healer, metrics, unavailableBlocks: { gaps: [] } };
 }

@@ -10,17 +10,17 @@ import { join } from 'node:path';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { KeyError } from '../../keys/errors.ts';
 import { type Guard, openGuard } from '../../keys/guard/guard.ts';
-import { assertAtHome } from '../../keys/guard/home.ts';
+import { pinOrCheckFileIdentity } from '../../keys/guard/home.ts';
 import { bindSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
-import { readOnce } from '../../keys/passphrase.ts';
+import { cachedPassphraseSource } from '../../keys/passphrase.ts';
 import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { checkpointSigningBytes } from '../../protocol/verify/verify.ts';
 import { type NodeConfig, passphraseSource } from '../config.ts';
-import type { Listing } from '../loop/role.ts';
+import type { EpochMembership } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
 
 export interface OwnKey {
@@ -31,7 +31,7 @@ export interface OwnKey {
 /** Loads the key and the next key. Call it once per process, because the passphrase may be gone later. */
 export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, logger: Logger): Promise<OwnKey[]> {
   const keys: OwnKey[] = [];
-  const passphrase = readOnce(passphraseSource(passphraseFile));
+  const passphrase = cachedPassphraseSource(passphraseSource(passphraseFile));
   for (const path of [key, nextKey]) {
     if (path === null) continue;
     const { secret, encrypted, wasShared } = await loadKey({ path, passphrase }).catch((error) => {
@@ -52,18 +52,18 @@ export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, log
  * Returns the path of a key's sign-state. A key that came after the network was made has that file beside it
  * (`synod keys generate --sign-state`).
  */
-export function signStateOf({ signState }: NodeConfig, keyPath: string): string {
+export function signStatePathOf({ signState }: NodeConfig, keyPath: string): string {
   const beside = `${keyPath}.sign-state`;
   return existsSync(beside) ? beside : signState;
 }
 
-export const hasRun = ({ logDir }: NodeConfig): boolean => existsSync(join(logDir, 'BACKEND'));
+export const hasNodeEverRun = ({ logDir }: NodeConfig): boolean => existsSync(join(logDir, 'BACKEND'));
 
 /**
  * [FND-4] Binds a founder's sign-state at its first start,
  * if the genesis document gives the key to this member. Returns true if it did.
  */
-export async function bindFounder(
+export async function maybeBindFounderKey(
   config: NodeConfig,
   keys: readonly OwnKey[],
   { initial, chainId }: Genesis,
@@ -72,14 +72,14 @@ export async function bindFounder(
   const key = member && keys.find(({ secret }) => equalBytes(secret.publicKey, member.publicKey));
   if (key === undefined) return false;
   const owner = { publicKey: key.secret.publicKey, chainId };
-  return bindSignState({ path: signStateOf(config, key.path), owner }, hasRun(config));
+  return bindSignState({ path: signStatePathOf(config, key.path), owner }, hasNodeEverRun(config));
 }
 
 /**
  * [FND-5] Opens a key's guard, and never creates its file. Otherwise deleting the file would let the key vote twice.
  */
 async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey, chainId: Hash): Promise<Guard> {
-  const path = signStateOf(config, keyPath);
+  const path = signStatePathOf(config, keyPath);
   const guard = await openGuard({
     path,
     secret,
@@ -90,7 +90,7 @@ async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey
   });
 
   try {
-    await assertAtHome(path);
+    await pinOrCheckFileIdentity(path);
   } catch (error) {
     await guard.close();
     throw error;
@@ -102,8 +102,8 @@ async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey
  * False if this key has no sign-state.
  * If the guard cannot be opened, throws now, before the key becomes a member's key.
  */
-export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): Promise<boolean> {
-  if (!existsSync(signStateOf(config, key.path))) return false;
+export async function probeGuard(config: NodeConfig, key: OwnKey, chainId: Hash): Promise<boolean> {
+  if (!existsSync(signStatePathOf(config, key.path))) return false;
   await (await openGuardOf(config, key, chainId)).close();
   return true;
 }
@@ -113,7 +113,7 @@ export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): 
  * position that the log may have dropped long ago.
  */
 export async function openLatestGuard(config: NodeConfig, keys: readonly OwnKey[], chainId: Hash): Promise<Guard> {
-  const paths = keys.map(({ path }) => signStateOf(config, path));
+  const paths = keys.map(({ path }) => signStatePathOf(config, path));
   const used = keys.filter((_, index) => existsSync(paths[index]!) && paths.indexOf(paths[index]!) === index);
   const [first = keys[0]!, ...others] = used;
 
@@ -139,7 +139,7 @@ export async function withSignStates(
   const files = new Map<string, OpenSignState>();
   try {
     for (const { path: keyPath, secret } of keys) {
-      const path = signStateOf(config, keyPath);
+      const path = signStatePathOf(config, keyPath);
       const opened = files.get(path) ?? (await openSignState(path, { publicKey: secret.publicKey, chainId }));
       if (opened !== undefined) files.set(path, opened);
     }
@@ -168,7 +168,11 @@ export function membershipIn(
   return { self: member.id, key };
 }
 
-export const listingIn = (document: EpochDocument, config: NodeConfig, keys: readonly OwnKey[]): Listing => ({
+export const membershipStatusIn = (
+  document: EpochDocument,
+  config: NodeConfig,
+  keys: readonly OwnKey[],
+): EpochMembership => ({
   epoch: document.epoch,
   isMember: !('refused' in membershipIn(document, config, keys)),
 });
@@ -177,34 +181,34 @@ export const listingIn = (document: EpochDocument, config: NodeConfig, keys: rea
  * Returns the key with which this node reads from others:
  * its member's key in this epoch, or else its newest key.
  */
-export function readingKey(keys: readonly OwnKey[], { members }: EpochDocument): SecretKey {
+export function chooseReadingKey(keys: readonly OwnKey[], { members }: EpochDocument): SecretKey {
   const own = keys.find(({ secret }) => members.some(({ publicKey }) => equalBytes(publicKey, secret.publicKey)));
   return (own ?? keys.at(-1)!).secret; // never empty
 }
 
 /** Returns the open guard for this key, or opens it. Closes none. */
-export async function guardOf(
+export async function findOrOpenGuard(
   open: readonly (Guard | null)[],
   key: OwnKey,
   config: NodeConfig,
   { chainId }: EpochDocument,
 ): Promise<Guard> {
-  const found = open.find((guard) => guard !== null && equalBytes(guard.publicKey, key.secret.publicKey));
-  return found ?? openGuardOf(config, key, chainId);
+  const existing = open.find((guard) => guard !== null && equalBytes(guard.publicKey, key.secret.publicKey));
+  return existing ?? openGuardOf(config, key, chainId);
 }
 
 /**
  * [EPO-23] Opens the guard of the next key early; null if there is none. Otherwise all members would wait for this disk
  * at the switch. Also, a guard that cannot be opened would stop this replica at the switch.
  */
-export async function openSpare(
+export async function openNextKeyGuard(
   guard: Guard,
   config: NodeConfig,
   [key, next]: readonly OwnKey[],
   chainId: Hash,
 ): Promise<Guard | null> {
   if (next === undefined || key === undefined || !equalBytes(guard.publicKey, key.secret.publicKey)) return null;
-  if (signStateOf(config, key.path) === signStateOf(config, next.path))
+  if (signStatePathOf(config, key.path) === signStatePathOf(config, next.path))
     throw new KeyError('key-without-sign-state', { path: next.path });
   return openGuardOf(config, next, chainId);
 }

@@ -9,20 +9,20 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
+import { isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Grant } from '../../protocol/chain/grant.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { Proven } from '../../protocol/engine/crash-proof.ts';
-import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
+import { activeGrantAt, type Grants } from '../../protocol/engine/grants.ts';
 import type { Observer } from '../../protocol/engine/observer.ts';
-import { known } from '../../protocol/engine/recover.ts';
+import { assertDecoded } from '../../protocol/engine/recover.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad } from '../../protocol/explanation.ts';
 import { decodeCertificate } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { Relay } from '../gateway/relay.ts';
-import type { Meter, OwnBundle, Reach, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { MemberReachability, Meter, OwnBundle, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
 
 export interface ObserverPortParts {
@@ -40,9 +40,9 @@ export class ObserverPort implements ReplicaPort {
   readonly relay: Relay;
   readonly #parts: ObserverPortParts;
   readonly #subscribers = new Set<ReplicaEvents>();
-  readonly #clock = new QuorumClock(() => this.relay.signedTime());
+  readonly #clock = new QuorumClock(() => this.relay.medianSignedTime());
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
-  #seen: Height = asHeight(0);
+  #highestSeen: Height = asHeight(0);
   /** The first height that the observer has heard of since its start. */
   #firstSeen: Height | undefined;
   /** When the observer last received a block, or fell behind. Null if it is not behind. */
@@ -57,7 +57,7 @@ export class ObserverPort implements ReplicaPort {
     const { height } = parts.observer;
     const { blocks } = await parts.log.readDecidedRange({ from: height, to: height, bytesMax: 1, headersOnly: true });
     const stored = blocks[0]?.certificate;
-    return new ObserverPort(parts, stored ? known(decodeCertificate(stored)) : null);
+    return new ObserverPort(parts, stored ? assertDecoded(decodeCertificate(stored)) : null);
   }
 
   private constructor(parts: ObserverPortParts, certificate: Certificate | null) {
@@ -67,8 +67,8 @@ export class ObserverPort implements ReplicaPort {
     this.relay = new Relay({
       ...parts,
       chainState: () => parts.observer.chainState,
-      admission: (digest, code) => {
-        for (const each of this.#subscribers) each.admission?.(digest, code);
+      onAdmission: (digest, code) => {
+        for (const each of this.#subscribers) each.onAdmission?.(digest, code);
       },
     });
   }
@@ -87,34 +87,34 @@ export class ObserverPort implements ReplicaPort {
   }
 
   /** Records the highest height for which a certificate was seen. */
-  saw(height: Height): void {
+  recordSeenHeight(height: Height): void {
     this.#firstSeen ??= height;
-    if (height <= this.#seen) return;
-    this.#seen = height;
+    if (height <= this.#highestSeen) return;
+    this.#highestSeen = height;
     if (height > this.#head.height) this.#behindSince ??= this.#parts.now();
   }
 
   /** Reports a followed certified run (LOG-22), in the same order as the log gets it. */
-  took(certifiedRun: readonly Decided[]): void {
+  onBlocksApplied(certifiedRun: readonly Decided[]): void {
     const { block, certificate } = certifiedRun.at(-1)!; // never empty
     const { height } = block.header;
     this.#head = { height, hash: block.hash, certificate };
-    for (const each of certifiedRun) this.relay.decided(each.block.bundles);
+    for (const each of certifiedRun) this.relay.onBundlesDecided(each.block.bundles);
 
-    if (height > this.#seen) this.#seen = height;
-    this.#behindSince = height < this.#seen ? this.#parts.now() : null;
+    if (height > this.#highestSeen) this.#highestSeen = height;
+    this.#behindSince = height < this.#highestSeen ? this.#parts.now() : null;
 
-    for (const each of this.#subscribers) each.decided?.(certifiedRun as Proven[]); // verified by the follower
+    for (const each of this.#subscribers) each.onDecided?.(certifiedRun as Proven[]); // verified by the follower
   }
 
   /** Reports that a checkpoint has replaced all earlier state. */
-  installed(height: Height): void {
+  onCheckpointInstalled(height: Height): void {
     this.#head = { height, hash: this.#parts.observer.hash, certificate: null };
-    this.#behindSince = height < this.#seen ? this.#parts.now() : null;
-    for (const each of this.#subscribers) each.event?.({ type: 'checkpoint-installed', height });
+    this.#behindSince = height < this.#highestSeen ? this.#parts.now() : null;
+    for (const each of this.#subscribers) each.onCoreEvent?.({ type: 'checkpoint-installed', height });
   }
 
-  writes(underWay: boolean): void {
+  setWriting(underWay: boolean): void {
     this.#writingSince = underWay ? this.#parts.now() : null;
   }
 
@@ -122,17 +122,17 @@ export class ObserverPort implements ReplicaPort {
 
   /** [RLY-2] Takes nothing while the bundle could not reach the members, or its receipt could not come back. */
   submit(bundle: SignedBundle, own?: OwnBundle): boolean {
-    if (this.#isBehind || this.reach().isCutOff) return false;
+    if (this.#isBehind || this.memberReachability().isCutOff) return false;
     this.relay.submit(bundle, own);
     return true;
   }
 
-  reach(): Reach {
-    return this.relay.reach();
+  memberReachability(): MemberReachability {
+    return this.relay.countReachableMembers();
   }
 
-  uplink(): UplinkLoad {
-    return this.relay.uplink();
+  uplinkLoad(): UplinkLoad {
+    return this.relay.uplinkLoad();
   }
 
   /**
@@ -143,7 +143,7 @@ export class ObserverPort implements ReplicaPort {
     const { viewTimeoutMs, window } = this.document.parameters;
     const waitedMs = this.#behindSince === null ? 0 : this.#parts.now() - this.#behindSince;
     const { height } = this.#head;
-    return height < (this.#firstSeen ?? 0) || this.#seen > height + window || waitedMs > viewTimeoutMs;
+    return height < (this.#firstSeen ?? 0) || this.#highestSeen > height + window || waitedMs > viewTimeoutMs;
   }
 
   /** Always refuses, because no member would confirm an observer's read. */
@@ -168,7 +168,7 @@ export class ObserverPort implements ReplicaPort {
       height,
       hash,
       stable: asHeight(0),
-      highestSeen: asHeight(Math.max(this.#seen, height)),
+      highestSeen: asHeight(Math.max(this.#highestSeen, height)),
       mempool: { bundles: this.relay.mempool.bundles, bytes: this.relay.mempool.bytes },
       inFlight: 0,
       waits: [],
@@ -201,7 +201,7 @@ export class ObserverPort implements ReplicaPort {
   }
 
   grantOf(key: Uint8Array): Grant | null {
-    return grantAt(this.grants(), key, nextBlockTime(this));
+    return activeGrantAt(this.grants(), key, nextBlockTime(this));
   }
 
   explainHeight(height: Height): HeightExplanation {
@@ -210,14 +210,14 @@ export class ObserverPort implements ReplicaPort {
 
   #stageOf(height: Height): HeightExplanation['stage'] {
     if (height > this.#head.height) return 'unknown';
-    return lacks(this.log, height) ? 'pruned' : 'decided';
+    return isBlockMissing(this.log, height) ? 'pruned' : 'decided';
   }
 
   explainBundle(): BundleExplanation {
     return { digest: null, transaction: null, height: null, mempool: null };
   }
 
-  writingMs(): number {
+  currentWriteMs(): number {
     return this.#writingSince === null ? 0 : this.#parts.now() - this.#writingSince;
   }
 

@@ -4,7 +4,7 @@
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { bulkBytesMin } from '../../storage/bulk.ts';
 import { isDamage } from '../../storage/errors.ts';
-import { SpentBytes } from '../transport/minor-gc.ts';
+import { MinorGcTrigger } from '../transport/minor-gc.ts';
 
 /** Records that wait for a disk that does not keep up. */
 const UNWRITTEN_RECORDS_MAX = 1_024;
@@ -20,15 +20,15 @@ const BULK_RECORDS = UNWRITTEN_RECORDS_MAX / 2;
 export class ObserverWriter {
   /** The records of the next write. */
   readonly unwritten: LogRecord[] = [];
-  readonly #write: (records: readonly LogRecord[]) => Promise<unknown>;
+  readonly #writeRecords: (records: readonly LogRecord[]) => Promise<unknown>;
   readonly #isBehind: () => boolean;
-  readonly #spent = new SpentBytes();
+  readonly #gcTrigger = new MinorGcTrigger();
   /** Payload bytes of the blocks that wait or are being written. */
   #bytes = 0;
   #writing: Promise<unknown> | null = null;
 
   constructor(write: (records: readonly LogRecord[]) => Promise<unknown>, isBehind: () => boolean) {
-    this.#write = write;
+    this.#writeRecords = write;
     this.#isBehind = isBehind;
   }
 
@@ -37,8 +37,8 @@ export class ObserverWriter {
     this.unwritten.push(...records);
     this.#bytes += payloadBytes;
     // The frames arrived in chunks, which are garbage now.
-    this.#spent.add(payloadBytes);
-    this.#startIfDue();
+    this.#gcTrigger.countGarbage(payloadBytes);
+    this.#startWriteIfDue();
 
     const isFull = () => this.unwritten.length > UNWRITTEN_RECORDS_MAX || this.#bytes > UNWRITTEN_BYTES_MAX;
     while (this.#writing !== null && isFull()) await this.#writing;
@@ -46,22 +46,22 @@ export class ObserverWriter {
 
   /** Resolves when all records are durable. */
   async flush(): Promise<void> {
-    for (this.#start(); this.#writing !== null; this.#start()) await this.#writing;
+    for (this.#maybeStartWrite(); this.#writing !== null; this.#maybeStartWrite()) await this.#writing;
   }
 
   /** When the observer is far behind, waits until the blocks are worth their own files. */
-  #startIfDue(): void {
-    if (!this.#isBehind() || this.#bytes >= BULK_BYTES || this.unwritten.length > BULK_RECORDS) this.#start();
+  #startWriteIfDue(): void {
+    if (!this.#isBehind() || this.#bytes >= BULK_BYTES || this.unwritten.length > BULK_RECORDS) this.#maybeStartWrite();
   }
 
-  #start(): void {
+  #maybeStartWrite(): void {
     if (this.#writing !== null || this.unwritten.length === 0) return;
 
     const taken = this.#bytes;
-    this.#writing = this.#write(this.unwritten.splice(0)).finally(() => {
+    this.#writing = this.#writeRecords(this.unwritten.splice(0)).finally(() => {
       this.#bytes -= taken;
       this.#writing = null;
-      this.#startIfDue();
+      this.#startWriteIfDue();
     });
     // The healer knows of the damage, and ends this role [DMG-3].
     this.#writing.catch((error) => isDamage(error) || Promise.reject(error));

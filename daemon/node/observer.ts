@@ -6,7 +6,7 @@
 // epoch. It writes the log that a member would have (protocol/engine/observer.ts). So if an epoch change makes the node
 // a member, the member starts from that log.
 //
-// `observe` repeats these steps until it reaches its goal (daemon/loop/role.ts) or is stopped:
+// `runObserver` repeats these steps until it reaches its goal (daemon/loop/role.ts) or is stopped:
 //   1. Ask all known nodes for their epoch proofs. The keys of an ended epoch can sign any history of it, so the ends
 //      of the epochs must be known before any block is believed. The question is repeated every minute.
 //   2. Connect to the members and the configured sources.
@@ -40,21 +40,21 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
 import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
-import { type Goal, hasArrived, mayGiveUp } from '../loop/role.ts';
-import { addressesOf, Nodes } from '../nodes/nodes.ts';
+import { isObserverAtGoal, mayGiveUp, type ObserverGoal } from '../loop/role.ts';
+import { listOtherMembers, RemoteNodes } from '../nodes/nodes.ts';
 import type { Logger } from '../ports.ts';
 import { Backfill, type BackfillParts } from './backfill.ts';
-import { askCheckpoint, fetchCheckpoint } from './checkpoint-fetch.ts';
+import { fetchCheckpoint, fetchCheckpointProof } from './checkpoint-fetch.ts';
 import { DiskWatch } from './disk.ts';
-import { keepEpochs, writeEpochs } from './epoch-files.ts';
-import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts';
+import { loadAndUpdateEpochs, writeEpochs } from './epoch-files.ts';
+import { epochForkError, historyForkError, unknownRulesError } from './history-error.ts';
 import type { LogHealer } from './log-healer.ts';
-import { type NodeContext, openContext } from './node-context.ts';
-import { hasGuard, listingIn, type OwnKey, readingKey, withSignStates } from './node-keys.ts';
+import { type NodeContext, openNodeContext } from './node-context.ts';
+import { chooseReadingKey, membershipStatusIn, type OwnKey, probeGuard, withSignStates } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { ObserverWriter } from './observer-writer.ts';
 import { openNodeLog } from './own-log.ts';
-import { acceptedState, openState } from './recovery-state.ts';
+import { readRecoveryState, verifyRecoveryState } from './recovery-state.ts';
 import { openServices } from './services.ts';
 
 /** The interval between progress messages. */
@@ -71,7 +71,7 @@ const stableEveryMs = 30_000;
 export interface ObserveOptions {
   readonly config: NodeConfig;
   readonly keys: readonly OwnKey[];
-  readonly until: Goal;
+  readonly until: ObserverGoal;
   readonly logger: Logger;
   /** [DMG-7] If it awaits blocks, the observer never gives up, and also stops at the awaited height. */
   readonly healer?: LogHealer;
@@ -83,71 +83,77 @@ export interface ObserveOptions {
  * [EPO-17] [EPO-19] Resolves to true when `until` is reached, and to false if aborted. [EPO-32] Also false if a member
  * is catching up, and no reachable node has the next blocks.
  */
-export async function observe(options: ObserveOptions): Promise<boolean> {
+export async function runObserver(options: ObserveOptions): Promise<boolean> {
   const { config, keys, until, logger, signal, healer } = options;
-  const context = await openContext(config, logger, healer);
+  const context = await openNodeContext(config, logger, healer);
   const { genesis, resources } = context;
   try {
     // Use the next key, if there is one.
     const key = keys.at(-1)!; // never empty
-    if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
+    if (until === 'member' && !(await probeGuard(config, key, genesis.chainId)))
       logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
 
     const { log, recovered } = await openNodeLog(context, null);
     const observer = new Observer({ crypto: native, genesis }, recovered);
-    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: observer.document, logger });
+    const epochs = await loadAndUpdateEpochs({
+      path: config.epochsFile,
+      genesis,
+      log,
+      document: observer.document,
+      logger,
+    });
 
-    const isThere = () =>
+    const hasReachedGoal = () =>
       observer.height >= (healer?.awaited?.height ?? Number.POSITIVE_INFINITY) ||
-      hasArrived(until, listingIn(observer.document, config, keys), epochs.last.epoch);
-    if (isThere()) return true;
+      isObserverAtGoal(until, membershipStatusIn(observer.document, config, keys), epochs.last.epoch);
+    if (hasReachedGoal()) return true;
 
     // The member will look for its floor in the journal, and would take a trimmed one for a rollback [LOG-3].
-    if (!healer?.awaited && listingIn(epochs.last, config, keys).isMember)
+    if (!healer?.awaited && membershipStatusIn(epochs.last, config, keys).isMember)
       await withSignStates(config, keys, genesis.chainId, async ([latest]) => {
         if (latest && latest.state.floor.sequence <= log.position.sequence) log.moveFloor(latest.state.floor);
       });
 
     const port = await ObserverPort.open({ observer, genesis, log, meter: context.metrics, now: monotonicNow });
-    await serve(context, port, epochs, keys, key.secret);
+    await openObserverServices(context, port, epochs, keys, key.secret);
 
     const closing = new AbortController();
-    resources.defer(() => closing.abort());
-    const following: Following = {
+    resources.onExit(() => closing.abort());
+    const following: ObserverContext = {
       ...options,
       observer,
       port,
-      nodes: Nodes.withFormer(
+      nodes: RemoteNodes.withFormerMembers(
         config,
         epochs,
-        () => readingKey(keys, epochs.last),
+        () => chooseReadingKey(keys, epochs.last),
         AbortSignal.any([signal, closing.signal]),
       ),
-      write: (records) => {
+      writeRecords: (records) => {
         log.retainAtLeast(observer.document.parameters.retainBlocksMin);
-        port.writes(true);
-        return log.write(records).finally(() => port.writes(false));
+        port.setWriting(true);
+        return log.write(records).finally(() => port.setWriting(false));
       },
-      learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
-      isThere,
+      saveEpochs: () => writeEpochs(config.epochsFile, epochs, genesis),
+      hasReachedGoal,
       genesis,
       epochs,
     };
 
-    while (!signal.aborted && !isThere()) {
+    while (!signal.aborted && !hasReachedGoal()) {
       const { height } = observer;
       // The base of a recovery may have come as a checkpoint, or before the recovery was known.
-      const records = observer.recover(epochs);
+      const records = observer.applyRecoveries(epochs);
       if (records.length > 0) {
-        await following.write(records);
+        await following.writeRecords(records);
         continue;
       }
 
-      const isIdle = await follow(following);
+      const isIdle = await followChain(following);
       if (isIdle && observer.height === height) return false;
     }
 
-    if (isThere()) await rm(draftsOf(config), { recursive: true, force: true });
+    if (hasReachedGoal()) await rm(checkpointDownloadDir(config), { recursive: true, force: true });
     return !signal.aborted;
   } finally {
     await resources.close();
@@ -155,7 +161,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
 }
 
 /** [EPO-21] Opens the same APIs as a member has. */
-async function serve(
+async function openObserverServices(
   context: NodeContext,
   port: ObserverPort,
   epochs: EpochChain,
@@ -164,7 +170,9 @@ async function serve(
 ): Promise<void> {
   const { config, metrics, logger, resources } = context;
   const { chainId } = context.genesis;
-  const disk = resources.use(await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger }));
+  const disk = resources.closeOnExit(
+    await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger }),
+  );
 
   // An observer signs no vote, so this key needs no guard here (GRD-11 still holds).
   const { signStatement } = clientSigner(secret, chainId);
@@ -173,7 +181,7 @@ async function serve(
     epochs,
     disk,
     keys,
-    signStates: () => [],
+    signStatePaths: () => [],
     gateway: { publicKey: () => secret.publicKey, signStatement },
     transport: {
       self: null,
@@ -186,51 +194,54 @@ async function serve(
         signStatement,
       },
       peers: new Map(),
-      events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
-      overloaded: () => false,
+      events: { onFrame: () => {}, onConnected: () => {}, onDisconnected: () => {} },
+      isOverloaded: () => false,
     },
     http: {},
   });
 
-  resources.defer(() => services.drain(() => port.drain()));
-  resources.use(startBackfill({ ...context, log: port.log, epochs, keys, disk }));
+  resources.onExit(() => services.drain(() => port.drain()));
+  resources.closeOnExit(startBackfill({ ...context, log: port.log, epochs, keys, disk }));
   const { height, epoch } = port.explain();
   logger.info({ listen: services.addresses.listen, epoch, height }, 'observing');
 }
 
-interface Following extends ObserveOptions {
+interface ObserverContext extends ObserveOptions {
   readonly observer: Observer;
   readonly port: ObserverPort;
-  readonly nodes: Nodes;
-  readonly write: (records: readonly LogRecord[]) => Promise<unknown>;
+  readonly nodes: RemoteNodes;
+  readonly writeRecords: (records: readonly LogRecord[]) => Promise<unknown>;
   /** Called when more epochs are known. */
-  readonly learnt: () => Promise<void>;
+  readonly saveEpochs: () => Promise<void>;
   /** True if the goal is reached. */
-  readonly isThere: () => boolean;
+  readonly hasReachedGoal: () => boolean;
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
 }
 
 /** [LOG-18] Fills the gaps of a member's or an observer's log, from the members and the sources. */
 export function startBackfill(
-  parts: NodeContext & Pick<BackfillParts, 'log' | 'disk'> & Pick<Following, 'epochs' | 'keys'>,
+  parts: NodeContext & Pick<BackfillParts, 'log' | 'disk'> & Pick<ObserverContext, 'epochs' | 'keys'>,
 ): Backfill {
   const { config, epochs, keys } = parts;
-  return new Backfill({ ...parts, nodes: Nodes.withFormer(config, epochs, () => readingKey(keys, epochs.last)) });
+  return new Backfill({
+    ...parts,
+    nodes: RemoteNodes.withFormerMembers(config, epochs, () => chooseReadingKey(keys, epochs.last)),
+  });
 }
 
 /**
  * [REC-34] True if a recovery has begun the latest epoch, and this log is not there yet.
  * Perhaps only one node has the base.
  */
-const isRecovering = ({ observer, epochs }: Following): boolean =>
+const isRecovering = ({ observer, epochs }: ObserverContext): boolean =>
   epochs.lastRecovered === epochs.last.epoch && observer.document.epoch < epochs.last.epoch;
 
 /**
  * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the
  * epoch's addresses, and then only the sources.
  */
-async function reach(following: Following): Promise<Client | null> {
+async function connectToNodes(following: ObserverContext): Promise<Client | null> {
   const { keys, config, genesis, epochs, logger } = following;
   // The other members may be observers too, so one node must be enough.
   const takesAny = isRecovering(following) || Boolean(following.healer?.awaited);
@@ -241,8 +252,8 @@ async function reach(following: Following): Promise<Client | null> {
   }));
   const sources = takesAny ? all : config.sources;
 
-  const given = addressesOf(config, epochs);
-  const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
+  const given = listOtherMembers(config, epochs);
+  const named = listOtherMembers({ peers: new Map(), member: config.member }, epochs);
   const choices = [given];
   if (!named.every(({ url }) => given.some((each) => each.url === url))) choices.push(named);
   if (sources.length > 0) choices.push([]);
@@ -251,7 +262,7 @@ async function reach(following: Following): Promise<Client | null> {
     const replicas = choice.map(({ name, url }) => ({ name, url }));
     if (replicas.length + sources.length === 0) continue;
     try {
-      return await connect({ genesis, epochs, replicas, sources, key: readingKey(keys, epochs.last) });
+      return await connect({ genesis, epochs, replicas, sources, key: chooseReadingKey(keys, epochs.last) });
     } catch (error) {
       logger.warn({ error: String(error) }, 'too few members can be reached');
     }
@@ -270,35 +281,43 @@ const warnOfFork = (logger: Logger, source: string): void =>
  * history of it. Throws if nodes report different ends and this node cannot choose. That is so if it has stored nothing
  * yet, or [EPO-31] if at least as many configured nodes disagree as agree.
  */
-async function learnAll({ observer, nodes, learnt, config, epochs, logger, signal }: Following): Promise<void> {
+async function fetchAndCompareEpochs({
+  observer,
+  nodes,
+  saveEpochs,
+  config,
+  epochs,
+  logger,
+  signal,
+}: ObserverContext): Promise<void> {
   const before = epochs.last.epoch;
   const named = new Set([...config.peers.values(), ...config.sources.map(({ url }) => url)]);
-  const answers = [...(await nodes.learnFromAll())];
+  const answers = [...(await nodes.fetchEpochsFromAll())];
   if (signal.aborted) return;
 
   const forks = answers.flatMap(([url, { fork }]) => (fork === null ? [] : [url]));
   for (const url of forks) warnOfFork(logger, url);
-  if (forks.length > 0 && observer.height === 0 && before === 0) throw unknownHistory(config.epochsFile);
+  if (forks.length > 0 && observer.height === 0 && before === 0) throw epochForkError(config.epochsFile);
 
-  const other = forks.filter((url) => named.has(url)).length;
-  const same = answers.filter(([url, { code }]) => named.has(url) && code === null).length;
-  if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
-  if (other > 0 && other >= same) throw unknownHistory(config.epochsFile);
+  const disagreeing = forks.filter((url) => named.has(url)).length;
+  const agreeing = answers.filter(([url, { code }]) => named.has(url) && code === null).length;
+  if (epochs.beyond !== null) throw unknownRulesError(epochs.beyond);
+  if (disagreeing > 0 && disagreeing >= agreeing) throw epochForkError(config.epochsFile);
 
-  if (epochs.last.epoch > before) await learnt();
+  if (epochs.last.epoch > before) await saveEpochs();
 }
 
 /**
  * Returns null at once if the observer is stopped, because dead nodes use up every timeout.
  * A client that comes later is closed.
  */
-function reachUnlessStopped(following: Following): Promise<Client | null> {
+function connectUnlessStopped(following: ObserverContext): Promise<Client | null> {
   const { signal } = following;
   return new Promise((resolve, reject) => {
     const stop = () => resolve(null);
     signal.addEventListener('abort', stop);
-    learnAll(following)
-      .then(() => (signal.aborted ? null : reach(following)))
+    fetchAndCompareEpochs(following)
+      .then(() => (signal.aborted ? null : connectToNodes(following)))
       .then((client) => (signal.aborted ? client?.close() : resolve(client)))
       .catch(reject)
       .finally(() => signal.removeEventListener('abort', stop));
@@ -309,15 +328,15 @@ function reachUnlessStopped(following: Following): Promise<Client | null> {
  * Follows the chain across epochs; the client finds new members by itself. Returns true if the caller may give up,
  * because no node is reachable or nothing arrived for a minute.
  */
-async function follow(following: Following): Promise<boolean> {
-  const { observer, port, isThere, until, config, epochs, logger, signal } = following;
+async function followChain(following: ObserverContext): Promise<boolean> {
+  const { observer, port, hasReachedGoal, until, config, epochs, logger, signal } = following;
   const awaited = following.healer?.awaited;
   // No member can decide anything in an epoch that a recovery has left behind [REC-34].
   const givesUp = !awaited && mayGiveUp(until) && epochs.lastRecovered <= observer.document.epoch;
 
-  const client = await reachUnlessStopped(following);
+  const client = await connectUnlessStopped(following);
   if (client === null) {
-    await later(pauseMs, signal);
+    await sleepUnlessAborted(pauseMs, signal);
     return givesUp;
   }
 
@@ -327,60 +346,60 @@ async function follow(following: Following): Promise<boolean> {
   client.on('late', ({ replica, nextDeadlineMs }) =>
     logger.warn({ what: 'blocks', name: replica, nextDeadlineMs }, LATE_MESSAGE),
   );
-  client.on('head', ({ height }) => port.saw(height));
-  port.relay.use(client);
+  client.on('head', ({ height }) => port.recordSeenHeight(height));
+  port.relay.attachClient(client);
 
-  const end = () => void client.close();
-  signal.addEventListener('abort', end);
+  const closeClient = () => void client.close();
+  signal.addEventListener('abort', closeClient);
 
-  let doubt: unknown = null;
+  let epochError: unknown = null;
   let reached = -1;
   let isIdle = false;
-  const comparing = setInterval(() => {
+  const compareTimer = setInterval(() => {
     isIdle = givesUp && observer.height === reached;
     reached = observer.height;
     // The client may have only sources, because the members were away when it connected.
-    const shouldReconnect = !givesUp && config.sources.length > 0 && port.reach().isCutOff;
-    if (isIdle || shouldReconnect) return end();
-    learnAll(following).catch((error: unknown) => {
-      doubt = error;
-      end();
+    const shouldReconnect = !givesUp && config.sources.length > 0 && port.memberReachability().isCutOff;
+    if (isIdle || shouldReconnect) return closeClient();
+    fetchAndCompareEpochs(following).catch((error: unknown) => {
+      epochError = error;
+      closeClient();
     });
   }, compareEveryMs);
 
   try {
     // The listener misses a stop that came while the client was connecting.
     if (signal.aborted) return false;
-    port.saw(client.head().height);
+    port.recordSeenHeight(client.head().height);
 
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
     // Skip blocks that would be pruned at once, unless an application needs them.
     const isFar = !hasApp(config) && client.head().height - observer.height > retain;
-    if (isFar && (await takeCheckpoint(following)) && (isRecovering(following) || awaited)) return false;
-    await takeBlocks(following, client);
+    if (isFar && (await tryInstallCheckpoint(following)) && (isRecovering(following) || awaited)) return false;
+    await applyAndStoreBlocks(following, client);
   } catch (error) {
-    if (doubt !== null) throw doubt;
-    if (signal.aborted || isThere() || isIdle) return isIdle;
+    if (epochError !== null) throw epochError;
+    if (signal.aborted || hasReachedGoal() || isIdle) return isIdle;
     if (!(error instanceof ClientError)) throw error;
-    if (error.code === 'history-fork') throw forkedHistory(observer.head.epoch ?? 0, observer.height);
+    if (error.code === 'history-fork') throw historyForkError(observer.head.epoch ?? 0, observer.height);
 
-    if (error.code === 'read-refused') return await awaitGrant(following, client);
+    if (error.code === 'read-refused') return await warnOfMissingGrantAndPause(following, client);
     logger.warn({ height: observer.height, code: error.code, error: error.message }, 'cannot follow from here');
-    if (error.code !== 'pruned' || !(await takeCheckpoint(following))) await later(pauseMs, signal);
+    if (error.code !== 'pruned' || !(await tryInstallCheckpoint(following))) await sleepUnlessAborted(pauseMs, signal);
   } finally {
-    clearInterval(comparing);
-    signal.removeEventListener('abort', end);
+    clearInterval(compareTimer);
+    signal.removeEventListener('abort', closeClient);
     await client.close();
   }
   return isIdle;
 }
 
 /** Logs that the observer's key needs a grant, and pauses. */
-async function awaitGrant({ config, logger, signal }: Following, client: Client): Promise<false> {
+async function warnOfMissingGrantAndPause({ config, logger, signal }: ObserverContext, client: Client): Promise<false> {
   const remedy = `synod grant add ${toHex(client.publicKey)} --name ${config.member} --key ISSUER-KEY`;
   logger.warn({ code: 'read-refused', remedy }, 'waiting for a grant, or for an entry in `clients` at the members');
-  await later(grantPauseMs, signal);
+  await sleepUnlessAborted(grantPauseMs, signal);
   return false;
 }
 
@@ -397,24 +416,24 @@ async function* certifiedRunsAbove({ head }: Observer, client: Client): AsyncGen
 }
 
 /** Applies and stores blocks until the goal is reached. Rejects if the stream fails, or the client is closed. */
-async function takeBlocks(following: Following, client: Client): Promise<void> {
-  const { observer, port, write, learnt, isThere, epochs, healer, logger } = following;
+async function applyAndStoreBlocks(following: ObserverContext, client: Client): Promise<void> {
+  const { observer, port, writeRecords, saveEpochs, hasReachedGoal, epochs, healer, logger } = following;
   const awaitedHeight = healer?.awaited?.height ?? Number.POSITIVE_INFINITY;
   const isBehind = () => client.head().height > observer.height + observer.document.parameters.window;
-  const writer = new ObserverWriter(write, isBehind);
+  const writer = new ObserverWriter(writeRecords, isBehind);
 
   let stableDueAt = 0;
-  const stabilise = async () => {
+  const stabiliseCheckpoint = async () => {
     stableDueAt = Number.POSITIVE_INFINITY;
-    const record = await certifyCheckpoint(following);
+    const record = await fetchCheckpointCertificate(following);
     stableDueAt = record === null ? 0 : performance.now() + stableEveryMs;
     // The next block takes the record with it, so nothing is written after the stream has ended.
     if (record !== null) writer.unwritten.push(record);
   };
 
-  let saidAt = performance.now();
+  let loggedAt = performance.now();
   /** Set when the goal is reached. */
-  let leaving: NodeJS.Timeout | undefined;
+  let leaveTimer: NodeJS.Timeout | undefined;
 
   try {
     for await (const certifiedRun of certifiedRunsAbove(observer, client)) {
@@ -422,35 +441,37 @@ async function takeBlocks(following: Following, client: Client): Promise<void> {
       const records = certifiedRun.flatMap(({ block, certificate }) =>
         observer.take(block, certificate, epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash })),
       );
-      records.push(...observer.recover(epochs));
+      records.push(...observer.applyRecoveries(epochs));
 
-      port.saw(client.head().height);
-      port.took(certifiedRun);
+      port.recordSeenHeight(client.head().height);
+      port.onBlocksApplied(certifiedRun);
       const payloadBytes = certifiedRun.reduce((sum, { block }) => sum + block.header.payloadBytes, 0);
       await writer.add(records, payloadBytes);
 
       const { height, document } = observer;
       const hasCheckpoint = height % document.parameters.checkpointInterval < certifiedRun.length;
-      if (hasCheckpoint && !isBehind() && performance.now() >= stableDueAt) void stabilise();
+      if (hasCheckpoint && !isBehind() && performance.now() >= stableDueAt) void stabiliseCheckpoint();
 
-      if (performance.now() - saidAt > progressMs) {
-        saidAt = performance.now();
+      if (performance.now() - loggedAt > progressMs) {
+        loggedAt = performance.now();
         logger.info({ height, known: client.head().height }, 'following');
       }
 
       if (document.epoch !== epoch) {
         logger.info({ epoch: document.epoch, height }, 'the epoch has ended');
         await writer.flush();
-        await learnt();
+        await saveEpochs();
         // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without
         // this node, join after a timeout.
-        clearTimeout(leaving);
-        leaving = isThere() ? setTimeout(() => void client.close(), document.parameters.viewTimeoutMs) : undefined;
-      } else if (leaving !== undefined) return;
+        clearTimeout(leaveTimer);
+        leaveTimer = hasReachedGoal()
+          ? setTimeout(() => void client.close(), document.parameters.viewTimeoutMs)
+          : undefined;
+      } else if (leaveTimer !== undefined) return;
       if (height >= awaitedHeight) return;
     }
   } finally {
-    clearTimeout(leaving);
+    clearTimeout(leaveTimer);
     await writer.flush();
   }
 }
@@ -459,18 +480,19 @@ async function takeBlocks(following: Following, client: Client): Promise<void> {
  * [EPO-20] Installs a checkpoint above the head, from any node or else from a recovery (REC-33).
  * False if there is none.
  */
-async function takeCheckpoint(following: Following): Promise<boolean> {
-  const { observer, port, nodes, write, learnt, config, epochs, logger } = following;
-  const folder = draftsOf(config);
+async function tryInstallCheckpoint(following: ObserverContext): Promise<boolean> {
+  const { observer, port, nodes, writeRecords, saveEpochs, config, epochs, logger } = following;
+  const folder = checkpointDownloadDir(config);
   let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger });
-  if (isRecovering(following)) state ??= openState(await acceptedState(config), epochs, epochs.last.epoch - 1);
+  if (isRecovering(following))
+    state ??= verifyRecoveryState(await readRecoveryState(config), epochs, epochs.last.epoch - 1);
   if (state === null || state.certificate.height <= observer.height) return false;
 
   // Store the earlier epoch proofs first, because this log will not have their blocks.
-  await learnt();
+  await saveEpochs();
   const { height, epoch } = state.certificate;
-  await write(observer.install(state));
-  port.installed(height);
+  await writeRecords(observer.install(state));
+  port.onCheckpointInstalled(height);
   logger.info({ height, epoch }, 'a certified checkpoint was taken');
 
   await rm(folder, { recursive: true, force: true });
@@ -481,17 +503,17 @@ async function takeCheckpoint(following: Following): Promise<boolean> {
  * [EPO-36] Returns the record that makes one of the log's checkpoints stable. Null if no node has the certificate of
  * a newer one. Never rejects.
  */
-async function certifyCheckpoint({ port, nodes, logger }: Following): Promise<LogRecord | null> {
-  const stored = (height?: Height) => port.log.readCheckpoint(height).catch(() => undefined);
-  const above = (await stored())?.height ?? asHeight(0);
+async function fetchCheckpointCertificate({ port, nodes, logger }: ObserverContext): Promise<LogRecord | null> {
+  const readStoredCheckpoint = (height?: Height) => port.log.readCheckpoint(height).catch(() => undefined);
+  const above = (await readStoredCheckpoint())?.height ?? asHeight(0);
 
   let record: LogRecord | null = null;
-  await nodes.transfer({ what: "a checkpoint's certificate", logger }).round(async ({ line }) => {
-    const { checkpoint } = await askCheckpoint(line, above);
+  await nodes.createTransfer({ what: "a checkpoint's certificate", logger }).tryEachSource(async ({ connection }) => {
+    const { checkpoint } = await fetchCheckpointProof(connection, above);
     const { height } = checkpoint;
 
     const content = encodeCheckpointContent(checkpoint);
-    const own = await stored(height);
+    const own = await readStoredCheckpoint(height);
     if (own !== undefined && equalBytes(own.content, content))
       record = { type: 'checkpoint', height, content, certificate: encodeCheckpointCertificate(checkpoint) };
     return record !== null;
@@ -499,6 +521,7 @@ async function certifyCheckpoint({ port, nodes, logger }: Following): Promise<Lo
   return record;
 }
 
-const draftsOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'fetched-checkpoints');
+const checkpointDownloadDir = ({ dataDir }: NodeConfig): string => join(dataDir, 'fetched-checkpoints');
 
-const later = (ms: number, signal: AbortSignal): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {});
+const sleepUnlessAborted = (ms: number, signal: AbortSignal): Promise<void> =>
+  sleep(ms, undefined, { signal }).catch(() => {});

@@ -8,12 +8,12 @@
 import { native } from '../../crypto/native.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
-import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
-import { keepFiles } from '../../storage/damage/aside.ts';
+import { checkAndHardLinkFiles } from '../../storage/damage/aside.ts';
 import { isVolumeFull } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -21,10 +21,10 @@ import { openStore } from '../../storage/open.ts';
 import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
-import { blocksUpTo } from './accepted-chain.ts';
-import { pruneClosedLog, segmentBytesOf, spaceOf } from './disk.ts';
+import { acceptedBlocksUpTo } from './accepted-chain.ts';
+import { pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
-import { forkedHistory, unknownRules } from './history-error.ts';
+import { historyForkError, unknownRulesError } from './history-error.ts';
 import { readLastWrite } from './last-write.ts';
 import type { NodeContext } from './node-context.ts';
 
@@ -45,10 +45,10 @@ export interface OwnLog {
 export async function openNodeLog(context: NodeContext, floor: LogPosition | null): Promise<OwnLog> {
   const { config, genesis, logger, resources, damage, healer } = context;
   const lastWrite = await readLastWrite(config.dataDir);
-  await keepFiles(config.logDir, damage.has('log'));
-  const kv = resources.use(await openStoreAndMakeRoom(config, logger));
-  const own = await openOwnLog(kv, { config, genesis, logger, floor, lastWrite, onDamage: healer.found });
-  resources.use(own.log);
+  await checkAndHardLinkFiles(config.logDir, damage.has('log'));
+  const kv = resources.closeOnExit(await openStoreAndMakeRoom(config, logger));
+  const own = await openOwnLog(kv, { config, genesis, logger, floor, lastWrite, onDamage: healer.onDamage });
+  resources.closeOnExit(own.log);
   return own;
 }
 
@@ -57,15 +57,15 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
  * its lock shows that no other process uses the segments.
  */
 async function openStoreAndMakeRoom(config: NodeConfig, logger: Logger): Promise<KeyValueStore> {
-  const makeRoom = async () => {
-    const { isShort } = await spaceOf({ ...config, dataDir: config.logDir });
+  const pruneIfDiskShort = async () => {
+    const { isShort } = await readDiskSpace({ ...config, dataDir: config.logDir });
     return isShort && pruneClosedLog(config, logger);
   };
 
   try {
     const kv = await openStore(config.logDir, { onFallback: (warning) => logger.warn({}, warning) });
     // If this fails, the open log tries again.
-    await makeRoom().catch(() => false);
+    await pruneIfDiskShort().catch(() => false);
     return kv;
   } catch (error) {
     if (!isVolumeFull(error) || !(await pruneClosedLog(config, logger))) throw error;
@@ -84,11 +84,11 @@ export async function openOwnLog(
     chainId: genesis.chainId,
     floor,
     retainBlocks: config.retainBlocks,
-    segmentBytes: segmentBytesOf(config),
+    segmentBytes: segmentBytesMaxOf(config),
     // The application's height is not known yet [APP-2].
     ...(hasApp(config) ? { retainFrom: 0 } : {}),
   });
-  return recoverEpoch(opened, { config, genesis, logger });
+  return applyAcceptedRecovery(opened, { config, genesis, logger });
 }
 
 /**
@@ -96,11 +96,14 @@ export async function openOwnLog(
  * writes the next epoch's state. If a block is missing, the log stays unchanged, and the node fetches the blocks from
  * others (EPO-19). A crash is harmless, because the next start repeats this.
  */
-async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLogOptions, 'floor'>): Promise<OwnLog> {
+async function applyAcceptedRecovery(
+  own: OwnLog,
+  { config, genesis, logger }: Omit<OwnLogOptions, 'floor'>,
+): Promise<OwnLog> {
   const { log, recovered } = own;
   const { sha256 } = native;
-  const document = epochOf(sha256, genesis, recovered);
-  if (!knowsRules(document)) throw unknownRules(document);
+  const document = epochOfLog(sha256, genesis, recovered);
+  if (!knowsRules(document)) throw unknownRulesError(document);
   log.retainAtLeast(document.parameters.retainBlocksMin);
 
   const epochs = await readEpochs(config.epochsFile, genesis, logger);
@@ -109,10 +112,10 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const observer = new Observer({ crypto: native, genesis }, recovered);
   const { height, hash } = observer;
   const { epoch } = document;
-  if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
+  if (epochs.rulesOutBlock({ epoch, height, hash })) throw historyForkError(epoch, height);
 
   // A later epoch is known, so this one has an end and a proof.
-  const blocks = blocksUpTo(epochs.endOf(epoch)!, own);
+  const blocks = acceptedBlocksUpTo(epochs.endBlockOf(epoch)!, own);
   const proof = decodeEpochProof(native.sha256, epochs.proofs[epoch]!);
   if (blocks === null || isRefusal(proof)) return own;
 
@@ -121,7 +124,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
     return observer.take(block, block === blocks.at(-1) ? proof.certificate : null, next);
   });
   await log.write(records);
-  await log.write(observer.recover(epochs));
+  await log.write(observer.applyRecoveries(epochs));
 
   log.retainAtLeast(observer.document.parameters.retainBlocksMin);
   logger.warn(

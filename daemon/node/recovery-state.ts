@@ -2,7 +2,7 @@
 //
 // If the chain is pruned, a new member needs a checkpoint, and the new epoch has none until that member votes. Peers
 // cannot supply an older one, because only the operator may vouch for it (EPO-30). So `synod recover accept` stores the
-// checkpoint in the data directory. The observer installs it if no node offers one, after `openState` has checked the
+// checkpoint in the data directory. The observer installs it if no node offers one, after `verifyRecoveryState` has checked the
 // signatures and the state's digest.
 
 import { readFile } from 'node:fs/promises';
@@ -22,14 +22,16 @@ import type { NodeConfig } from '../config.ts';
 /** More than a full table of sessions. */
 export const STATE_BYTES_MAX = 80 << 20;
 
-export const stateFile = ({ dataDir }: Pick<NodeConfig, 'dataDir'>): string => join(dataDir, 'recovery-state');
+export const recoveryStatePath = ({ dataDir }: Pick<NodeConfig, 'dataDir'>): string => join(dataDir, 'recovery-state');
 
 /** Returns the state that `synod recover accept` has stored, or null. */
-export const acceptedState = (config: Pick<NodeConfig, 'dataDir'>): Promise<Bytes | null> =>
-  readFile(stateFile(config)).catch(() => null);
+export const readRecoveryState = (config: Pick<NodeConfig, 'dataDir'>): Promise<Bytes | null> =>
+  readFile(recoveryStatePath(config)).catch(() => null);
 
 /** Returns the certificate, the header and the chunks of the log's newest stable checkpoint. Null if it has none. */
-export async function packState(log: Pick<LogStore, 'readCheckpoint' | 'readStateChunk'>): Promise<Bytes | null> {
+export async function packRecoveryState(
+  log: Pick<LogStore, 'readCheckpoint' | 'readStateChunk'>,
+): Promise<Bytes | null> {
   const stable = await log.readCheckpoint();
   if (!stable?.certificate || stable.header === null) return null;
 
@@ -43,7 +45,7 @@ export async function packState(log: Pick<LogStore, 'readCheckpoint' | 'readStat
  * Returns the state if a quorum has signed it, in the epoch that the recovery ends or in the one before. Otherwise
  * null. The keys of older epochs do not count, because they may have been stolen since.
  */
-export function openState(bytes: Bytes | null, epochs: EpochChain, ended: number): FetchedState | null {
+export function verifyRecoveryState(bytes: Bytes | null, epochs: EpochChain, ended: number): FetchedState | null {
   const limits = { bytesMax: STATE_BYTES_MAX, depthMax: 1, valuesMax: 3 + STATE_CHUNKS };
   const decoded = bytes && decodeMsgpack(bytes, limits);
   const parts: unknown[] = decoded && 'value' in decoded && Array.isArray(decoded.value) ? decoded.value : [];
@@ -53,7 +55,7 @@ export function openState(bytes: Bytes | null, epochs: EpochChain, ended: number
   const certificate = decodeCheckpointCertificate(signed);
   if (isRefusal(certificate) || certificate.epoch < ended - 1 || certificate.epoch > ended) return null;
   const document = epochs.at(certificate.epoch);
-  if (document === undefined || epochs.rulesOut(certificate)) return null;
+  if (document === undefined || epochs.rulesOutBlock(certificate)) return null;
 
   const context = { ...signersOf(document, native), parameters: document.parameters, document };
   const problem = verifyCheckpointProof({ kind: 'checkpoint-proof', checkpoint: certificate, headerBytes }, context);

@@ -19,14 +19,14 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { releaseFiles } from '../../storage/damage/aside.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { removeHardLinks } from '../../storage/damage/aside.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { damagePartNames } from '../inspect/why/damage.ts';
 import { hostTime } from '../quorum-clock.ts';
 import type { NodeContext } from './node-context.ts';
 
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** The first pass begins this long after a start, which has work of its own. A failed pass is repeated after it too. */
 const DELAY_MS = 5_000;
 /** An engine that has run for this long will not abort at the next start. */
@@ -59,28 +59,28 @@ export class Scrubber {
     this.#parts = parts;
     this.#dueAt = this.#startedAt + Math.min(DELAY_MS, parts.config.scrub.pauseSeconds * 1000);
     this.#ended = Promise.all([
-      releaseFiles(parts.config.logDir, false).catch(() => undefined), // `#look` tries again
-      this.#repeat(() => this.#look()),
-      this.#repeat(() => this.#pass()),
+      removeHardLinks(parts.config.logDir, false).catch(() => undefined), // `#pollDamage` tries again
+      this.#repeatUntilClosed(() => this.#pollDamage()),
+      this.#repeatUntilClosed(() => this.#runScrubPassIfDue()),
     ]);
   }
 
   async close(): Promise<void> {
     this.#closing.abort();
     await this.#ended;
-    await releaseFiles(this.#parts.config.logDir, true);
+    await removeHardLinks(this.#parts.config.logDir, true);
   }
 
-  async #repeat(work: () => Promise<void>): Promise<void> {
+  async #repeatUntilClosed(work: () => Promise<void>): Promise<void> {
     const { signal } = this.#closing;
-    do await work().catch(this.#failed);
-    while (await pause(LOOK_MS, true, { signal, ref: false }).catch(() => false));
+    do await work().catch(this.#logFailure);
+    while (await pause(POLL_MS, true, { signal, ref: false }).catch(() => false));
   }
 
-  readonly #failed = (error: unknown): void =>
-    this.#parts.logger.debug({ error: reasonOf(error) }, 'the scrubber will try again');
+  readonly #logFailure = (error: unknown): void =>
+    this.#parts.logger.debug({ error: errorMessageOf(error) }, 'the scrubber will try again');
 
-  async #look(): Promise<void> {
+  async #pollDamage(): Promise<void> {
     const { config, damage, healer, log, metrics } = this.#parts;
     damage.reload();
     for (const part of damagePartNames) metrics.gauge('synod_damaged', Number(damage.has(part)), { part });
@@ -88,23 +88,23 @@ export class Scrubber {
     metrics.gauge('synod_damage_age_ms', hostTime() - lastAt);
     metrics.gauge('synod_scrub_age_ms', performance.now() - this.#passedAt);
 
-    this.#isUrgent = (await healer.look(log)) && damage.has('log');
+    this.#isUrgent = (await healer.advanceRepair(log)) && damage.has('log');
     if (performance.now() - this.#releasedAt < STABLE_MS) return;
     // This is repeated, because a command that has found the log locked leaves second names too.
-    await releaseFiles(config.logDir, true);
+    await removeHardLinks(config.logDir, true);
     this.#releasedAt = performance.now();
   }
 
-  async #pass(): Promise<void> {
+  async #runScrubPassIfDue(): Promise<void> {
     const { config, checks, metrics } = this.#parts;
-    if (this.#isUrgent) await this.#pace(this.#checkLog());
+    if (this.#isUrgent) await this.#runThrottled(this.#checkLog());
     if (performance.now() < this.#dueAt) return;
 
     let isWhole = true;
     for (const check of [() => this.#checkLog(), ...checks, () => this.#checkSegments()])
-      await this.#pace(check()).catch((error) => {
+      await this.#runThrottled(check()).catch((error) => {
         isWhole = false;
-        this.#failed(error);
+        this.#logFailure(error);
       });
 
     if (isWhole && this.#position !== 1) return;
@@ -120,7 +120,7 @@ export class Scrubber {
     const { findings } = healer;
     const wasUrgent = this.#isUrgent;
     yield* log.scrubEngine();
-    if (wasUrgent && healer.findings === findings && !log.hasDamagedSegments) await healer.finish();
+    if (wasUrgent && healer.findings === findings && !log.hasDamagedSegments) await healer.finishRepair();
     this.#isUrgent = false;
   }
 
@@ -140,7 +140,7 @@ export class Scrubber {
   }
 
   /** Runs the steps with their rests. Rejects if the scrubber is closed. */
-  async #pace(steps: AsyncGenerator<void>): Promise<void> {
+  async #runThrottled(steps: AsyncGenerator<void>): Promise<void> {
     const { signal } = this.#closing;
     signal.throwIfAborted();
     let began = performance.now();

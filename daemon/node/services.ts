@@ -12,42 +12,42 @@ import { toHex } from '../../crypto/bytes.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
-import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
-import { agreedOf } from '../../protocol/epoch/document.ts';
+import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
+import { lastAgreedEpoch } from '../../protocol/epoch/document.ts';
 import { rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
-import { addOwnReader } from '../access/own-reader.ts';
-import { Tokens } from '../access/tokens.ts';
+import { createLocalCredentials } from '../access/own-reader.ts';
+import { TokenStore } from '../access/tokens.ts';
 import { AppService } from '../app/app-service.ts';
-import { appHostOf } from '../app/create-host.ts';
+import { createAppHost } from '../app/create-host.ts';
 import { hasApp } from '../app/host.ts';
-import { Peers } from '../app/peers.ts';
+import { AppPeers } from '../app/peers.ts';
 import { deferred } from '../deferred.ts';
 import { ChainTime } from '../gateway/chain-time.ts';
-import { failureReporter } from '../gateway/failures.ts';
-import { Finality } from '../gateway/finality.ts';
+import { createFailureReporter } from '../gateway/failures.ts';
+import { RefusalFinality } from '../gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { CertificateWatcher } from '../http/certificate.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
-import { notReady } from '../http/status.ts';
-import { Why } from '../http/why.ts';
-import { Nodes } from '../nodes/nodes.ts';
+import { findNotReadyReason } from '../http/status.ts';
+import { DiagnosisRoutes } from '../http/why.ts';
+import { RemoteNodes } from '../nodes/nodes.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
-import { openIncidents } from '../telemetry/incident-file.ts';
+import { openIncidentFile } from '../telemetry/incident-file.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { formats, version } from '../version.ts';
 import { AppSubmitter } from './app-submitter.ts';
-import { readNote } from './backup-note.ts';
-import { setupCheck } from './check-setup.ts';
-import { type DiskWatch, spaceOf } from './disk.ts';
+import { readBackupNote } from './backup-note.ts';
+import { createSetupCheck } from './check-setup.ts';
+import { type DiskWatch, readDiskSpace } from './disk.ts';
 import type { NodeContext } from './node-context.ts';
-import { type OwnKey, readingKey } from './node-keys.ts';
+import { chooseReadingKey, type OwnKey } from './node-keys.ts';
 import { Scrubber } from './scrubber.ts';
-import { socketLimits } from './sockets.ts';
+import { computeSocketLimits } from './sockets.ts';
 
 const CLOCK_READING_MS = 1_000;
 
@@ -58,11 +58,11 @@ export interface RoleParts {
   readonly disk: DiskWatch;
   readonly keys: readonly OwnKey[];
   /** The files of the open vote guards. */
-  readonly signStates: () => readonly string[];
+  readonly signStatePaths: () => readonly string[];
   /** Submits a no-op under the member's key. Absent at an observer. */
-  readonly fill?: () => void;
+  readonly submitNoOp?: () => void;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
-  readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'overloaded'>;
+  readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'isOverloaded'>;
   readonly http: Pick<HttpApiOptions, 'evidence'>;
 }
 
@@ -81,11 +81,11 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   const { logger, metrics, resources, unavailableBlocks } = given;
   const { replica, epochs } = role;
   const secrets = role.keys.map(({ secret }) => secret);
-  const config = await addOwnReader(given.config, secrets, given.genesis.chainId, logger);
+  const config = await createLocalCredentials(given.config, secrets, given.genesis.chainId, logger);
   const context = { ...given, config };
   const nodeKey = () => nodeKeyOf(role);
-  watchNode(context, role);
-  const limits = socketLimits(config, replica.document.members.length, logger);
+  attachMonitoring(context, role);
+  const limits = computeSocketLimits(config, replica.document.members.length, logger);
 
   const opened = deferred<Gateway>();
   let isOpen = false;
@@ -93,20 +93,20 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
     replica,
     gateway: opened.promise,
     nodeKey,
-    service: () => reporter.service,
+    serviceMeter: () => reporter.service,
   });
   const { app, time } = openApp(context, role, {
     submitter,
     whyNotReady: (): string | null =>
-      isOpen ? (notReady(reporter.report(), replica.document)?.code ?? null) : 'starting',
-    onTimerThrew: (): void => reporter.service.begin('application', 'outcome').end('timer-threw'),
+      isOpen ? (findNotReadyReason(reporter.report(), replica.document)?.code ?? null) : 'starting',
+    onTimerThrew: (): void => reporter.service.beginRequest('application', 'outcome').end('timer-threw'),
   });
 
-  const access = resources.use(new Access(config, replica, epochs));
+  const access = resources.closeOnExit(new Access(config, replica, epochs));
   const { reporter, incidents } = await openReporter(context, role, app, (): Transport => transport);
 
-  const onError = failureReporter({ meter: metrics, logger });
-  const gateway: Gateway = resources.use(
+  const onError = createFailureReporter({ meter: metrics, logger });
+  const gateway: Gateway = resources.closeOnExit(
     new Gateway({
       ...role.gateway,
       app,
@@ -114,10 +114,10 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       replica,
       meter: metrics,
       epochs,
-      report: () => reporter.encoded(),
+      report: () => reporter.encodedReport(),
       service: reporter.service,
-      finality: new Finality({ log: replica.log, unavailableBlocks, report: () => reporter.report() }),
-      detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.progress(topic, account)),
+      finality: new RefusalFinality({ log: replica.log, unavailableBlocks, report: () => reporter.report() }),
+      detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.explainProgress(topic, account)),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,
@@ -125,11 +125,11 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
     }),
   );
   const { tracker, refusals } = gateway;
-  const why = new Why({ replica, tracker, refusals, report: () => reporter.report(), app });
+  const why = new DiagnosisRoutes({ replica, tracker, refusals, report: () => reporter.report(), app });
 
   const transport = await openTransport(context, role, gateway, limits.transport);
   isOpen = true;
-  resources.defer(() => {
+  resources.onExit(() => {
     isOpen = false;
   });
 
@@ -143,8 +143,8 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
     onError,
   });
 
-  const checks = [setupCheck(given, epochs, role.signStates), ...(app ? [() => app.scrub()] : [])];
-  resources.use(new Scrubber({ ...given, log: replica.log, checks }));
+  const checks = [createSetupCheck(given, epochs, role.signStatePaths), ...(app ? [() => app.scrub()] : [])];
+  resources.closeOnExit(new Scrubber({ ...given, log: replica.log, checks }));
 
   reporter.start();
   opened.resolve(gateway);
@@ -166,10 +166,10 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   };
 }
 
-const nodeKeyOf = ({ keys, epochs }: RoleParts) => readingKey(keys, epochs.last);
+const nodeKeyOf = ({ keys, epochs }: RoleParts) => chooseReadingKey(keys, epochs.last);
 
 /** Connects the metrics, the disk's watch and the quorum's clock to the replica. */
-function watchNode({ config, logger, metrics, resources }: NodeContext, role: RoleParts): void {
+function attachMonitoring({ config, logger, metrics, resources }: NodeContext, role: RoleParts): void {
   const { replica, disk } = role;
   if (replica.document.issuers === undefined)
     logger.info(
@@ -177,13 +177,13 @@ function watchNode({ config, logger, metrics, resources }: NodeContext, role: Ro
       'the chain is open: anybody who reaches a replica may write; `synod change param issuers` closes it',
     );
 
-  metrics.watch(replica, config.member);
+  metrics.attachReplica(replica, config.member);
   // An observer needs no backup. With an application, only a backup that holds the log counts.
   metrics.backupAgeMs = () => {
     if (role.transport.self === null) return 0;
-    const noted = readNote(config);
-    const counts = noted !== null && (noted.withLog === true || !hasApp(config));
-    return counts ? Math.abs(hostTime() - noted.at) : Number.POSITIVE_INFINITY;
+    const backupNote = readBackupNote(config);
+    const counts = backupNote !== null && (backupNote.withLog === true || !hasApp(config));
+    return counts ? Math.abs(hostTime() - backupNote.at) : Number.POSITIVE_INFINITY;
   };
 
   metrics.gauge('synod_build_info', 1, {
@@ -194,14 +194,14 @@ function watchNode({ config, logger, metrics, resources }: NodeContext, role: Ro
     rules: String(formats.rules),
   });
 
-  replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
+  replica.subscribe({ onDecided: (blocks) => disk.onBlocksDecided(blocks) });
   // An observer's stable checkpoint may be half a minute old, so it must not bind a disk that is nearly full.
   const isObserver = role.transport.self === null;
   disk.isCatchingUp = () => (isObserver && disk.isShort) || replica.explain().phase === 'catching-up';
 
   // Without regular readings, an idle node would not know the quorum's clock when an outage begins.
   const readings = setInterval(() => replica.quorumTime(), CLOCK_READING_MS).unref();
-  resources.defer(() => clearInterval(readings));
+  resources.onExit(() => clearInterval(readings));
 }
 
 type AppHooks = Pick<ConstructorParameters<typeof AppService>[0], 'submitter' | 'whyNotReady' | 'onTimerThrew'>;
@@ -209,15 +209,15 @@ type AppHooks = Pick<ConstructorParameters<typeof AppService>[0], 'submitter' | 
 /** Returns the application, if the node has one, and the chain's time. */
 function openApp({ config, logger, metrics, resources, damage }: NodeContext, role: RoleParts, hooks: AppHooks) {
   const { replica, epochs } = role;
-  const host = appHostOf(config);
+  const host = createAppHost(config);
   const closing = new AbortController();
-  const peers = new Peers(Nodes.of(config, epochs, () => nodeKeyOf(role), closing.signal));
-  const time = new ChainTime(replica, role.fill ?? (() => peers.askForTime()));
+  const peers = new AppPeers(RemoteNodes.fromConfig(config, epochs, () => nodeKeyOf(role), closing.signal));
+  const time = new ChainTime(replica, role.submitNoOp ?? (() => peers.askForTime()));
 
   const app =
     host === null
       ? undefined
-      : resources.use(
+      : resources.closeOnExit(
           new AppService({
             ...role.gateway,
             peers,
@@ -230,12 +230,12 @@ function openApp({ config, logger, metrics, resources, damage }: NodeContext, ro
             epochs,
             meter: metrics,
             logger,
-            isDiskShort: async () => (await spaceOf(config)).isShort,
+            isDiskShort: async () => (await readDiskSpace(config)).isShort,
           }),
         );
 
   // This runs before the application closes, which may wait for a peer.
-  resources.defer(() => closing.abort());
+  resources.onExit(() => closing.abort());
   return { app, time };
 }
 
@@ -247,23 +247,23 @@ async function openReporter(
 ) {
   const { config, logger, metrics, resources, damage } = context;
   const { replica, epochs, disk } = role;
-  const { incidents } = resources.use(await openIncidents(config.dataDir, config.member, logger));
-  const reporter = resources.use(
+  const { incidents } = resources.closeOnExit(await openIncidentFile(config.dataDir, config.member, logger));
+  const reporter = resources.closeOnExit(
     new Reporter({
       replica,
       epochs,
       disk,
       app,
       damage,
-      tokens: new Tokens(config.dataDir),
-      duplicates: () => transport().duplicates(),
-      failures: () => transport().failures(),
-      outflow: () => transport().outflow(),
+      tokens: new TokenStore(config.dataDir),
+      duplicates: () => transport().duplicateProcesses(),
+      failures: () => transport().connectionFailures(),
+      outflow: () => transport().outboundStats(),
       name: config.member,
       version: version(),
       incidents,
       key: () => nodeKeyOf(role),
-      urlOf: ({ name, address }) => addressOf(address, givenByConfig(epochs, name, config.peers.get(name))),
+      urlOf: ({ name, address }) => chooseDialAddress(address, configuredAddress(epochs, name, config.peers.get(name))),
       meter: metrics,
       logger,
     }),
@@ -278,11 +278,11 @@ async function openTransport(
   options: SocketLimits['transport'],
 ) {
   const { config, logger, metrics, resources } = context;
-  return resources.use(
+  return resources.closeOnExit(
     await Transport.open({
       ...role.transport,
       listen: config.listen,
-      onClient: (socket) => gateway.accept(socket),
+      onClient: (socket) => gateway.acceptClient(socket),
       budget: gateway.budget,
       options,
       meter: metrics,
@@ -291,7 +291,7 @@ async function openTransport(
   );
 }
 
-type SocketLimits = ReturnType<typeof socketLimits>;
+type SocketLimits = ReturnType<typeof computeSocketLimits>;
 type HttpParts = Pick<HttpApiOptions, 'access' | 'app' | 'time' | 'feed' | 'limits' | 'gateway' | 'onError'>;
 
 /** Returns null if the config has no HTTP API. */
@@ -302,8 +302,8 @@ async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts)
   if (config.http === null) return null;
 
   const files = config.http.tls;
-  const certificate = files && resources.use(await CertificateWatcher.open({ files, logger, meter: metrics }));
-  return resources.use(
+  const certificate = files && resources.closeOnExit(await CertificateWatcher.open({ files, logger, meter: metrics }));
+  return resources.closeOnExit(
     await HttpApi.listen({
       ...role.http,
       ...parts,
@@ -326,20 +326,20 @@ async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts)
         version: version(),
         startedAt: hostTime(),
         ...observer,
-        rules: rulesStatus(role),
+        rules: createRulesStatusSigner(role),
       },
     }),
   );
 }
 
 /** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */
-function rulesStatus({ gateway, epochs }: RoleParts): (epoch: Epoch) => RulesStatus {
+function createRulesStatusSigner({ gateway, epochs }: RoleParts): (epoch: Epoch) => RulesStatus {
   let last: { readonly epoch: Epoch; readonly statement: RulesStatus['statement'] } | undefined;
   return (epoch) => {
     const document = epochs.at(epoch);
     if (last?.epoch !== epoch) {
       const known = formats.rules;
-      const payload = rulesPayload(document === undefined ? epoch : agreedOf(document).epoch, known);
+      const payload = rulesPayload(document === undefined ? epoch : lastAgreedEpoch(document).epoch, known);
       const signature = toHex(gateway.signStatement('hello', payload));
       last = { epoch, statement: { publicKey: toHex(gateway.publicKey()), known, signature } };
     }

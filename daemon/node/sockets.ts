@@ -28,7 +28,7 @@ const HTTP_FIRST = 512;
  * Returns the limits of the transport, the client API and the HTTP API,
  * and the limit of open files that all settings need.
  */
-export function socketLimits(
+export function computeSocketLimits(
   { limits }: Pick<NodeConfig, 'limits'>,
   members: number,
   log: Pick<Log, 'warn'>,
@@ -42,15 +42,15 @@ export function socketLimits(
   const reserved = FILES_RESERVED + ACCEPTORS + FILES_PER_MEMBER * members;
   const free = Math.min(wanted, filesMax - engineFilesMax(filesMax) - reserved);
 
-  const fit = (slots: number, firstSlots = slots) => {
+  const fitToFileLimit = (slots: number, firstSlots = slots) => {
     const early = Math.min(slots, firstSlots);
     const late = slots - early;
     // If the files do not even cover the early slots, those shrink by one factor. Otherwise the late ones do.
-    const got = free <= first ? (early * free) / first : early + (late * (free - first)) / (wanted - first);
-    return Math.min(slots, Math.max(SLOTS_MIN, Math.floor(got)));
+    const allowed = free <= first ? (early * free) / first : early + (late * (free - first)) / (wanted - first);
+    return Math.min(slots, Math.max(SLOTS_MIN, Math.floor(allowed)));
   };
-  const clientsMax = fit(limits.clientsMax, CLIENTS_FIRST);
-  const connectionsMax = fit(limits.httpConnectionsMax, HTTP_FIRST);
+  const clientsMax = fitToFileLimit(limits.clientsMax, CLIENTS_FIRST);
+  const connectionsMax = fitToFileLimit(limits.httpConnectionsMax, HTTP_FIRST);
 
   const filesWanted = wanted + reserved + engineFilesMax(Number.POSITIVE_INFINITY);
   if (free < wanted)
@@ -63,9 +63,9 @@ export function socketLimits(
   const connectionsPerAddressMax = Math.ceil((limits.connectionsPerAddressMax * clientsMax) / limits.clientsMax);
   return {
     filesWanted,
-    transport: { clientsMax, connectionsPerAddressMax, unauthenticatedMax: fit(unauthenticatedMax) },
+    transport: { clientsMax, connectionsPerAddressMax, unauthenticatedMax: fitToFileLimit(unauthenticatedMax) },
     // A client that is displaced leaves a moment after the newcomer has come.
     gateway: { connectionsMax: 2 * clientsMax, bufferedBytesMax: limits.clientBufferedBytesMax },
-    http: { connectionsMax, requestsMax: connectionsMax, probeConnectionsMax: fit(probeConnectionsMax) },
+    http: { connectionsMax, requestsMax: connectionsMax, probeConnectionsMax: fitToFileLimit(probeConnectionsMax) },
   };
 }

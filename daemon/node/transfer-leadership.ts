@@ -5,11 +5,11 @@
 
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { replaceText } from '../../storage/files.ts';
+import { replaceTextFile } from '../../storage/files.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Log } from '../transport/log.ts';
 
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 
 /** The names of the primary before and after the command. Null while no member leads. */
 export interface TransferAnswer {
@@ -21,28 +21,28 @@ export interface TransferAnswer {
  * The command creates `request`.
  * The node deletes that file when it begins, and writes `answer` as JSON when it has finished.
  */
-export const transferFiles = ({ dataDir }: NodeConfig) => ({
+export const leadershipTransferFiles = ({ dataDir }: NodeConfig) => ({
   request: join(dataDir, 'transfer-leadership'),
   answer: join(dataDir, 'transfer-leadership-answer'),
 });
 
 /** Calls `transferLeadership` for each new request, until the result is closed. */
-export function watchTransferRequests(
+export function watchLeadershipTransferRequests(
   config: NodeConfig,
   logger: Pick<Log, 'warn'>,
   transferLeadership: () => Promise<TransferAnswer>,
 ) {
-  const { request, answer } = transferFiles(config);
-  const serve = async () => {
+  const { request, answer } = leadershipTransferFiles(config);
+  const handleRequest = async () => {
     rmSync(request);
-    await replaceText(answer, JSON.stringify(await transferLeadership()));
+    await replaceTextFile(answer, JSON.stringify(await transferLeadership()));
   };
 
   // A request from before the start was meant for another process.
   rmSync(request, { force: true });
   const timer = setInterval(() => {
     if (existsSync(request))
-      serve().catch((err) => logger.warn({ err }, 'a request to transfer leadership was not answered'));
-  }, LOOK_MS).unref();
+      handleRequest().catch((err) => logger.warn({ err }, 'a request to transfer leadership was not answered'));
+  }, POLL_MS).unref();
   return { close: () => clearInterval(timer) };
 }

@@ -7,7 +7,7 @@
 import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
 import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Query } from '../../client/net/caller.ts';
-import { Conversation, type ConversationRequest, type Received } from '../../client/net/conversation.ts';
+import { QueryConnection, type QueryConnectionOptions, type Received } from '../../client/net/conversation.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight, type Height } from '../../protocol/base/types.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
@@ -33,75 +33,75 @@ export interface KnownNode {
 }
 
 /** Returns null if the node has no answer. */
-export type Ask = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
+export type AskApp = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
 
 type Kind = GatewayMessage['kind'];
 
-export class Line {
-  readonly request: ConversationRequest;
+export class NodeConnection {
+  readonly request: QueryConnectionOptions;
   /** Gets each message that answers no question, and null at the end. */
   onPush: (message: GatewayMessage | null) => void = () => {};
   /** The unanswered questions, oldest first, each with the kind of its answer. */
-  readonly questions: { readonly kind: Kind; readonly answer: Deferred<Received | null> }[] = [];
+  readonly pendingQueries: { readonly kind: Kind; readonly answer: Deferred<Received | null> }[] = [];
   /** By height, in rising order. The statements are not verified. */
-  readonly pushes = new Map<number, Deferred<StateStatement | null>>();
+  readonly pushedStatements = new Map<number, Deferred<StateStatement | null>>();
   /** By root in hex, oldest first. */
-  readonly #challenges = new Map<string, (found: SignedConfirmation) => void>();
-  readonly #talk: Conversation;
+  readonly #challenges = new Map<string, (confirmation: SignedConfirmation) => void>();
+  readonly #connection: QueryConnection;
   /** The first height above the subscription. */
   #subscribedTo = 0;
 
   /** The connection ends if the handshake or an answer takes longer than `request.timeoutMs`. */
-  constructor(request: ConversationRequest) {
+  constructor(request: QueryConnectionOptions) {
     this.request = request;
     const timeoutMs = Math.max(request.timeoutMs, SILENCE_MS_MAX);
-    this.#talk = new Conversation({ ...request, timeoutMs, staysOpen: true });
-    void this.#inTime(this.#talk.ready);
-    void this.#read();
+    this.#connection = new QueryConnection({ ...request, timeoutMs, staysOpen: true });
+    void this.#awaitOrDisconnect(this.#connection.ready);
+    void this.#receiveUntilClosed();
   }
 
   get isOpen(): boolean {
-    return this.#talk.isOpen;
+    return this.#connection.isOpen;
   }
 
   /** Why the connection has ended. */
   get code(): string {
-    return this.#talk.code;
+    return this.#connection.code;
   }
 
-  get build(): Conversation['build'] {
-    return this.#talk.build;
+  get build(): QueryConnection['build'] {
+    return this.#connection.build;
   }
 
   /** Resolves after the handshake, or at the end if that comes first. */
   get ready(): Promise<void> {
-    return this.#talk.ready;
+    return this.#connection.ready;
   }
 
-  end(code?: string): void {
-    this.#talk.end(code);
+  close(code?: string): void {
+    this.#connection.end(code);
   }
 
   /** Returns the answer, which is of this kind. Null if the connection ends first. */
-  async ask<Wanted extends Kind>(query: Query, kind: Wanted): Promise<Received<Wanted> | null> {
+  async query<Wanted extends Kind>(query: Query, kind: Wanted): Promise<Received<Wanted> | null> {
     if (!this.isOpen) return null;
 
     const answer = deferred<Received | null>();
-    const before = this.questions.findLast((question) => question.kind === kind);
-    this.questions.push({ kind, answer });
+    const before = this.pendingQueries.findLast((question) => question.kind === kind);
+    this.pendingQueries.push({ kind, answer });
     await this.send(query);
 
     // The time for an answer begins when it is the next one.
     await before?.answer.promise;
-    // The cast is safe: #take compares the kinds.
-    return (await this.#inTime(answer.promise)) as Received<Wanted> | null;
+    // The cast is safe: #onMessage compares the kinds.
+    return (await this.#awaitOrDisconnect(answer.promise)) as Received<Wanted> | null;
   }
 
-  readonly askApp: Ask = async (what, height, part = 0) =>
-    (await this.ask({ kind: 'query-app', what, height: asHeight(height), part }, 'app-here'))?.message.found ?? null;
+  readonly askApp: AskApp = async (what, height, part = 0) =>
+    (await this.query({ kind: 'query-app', what, height: asHeight(height), part }, 'app-here'))?.message.found ?? null;
 
   /** Yields a stream of blocks until the connection ends. Read up to `to` before you begin another stream. */
-  async *follow(from: Height, to: Height): AsyncGenerator<FollowBlocks | FollowEnd> {
+  async *followBlocks(from: Height, to: Height): AsyncGenerator<FollowBlocks | FollowEnd> {
     const inbox: (FollowBlocks | FollowEnd)[] = [];
     let arrival = deferred<void>();
     this.onPush = (message) => {
@@ -109,7 +109,7 @@ export class Line {
       if (message?.kind === 'follow-blocks' && message.blocks.length === 0) return;
       if (message?.kind === 'follow-blocks' || message?.kind === 'follow-end') inbox.push(message);
       // The ends of this stream and of the one before need no credit.
-      if (inbox.length > CREDIT + 2) this.end('follow-credit');
+      if (inbox.length > CREDIT + 2) this.close('follow-credit');
       arrival.resolve();
     };
 
@@ -117,51 +117,52 @@ export class Line {
     while (this.isOpen || inbox.length > 0) {
       const message = inbox.shift();
       arrival = deferred();
-      if (message === undefined) await this.#inTime(arrival.promise);
+      if (message === undefined) await this.#awaitOrDisconnect(arrival.promise);
       else yield message;
       if (message?.kind === 'follow-blocks') await this.send({ kind: 'credit', blocks: message.blocks.length }, CREDIT);
     }
   }
 
   /** Sends nothing if the subscription reaches far enough. */
-  subscribe(height: number): void {
+  subscribeToStatements(height: number): void {
     const { ahead, step } = SUBSCRIPTION;
     if (!this.isOpen || height + ahead <= this.#subscribedTo) return;
 
     const from = Math.max(height, this.#subscribedTo);
     this.#subscribedTo = height + ahead + step;
-    for (let each = from; each < this.#subscribedTo; each++) this.pushes.set(each, deferred());
-    while (this.pushes.size > PUSHES_MAX) this.pushes.delete(this.pushes.keys().next().value!);
+    for (let each = from; each < this.#subscribedTo; each++) this.pushedStatements.set(each, deferred());
+    while (this.pushedStatements.size > PUSHES_MAX)
+      this.pushedStatements.delete(this.pushedStatements.keys().next().value!);
 
     void this.send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
   }
 
   /** Returns the node's confirmation, unverified. Never resolves if the node sends none. */
-  challenge(root: Bytes): Promise<SignedConfirmation> {
+  sendChallenge(root: Bytes): Promise<SignedConfirmation> {
     if (this.#challenges.size >= CHALLENGES_MAX) this.#challenges.delete(this.#challenges.keys().next().value!);
     void this.send({ kind: 'challenge', root: asHash(root) });
     return new Promise((resolve) => this.#challenges.set(toHex(root), resolve));
   }
 
   /** Sends a query whose answers go to `onPush`. `due` is the number of frames that the node then owes. */
-  async send(query: Query, due = this.questions.length): Promise<void> {
-    await this.#talk.ready;
-    this.#talk.send(query, due);
+  async send(query: Query, due = this.pendingQueries.length): Promise<void> {
+    await this.#connection.ready;
+    this.#connection.send(query, due);
   }
 
   /** Receives messages until the connection ends. Then every open question and awaited statement gets null. */
-  async #read(): Promise<void> {
-    for await (const received of this.#talk.messages()) this.#take(received);
+  async #receiveUntilClosed(): Promise<void> {
+    for await (const received of this.#connection.messages()) this.#onMessage(received);
 
     this.onPush(null);
-    for (const { answer } of this.questions.splice(0)) answer.resolve(null);
-    for (const { resolve } of this.pushes.values()) resolve(null);
+    for (const { answer } of this.pendingQueries.splice(0)) answer.resolve(null);
+    for (const { resolve } of this.pushedStatements.values()) resolve(null);
   }
 
-  #take({ message, frame }: Received): void {
+  #onMessage({ message, frame }: Received): void {
     const { sender, signature } = frame;
-    const asked = this.questions.findIndex(({ kind }) => kind === message.kind);
-    if (asked >= 0) this.questions.splice(asked, 1)[0]?.answer.resolve({ message, frame });
+    const queryIndex = this.pendingQueries.findIndex(({ kind }) => kind === message.kind);
+    if (queryIndex >= 0) this.pendingQueries.splice(queryIndex, 1)[0]?.answer.resolve({ message, frame });
     else this.onPush(message);
 
     if (message.kind !== 'app-statement' && message.kind !== 'confirmation') return;
@@ -170,11 +171,11 @@ export class Line {
 
     const state = { time: message.time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
     const epoch = { epochHash: toHex(message.epochHash), epochStart: toHex(message.epochStart) };
-    this.pushes.get(message.height)?.resolve({ ...signed, ...state, ...epoch });
+    this.pushedStatements.get(message.height)?.resolve({ ...signed, ...state, ...epoch });
   }
 
-  #inTime<Result>(promise: Promise<Result>): Promise<Result> {
-    const timer = setTimeout(() => this.end('silent'), this.request.timeoutMs);
+  #awaitOrDisconnect<Result>(promise: Promise<Result>): Promise<Result> {
+    const timer = setTimeout(() => this.close('silent'), this.request.timeoutMs);
     return promise.finally(() => clearTimeout(timer));
   }
 }

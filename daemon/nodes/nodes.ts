@@ -15,20 +15,20 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { backoffMs } from '../../client/net/backoff.ts';
-import { ANSWER_MS_MAX, askAll, Deadline } from '../../client/net/deadline.ts';
+import { AdaptiveDeadline, ANSWER_MS_MAX, queryAllWithRetry } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
-import { isLate, type Learnt, learnEpochs, learnEpochsInTurn } from '../../client/net/epochs.ts';
+import { type EpochSyncResult, isLate, learnEpochs, learnEpochsWithDeadline } from '../../client/net/epochs.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
 import { fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
-import { type KnownNode, Line } from './line.ts';
-import { type Lateness, Transfer, type TransferOptions, type TransferSources } from './transfer.ts';
+import { type KnownNode, NodeConnection } from './line.ts';
+import { type TimeoutHistory, Transfer, type TransferOptions, type TransferSources } from './transfer.ts';
 
 /**
  * The time between two dials of one address.
@@ -36,7 +36,7 @@ import { type Lateness, Transfer, type TransferOptions, type TransferSources } f
  */
 const REDIAL_BACKOFF = { firstMs: 250, maxMs: 8_000 };
 
-export interface NodesParts {
+export interface RemoteNodesParts {
   /** Returns the nodes that can be asked now. Absent if the caller always names the node. */
   readonly list?: () => readonly KnownNode[];
   readonly epochs: EpochChain;
@@ -52,22 +52,22 @@ export interface NodesParts {
 type Addresses = Pick<NodeConfig, 'member' | 'peers' | 'sources'>;
 
 /** [EPO-25] Returns the other members of the last known epoch, and the former members that the config lists. */
-export function addressesOf({ peers, member: own }: Omit<Addresses, 'sources'>, epochs: EpochChain): KnownNode[] {
+export function listOtherMembers({ peers, member: own }: Omit<Addresses, 'sources'>, epochs: EpochChain): KnownNode[] {
   const names = new Set(epochs.documents.flatMap(({ members }) => members.map(({ name }) => name)));
-  return [...names].flatMap((name) => (name === own ? [] : memberAt(name, peers, epochs)));
+  return [...names].flatMap((name) => (name === own ? [] : resolveMemberAddress(name, peers, epochs)));
 }
 
-function memberAt(name: string, peers: Addresses['peers'], epochs: EpochChain): KnownNode[] {
+function resolveMemberAddress(name: string, peers: Addresses['peers'], epochs: EpochChain): KnownNode[] {
   const member = epochs.last.members.find((each) => each.name === name);
-  const url = addressOf(member?.address, givenByConfig(epochs, name, peers.get(name)));
+  const url = chooseDialAddress(member?.address, configuredAddress(epochs, name, peers.get(name)));
   return url === undefined ? [] : [{ name, url, expected: member?.publicKey }];
 }
 
-const sourcesOf = ({ sources }: Addresses): KnownNode[] =>
+const configuredSources = ({ sources }: Addresses): KnownNode[] =>
   sources.map(({ name, url, publicKey }) => ({ name, url, expected: publicKey ? fromHex(publicKey) : undefined }));
 
 interface LastingConnection {
-  readonly line: Line;
+  readonly connection: NodeConnection;
   /** The epoch and the time of the dial. */
   readonly epoch: number;
   readonly at: number;
@@ -75,17 +75,17 @@ interface LastingConnection {
   readonly failures: number;
 }
 
-export class Nodes implements TransferSources {
+export class RemoteNodes implements TransferSources {
   readonly epochs: EpochChain;
   readonly signal: AbortSignal | undefined;
-  readonly #parts: NodesParts;
+  readonly #parts: RemoteNodesParts;
   /** By address. */
-  readonly #lines = new Map<string, LastingConnection>();
+  readonly #connections = new Map<string, LastingConnection>();
   /** [NET-8] By the name of the work, of which the code has a few. */
-  readonly #lateness = new Map<string, Lateness>();
-  readonly #epochDeadline: Deadline;
+  readonly #lateness = new Map<string, TimeoutHistory>();
+  readonly #epochDeadline: AdaptiveDeadline;
 
-  constructor(parts: NodesParts) {
+  constructor(parts: RemoteNodesParts) {
     this.#parts = parts;
     this.epochs = parts.epochs;
     this.signal = parts.signal;
@@ -95,15 +95,27 @@ export class Nodes implements TransferSources {
   }
 
   /** Returns the other members and the sources of the node with this config. */
-  static of(config: Addresses, epochs: EpochChain, key: () => SecretKey, signal?: AbortSignal): Nodes {
+  static fromConfig(config: Addresses, epochs: EpochChain, key: () => SecretKey, signal?: AbortSignal): RemoteNodes {
     const members = () =>
-      epochs.last.members.flatMap(({ name }) => (name === config.member ? [] : memberAt(name, config.peers, epochs)));
-    return new Nodes({ list: () => [...members(), ...sourcesOf(config)], epochs, key, signal });
+      epochs.last.members.flatMap(({ name }) =>
+        name === config.member ? [] : resolveMemberAddress(name, config.peers, epochs),
+      );
+    return new RemoteNodes({ list: () => [...members(), ...configuredSources(config)], epochs, key, signal });
   }
 
-  /** Like `of`, but with the former members that the config lists. They may have old blocks. */
-  static withFormer(config: Addresses, epochs: EpochChain, key: () => SecretKey, signal?: AbortSignal): Nodes {
-    return new Nodes({ list: () => [...addressesOf(config, epochs), ...sourcesOf(config)], epochs, key, signal });
+  /** Like `fromConfig`, but with the former members that the config lists. They may have old blocks. */
+  static withFormerMembers(
+    config: Addresses,
+    epochs: EpochChain,
+    key: () => SecretKey,
+    signal?: AbortSignal,
+  ): RemoteNodes {
+    return new RemoteNodes({
+      list: () => [...listOtherMembers(config, epochs), ...configuredSources(config)],
+      epochs,
+      key,
+      signal,
+    });
   }
 
   /** Each address counts once. */
@@ -113,80 +125,85 @@ export class Nodes implements TransferSources {
   }
 
   /** The lasting connections, of which some may have ended. */
-  get lines(): Line[] {
-    return [...this.#lines.values()].map(({ line }) => line);
+  get connections(): NodeConnection[] {
+    return [...this.#connections.values()].map(({ connection }) => connection);
   }
 
   /**
-   * Returns the lasting connection to this address. Dials if that has ended, and the last dial was at least `restMs`
+   * Returns the lasting connection to this address. Dials if that has ended, and the last dial was at least `redialDelayMs`
    * ago. Undefined if the address is no longer listed.
    */
-  line(url: string, restMs = REDIAL_BACKOFF.firstMs): Line | undefined {
-    const last = this.#lines.get(url);
+  connectionTo(url: string, redialDelayMs = REDIAL_BACKOFF.firstMs): NodeConnection | undefined {
+    const last = this.#connections.get(url);
     const { epoch } = this.epochs.last;
     const now = performance.now();
-    if (last?.epoch === epoch && (last.line.isOpen || now < last.at + restMs)) return last.line;
+    if (last?.epoch === epoch && (last.connection.isOpen || now < last.at + redialDelayMs)) return last.connection;
 
     // A new epoch may change the key of either end.
-    last?.line.end();
+    last?.connection.close();
     const node = this.all.find((each) => each.url === url);
     if (node === undefined || this.signal?.aborted) return undefined;
 
     const line = this.#dial(node, { isRedial: last !== undefined });
     const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_BACKOFF.maxMs;
-    this.#lines.set(url, { line, epoch, at: now, failures: isFailing ? last.failures + 1 : 0 });
+    this.#connections.set(url, { connection: line, epoch, at: now, failures: isFailing ? last.failures + 1 : 0 });
     return line;
   }
 
   /** Dials the nodes that have no connection, and closes those to former addresses. Call this every second. */
-  keepLines(): void {
+  maintainConnections(): void {
     const urls = this.all.map(({ url }) => url);
-    for (const url of urls) this.line(url, backoffMs(REDIAL_BACKOFF, this.#lines.get(url)?.failures ?? 0));
+    for (const url of urls)
+      this.connectionTo(url, backoffMs(REDIAL_BACKOFF, this.#connections.get(url)?.failures ?? 0));
 
-    for (const [url, { line }] of this.#lines) {
+    for (const [url, { connection }] of this.#connections) {
       if (urls.includes(url)) continue;
-      line.end();
-      this.#lines.delete(url);
+      connection.close();
+      this.#connections.delete(url);
     }
   }
 
   /** Holds a connection of its own while `use` runs. */
-  async visit<Result>(node: KnownNode, use: (line: Line) => Promise<Result>, answerMs?: number): Promise<Result> {
+  async withConnection<Result>(
+    node: KnownNode,
+    use: (line: NodeConnection) => Promise<Result>,
+    answerMs?: number,
+  ): Promise<Result> {
     const line = this.#dial(node, { answerMs });
-    return await use(line).finally(() => line.end());
+    return await use(line).finally(() => line.close());
   }
 
   /** [NET-8] Runs `use` for all nodes at once. If most are late, retries those with more time. */
-  async visitAll<Result>(use: (line: Line) => Promise<Result>): Promise<Result[]> {
+  async withConnectionToEach<Result>(use: (line: NodeConnection) => Promise<Result>): Promise<Result[]> {
     const visit = (node: KnownNode, answerMs: number) =>
-      this.visit(node, async (line) => ({ result: await use(line), code: line.code }), answerMs);
-    const visits = await askAll(this.all, this.#newDeadline(), visit, isLate);
+      this.withConnection(node, async (line) => ({ result: await use(line), code: line.code }), answerMs);
+    const visits = await queryAllWithRetry(this.all, this.#newDeadline(), visit, isLate);
     return visits.map(({ result }) => result);
   }
 
   /** Begins long work that any node can serve. Keep the result while the work lasts: it remembers each node's speed. */
-  transfer(options: TransferOptions): Transfer {
+  createTransfer(options: TransferOptions): Transfer {
     const transfer = new Transfer(this, options, this.#lateness.get(options.what));
-    this.#lateness.set(options.what, transfer.lateness);
+    this.#lateness.set(options.what, transfer.timeoutHistory);
     return transfer;
   }
 
   /** Adds the epochs that this node proves. If the node is late, the next call gets more time. */
-  learnEpochs(node: KnownNode): Promise<Learnt> {
-    return learnEpochsInTurn(this.#epochRequest(node), this.#epochDeadline);
+  fetchEpochsFrom(node: KnownNode): Promise<EpochSyncResult> {
+    return learnEpochsWithDeadline(this.#epochRequest(node), this.#epochDeadline);
   }
 
   /** Asks all nodes for their epochs at once, and then the nodes that those epochs name. Returns a map by address. */
-  async learnFromAll(): Promise<Map<string, Learnt>> {
-    const answers = new Map<string, Learnt>();
-    const ask = async (node: KnownNode, timeoutMs: number) => {
+  async fetchEpochsFromAll(): Promise<Map<string, EpochSyncResult>> {
+    const answers = new Map<string, EpochSyncResult>();
+    const fetchEpochs = async (node: KnownNode, timeoutMs: number) => {
       const answer = await learnEpochs({ ...this.#epochRequest(node), timeoutMs });
       answers.set(node.url, answer);
       return answer;
     };
 
-    for (let left = this.all; left.length > 0; left = this.all.filter(({ url }) => !answers.has(url)))
-      await askAll(left, this.#newDeadline(), ask, isLate);
+    for (let unasked = this.all; unasked.length > 0; unasked = this.all.filter(({ url }) => !answers.has(url)))
+      await queryAllWithRetry(unasked, this.#newDeadline(), fetchEpochs, isLate);
     return answers;
   }
 
@@ -196,21 +213,30 @@ export class Nodes implements TransferSources {
     return { url, epochs, crypto: native, openSocket, signal };
   }
 
-  #newDeadline(): Deadline {
-    return new Deadline(this.#parts.answerMs ?? FIRST_ANSWER_MS, ANSWER_MS_MAX);
+  #newDeadline(): AdaptiveDeadline {
+    return new AdaptiveDeadline(this.#parts.answerMs ?? FIRST_ANSWER_MS, ANSWER_MS_MAX);
   }
 
   /** [NET-3] Like the SDK, sends a key hint only when it dials again. */
-  #dial({ url, expected }: KnownNode, how: { answerMs?: number | undefined; isRedial?: boolean }): Line {
+  #dial({ url, expected }: KnownNode, how: { answerMs?: number | undefined; isRedial?: boolean }): NodeConnection {
     const { epochs, key, answerMs = FIRST_ANSWER_MS, openSocket: open = openWebSocket } = this.#parts;
     const signer = key && clientSigner(key(), epochs.last.chainId);
     const keyHint =
       how.isRedial && expected && signer
-        ? keyHintFor(expected, { ...signer, key: signer.publicKey, nonce: () => randomBytes(32) })
+        ? keyHintFor(expected, { ...signer, key: signer.publicKey, newNonce: () => randomBytes(32) })
         : undefined;
     const openSocket: OpenSocket = (url, events) => open(url, events, keyHint);
 
     const timeoutMs = how.answerMs ?? answerMs;
-    return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket, signal: this.signal });
+    return new NodeConnection({
+      url,
+      expected,
+      timeoutMs,
+      epochs,
+      crypto: native,
+      signer,
+      openSocket,
+      signal: this.signal,
+    });
   }
 }

@@ -14,18 +14,18 @@
 //     The late node comes last, so that it cannot use that time before the others.
 //   - The pause between rounds doubles while they bring nothing, so trouble makes no traffic.
 //
-//   await nodes.transfer({ what: 'the snapshot', logger }).untilDone(async (turn) => {
-//     do turn.gained(await store(await turn.line.askApp('part', height, next++)));
-//     while (next < count && !turn.isOver());
+//   await nodes.createTransfer({ what: 'the snapshot', logger }).retryUntilDone(async (turn) => {
+//     do turn.recordProgress(await store(await turn.connection.askApp('part', height, next++)));
+//     while (next < count && !turn.isTurnOver());
 //     return next === count;
 //   });
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../client/net/backoff.ts';
-import { Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
+import { AdaptiveDeadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
 import type { Logger } from '../ports.ts';
-import type { KnownNode, Line } from './line.ts';
+import type { KnownNode, NodeConnection } from './line.ts';
 
 const TURN_MS = 10_000;
 const ANSWER_MS = 10_000;
@@ -38,7 +38,11 @@ export interface TransferSources {
   readonly all: KnownNode[];
   readonly signal: AbortSignal | undefined;
   /** Holds a new connection to the node while `use` runs. */
-  visit<Result>(node: KnownNode, use: (line: Line) => Promise<Result>, answerMs?: number): Promise<Result>;
+  withConnection<Result>(
+    node: KnownNode,
+    use: (line: NodeConnection) => Promise<Result>,
+    answerMs?: number,
+  ): Promise<Result>;
 }
 
 export interface TransferOptions {
@@ -54,14 +58,14 @@ export interface TransferOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface Turn {
+export interface SourceTurn {
   readonly node: KnownNode;
   /** A new connection to the node, which ends with the turn. */
-  readonly line: Line;
+  readonly connection: NodeConnection;
   /** Reports new pieces that were checked and kept, in any one unit. */
-  gained(amount: number): void;
+  recordProgress(amount: number): void;
   /** True if the attempt should return, because the time is up, the node is slow, or the connection has ended. */
-  isOver(): boolean;
+  isTurnOver(): boolean;
 }
 
 /** The other node has failed or lied. The message is a code. */
@@ -71,12 +75,12 @@ export class SourceFault extends Error {}
  * Takes pieces from one node. Returns true if the whole work is done. A rejection only ends the turn.
  * Any error but a `SourceFault` is this node's own, such as a full disk, and is logged as a warning.
  */
-export type Attempt = (turn: Turn) => Promise<boolean>;
+export type Attempt = (turn: SourceTurn) => Promise<boolean>;
 
 /** [NET-8] What a transfer that gives up leaves to the next one of the same work. */
-export interface Lateness {
+export interface TimeoutHistory {
   /** The time for each answer. */
-  readonly deadline: Deadline;
+  readonly deadline: AdaptiveDeadline;
   /** The addresses of the nodes whose last turn has ended with a miss. */
   readonly lateUrls: Set<string>;
 }
@@ -86,21 +90,24 @@ export class Transfer {
   futileRounds = 0;
   /** The length of the next turns, before the deadline's factor. */
   turnMs: number;
-  readonly lateness: Lateness;
+  readonly timeoutHistory: TimeoutHistory;
   readonly #nodes: TransferSources;
   readonly #options: TransferOptions;
   /** By address: the gain for each millisecond of the node's last turn. */
   readonly #speeds = new Map<string, number>();
   #endedAt = 0;
 
-  constructor(nodes: TransferSources, options: TransferOptions, lateness?: Lateness) {
+  constructor(nodes: TransferSources, options: TransferOptions, lateness?: TimeoutHistory) {
     this.#nodes = nodes;
-    this.lateness = lateness ?? { deadline: new Deadline(options.answerMs ?? ANSWER_MS), lateUrls: new Set() };
+    this.timeoutHistory = lateness ?? {
+      deadline: new AdaptiveDeadline(options.answerMs ?? ANSWER_MS),
+      lateUrls: new Set(),
+    };
     this.turnMs = options.turnMs ?? TURN_MS;
     this.#options = { ...options, signal: options.signal ?? nodes.signal };
   }
 
-  /** The time until the next round is due. A caller of `round` waits for this long. */
+  /** The time until the next round is due. A caller of `tryEachSource` waits for this long. */
   get pauseMs(): number {
     if (this.futileRounds === 0) return 0;
     const pauseMs = backoffMs(ROUND_BACKOFF, this.futileRounds - 1);
@@ -112,33 +119,40 @@ export class Transfer {
   }
 
   /** Runs rounds, with their pauses. Returns false if it is stopped, or after this many futile rounds in a row. */
-  async untilDone(attempt: Attempt, futileRoundsMax = Number.POSITIVE_INFINITY): Promise<boolean> {
+  async retryUntilDone(attempt: Attempt, futileRoundsMax = Number.POSITIVE_INFINITY): Promise<boolean> {
     do {
       await sleep(this.pauseMs, null, { signal: this.#options.signal }).catch(() => {});
-      if (await this.round(attempt)) return true;
+      if (await this.tryEachSource(attempt)) return true;
     } while (!this.#isStopped && this.futileRounds < futileRoundsMax);
     return false;
   }
 
   /** Gives each node one turn, the fastest first. Returns true as soon as the work is done. Never rejects. */
-  async round(attempt: Attempt): Promise<boolean> {
+  async tryEachSource(attempt: Attempt): Promise<boolean> {
     const { what, logger } = this.#options;
-    const { deadline, lateUrls } = this.lateness;
+    const { deadline, lateUrls } = this.timeoutHistory;
 
-    const left = [...this.#nodes.all];
+    const sources = [...this.#nodes.all];
     for (const known of [this.#speeds, lateUrls])
-      for (const url of known.keys()) if (!left.some((node) => node.url === url)) known.delete(url);
+      for (const url of known.keys()) if (!sources.some((node) => node.url === url)) known.delete(url);
     this.futileRounds += 1;
 
     // Nodes that were not tried, or were fast, are likely to finish the work.
     const speedOf = ({ url }: KnownNode) => this.#speeds.get(url) ?? Number.MAX_VALUE;
-    left.push(...left.splice(0, randomInt(left.length || 1)));
-    left.sort((a, b) => Number(lateUrls.has(a.url)) - Number(lateUrls.has(b.url)) || speedOf(b) - speedOf(a));
+    sources.push(...sources.splice(0, randomInt(sources.length || 1)));
+    sources.sort((a, b) => Number(lateUrls.has(a.url)) - Number(lateUrls.has(b.url)) || speedOf(b) - speedOf(a));
 
-    for (const node of left) {
+    for (const node of sources) {
       if (this.#isStopped) break;
       try {
-        if (!(await this.#nodes.visit(node, (line) => this.#turn(node, line, attempt), deadline.ms))) continue;
+        if (
+          !(await this.#nodes.withConnection(
+            node,
+            (connection) => this.#runSourceTurn(node, connection, attempt),
+            deadline.ms,
+          ))
+        )
+          continue;
         deadline.reset();
         this.futileRounds = 0;
         return true;
@@ -153,47 +167,47 @@ export class Transfer {
     return false;
   }
 
-  async #turn(node: KnownNode, line: Line, attempt: Attempt): Promise<boolean> {
+  async #runSourceTurn(node: KnownNode, connection: NodeConnection, attempt: Attempt): Promise<boolean> {
     const { what, logger, progress, signal } = this.#options;
-    const { deadline, lateUrls } = this.lateness;
+    const { deadline, lateUrls } = this.timeoutHistory;
     const turnMs = this.turnMs * deadline.factor;
     this.#speeds.delete(node.url);
     lateUrls.delete(node.url);
 
     const fastest = Math.max(0, ...this.#speeds.values());
-    const began = performance.now();
+    const startedAt = performance.now();
     let gain = 0;
-    const elapsedMs = () => Math.max(1, performance.now() - began);
+    const elapsedMs = () => Math.max(1, performance.now() - startedAt);
     const isSlow = () => SLOW_FACTOR * (gain / elapsedMs()) < fastest;
-    const isOver = () => !line.isOpen || elapsedMs() > (isSlow() ? turnMs / SLOW_FACTOR : turnMs);
+    const isTurnOver = () => !connection.isOpen || elapsedMs() > (isSlow() ? turnMs / SLOW_FACTOR : turnMs);
 
-    let gainedAt = began;
+    let gainedAt = startedAt;
     let longestWaitMs = 0;
-    const gained = (amount: number) => {
+    const recordProgress = (amount: number) => {
       gain += amount;
       longestWaitMs = Math.max(longestWaitMs, performance.now() - gainedAt);
       gainedAt = performance.now();
     };
 
-    const cut = () => line.end();
-    const timer = setTimeout(() => line.end('silent'), turnMs + deadline.ms);
-    signal?.addEventListener('abort', cut);
+    const closeConnection = () => connection.close();
+    const timer = setTimeout(() => connection.close('silent'), turnMs + deadline.ms);
+    signal?.addEventListener('abort', closeConnection);
     try {
-      return await attempt({ node, line, isOver, gained });
+      return await attempt({ node, connection, isTurnOver, recordProgress });
     } finally {
       clearTimeout(timer);
-      signal?.removeEventListener('abort', cut);
+      signal?.removeEventListener('abort', closeConnection);
       this.#speeds.set(node.url, gain / elapsedMs());
       if (gain > 0) {
         this.futileRounds = 0;
         logger.info({ what, name: node.name, ...progress?.() }, 'fetching from other nodes');
       }
 
-      if (line.code === 'silent') {
+      if (connection.code === 'silent') {
         lateUrls.add(node.url);
-        deadline.noteMiss(this.#nodes.all.length);
+        deadline.recordMiss(this.#nodes.all.length);
         logger.warn({ what, name: node.name, nextDeadlineMs: deadline.ms }, LATE_MESSAGE);
-      } else if (gain > 0) deadline.noteTurn(longestWaitMs);
+      } else if (gain > 0) deadline.recordSuccess(longestWaitMs);
     }
   }
 }

@@ -26,9 +26,9 @@ import './look.css';
 import { type FunctionComponent, render } from 'preact';
 import { useEffect, useErrorBoundary, useLayoutEffect, useState } from 'preact/hooks';
 import { Console } from './console/index.tsx';
-import { capital } from './format.ts';
+import { capitalize } from './format.ts';
 import { Headline } from './views/headline.tsx';
-import { Top } from './views/top.tsx';
+import { TopBar } from './views/top.tsx';
 
 const ROUTES = ['console', 'explorer'] as const;
 type Route = (typeof ROUTES)[number];
@@ -46,23 +46,23 @@ function Shell() {
 
   return (
     <>
-      <Top>
+      <TopBar>
         <nav aria-label="Pages">
           {ROUTES.map((each) => (
             <a key={each} href={`#${each}`} aria-current={each === route ? 'page' : undefined}>
-              {capital(each)}
+              {capitalize(each)}
             </a>
           ))}
         </nav>
-      </Top>
+      </TopBar>
       <main>
-        <Part key={route} route={route} />
+        <RouteView key={route} route={route} />
       </main>
     </>
   );
 }
 
-function Part({ route }: { route: Route }) {
+function RouteView({ route }: { route: Route }) {
   const [error] = useErrorBoundary();
   const [View, setView] = useState<FunctionComponent | null>(() => (route === 'console' ? Console : null));
   useEffect(() => {

@@ -5,7 +5,7 @@
 // That list may include former members, so the id need not be a member number of any epoch.
 
 import { healthStatusOf } from '../inspect/why/health.ts';
-import type { Judgement } from '../inspect/why/health-types.ts';
+import type { HealthAssessment } from '../inspect/why/health-types.ts';
 
 /** `bad` means that somebody must act now. */
 export type Tone = 'good' | 'warn' | 'bad';
@@ -19,7 +19,7 @@ export interface HealthStatus {
 
 export const TONES = { well: 'good', warning: 'warn', stopped: 'bad' } as const;
 
-export function toned(judgement: Judgement): HealthStatus {
+export function toHealthStatus(judgement: HealthAssessment): HealthStatus {
   const { level, headline, action } = healthStatusOf(judgement);
   return { tone: TONES[level], words: headline, action };
 }

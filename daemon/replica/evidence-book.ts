@@ -38,9 +38,9 @@ import type { Evidence } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { decodeHardState } from '../../protocol/pbft/hard-state.ts';
 import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
-import { type Conflict, encodeEvidence, evidenceOf, verifyEvidence } from '../../protocol/verify/verify.ts';
+import { buildEvidence, type Conflict, encodeEvidence, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
-import { writeWhole } from '../../storage/files.ts';
+import { writeFileAtomically } from '../../storage/files.ts';
 import { REPORTED_EVIDENCE_BYTES_MAX } from '../inspect/reports/self-report.ts';
 import type { Logger, Meter } from '../ports.ts';
 
@@ -54,7 +54,7 @@ export const EVIDENCE_LIMITS = {
   newViewBytesMax: 16 << 20,
 } as const;
 
-export interface KeptPiece {
+export interface StoredEvidence {
   /** Names the piece and its file: the first 16 bytes of its SHA-256, in hex. */
   readonly id: string;
   /** The culprit's number in the epoch of the conflict. */
@@ -70,7 +70,7 @@ export interface KeptPiece {
   readonly keptAt: number;
 }
 
-export interface KeptNewView {
+export interface StoredNewView {
   readonly id: string;
   readonly epoch: Epoch;
   readonly view: View;
@@ -79,8 +79,8 @@ export interface KeptNewView {
 
 /** The evidence that the HTTP API serves. */
 export interface EvidenceSource {
-  readonly pieces: readonly KeptPiece[];
-  readonly newViews: readonly KeptNewView[];
+  readonly pieces: readonly StoredEvidence[];
+  readonly newViews: readonly StoredNewView[];
   /** Returns the evidence file with this id, or null. */
   read(id: string): Promise<Bytes | null>;
 }
@@ -102,15 +102,15 @@ export const EVIDENCE_SUFFIX = '.witness';
 /** View numbers restart in each epoch. */
 const newViewId = (epoch: number, view: View): string => `new-view-${epoch === 0 ? '' : `${epoch}-`}${view}`;
 
-export class EvidenceBook implements EvidenceSource {
+export class EvidenceStore implements EvidenceSource {
   #options: EvidenceOptions;
-  readonly #pieces = new Map<string, KeptPiece>();
+  readonly #pieces = new Map<string, StoredEvidence>();
   /** The offences that are already proven. One piece is kept for each member, offence and position. */
-  readonly #positions = new Set<string>();
+  readonly #provenOffences = new Set<string>();
   /** By key in hex: the smallest piece against it, if that fits into a report. */
   readonly #smallest = new Map<string, Bytes>();
   /** By id. */
-  readonly #newViews = new Map<string, KeptNewView>();
+  readonly #newViews = new Map<string, StoredNewView>();
   #writes: Promise<void> = Promise.resolve();
 
   private constructor(options: EvidenceOptions) {
@@ -121,19 +121,19 @@ export class EvidenceBook implements EvidenceSource {
    * Loads the stored files. An invalid file is logged and left unchanged.
    * @throws a system error if the directory is not accessible
    */
-  static async open(options: EvidenceOptions): Promise<EvidenceBook> {
-    const book = new EvidenceBook(options);
+  static async open(options: EvidenceOptions): Promise<EvidenceStore> {
+    const book = new EvidenceStore(options);
     await mkdir(options.directory, { recursive: true, mode: 0o700 });
-    await book.#load();
+    await book.#loadFiles();
     return book;
   }
 
   /** Enters the next epoch. New evidence refers to its members. */
-  enter(document: EpochDocument): void {
+  enterEpoch(document: EpochDocument): void {
     this.#options = { ...this.#options, document };
   }
 
-  get pieces(): readonly KeptPiece[] {
+  get pieces(): readonly StoredEvidence[] {
     return [...this.#pieces.values()];
   }
 
@@ -144,7 +144,7 @@ export class EvidenceBook implements EvidenceSource {
   }
 
   /** [CON-10] Returns one piece against each guilty member, the smallest first, as far as they fit into a report. */
-  against(members: EpochDocument['members']): Bytes[] {
+  piecesAgainst(members: EpochDocument['members']): Bytes[] {
     const pieces = members.flatMap(({ publicKey }) => this.#smallest.get(toHex(publicKey)) ?? []);
     let bytes = 0;
     return pieces
@@ -155,7 +155,7 @@ export class EvidenceBook implements EvidenceSource {
       });
   }
 
-  get newViews(): readonly KeptNewView[] {
+  get newViews(): readonly StoredNewView[] {
     return [...this.#newViews.values()].sort((a, b) => a.epoch - b.epoch || a.view - b.view);
   }
 
@@ -163,12 +163,12 @@ export class EvidenceBook implements EvidenceSource {
    * [ACC-2] Stores a pair of conflicting statements.
    * If the offence is already proven or there is no room, only counts it.
    */
-  found({ culprit, first, second }: Evidence): void {
+  storeEvidence({ culprit, first, second }: Evidence): void {
     const { genesis, document, epochs, crypto, meter, logger } = this.#options;
     const peer = document.members[culprit]?.name ?? String(culprit);
     meter.count('synod_evidence_total', { peer });
 
-    const piece = encodeEvidence(evidenceOf(document, first, second));
+    const piece = encodeEvidence(buildEvidence(document, first, second));
     const proven = verifyEvidence(piece, { genesis, crypto, epochs });
     if ('refused' in proven) {
       // This is our own bug, but no reason to stop a working replica.
@@ -177,26 +177,27 @@ export class EvidenceBook implements EvidenceSource {
     }
 
     const fields = { peer, ...proven.conflict };
-    if (this.#positions.has(nameOf(culprit, proven.conflict))) return logger.debug(fields, 'the same evidence again');
+    if (this.#provenOffences.has(offenceKey(culprit, proven.conflict)))
+      return logger.debug(fields, 'the same evidence again');
 
     const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'evidence', bytes: piece }]);
     const id = toHex(crypto.sha256(piece).subarray(0, 16));
     const { publicKey } = proven.culprit;
     const bytes = content.length;
-    const kept = { id, culprit, name: peer, publicKey, conflict: proven.conflict, bytes, keptAt: Date.now() };
+    const stored = { id, culprit, name: peer, publicKey, conflict: proven.conflict, bytes, keptAt: Date.now() };
 
     // Pieces against a member's former keys, or large ones, must not keep out the piece that a report needs.
     const isNeeded = !this.#smallest.has(toHex(publicKey)) && piece.length <= REPORTED_EVIDENCE_BYTES_MAX;
-    if (!isNeeded && !this.#hasRoom(kept))
+    if (!isNeeded && !this.#hasRoom(stored))
       return logger.warn(fields, 'more evidence against this replica than is kept');
 
     logger.error({ ...fields, id }, `a replica ${describeOffence(proven.conflict)}`);
-    this.#add(kept, piece);
-    this.#write({ id, content, at: kept.keptAt, onFailure: () => this.#drop(kept) });
+    this.#indexPiece(stored, piece);
+    this.#queueWrite({ id, content, at: stored.keptAt, onFailure: () => this.#unindexPiece(stored) });
   }
 
   /** Stores each new-view with which this replica entered a view. Takes them from the log records. */
-  entered(records: readonly LogRecord[]): void {
+  storeNewViews(records: readonly LogRecord[]): void {
     const { genesis, document } = this.#options;
     for (const record of records) {
       const state = record.type === 'hard-state' ? decodeHardState(record.bytes) : undefined;
@@ -210,7 +211,7 @@ export class EvidenceBook implements EvidenceSource {
       const frame = encodeFrame({ kind: 'new-view', payload, sender: document.members[sender]!.publicKey, signature });
       const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'frame', bytes: frame }]);
       this.#newViews.set(id, { id, epoch, view, bytes: content.length });
-      this.#write({ id, content, at: Date.now(), onFailure: () => this.#newViews.delete(id) });
+      this.#queueWrite({ id, content, at: Date.now(), onFailure: () => this.#newViews.delete(id) });
       this.#dropOldNewViews();
     }
   }
@@ -221,14 +222,14 @@ export class EvidenceBook implements EvidenceSource {
 
     await this.#writes;
     const bytes = await readFile(this.#pathOf(id)).catch(() => null);
-    return bytes === null ? null : this.#proven(bytes);
+    return bytes === null ? null : this.#withEpochProofs(bytes);
   }
 
   /**
    * [WIRE-37] Adds the epoch proofs, for a reader that has only the genesis document.
    * On disk they are stored once, in the epochs file.
    */
-  #proven(bytes: Bytes): Bytes {
+  #withEpochProofs(bytes: Bytes): Bytes {
     const { genesis, epochs, crypto } = this.#options;
     const records = epochs === undefined ? [] : decodeEvidenceFile(bytes, genesis.chainId);
     if (epochs === undefined || 'refused' in records) return bytes;
@@ -236,50 +237,51 @@ export class EvidenceBook implements EvidenceSource {
   }
 
   /** Resolves when everything found until now is on disk. */
-  async settle(): Promise<void> {
+  async flush(): Promise<void> {
     await this.#writes;
   }
 
   // ---- bounds -----------------------------------------------------------------------------------------------------
 
-  #hasRoom({ name, bytes }: KeptPiece): boolean {
+  #hasRoom({ name, bytes }: StoredEvidence): boolean {
     const { piecesPerMemberMax, bytesPerMemberMax } = EVIDENCE_LIMITS;
     const theirs = this.pieces.filter((kept) => kept.name === name);
     return (
-      theirs.length < piecesPerMemberMax && theirs.reduce((sum, kept) => sum + kept.bytes, bytes) <= bytesPerMemberMax
+      theirs.length < piecesPerMemberMax &&
+      theirs.reduce((sum, stored) => sum + stored.bytes, bytes) <= bytesPerMemberMax
     );
   }
 
-  #add(kept: KeptPiece, piece: Bytes): void {
-    const key = toHex(kept.publicKey);
+  #indexPiece(stored: StoredEvidence, piece: Bytes): void {
+    const key = toHex(stored.publicKey);
     // The piece is copied, because it may be a view into a large file.
     if (piece.length <= (this.#smallest.get(key)?.length ?? REPORTED_EVIDENCE_BYTES_MAX))
       this.#smallest.set(key, Uint8Array.from(piece));
 
-    this.#pieces.set(kept.id, kept);
-    this.#positions.add(nameOf(kept.culprit, kept.conflict));
-    this.#report(kept.name);
+    this.#pieces.set(stored.id, stored);
+    this.#provenOffences.add(offenceKey(stored.culprit, stored.conflict));
+    this.#updateGauge(stored.name);
   }
 
-  #drop(kept: KeptPiece): void {
-    this.#pieces.delete(kept.id);
-    this.#positions.delete(nameOf(kept.culprit, kept.conflict));
-    this.#report(kept.name);
+  #unindexPiece(stored: StoredEvidence): void {
+    this.#pieces.delete(stored.id);
+    this.#provenOffences.delete(offenceKey(stored.culprit, stored.conflict));
+    this.#updateGauge(stored.name);
   }
 
-  #report(peer: string): void {
+  #updateGauge(peer: string): void {
     const count = this.pieces.filter(({ name }) => name === peer).length;
     this.#options.meter.gauge('synod_evidence_kept', count, { peer });
   }
 
   #dropOldNewViews(): void {
     const { newViewsMax, newViewBytesMax } = EVIDENCE_LIMITS;
-    const kept = this.newViews;
-    let bytes = kept.reduce((sum, each) => sum + each.bytes, 0);
+    const stored = this.newViews;
+    let bytes = stored.reduce((sum, each) => sum + each.bytes, 0);
 
     // The newest stays, however large.
-    for (const [index, oldest] of kept.slice(0, -1).entries()) {
-      if (kept.length - index <= newViewsMax && bytes <= newViewBytesMax) return;
+    for (const [index, oldest] of stored.slice(0, -1).entries()) {
+      if (stored.length - index <= newViewsMax && bytes <= newViewBytesMax) return;
       bytes -= oldest.bytes;
       this.#newViews.delete(oldest.id);
       this.#writes = this.#writes.then(() => rm(this.#pathOf(oldest.id), { force: true })).catch(() => undefined);
@@ -292,18 +294,18 @@ export class EvidenceBook implements EvidenceSource {
     return join(this.#options.directory, `${id}${EVIDENCE_SUFFIX}`);
   }
 
-  #write({ id, content, at, onFailure }: Write): void {
+  #queueWrite({ id, content, at, onFailure }: Write): void {
     this.#writes = this.#writes
-      .then(() => writeWhole(this.#pathOf(id), content, new Date(at)))
+      .then(() => writeFileAtomically(this.#pathOf(id), content, new Date(at)))
       .catch((error: unknown) => {
         onFailure();
         this.#options.logger.error({ id, error: String(error) }, 'evidence could not be written');
       });
   }
 
-  async #load(): Promise<void> {
+  async #loadFiles(): Promise<void> {
     const { directory, genesis, epochs, crypto, logger } = this.#options;
-    for (const { id, bytes, at } of await filesIn(directory)) {
+    for (const { id, bytes, at } of await readEvidenceFiles(directory)) {
       const evidence = readEvidenceFile(bytes, genesis, crypto, epochs);
       if ('refused' in evidence) {
         logger.warn({ id, code: evidence.refused, problem: evidence.problem }, 'this evidence file is invalid');
@@ -313,7 +315,7 @@ export class EvidenceBook implements EvidenceSource {
       for (const { proven, bytes: piece } of evidence.pieces) {
         const { culprit, conflict } = proven;
         const { id: number, name, publicKey } = culprit;
-        this.#add({ id, culprit: number, name, publicKey, conflict, bytes: bytes.length, keptAt: at }, piece);
+        this.#indexPiece({ id, culprit: number, name, publicKey, conflict, bytes: bytes.length, keptAt: at }, piece);
       }
 
       for (const { signed } of evidence.statements) {
@@ -325,7 +327,7 @@ export class EvidenceBook implements EvidenceSource {
   }
 }
 
-const nameOf = (culprit: ReplicaId, { offence, epoch, view, height }: Conflict): string =>
+const offenceKey = (culprit: ReplicaId, { offence, epoch, view, height }: Conflict): string =>
   `${culprit} ${offence} ${epoch} ${view ?? '-'} ${height ?? '-'}`;
 
 interface Write {
@@ -343,16 +345,16 @@ interface StoredFile {
 }
 
 /** Returns the evidence files of a directory, oldest first. Skips temporary files that a crash has left. */
-async function filesIn(directory: string): Promise<readonly StoredFile[]> {
-  const found: StoredFile[] = [];
+async function readEvidenceFiles(directory: string): Promise<readonly StoredFile[]> {
+  const files: StoredFile[] = [];
   for (const name of await readdir(directory)) {
     if (!name.endsWith(EVIDENCE_SUFFIX)) continue;
     const path = join(directory, name);
     const { mtimeMs, size } = await stat(path);
     if (size > EVIDENCE_FILE_BYTES_MAX) continue;
-    found.push({ id: name.slice(0, -EVIDENCE_SUFFIX.length), bytes: await readFile(path), at: Math.round(mtimeMs) });
+    files.push({ id: name.slice(0, -EVIDENCE_SUFFIX.length), bytes: await readFile(path), at: Math.round(mtimeMs) });
   }
-  return found.sort((a, b) => a.at - b.at || (a.id < b.id ? -1 : 1));
+  return files.sort((a, b) => a.at - b.at || (a.id < b.id ? -1 : 1));
 }
 
 /** Returns all of a replica's evidence as one evidence file, or null if there is none. The replica may be running. */
@@ -361,7 +363,7 @@ export async function collectEvidenceFile(
   genesis: Genesis,
   epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
 ): Promise<Bytes | null> {
-  const files = await filesIn(directory).catch((error: NodeJS.ErrnoException) => {
+  const files = await readEvidenceFiles(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return []; // the replica has never started
     throw error;
   });

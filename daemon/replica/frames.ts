@@ -4,18 +4,18 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Core } from '../../protocol/core.ts';
 import { type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
 import { type InboxParts, PeerInbox } from '../loop/inbox.ts';
-import { frameOpener } from '../loop/opener.ts';
+import { createFrameDecoder } from '../loop/opener.ts';
 import type { Meter } from '../ports.ts';
 
 export type FrameInbox = PeerInbox<Bytes>;
 
-export interface FrameInboxParts extends Pick<InboxParts<Bytes>, 'shares' | 'now' | 'refused'> {
+export interface FrameInboxParts extends Pick<InboxParts<Bytes>, 'shares' | 'now' | 'onRefused'> {
   readonly core: Core;
   readonly verify: VerifyContext;
   readonly meter: Meter;
 }
 
-export function frameInbox({ core, shares, verify, meter, now, refused }: FrameInboxParts): FrameInbox {
+export function createFrameInbox({ core, shares, verify, meter, now, onRefused }: FrameInboxParts): FrameInbox {
   const runVerification: typeof verifyMessage = (signed, context, key) => {
     const started = performance.now();
     const checked = verifyMessage(signed, context, key);
@@ -23,7 +23,7 @@ export function frameInbox({ core, shares, verify, meter, now, refused }: FrameI
     return checked;
   };
 
-  const opener = frameOpener({ verify, refused, runVerification });
+  const opener = createFrameDecoder({ verify, onRefused, runVerification });
   const dropped = () => meter.count('synod_queue_dropped_total', { queue: 'frames' });
-  return new PeerInbox({ core, shares, opener, now, refused, dropped });
+  return new PeerInbox({ core, shares, decoder: opener, now, onRefused, onDropped: dropped });
 }

@@ -13,12 +13,12 @@ const RISE_HEARTBEATS = 2;
 const FALL_HEARTBEATS = 8;
 
 /** One histogram per process. It is never closed. */
-let ofThisLoop: LoopDelays | null = null;
+let sharedHistogram: LoopDelays | null = null;
 
-function loopDelays(): LoopDelays {
-  ofThisLoop ??= new LoopDelays();
-  ofThisLoop.reset();
-  return ofThisLoop;
+function resetSharedHistogram(): LoopDelays {
+  sharedHistogram ??= new LoopDelays();
+  sharedHistogram.reset();
+  return sharedHistogram;
 }
 
 export class LoopLag {
@@ -27,9 +27,9 @@ export class LoopLag {
   readonly #now: () => number;
   readonly #histogram: LoopDelays | null;
   #readAt: number;
-  #toldAt: number;
+  #reportedAt: number;
   /** Until this time, the histogram shows a stall that the core already knows. */
-  #ownedUntil = 0;
+  #knownStallUntil = 0;
   #usualMs = 0;
   #reportedMs = 0;
 
@@ -38,41 +38,41 @@ export class LoopLag {
     this.#quietMs = heartbeatMs;
     this.#now = now;
     this.#readAt = now();
-    this.#toldAt = this.#readAt;
-    this.#histogram = delays ? loopDelays() : null;
+    this.#reportedAt = this.#readAt;
+    this.#histogram = delays ? resetSharedHistogram() : null;
   }
 
   /**
    * Returns the whole milliseconds of stall since the last call. Called for each core step. `lateMs` is the step's
    * delay, which the core sees by itself. `oldestFrameAt` is the arrival time of the oldest unread frame, or null.
    */
-  take(lateMs: number, oldestFrameAt: number | null): number {
+  takeStallMs(lateMs: number, oldestFrameAt: number | null): number {
     const now = this.#now();
-    const since = now - this.#toldAt;
-    this.#toldAt = now;
+    const since = now - this.#reportedAt;
+    this.#reportedAt = now;
 
     if (lateMs > this.#quietMs) {
       // The histogram would report the same stall again.
-      this.#ownedUntil = now + this.#quietMs;
+      this.#knownStallUntil = now + this.#quietMs;
       return 0;
     }
 
     const behind = oldestFrameAt !== null && now - oldestFrameAt > this.#quietMs;
-    return Math.floor(Math.max(behind ? since : 0, this.#delayMs(now)));
+    return Math.floor(Math.max(behind ? since : 0, this.#sampleStallMs(now)));
   }
 
   /**
    * [LINK-4] Returns the longest delay of a usual heartbeat,
    * if that has changed much since it was last returned. Otherwise null.
    */
-  takeUsualMs(): number | null {
+  takeChangedLagMs(): number | null {
     if (Math.abs(this.#usualMs - this.#reportedMs) < RESOLUTION_MS / 2 + this.#reportedMs / 4) return null;
     this.#reportedMs = Math.round(this.#usualMs);
     return this.#reportedMs;
   }
 
   /** Returns the longest delay since the last check if it was a stall, else 0. Checks once per heartbeat. */
-  #delayMs(now: number): number {
+  #sampleStallMs(now: number): number {
     if (this.#histogram === null || now - this.#readAt < this.#quietMs) return 0;
 
     const ms = this.#histogram.maxMs;
@@ -81,6 +81,6 @@ export class LoopLag {
 
     // Load arrives at once, and a single quiet heartbeat does not end it.
     this.#usualMs += (ms - this.#usualMs) / (ms > this.#usualMs ? RISE_HEARTBEATS : FALL_HEARTBEATS);
-    return ms > this.#quietMs && now > this.#ownedUntil ? ms : 0;
+    return ms > this.#quietMs && now > this.#knownStallUntil ? ms : 0;
   }
 }

@@ -10,7 +10,7 @@ import type { Guard } from '../../keys/guard/guard.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { type NoOpCause, noOpAt, QuietChain } from '../../protocol/engine/no-op.ts';
+import { type NoOpCause, noOpAt, QuietChainDetector } from '../../protocol/engine/no-op.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Replica } from './replica.ts';
@@ -18,22 +18,22 @@ import type { Replica } from './replica.ts';
 /** Submits no-ops whenever they are needed, until this replica's epoch ends, or the process is stopping. */
 export function submitNoOps(replica: Replica, signer: Guard, stopping: AbortSignal): void {
   const { core, crypto } = replica.view;
-  const chain = new QuietChain();
+  const quietChain = new QuietChainDetector();
   let inQuarantine = signer.state.quarantined;
 
-  const submit = (height: Height, cause: NoOpCause) =>
+  const submitNoOp = (height: Height, cause: NoOpCause) =>
     replica.submit(noOpBundle({ crypto, document: replica.document }, signer, height, cause));
   // [SES-11] While the session table is full, no-ops make the blocks that let sessions expire.
   const expireSessions = () => {
-    if (core.noOpHeight !== null) submit(core.noOpHeight, 'full-table');
+    if (core.noOpHeight !== null) submitNoOp(core.noOpHeight, 'full-table');
   };
 
-  const look = () => {
+  const maybeSubmitNoOps = () => {
     expireSessions();
     if (!inQuarantine) return;
     const explanation = core.explain();
     inQuarantine = explanation.phase === 'quarantine';
-    if (chain.isDue(explanation)) submit(explanation.height, 'quarantine'); // REC-13
+    if (quietChain.pollNoOpDue(explanation)) submitNoOp(explanation.height, 'quarantine'); // REC-13
   };
 
   const stop = () => {
@@ -44,8 +44,8 @@ export function submitNoOps(replica: Replica, signer: Guard, stopping: AbortSign
 
   // Outside a quarantine each decision causes a check, so the timer only covers the start and a refused no-op.
   const { heartbeatMs, viewTimeoutMs } = replica.document.parameters;
-  const timer = setInterval(look, inQuarantine ? heartbeatMs : viewTimeoutMs);
-  const unsubscribe = replica.subscribe({ decided: expireSessions, ended: stop, fatal: stop });
+  const timer = setInterval(maybeSubmitNoOps, inQuarantine ? heartbeatMs : viewTimeoutMs);
+  const unsubscribe = replica.subscribe({ onDecided: expireSessions, onEpochEnded: stop, onFatalError: stop });
   stopping.addEventListener('abort', stop);
   if (stopping.aborted) stop();
 }

@@ -26,11 +26,11 @@ import { asVerified, compactBlockOf } from '../../protocol/wire/replica-messages
 import type { LogStore } from '../../storage/log-store.ts';
 import { channelOf } from '../loop/kinds.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
-import { type EncodedPledge, Persister, type StoredIn, sizeOf, type Voice } from '../loop/persister.ts';
+import { type EncodedPledge, type MessageSender, Persister, recordsBytes, type StoredIn } from '../loop/persister.ts';
 import type { Logger, Meter, PeerTransport } from '../ports.ts';
 import type { SeriesName } from '../series.ts';
 
-export interface SpeakerParts {
+export interface ReplicaOutputParts {
   readonly document: EpochDocument;
   readonly self: ReplicaId;
   readonly log: LogStore;
@@ -38,30 +38,37 @@ export interface SpeakerParts {
   readonly meter: Meter;
   readonly logger: Logger;
   /** This replica's pledges, durable and signed: inputs of the next turn. */
-  readonly back: (inputs: readonly Input[]) => void;
+  readonly returnToCore: (inputs: readonly Input[]) => void;
   /** Called when a batch is durable in the log. */
   readonly written?: (() => void) | undefined;
   /** A write failed: nothing is signed or sent from here on. */
-  readonly failed: (error: unknown) => void;
+  readonly onWriteFailed: (error: unknown) => void;
 }
 
-export class Speaker implements Voice {
-  readonly #parts: SpeakerParts;
+export class ReplicaOutput implements MessageSender {
+  readonly #parts: ReplicaOutputParts;
   readonly #publicKeys: readonly Bytes[];
   #transport: PeerTransport | null = null;
   readonly #persister: Persister;
   #writing: Promise<void> | null = null;
-  #lazy: NodeJS.Timeout | null = null;
+  #lazyWriteTimer: NodeJS.Timeout | null = null;
   /** True if a write is scheduled for the next tick. */
-  #persisting = false;
+  #isWriteScheduled = false;
   #stopped = false;
 
-  constructor(parts: SpeakerParts) {
+  constructor(parts: ReplicaOutputParts) {
     this.#parts = parts;
-    const { document, log, guard, back } = parts;
+    const { document, log, guard, returnToCore } = parts;
     this.#publicKeys = document.members.map((member) => member.publicKey);
     const { viewTimeoutMs } = document.parameters;
-    this.#persister = new Persister({ viewTimeoutMs, now: () => performance.now(), log, guard, voice: this, back });
+    this.#persister = new Persister({
+      viewTimeoutMs,
+      now: () => performance.now(),
+      log,
+      guard,
+      sender: this,
+      returnToCore,
+    });
   }
 
   start(transport: PeerTransport): void {
@@ -83,92 +90,95 @@ export class Speaker implements Voice {
     return this.#persister.takeStallMs();
   }
 
-  speak(ready: Ready): void {
-    this.#persister.take(ready);
-    this.#persistSoon();
+  persistThenSend(ready: Ready): void {
+    this.#persister.sendAndQueueWrite(ready);
+    this.#scheduleWrite();
   }
 
   /** Writes all pending data. Resolves when nothing is left. */
   async flush(): Promise<void> {
     while (!this.#stopped && (this.#writing !== null || !this.#persister.isEmpty)) {
-      if (this.#writing === null) this.#persist();
+      if (this.#writing === null) this.#maybeStartWrite();
       await this.#writing;
     }
   }
 
   stop(): void {
     this.#stopped = true;
-    if (this.#lazy !== null) clearTimeout(this.#lazy);
+    if (this.#lazyWriteTimer !== null) clearTimeout(this.#lazyWriteTimer);
   }
 
   // ---- persist, then send -----------------------------------------------------------------------------------------
 
-  #persistSoon(): void {
+  #scheduleWrite(): void {
     if (this.#writing !== null || this.#stopped) return;
 
     const { due } = this.#persister;
     if (due === 'now') {
       // Write after the sockets are flushed (transport/connection.ts),
       // so that peers check a proposal while the primary stores it.
-      if (!this.#persisting) process.nextTick(() => this.#persist());
-      this.#persisting = true;
+      if (!this.#isWriteScheduled) process.nextTick(() => this.#maybeStartWrite());
+      this.#isWriteScheduled = true;
     }
-    if (due === 'soon') this.#lazy ??= setTimeout(() => this.#persist(), LAZY_WRITE_MS_MAX);
+    if (due === 'soon') this.#lazyWriteTimer ??= setTimeout(() => this.#maybeStartWrite(), LAZY_WRITE_MS_MAX);
   }
 
-  #persist(): void {
-    if (this.#lazy !== null) clearTimeout(this.#lazy);
-    this.#lazy = null;
-    this.#persisting = false;
+  #maybeStartWrite(): void {
+    if (this.#lazyWriteTimer !== null) clearTimeout(this.#lazyWriteTimer);
+    this.#lazyWriteTimer = null;
+    this.#isWriteScheduled = false;
     if (this.#writing !== null || this.#stopped || this.#persister.isEmpty) return;
 
-    this.#writing = this.#write()
-      .catch((error: unknown) => this.#parts.failed(error))
+    this.#writing = this.#writeLogAndGuard()
+      .catch((error: unknown) => this.#parts.onWriteFailed(error))
       .finally(() => {
         this.#writing = null;
-        this.#persistSoon();
+        this.#scheduleWrite();
       });
   }
 
-  async #write(): Promise<void> {
+  async #writeLogAndGuard(): Promise<void> {
     const { log, guard, meter } = this.#parts;
-    const write = this.#persister.begin();
+    const write = this.#persister.beginWrite();
 
     const writes: Promise<void>[] = [];
     if (write.records.length > 0) {
-      meter.observe('synod_log_write_bytes', sizeOf(write.records));
-      writes.push(this.#stores('log', this.#timed('synod_log_write_ms', log.write(write.records))));
+      meter.observe('synod_log_write_bytes', recordsBytes(write.records));
+      writes.push(
+        this.#reportWhenDurable('log', this.#observeDuration('synod_log_write_ms', log.write(write.records))),
+      );
     }
-    if (write.guard) writes.push(this.#stores('guard', this.#timed('synod_guard_write_ms', guard.settle())));
+    if (write.guard)
+      writes.push(this.#reportWhenDurable('guard', this.#observeDuration('synod_guard_write_ms', guard.flushToDisk())));
 
     await Promise.all(writes);
   }
 
-  async #stores(file: StoredIn, work: Promise<void>): Promise<void> {
+  async #reportWhenDurable(file: StoredIn, work: Promise<void>): Promise<void> {
     await work;
     if (file === 'log') this.#parts.written?.();
-    if (!this.#stopped) this.#persister.stored(file);
+    if (!this.#stopped) this.#persister.onFileDurable(file);
   }
 
-  async #timed(name: SeriesName<'histogram'>, work: Promise<unknown>): Promise<void> {
+  async #observeDuration(name: SeriesName<'histogram'>, work: Promise<unknown>): Promise<void> {
     const started = performance.now();
     await work;
     this.#parts.meter.observe(name, performance.now() - started);
   }
 
   /** Returns null if the guard has not recorded exactly this pledge. */
-  sign({ pledge, payload }: EncodedPledge): Verified<ReplicaPledge> | null {
+  signPledge({ pledge, payload }: EncodedPledge): Verified<ReplicaPledge> | null {
     try {
       const signature = this.#parts.guard.sign(pledge, payload);
       return asVerified({ sender: this.#parts.self, message: pledge, payload, signature }); // signed here
     } catch (error) {
       if (!(error instanceof GuardRefusal)) throw error;
-      this.refused(pledge.kind, error);
+      this.onGuardRefusal(pledge.kind, error);
       return null;
     }
   }
 
-  refused(kind: string, { code }: GuardRefusal): void {
+  onGuardRefusal(kind: string, { code }: GuardRefusal): void {
     this.#parts.meter.count('synod_guard_refusals_total', { code });
     this.#parts.logger.warn({ code, kind }, 'the guard refused to sign');
   }
@@ -179,7 +189,7 @@ export class Speaker implements Voice {
    * Signs and sends at once a message that is not a pledge. A proposal's signature is this replica's prepare, which the
    * guard allows before the mark is written. Returns the size of the payload.
    */
-  sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): number {
+  signAndSend(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): number {
     const { guard, self } = this.#parts;
     const sent = compactBlockOf(message) ?? message;
     const payload = encodePayload(sent);
@@ -206,7 +216,7 @@ export class Speaker implements Voice {
       const isContradiction =
         error instanceof GuardRefusal && (error.code === 'guard-conflict' || error.code === 'guard-view-burned');
       if (!isContradiction) throw error;
-      this.refused('pre-prepare', error);
+      this.onGuardRefusal('pre-prepare', error);
       return null;
     }
   }

@@ -27,34 +27,34 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { type EpochDocument, encodeEpoch } from '../../protocol/epoch/document.ts';
-import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
+import { type AnyReady, digestOfReady, encodeStep } from '../../protocol/recording/recording.ts';
 import {
   END_BYTES_MAX,
   type Ending,
   encodeEnd,
+  encodeExceptionRecord,
   encodeHead,
   encodeState,
   encodeStepRecord,
-  encodeThrew,
-  lengthOf,
   type RecordingGap,
   SEGMENT_BYTES_MAX,
   type SegmentHead,
   STATE_BYTES_MAX,
   STEPS_MAX,
   stepRecordBytes,
+  totalLength,
 } from '../inspect/replay/format.ts';
 import type { Logger, Meter } from '../ports.ts';
 import type { RecordingFile, RecordingFolder } from './segment-files.ts';
 
-type RecordedCore = Pick<Core, 'keyframe'>;
+type RecordedCore = Pick<Core, 'encodeKeyframe'>;
 
 /** The loop calls these around each step of the core. They never throw or wait. */
 export interface StepRecorder {
-  before(core: RecordedCore, inputs: readonly Input[], now: Millis): void;
-  after(ready: AnyReady): void;
+  beforeStep(core: RecordedCore, inputs: readonly Input[], now: Millis): void;
+  afterStep(ready: AnyReady): void;
   /** Records that the core threw, and ends the recording. This case is the main purpose of the recorder. */
-  threw(error: unknown): void;
+  recordThrow(error: unknown): void;
 }
 
 /** [FLR-6] No secret key is here. A recording holds only the core's inputs, and a core has no secret key. */
@@ -114,7 +114,7 @@ interface OpenSegment {
 }
 
 /** Disk operations, which run in order. */
-type Work =
+type DiskOperation =
   | { readonly type: 'begin'; readonly head: Omit<SegmentHead, 'number'>; readonly parts: readonly Bytes[] }
   | { readonly type: 'append'; readonly parts: readonly Bytes[] };
 
@@ -124,22 +124,22 @@ export class Recorder implements StepRecorder {
   readonly #monotonic: () => number;
   #segment: OpenSegment | null = null;
   /** The inputs of the running step. Null if it is not recorded. */
-  #running: readonly Bytes[] | null = null;
+  #currentStep: readonly Bytes[] | null = null;
   #missed = 0;
   #gap: RecordingGap = 'start';
   #resumeAt = Number.NEGATIVE_INFINITY;
   #keyframeAt = Number.NEGATIVE_INFINITY;
   #keyframeMs = 0;
   /** True if a warning was logged since the last successful write. */
-  #complained = false;
+  #hasWarned = false;
   #closed = false;
 
   // ---- not yet written
   #parts: Bytes[] = [];
   #partBytes = 0;
-  #work: Work[] = [];
-  /** Bytes of `#parts`, `#work` and the current write. */
-  #waiting = 0;
+  #diskQueue: DiskOperation[] = [];
+  /** Bytes of `#parts`, `#diskQueue` and the current write. */
+  #unwrittenBytes = 0;
   #timer: NodeJS.Timeout | null = null;
   #writing: Promise<void> | null = null;
   #file: RecordingFile | null = null;
@@ -153,58 +153,58 @@ export class Recorder implements StepRecorder {
   // ---- what the loop calls ----------------------------------------------------------------------------------------
 
   /** Encodes the inputs before the step, so that they can be recorded even if the core throws. */
-  before(core: RecordedCore, inputs: readonly Input[], now: Millis): void {
-    this.#running = null;
+  beforeStep(core: RecordedCore, inputs: readonly Input[], now: Millis): void {
+    this.#currentStep = null;
     if (this.#closed) return;
 
     try {
-      if (this.#segment === null && this.#monotonic() < this.#resumeAt) return this.#miss();
+      if (this.#segment === null && this.#monotonic() < this.#resumeAt) return this.#countMissedStep();
       const step = encodeStep({ now, inputs });
-      if (this.#hasPositionFor(core, stepRecordBytes(step))) this.#running = step;
-      else this.#miss();
+      if (this.#tryMakeRoomForStep(core, stepRecordBytes(step))) this.#currentStep = step;
+      else this.#countMissedStep();
     } catch (error) {
-      this.#failed(error);
+      this.#onFailure(error);
     }
   }
 
-  after(ready: AnyReady): void {
-    const step = this.#running;
-    this.#running = null;
+  afterStep(ready: AnyReady): void {
+    const step = this.#currentStep;
+    this.#currentStep = null;
     if (step === null || this.#segment === null) return;
 
     try {
-      this.#append(encodeStepRecord(digestOf(ready), step));
+      this.#bufferRecord(encodeStepRecord(digestOfReady(ready), step));
       this.#segment.steps += 1;
     } catch (error) {
-      this.#failed(error);
+      this.#onFailure(error);
     }
   }
 
-  threw(error: unknown): void {
-    const step = this.#running;
-    this.#running = null;
+  recordThrow(error: unknown): void {
+    const step = this.#currentStep;
+    this.#currentStep = null;
     if (step === null || this.#segment === null) return;
 
-    this.#append(encodeThrew(error, step));
+    this.#bufferRecord(encodeExceptionRecord(error, step));
     this.#segment = null;
     this.#closed = true;
     this.#flush();
   }
 
   /** Starts a new segment for this core. Writes it later, because peers wait for the core's first messages. */
-  enter(position: Pick<RecorderOptions, 'epoch' | 'self'>, core: RecordedCore): void {
+  enterEpoch(position: Pick<RecorderOptions, 'epoch' | 'self'>, core: RecordedCore): void {
     if (this.#closed) return;
 
     try {
-      if (this.#segment !== null) this.#end('stopped', null);
+      if (this.#segment !== null) this.#endSegment('stopped', null);
       this.#options = { ...this.#options, ...position };
       this.#keyframeAt = Number.NEGATIVE_INFINITY;
       this.#resumeAt = Number.NEGATIVE_INFINITY;
       if (this.#gap === 'none') this.#gap = 'start';
       // Take the keyframe now, because peers wait for the first step.
-      this.#hasPositionFor(core, 0);
+      this.#tryMakeRoomForStep(core, 0);
     } catch (error) {
-      this.#failed(error);
+      this.#onFailure(error);
     }
   }
 
@@ -212,9 +212,9 @@ export class Recorder implements StepRecorder {
   async close(core: RecordedCore): Promise<void> {
     if (this.#segment !== null && !this.#closed) {
       try {
-        this.#end('stopped', this.#keyframe(core));
+        this.#endSegment('stopped', this.#takeKeyframe(core));
       } catch (error) {
-        this.#failed(error);
+        this.#onFailure(error);
       }
     }
 
@@ -225,9 +225,9 @@ export class Recorder implements StepRecorder {
   }
 
   /** Pauses recording for `ms` and closes the file, so that deleting the file frees its space. */
-  async rest(ms: number): Promise<void> {
-    if (this.#segment !== null) this.#end('disk-slow', null);
-    this.#pause('disk-slow', ms);
+  async pauseAndCloseFile(ms: number): Promise<void> {
+    if (this.#segment !== null) this.#endSegment('disk-slow', null);
+    this.#pauseRecording('disk-slow', ms);
     this.#flush();
     await this.#writing;
     if (this.#segment === null) await this.#closeFile();
@@ -235,60 +235,60 @@ export class Recorder implements StepRecorder {
 
   /** Bytes that are not written yet. */
   get waitingBytes(): number {
-    return this.#waiting;
+    return this.#unwrittenBytes;
   }
 
   // ---- segments ---------------------------------------------------------------------------------------------------
 
-  #miss(): void {
+  #countMissedStep(): void {
     this.#missed += 1;
     this.#options.meter.count('synod_recorder_missed_total', { why: this.#gap });
   }
 
   /** True if a record of this size can be written. Starts the next segment if necessary. */
-  #hasPositionFor(core: RecordedCore, bytes: number): boolean {
+  #tryMakeRoomForStep(core: RecordedCore, bytes: number): boolean {
     const segment = this.#segment;
-    if (segment !== null && this.#waiting + bytes > RECORDER_LIMITS.waitingBytesMax + segment.start) {
-      this.#end('disk-slow', null);
-      return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
+    if (segment !== null && this.#unwrittenBytes + bytes > RECORDER_LIMITS.waitingBytesMax + segment.start) {
+      this.#endSegment('disk-slow', null);
+      return this.#pauseRecording('disk-slow', RECORDER_LIMITS.pauseMs);
     }
 
     const hasRoom = segment !== null && segment.bytes + bytes + END_BYTES_MAX <= this.#segmentBytesMax;
     if (hasRoom && segment.steps < STEPS_MAX) return true;
 
     // No new segment begins while many bytes of the previous one still wait for the disk.
-    if (segment === null && this.#waiting > RECORDER_LIMITS.waitingBytesMax / 2)
-      return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
+    if (segment === null && this.#unwrittenBytes > RECORDER_LIMITS.waitingBytesMax / 2)
+      return this.#pauseRecording('disk-slow', RECORDER_LIMITS.pauseMs);
 
     // A new segment needs a keyframe, and keyframes may take only their share of the time.
     const readyAt = this.#keyframeAt + RECORDER_LIMITS.pace * this.#keyframeMs;
     const wait = readyAt - this.#monotonic();
     if (wait > 0) {
-      if (segment !== null) this.#end('paced', null);
-      return this.#pause('paced', wait);
+      if (segment !== null) this.#endSegment('paced', null);
+      return this.#pauseRecording('paced', wait);
     }
 
-    const keyframe = this.#keyframe(core);
-    if (segment !== null) this.#end('full', keyframe);
-    return keyframe === null ? this.#tooLarge('state-too-large') : this.#begin(keyframe, bytes);
+    const keyframe = this.#takeKeyframe(core);
+    if (segment !== null) this.#endSegment('full', keyframe);
+    return keyframe === null ? this.#pauseAsTooLarge('state-too-large') : this.#beginSegment(keyframe, bytes);
   }
 
-  #tooLarge(why: 'state-too-large' | 'step-too-large'): false {
-    this.#complain({ segmentBytes: this.#segmentBytesMax }, why);
-    return this.#pause(why, RECORDER_LIMITS.pauseMs);
+  #pauseAsTooLarge(why: 'state-too-large' | 'step-too-large'): false {
+    this.#warnOnce({ segmentBytes: this.#segmentBytesMax }, why);
+    return this.#pauseRecording(why, RECORDER_LIMITS.pauseMs);
   }
 
   /** Returns null if the keyframe would fill more than half a segment, or take too long. */
-  #keyframe(core: RecordedCore): Bytes | null {
+  #takeKeyframe(core: RecordedCore): Bytes | null {
     const began = this.#monotonic();
-    const keyframe = core.keyframe(Math.min(STATE_BYTES_MAX, this.#segmentBytesMax / 2));
+    const keyframe = core.encodeKeyframe(Math.min(STATE_BYTES_MAX, this.#segmentBytesMax / 2));
     this.#keyframeAt = this.#monotonic();
     this.#keyframeMs = this.#keyframeAt - began;
     this.#options.meter.observe('synod_recorder_keyframe_ms', this.#keyframeMs);
     return keyframe;
   }
 
-  #begin(keyframe: Bytes, bytes: number): boolean {
+  #beginSegment(keyframe: Bytes, bytes: number): boolean {
     const { chainId, self, member, software, startedAt, genesisDocument: genesis, epoch: own } = this.#options;
     const epoch = own.epoch === 0 ? null : encodeEpoch(own);
     const head = { chainId, replica: self, member, software, startedAt, genesis, epoch };
@@ -296,62 +296,62 @@ export class Recorder implements StepRecorder {
     const gap = { gap: this.#gap, missed: this.#missed };
 
     // The number is not known until the folder is listed, so reserve room for the largest.
-    const start = encodeHead({ ...head, ...gap, number: Number.MAX_SAFE_INTEGER }).length + lengthOf(state);
-    if (start + bytes + END_BYTES_MAX > this.#segmentBytesMax) return this.#tooLarge('step-too-large');
+    const start = encodeHead({ ...head, ...gap, number: Number.MAX_SAFE_INTEGER }).length + totalLength(state);
+    if (start + bytes + END_BYTES_MAX > this.#segmentBytesMax) return this.#pauseAsTooLarge('step-too-large');
 
     this.#segment = { bytes: start, steps: 0, start };
-    this.#work.push({ type: 'begin', head: { ...head, ...gap }, parts: state });
-    this.#waiting += lengthOf(state);
+    this.#diskQueue.push({ type: 'begin', head: { ...head, ...gap }, parts: state });
+    this.#unwrittenBytes += totalLength(state);
     this.#missed = 0;
     this.#gap = 'none';
     this.#flushSoon();
     return true;
   }
 
-  #end(why: Ending, keyframe: Bytes | null): void {
+  #endSegment(why: Ending, keyframe: Bytes | null): void {
     const { steps } = this.#segment!; // a segment is open
     const state = keyframe === null ? null : this.#options.sha256(keyframe);
-    this.#append(encodeEnd({ why, steps, state }));
+    this.#bufferRecord(encodeEnd({ why, steps, state }));
     this.#queueParts();
     this.#segment = null;
   }
 
-  #pause(gap: RecordingGap, ms: number): false {
+  #pauseRecording(gap: RecordingGap, ms: number): false {
     this.#gap = gap;
     this.#resumeAt = this.#monotonic() + ms;
     return false;
   }
 
   /** Counts the error and logs it once. Recording continues with the next segment. */
-  #failed(error: unknown): void {
+  #onFailure(error: unknown): void {
     const code = error instanceof Error && 'code' in error ? String(error.code) : 'internal';
     this.#options.meter.count('synod_recorder_errors_total', { code });
-    this.#complain({ error: String(error) }, 'write-failed');
+    this.#warnOnce({ error: String(error) }, 'write-failed');
 
     this.#segment = null;
-    this.#running = null;
+    this.#currentStep = null;
     this.#parts = [];
-    this.#work = [];
+    this.#diskQueue = [];
     this.#partBytes = 0;
-    this.#waiting = 0;
+    this.#unwrittenBytes = 0;
 
-    this.#pause('write-failed', RECORDER_LIMITS.pauseMs);
-    this.#miss();
+    this.#pauseRecording('write-failed', RECORDER_LIMITS.pauseMs);
+    this.#countMissedStep();
   }
 
-  #complain(fields: object, why: RecordingGap): void {
-    if (this.#complained) return;
-    this.#complained = true;
+  #warnOnce(fields: object, why: RecordingGap): void {
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
     this.#options.logger.warn({ ...fields, why }, 'the flight recorder leaves out steps; the replica goes on');
   }
 
   // ---- writing ----------------------------------------------------------------------------------------------------
 
-  #append(parts: readonly Bytes[]): void {
-    const bytes = lengthOf(parts);
+  #bufferRecord(parts: readonly Bytes[]): void {
+    const bytes = totalLength(parts);
     this.#parts.push(...parts);
     this.#partBytes += bytes;
-    this.#waiting += bytes;
+    this.#unwrittenBytes += bytes;
     this.#segment!.bytes += bytes; // a segment is open
 
     if (this.#partBytes >= RECORDER_LIMITS.flushBytes) this.#flush();
@@ -366,47 +366,50 @@ export class Recorder implements StepRecorder {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#timer = null;
     this.#queueParts();
-    if (this.#work.length > 0) this.#write();
+    if (this.#diskQueue.length > 0) this.#startWriting();
   }
 
   /** Moves the appended parts to the work queue. */
   #queueParts(): void {
     if (this.#partBytes === 0) return;
-    this.#work.push({ type: 'append', parts: this.#parts });
+    this.#diskQueue.push({ type: 'append', parts: this.#parts });
     this.#parts = [];
     this.#partBytes = 0;
   }
 
-  #write(): void {
+  #startWriting(): void {
     this.#writing ??= this.#writeAll()
       .catch((error: unknown) => {
-        this.#failed(error);
+        this.#onFailure(error);
         return this.#closeFile();
       })
       .finally(() => {
         this.#writing = null;
-        if (this.#work.length > 0) this.#write();
+        if (this.#diskQueue.length > 0) this.#startWriting();
       });
   }
 
   async #writeAll(): Promise<void> {
-    for (let work = this.#work.shift(); work !== undefined; work = this.#work.shift()) {
-      const waited = lengthOf(work.parts);
+    for (let work = this.#diskQueue.shift(); work !== undefined; work = this.#diskQueue.shift()) {
+      const waited = totalLength(work.parts);
       const parts = work.type === 'begin' ? await this.#beginFile(work) : work.parts;
       // The file is null if an earlier write of this segment failed.
       if (work.type === 'append') await this.#file?.append(parts);
 
-      this.#options.meter.count('synod_recorder_bytes_total', {}, lengthOf(parts));
-      this.#waiting = Math.max(0, this.#waiting - waited);
-      this.#complained = false;
+      this.#options.meter.count('synod_recorder_bytes_total', {}, totalLength(parts));
+      this.#unwrittenBytes = Math.max(0, this.#unwrittenBytes - waited);
+      this.#hasWarned = false;
     }
   }
 
   /** Returns what was written. */
-  async #beginFile({ head, parts: state }: Extract<Work, { readonly type: 'begin' }>): Promise<readonly Bytes[]> {
+  async #beginFile({
+    head,
+    parts: state,
+  }: Extract<DiskOperation, { readonly type: 'begin' }>): Promise<readonly Bytes[]> {
     const { folder } = this.#options;
     await this.#closeFile();
-    const number = await this.#makeRoom();
+    const number = await this.#evictOldSegments();
     const parts = [encodeHead({ ...head, number }), ...state];
 
     this.#file = await folder.create(number);
@@ -422,7 +425,7 @@ export class Recorder implements StepRecorder {
   }
 
   /** Deletes the oldest segments until a full new one fits. Returns the new segment's number. */
-  async #makeRoom(): Promise<number> {
+  async #evictOldSegments(): Promise<number> {
     const { folder, bytesMax } = this.#options;
     const segments = await folder.list();
 

@@ -14,10 +14,10 @@
 // behind are served from the log, without the core.
 //
 // A replica runs from `start` until one of three things happens:
-//   - Its epoch ends. It takes no more turns, and `leave` returns the unused input for the next replica.
+//   - Its epoch ends. It takes no more turns, and `stopAndTakeInputs` returns the unused input for the next replica.
 //   - It drains. It refuses new bundles, transfers leadership if it leads, finishes its writes and stops.
 //   - A write fails or the core throws. It stops at once and sends nothing more, because going on could break
-//     agreement. The subscribers receive `fatal`, and the process must end.
+//     agreement. The subscribers receive `onFatalError`, and the process must end.
 //
 // Example: a proposal and a status message arrive in one pass of the event loop. One turn verifies both and steps the
 // core, which asks for a record and a prepare. When the write is durable, the prepare is signed and sent, and becomes
@@ -40,7 +40,7 @@ import type {
   Input,
   ReadAnswer,
   Ready,
-  Serving,
+  ServeRequest,
   Stall,
   StepObserver,
 } from '../../protocol/core.ts';
@@ -50,18 +50,18 @@ import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { type Channel, type FetchAnswer, type FetchRequest, proposedIn } from '../loop/kinds.ts';
+import { type Channel, type FetchAnswer, type FetchRequest, proposedHeightOf } from '../loop/kinds.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
-import { type Left, Loop } from '../loop/loop.ts';
-import { run, timed } from '../loop/reading.ts';
+import { Loop, type UnprocessedInputs } from '../loop/loop.ts';
+import { runReads, withStepTiming } from '../loop/reading.ts';
 import { FetchServer } from '../loop/server.ts';
 import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../loop/shares.ts';
 import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents } from '../ports.ts';
 import type { Clock } from './clock.ts';
-import type { EvidenceBook } from './evidence-book.ts';
-import { type FrameInbox, frameInbox } from './frames.ts';
+import type { EvidenceStore } from './evidence-book.ts';
+import { createFrameInbox, type FrameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
-import { Speaker } from './persist-then-send.ts';
+import { ReplicaOutput } from './persist-then-send.ts';
 import type { StepRecorder } from './recorder.ts';
 import { processorPart, stopwatch } from './stopwatch.ts';
 import { UplinkWatch } from './uplink-watch.ts';
@@ -85,7 +85,7 @@ export interface ReplicaParts {
   readonly isDiskLow?: () => boolean;
   readonly meter: Meter;
   readonly logger: Logger;
-  readonly evidence: Pick<EvidenceBook, 'found' | 'entered'>;
+  readonly evidence: Pick<EvidenceStore, 'storeEvidence' | 'storeNewViews'>;
   /** Null if recording is off. */
   readonly recorder: StepRecorder | null;
   /** [CFT-PR-1] Set in crash-fault mode, in which this replica's signature is the proof of a block. */
@@ -102,7 +102,7 @@ interface ReplicaView extends Pick<ReplicaParts, 'genesis' | 'self' | 'crypto' |
     | 'explainHeight'
     | 'explainBundle'
     | 'explainMempool'
-    | 'uplink'
+    | 'uplinkLoad'
     | 'grants'
     | 'noOpHeight'
     | 'chainTime'
@@ -114,19 +114,19 @@ export class Replica implements PeerEvents {
   readonly view: ReplicaView;
   readonly document: EpochDocument;
   readonly #parts: ReplicaParts;
-  readonly #server: FetchServer;
-  readonly #speaker: Speaker;
+  readonly #fetchServer: FetchServer;
+  readonly #output: ReplicaOutput;
   #transport: PeerTransport | null = null;
 
   readonly #inbox: FrameInbox;
   readonly #shares: PeerShares | undefined;
   /** The peers that were last reported as throttled, and when. */
   #reported = { peers: [] as readonly ReplicaId[], at: Number.NEGATIVE_INFINITY };
-  readonly #uplinks: UplinkWatch;
+  readonly #uplinkWatch: UplinkWatch;
   readonly #loop: Loop<Bytes>;
   #turn: NodeJS.Immediate | null = null;
-  #alarm: NodeJS.Timeout | null = null;
-  #alarmAt: Millis = asMillis(0);
+  #wakeTimer: NodeJS.Timeout | null = null;
+  #wakeTimerAt: Millis = asMillis(0);
   #stopped = false;
   #draining = false;
   /** True if this replica is transferring leadership before it stops. */
@@ -134,7 +134,7 @@ export class Replica implements PeerEvents {
   #fatal: Error | null = null;
   readonly #subscribers = new Set<ReplicaEvents>();
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
-  readonly #phases: PhaseMeter;
+  readonly #phaseMeter: PhaseMeter;
   readonly #loopLag: LoopLag;
   readonly #reads = new ReadTracker();
 
@@ -144,11 +144,11 @@ export class Replica implements PeerEvents {
     this.document = parts.verify.document;
     this.#head = parts.head;
 
-    this.#speaker = new Speaker({
+    this.#output = new ReplicaOutput({
       ...parts,
       document: parts.verify.document,
-      back: (inputs) => this.#loop.back(inputs),
-      failed: (error) => this.#die(error),
+      returnToCore: (inputs) => this.#loop.enqueueFromPersister(inputs),
+      onWriteFailed: (error) => this.#stopOnFatalError(error),
     });
 
     const { core, verify, meter, self, log, blockSigner, clock } = parts;
@@ -156,15 +156,15 @@ export class Replica implements PeerEvents {
     const now = () => performance.now();
     const hasShares = core.primary !== undefined;
     this.#shares = hasShares ? new PeerShares({ core, faultyMax, now, stopwatch, processorPart }) : undefined;
-    this.#uplinks = new UplinkWatch(core);
+    this.#uplinkWatch = new UplinkWatch(core);
 
-    this.#inbox = frameInbox({
+    this.#inbox = createFrameInbox({
       core,
       shares: this.#shares,
       now,
       verify,
       meter,
-      refused: (from, code, kind) => this.#refused(from, code, kind, 'frame'),
+      onRefused: (from, code, kind) => this.#onRefused(from, code, kind, 'frame'),
     });
 
     this.#loop = new Loop({
@@ -174,19 +174,19 @@ export class Replica implements PeerEvents {
       blockSigner,
       isDiskLow: parts.isDiskLow,
       wallAheadMs: () => clock.wallAheadMs(),
-      stalls: (lateMs) => this.#stalls(lateMs),
-      step: (inputs, now, observer) => this.#step(inputs, now, observer),
-      deliver: (blocks) => this.#deliver(blocks),
-      speak: (ready) => this.#speaker.speak(ready),
-      serve: (serving, done) => void this.#serve(serving).then(done),
-      askLog: (request, take) => void this.#askLog(request).then(take),
-      wake: () => this.#wake(),
+      drainStalls: (lateMs) => this.#drainStalls(lateMs),
+      step: (inputs, now, observer) => this.#stepAndRecord(inputs, now, observer),
+      deliver: (blocks) => this.#deliverBlocks(blocks),
+      persistThenSend: (ready) => this.#output.persistThenSend(ready),
+      serveRequest: (serving, done) => void this.#serveRequest(serving).then(done),
+      fetchFromOwnLog: (request, take) => void this.#fetchFromOwnLog(request).then(take),
+      scheduleTurn: () => this.#scheduleTurn(),
     });
 
-    this.#phases = new PhaseMeter(meter);
+    this.#phaseMeter = new PhaseMeter(meter);
     this.#loopLag = new LoopLag(verify.document.parameters.heartbeatMs);
     const { sha256 } = parts.crypto;
-    this.#server = new FetchServer({
+    this.#fetchServer = new FetchServer({
       log: parts.log,
       sha256,
       wire: { sha256, parameters: storedParameters },
@@ -196,153 +196,153 @@ export class Replica implements PeerEvents {
   /** Begins to take turns. Frames and connections may come from now on. */
   start(transport: PeerTransport): void {
     this.#transport = transport;
-    this.#speaker.start(transport);
-    this.#wake();
+    this.#output.start(transport);
+    this.#scheduleTurn();
   }
 
   // ---- what comes in ----------------------------------------------------------------------------------------------
 
-  frame(from: ReplicaId, bytes: Bytes, key?: Bytes): void {
-    if (!this.#stopped) this.#loop.frame({ from, frame: bytes, key });
+  onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes): void {
+    if (!this.#stopped) this.#loop.enqueueFrame({ from, frame: bytes, key });
   }
 
-  connected(peer: ReplicaId): void {
+  onConnected(peer: ReplicaId): void {
     this.#shares?.charge(peer, 'vote', SHARE_PRICES.connection);
-    this.#input({ type: 'connected', peer, secret: randomBytes(32) });
+    this.#enqueueInput({ type: 'connected', peer, secret: randomBytes(32) });
   }
 
-  disconnected(peer: ReplicaId): void {
-    this.#input({ type: 'disconnected', peer });
+  onDisconnected(peer: ReplicaId): void {
+    this.#enqueueInput({ type: 'disconnected', peer });
   }
 
   submit(bundle: SignedBundle): boolean {
     if (this.#draining || this.#stopped || !this.#loop.submit(bundle)) return false;
-    this.#shares?.offered(this.view.self, [bundle]);
+    this.#shares?.recordOfferedBundles(this.view.self, [bundle]);
     return true;
   }
 
   readHeight(): Promise<ReadPoint> {
-    return this.#reads.ask((id) => this.#input({ type: 'read', id }));
+    return this.#reads.beginRead((id) => this.#enqueueInput({ type: 'read', id }));
   }
 
   /** While true, the transport leaves the peer's data in the kernel's buffers, and so pushes back on the sender. */
   overloaded(peer: ReplicaId, channel: Channel): boolean {
-    const isDiskBehind = channel === 'bulk' && this.#speaker.waiting.bytes >= LOOP_LIMITS.unwrittenBytesMax;
+    const isDiskBehind = channel === 'bulk' && this.#output.waiting.bytes >= LOOP_LIMITS.unwrittenBytesMax;
     return isDiskBehind || this.#inbox.isBlocked(peer, channel);
   }
 
-  #input(input: Input): void {
-    if (!this.#stopped) this.#loop.input(input);
+  #enqueueInput(input: Input): void {
+    if (!this.#stopped) this.#loop.enqueueInput(input);
   }
 
   // ---- a turn -----------------------------------------------------------------------------------------------------
 
   /** Schedules one turn for all input, after the sockets are read and before the event loop sleeps. */
-  #wake(): void {
+  #scheduleTurn(): void {
     if (this.#turn !== null || this.#stopped || this.#loop.hasEnded || this.#transport === null) return;
     this.#turn = setImmediate(() => {
       this.#turn = null;
-      this.#takeTurn();
+      this.#runTurn();
     });
   }
 
-  #takeTurn(): void {
+  #runTurn(): void {
     if (this.#stopped) return;
     try {
-      const ready = this.#loop.turn(this.#parts.clock.now());
-      if (ready !== null) this.#tell(ready);
-      if (this.#inbox.isBehind) this.#wake();
+      const ready = this.#loop.runTurn(this.#parts.clock.now());
+      if (ready !== null) this.#publishResults(ready);
+      if (this.#inbox.isBehind) this.#scheduleTurn();
     } catch (error) {
-      this.#die(error);
+      this.#stopOnFatalError(error);
     }
   }
 
-  #step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
+  #stepAndRecord(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
     const { core, meter, recorder } = this.#parts;
-    for (const input of inputs) if (input.type === 'message') this.#sawProposed(input.signed.message);
+    for (const input of inputs) if (input.type === 'message') this.#maybeStartPhaseTimer(input.signed.message);
 
-    recorder?.before(core, inputs, now);
+    recorder?.beforeStep(core, inputs, now);
     const started = performance.now();
-    const ready = this.#stepped(inputs, now, observer);
+    const ready = this.#stepCore(inputs, now, observer);
     // Record the core's unchanged output, which a replay can reproduce without a key.
-    recorder?.after(ready);
+    recorder?.afterStep(ready);
 
-    this.#uplinks.note(now);
+    this.#uplinkWatch.sample(now);
     meter.observe('synod_step_ms', performance.now() - started);
     meter.observe('synod_step_inputs', inputs.length);
-    for (const { message } of ready.send) this.#sawProposed(message);
+    for (const { message } of ready.send) this.#maybeStartPhaseTimer(message);
     return ready;
   }
 
-  #sawProposed(message: ReplicaMessage): void {
-    const proposed = proposedIn(message);
-    if (proposed !== null) this.#phases.saw(proposed);
+  #maybeStartPhaseTimer(message: ReplicaMessage): void {
+    const proposed = proposedHeightOf(message);
+    if (proposed !== null) this.#phaseMeter.recordProposed(proposed);
   }
 
   /**
    * Steps the core, and stores its evidence even if it throws.
    * The evidence may be the reason for the throw (REC-9, PBFT-C-3).
    */
-  #stepped(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
+  #stepCore(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
     const { core, evidence, recorder } = this.#parts;
     try {
       return core.step(inputs, now, observer);
     } catch (error) {
-      recorder?.threw(error);
-      for (const piece of core.found) evidence.found(piece);
+      recorder?.recordThrow(error);
+      for (const piece of core.unreportedEvidence) evidence.storeEvidence(piece);
       throw error;
     }
   }
 
   /** [STALL-1] [LINK-4] Returns the inputs that tell the core of this process's own stalls, and of its usual delay. */
-  #stalls(lateMs: number): Input[] {
+  #drainStalls(lateMs: number): Input[] {
     const stalls: Stall[] = [
-      { type: 'stalled', what: 'loop', ms: this.#loopLag.take(lateMs, this.#inbox.oldestAt) },
-      { type: 'stalled', what: 'disk', ms: this.#speaker.takeStallMs() },
+      { type: 'stalled', what: 'loop', ms: this.#loopLag.takeStallMs(lateMs, this.#inbox.oldestAt) },
+      { type: 'stalled', what: 'disk', ms: this.#output.takeStallMs() },
     ];
-    const told = stalls.filter(({ ms }) => ms > 0);
-    for (const { what, ms } of told) this.#parts.meter.count('synod_stalled_seconds_total', { what }, ms / 1_000);
+    const reported = stalls.filter(({ ms }) => ms > 0);
+    for (const { what, ms } of reported) this.#parts.meter.count('synod_stalled_seconds_total', { what }, ms / 1_000);
 
-    const lagMs = this.#loopLag.takeUsualMs();
-    return lagMs === null ? told : [...told, { type: 'lag', ms: lagMs }];
+    const lagMs = this.#loopLag.takeChangedLagMs();
+    return lagMs === null ? reported : [...reported, { type: 'lag', ms: lagMs }];
   }
 
-  #refused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
+  #onRefused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
     this.#parts.meter.count('synod_refusals_total', { code, kind });
 
     // [VER-4] A later build may have sent this frame. It cost no signature check.
     if (code === 'frame-version' || code === 'frame-kind-unknown') return;
-    this.#parts.logger.warn({ peer: this.#nameOf(from), code, kind }, `refused a ${what}`);
-    this.#transport?.punish(from, code, what === 'message');
+    this.#parts.logger.warn({ peer: this.#memberName(from), code, kind }, `refused a ${what}`);
+    this.#transport?.banPeer(from, code, what === 'message');
   }
 
   /** Returns the event with names for the log, because a member's number is valid for one epoch only. */
-  #withNames(event: Ready['events'][number]) {
-    if (event.type === 'view-entered') return { ...event, primary: this.#nameOf(event.primary) };
-    return event.type === 'transferring-leadership' ? { ...event, to: this.#nameOf(event.to) } : { ...event };
+  #withMemberNames(event: Ready['events'][number]) {
+    if (event.type === 'view-entered') return { ...event, primary: this.#memberName(event.primary) };
+    return event.type === 'transferring-leadership' ? { ...event, to: this.#memberName(event.to) } : { ...event };
   }
 
   /** Reports the results of a turn to subscribers, metrics and the logger. */
-  #tell(ready: Ready): void {
-    for (const admission of ready.admissions) this.#admitted(admission);
-    this.#reads.answered(ready.reads);
+  #publishResults(ready: Ready): void {
+    for (const admission of ready.admissions) this.#publishAdmission(admission);
+    this.#reads.resolveReads(ready.reads);
 
     // Each of these codes means that no honest replica would send the message.
-    for (const { from, code, kind } of ready.refusals) this.#refused(from, code, kind, 'message');
-    for (const evidence of ready.evidence) this.#parts.evidence.found(evidence);
-    this.#parts.evidence.entered(ready.records);
+    for (const { from, code, kind } of ready.refusals) this.#onRefused(from, code, kind, 'message');
+    for (const evidence of ready.evidence) this.#parts.evidence.storeEvidence(evidence);
+    this.#parts.evidence.storeNewViews(ready.records);
 
     for (const event of ready.events) {
       this.#parts.meter.count('synod_events_total', { type: event.type });
       if (event.type === 'transferring-leadership') this.#isTransferring = true;
-      if (event.type === 'prepared') this.#phases.prepared(event.height);
-      else this.#parts.logger.info(this.#withNames(event), event.type);
-      for (const subscriber of this.#subscribers) subscriber.event?.(event);
+      if (event.type === 'prepared') this.#phaseMeter.recordPrepared(event.height);
+      else this.#parts.logger.info(this.#withMemberNames(event), event.type);
+      for (const subscriber of this.#subscribers) subscriber.onCoreEvent?.(event);
     }
 
-    if (ready.ended !== null) return this.#end(ready.ended);
+    if (ready.ended !== null) return this.#onEpochEnded(ready.ended);
     this.#reportLoad();
-    this.#setAlarm();
+    this.#armWakeTimer();
   }
 
   /** Updates the gauges of throttled peers and of the uplink, at most once in `reportMs`. */
@@ -350,7 +350,7 @@ export class Replica implements PeerEvents {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
 
-    const peers = this.throttled();
+    const peers = this.throttledPeers();
     meter.gauge('synod_uplink_full', Number(this.isUplinkFull()));
     for (const { id, name } of this.document.members) {
       if (id !== this.view.self) meter.gauge('synod_peer_throttled', Number(peers.includes(id)), { peer: name });
@@ -362,40 +362,40 @@ export class Replica implements PeerEvents {
     this.#reported = { peers, at: clock.now() };
   }
 
-  throttled(): ReplicaId[] {
-    return this.#shares?.throttled() ?? [];
+  throttledPeers(): ReplicaId[] {
+    return this.#shares?.throttledPeers() ?? [];
   }
 
   isUplinkFull(): boolean {
-    return this.#uplinks.isFull(this.#parts.clock.now());
+    return this.#uplinkWatch.isFull(this.#parts.clock.now());
   }
 
   /** Takes no further turn. The owner prepares the next epoch meanwhile, and begins it when this epoch is durable. */
-  #end(end: EpochEnd): void {
+  #onEpochEnded(end: EpochEnd): void {
     this.#reads.close();
     this.#parts.logger.info({ epoch: end.next.epoch - 1, height: end.next.start.height }, 'the epoch has ended');
 
     // If the replica has stopped by the end of the flush, a write has failed.
-    const written = this.#speaker.flush().then(() => !this.#stopped);
-    for (const subscriber of this.#subscribers) subscriber.ended?.(end, written);
+    const written = this.#output.flush().then(() => !this.#stopped);
+    for (const subscriber of this.#subscribers) subscriber.onEpochEnded?.(end, written);
   }
 
   /**
    * Sets the timer. Nearly every step moves the wake time later,
    * so an earlier timer is left to fire and is then set again.
    */
-  #setAlarm(): void {
-    if (this.#alarm !== null) {
-      if (this.#alarmAt <= this.#loop.wakeAt) return;
-      clearTimeout(this.#alarm);
+  #armWakeTimer(): void {
+    if (this.#wakeTimer !== null) {
+      if (this.#wakeTimerAt <= this.#loop.wakeAt) return;
+      clearTimeout(this.#wakeTimer);
     }
 
-    this.#alarmAt = this.#loop.wakeAt;
-    this.#alarm = setTimeout(
+    this.#wakeTimerAt = this.#loop.wakeAt;
+    this.#wakeTimer = setTimeout(
       () => {
-        this.#alarm = null;
-        if (this.#parts.clock.now() >= this.#loop.wakeAt) this.#wake();
-        else this.#setAlarm();
+        this.#wakeTimer = null;
+        if (this.#parts.clock.now() >= this.#loop.wakeAt) this.#scheduleTurn();
+        else this.#armWakeTimer();
       },
       Math.max(1, this.#loop.wakeAt - this.#parts.clock.now()),
     );
@@ -404,38 +404,40 @@ export class Replica implements PeerEvents {
   // ---- requests of peers that are behind ---------------------------------------------------------------------------
 
   /** [LIVE-1] Answers this replica's own request. Returns null if the log lacks the data, or is damaged. */
-  async #askLog(request: FetchRequest): Promise<FetchAnswer | null> {
+  async #fetchFromOwnLog(request: FetchRequest): Promise<FetchAnswer | null> {
     try {
-      return await this.#server.answer(request);
+      return await this.#fetchServer.answer(request);
     } catch (error) {
-      if (!(error instanceof StorageError) && !this.#stopped) this.#die(error);
+      if (!(error instanceof StorageError) && !this.#stopped) this.#stopOnFatalError(error);
       return null;
     }
   }
 
   /** Answers a peer's request from the log, and returns the bytes of the answer. */
-  async #serve({ to, request, bytesMax }: Serving): Promise<number> {
+  async #serveRequest({ to, request, bytesMax }: ServeRequest): Promise<number> {
     const charge = (ms: number) => this.#shares?.charge(to, 'bulk', ms);
     try {
       // [SHARE-2] The request may have been queued before its peer got into debt.
-      while (!this.#stopped && this.#shares?.isThrottled(to, 'bulk'))
+      while (!this.#stopped && this.#shares?.checkThrottled(to, 'bulk'))
         await pause(LOOP_LIMITS.turnMsMax, null, { ref: false });
 
-      const answer = await run(timed(this.#server.reading(request, to, bytesMax), stopwatch, charge));
+      const answer = await runReads(
+        withStepTiming(this.#fetchServer.answerInSteps(request, to, bytesMax), stopwatch, charge),
+      );
       const elapsed = stopwatch();
-      const bytes = answer === null || this.#stopped ? 0 : this.#speaker.sendStatement(to, answer);
+      const bytes = answer === null || this.#stopped ? 0 : this.#output.signAndSend(to, answer);
       charge(elapsed() + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes);
       return bytes;
     } catch (error) {
       // The log has reported its damage, and the peer will ask another member.
-      if (!(error instanceof StorageError) && !this.#stopped) this.#die(error);
+      if (!(error instanceof StorageError) && !this.#stopped) this.#stopOnFatalError(error);
       return 0;
     }
   }
 
   // ---- output to the APIs -----------------------------------------------------------------------------------------
 
-  #deliver(blocks: readonly Proven[]): void {
+  #deliverBlocks(blocks: readonly Proven[]): void {
     const { meter } = this.#parts;
     const last = blocks.at(-1)!; // never empty
     const certificate =
@@ -447,20 +449,20 @@ export class Replica implements PeerEvents {
       meter.count('synod_transactions_decided_total', {}, block.header.transactionCount);
       meter.count('synod_bundles_decided_total', {}, block.header.bundleCount);
       meter.count('synod_payload_decided_bytes_total', {}, block.header.payloadBytes);
-      this.#phases.decided(block.header.height);
-      this.#shares?.decided(block.bundles);
+      this.#phaseMeter.recordDecided(block.header.height);
+      this.#shares?.refundDecided(block.bundles);
     }
 
-    for (const subscriber of this.#subscribers) subscriber.decided?.(blocks);
+    for (const subscriber of this.#subscribers) subscriber.onDecided?.(blocks);
   }
 
-  #admitted({ digest, code }: Admission): void {
+  #publishAdmission({ digest, code }: Admission): void {
     this.#parts.meter.count('synod_admissions_total', { code });
-    for (const subscriber of this.#subscribers) subscriber.admission?.(digest, code);
+    for (const subscriber of this.#subscribers) subscriber.onAdmission?.(digest, code);
   }
 
-  writingMs(): number {
-    return this.#speaker.writingMs;
+  currentWriteMs(): number {
+    return this.#output.writingMs;
   }
 
   head(): { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null } {
@@ -476,8 +478,8 @@ export class Replica implements PeerEvents {
     return {
       frames: this.#inbox.size,
       frameBytes: this.#inbox.bytes,
-      inputs: this.#loop.waiting,
-      records: this.#speaker.waiting.records,
+      inputs: this.#loop.queuedInputs,
+      records: this.#output.waiting.records,
     };
   }
 
@@ -486,18 +488,18 @@ export class Replica implements PeerEvents {
    * Returns the primary's names before and after, when another member leads, or else after four view timeouts.
    */
   async transferLeadership(): Promise<{ before: string | null; after: string | null }> {
-    const leader = () => {
+    const leaderName = () => {
       const { phase, primary } = this.view.core.explain();
-      return phase === 'view-change' ? null : this.#nameOf(primary);
+      return phase === 'view-change' ? null : this.#memberName(primary);
     };
 
-    const before = leader();
+    const before = leaderName();
     const until = performance.now() + TRANSFER_TIMEOUTS_MAX * this.document.parameters.viewTimeoutMs;
-    this.#input({ type: 'transfer-leadership' });
+    this.#enqueueInput({ type: 'transfer-leadership' });
 
-    const hasOtherLeader = () => ![null, this.#nameOf(this.view.self)].includes(leader());
+    const hasOtherLeader = () => ![null, this.#memberName(this.view.self)].includes(leaderName());
     while (!this.#stopped && !hasOtherLeader() && performance.now() < until) await pause(CHECK_MS);
-    return { before, after: leader() };
+    return { before, after: leaderName() };
   }
 
   // ---- the end ----------------------------------------------------------------------------------------------------
@@ -506,7 +508,7 @@ export class Replica implements PeerEvents {
   async drain(): Promise<void> {
     this.#draining = true;
     this.#isTransferring = false;
-    this.#input({ type: 'transfer-leadership' });
+    this.#enqueueInput({ type: 'transfer-leadership' });
 
     const { viewTimeoutMs } = this.document.parameters;
     const since = performance.now();
@@ -522,22 +524,22 @@ export class Replica implements PeerEvents {
     do await pause(CHECK_MS);
     while (!this.#stopped && isBusy());
 
-    await this.#speaker.flush();
+    await this.#output.flush();
     this.stop();
   }
 
   /** [EPO-12] Stops, and returns the input that has arrived since the epoch ended. */
-  leave(): Left<Bytes> {
+  stopAndTakeInputs(): UnprocessedInputs<Bytes> {
     this.stop();
-    return this.#loop.leave();
+    return this.#loop.unprocessedInputs();
   }
 
   stop(): void {
     this.#stopped = true;
     if (this.#turn !== null) clearImmediate(this.#turn);
-    if (this.#alarm !== null) clearTimeout(this.#alarm);
+    if (this.#wakeTimer !== null) clearTimeout(this.#wakeTimer);
     this.#reads.close();
-    this.#speaker.stop();
+    this.#output.stop();
   }
 
   get fatal(): Error | null {
@@ -545,7 +547,7 @@ export class Replica implements PeerEvents {
   }
 
   /** A write failed, or an invariant broke: nothing is sent any more, and the process must end. */
-  #die(cause: unknown): void {
+  #stopOnFatalError(cause: unknown): void {
     if (this.#fatal !== null) return;
 
     const error = cause instanceof Error ? cause : new Error(String(cause));
@@ -553,10 +555,10 @@ export class Replica implements PeerEvents {
     this.stop();
 
     this.#parts.logger.error({ error: error.message, name: error.name, stack: error.stack }, 'this replica must stop');
-    for (const subscriber of this.#subscribers) subscriber.fatal?.(error);
+    for (const subscriber of this.#subscribers) subscriber.onFatalError?.(error);
   }
 
-  #nameOf(replica: ReplicaId): string {
+  #memberName(replica: ReplicaId): string {
     return this.document.members[replica]?.name ?? String(replica);
   }
 }
@@ -564,22 +566,22 @@ export class Replica implements PeerEvents {
 /** The callers that wait for a read point. The core answers in bounded time (CFT-RP-4), unless it stops. */
 class ReadTracker {
   readonly #waiting = new Map<number, (point: ReadPoint) => void>();
-  #asked = 0;
+  #lastId = 0;
   #closed = false;
 
   /** @param sendToCore hands the read to the core */
-  ask(sendToCore: (id: number) => void): Promise<ReadPoint> {
+  beginRead(sendToCore: (id: number) => void): Promise<ReadPoint> {
     if (this.#closed) return Promise.resolve({ refused: 'read-unconfirmed' });
 
-    this.#asked += 1;
-    const id = this.#asked;
+    this.#lastId += 1;
+    const id = this.#lastId;
     return new Promise((resolve) => {
       this.#waiting.set(id, resolve);
       sendToCore(id);
     });
   }
 
-  answered(answers: readonly ReadAnswer[]): void {
+  resolveReads(answers: readonly ReadAnswer[]): void {
     for (const { id, ...point } of answers) {
       this.#waiting.get(id)?.(point);
       this.#waiting.delete(id);
@@ -606,19 +608,19 @@ class PhaseMeter {
     this.#meter = meter;
   }
 
-  saw(height: Height): void {
+  recordProposed(height: Height): void {
     if (this.#blocks.size >= BLOCKS_MAX) this.#blocks.clear();
     this.#blocks.set(height, { seenAt: performance.now(), preparedAt: null });
   }
 
-  prepared(height: Height): void {
+  recordPrepared(height: Height): void {
     const block = this.#blocks.get(height);
     if (block === undefined || block.preparedAt !== null) return;
     block.preparedAt = performance.now();
     this.#meter.observe('synod_phase_ms', block.preparedAt - block.seenAt, { phase: 'proposed-to-prepared' });
   }
 
-  decided(height: Height): void {
+  recordDecided(height: Height): void {
     const block = this.#blocks.get(height);
     if (block === undefined) return;
     this.#blocks.delete(height);

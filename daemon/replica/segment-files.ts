@@ -32,7 +32,7 @@ export const segmentNumber = (name: string): number | null => {
 };
 
 /** The directory is created with the first segment. */
-export function folderAt(directory: string): RecordingFolder {
+export function recordingFolderAt(directory: string): RecordingFolder {
   return {
     async list() {
       const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {

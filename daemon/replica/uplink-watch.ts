@@ -12,19 +12,19 @@ export const UPLINK_LIMITS = {
 } as const;
 
 export class UplinkWatch {
-  readonly #core: Pick<Core, 'uplink'>;
+  readonly #core: Pick<Core, 'uplinkLoad'>;
   /** Since when the uplink is full, and when it last was. */
   #full = { since: Number.NEGATIVE_INFINITY, at: Number.NEGATIVE_INFINITY };
 
-  constructor(core: Pick<Core, 'uplink'>) {
+  constructor(core: Pick<Core, 'uplinkLoad'>) {
     this.#core = core;
   }
 
   /** Call this after each step. `now` is in milliseconds of any clock, as in the other methods. */
-  note(now: number): void {
-    if (!this.#core.uplink().isFull) return;
-    const goesOn = now - this.#full.at < UPLINK_LIMITS.breakMs || this.isFull(now);
-    this.#full = { since: goesOn ? this.#full.since : now, at: now };
+  sample(now: number): void {
+    if (!this.#core.uplinkLoad().isFull) return;
+    const isOngoing = now - this.#full.at < UPLINK_LIMITS.breakMs || this.isFull(now);
+    this.#full = { since: isOngoing ? this.#full.since : now, at: now };
   }
 
   /** True if the uplink stays full. */

@@ -10,7 +10,7 @@ import { write, writeSync } from 'node:fs';
 const waitingBytesMax = 4 << 20;
 /** How long the last lines may take, once the process ends. */
 const flushMsMax = 1_000;
-const againMs = 10;
+const retryMs = 10;
 
 export class LogOutput {
   readonly #file: number;
@@ -31,20 +31,20 @@ export class LogOutput {
     if (this.#scheduled) return;
     this.#scheduled = true;
     // All lines of a turn go in one write. If the process ends in this turn, `flush` still has them.
-    setImmediate(() => this.#writeAll());
+    setImmediate(() => this.#writeBuffered());
   }
 
-  #writeAll(): void {
-    const bytes = this.#take();
+  #writeBuffered(): void {
+    const bytes = this.#takeBufferedBytes();
     if (bytes.length === 0) {
       this.#scheduled = false;
       return;
     }
 
     write(this.#file, bytes, (error, written) => {
-      this.#putBack(bytes.subarray(error === null ? written : 0));
-      if (error === null) this.#writeAll();
-      else if (isBusy(error)) setTimeout(() => this.#writeAll(), againMs).unref();
+      this.#requeueUnwritten(bytes.subarray(error === null ? written : 0));
+      if (error === null) this.#writeBuffered();
+      else if (isPipeFull(error)) setTimeout(() => this.#writeBuffered(), retryMs).unref();
       // No reader, or no space: the next line tries again.
       else this.#scheduled = false;
     });
@@ -53,25 +53,25 @@ export class LogOutput {
   /** Writes the remaining lines just before the process exits. Gives up on an error or a timeout. */
   flush(): void {
     const end = performance.now() + flushMsMax;
-    let bytes = this.#take();
+    let bytes = this.#takeBufferedBytes();
     while (bytes.length > 0 && performance.now() < end) {
       try {
         bytes = bytes.subarray(writeSync(this.#file, bytes));
       } catch (error) {
-        if (!isBusy(error)) return;
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, againMs);
+        if (!isPipeFull(error)) return;
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, retryMs);
       }
     }
   }
 
-  #take(): Buffer {
+  #takeBufferedBytes(): Buffer {
     const bytes = Buffer.concat(this.#waiting);
     this.#waiting = [];
     this.#bytes = 0;
     return bytes;
   }
 
-  #putBack(bytes: Buffer): void {
+  #requeueUnwritten(bytes: Buffer): void {
     if (bytes.length === 0) return;
     this.#waiting.unshift(bytes);
     this.#bytes += bytes.length;
@@ -79,4 +79,4 @@ export class LogOutput {
 }
 
 /** True if the error comes from a pipe with a slow reader. */
-const isBusy = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'EAGAIN';
+const isPipeFull = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'EAGAIN';

@@ -57,7 +57,7 @@ export function createLogs({ level, format, member }: LoggingOptions): Logs {
 }
 
 /** Applies the log level of the config file. The result is logged at any level. */
-export function reloadLevel(logger: Logger, file: string): void {
+export function reloadLogLevel(logger: Logger, file: string): void {
   const config = loadConfig(file);
   const from = logger.level;
   const to = 'refused' in config ? from : config.log.level;

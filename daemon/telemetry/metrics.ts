@@ -10,40 +10,40 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';
 import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
-import { answers } from '../inspect/why/diagnosis.ts';
+import { isPeerResponsive } from '../inspect/why/diagnosis.ts';
 import { LoopDelays } from '../loop-delay.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type SeriesShape, seriesTable, slowSeconds } from '../series.ts';
-import { Cells, Distribution, type Labels } from './fast-histogram.ts';
+import { FastHistogram, LabelledCells, type Labels } from './fast-histogram.ts';
 
 const DAY_MS = 86_400_000;
 
-interface Counted {
+interface CounterSeries {
   readonly type: 'counter';
   /** The count for each set of labels since the last scrape. */
-  readonly cells: Cells<{ readonly labels: Labels; by: number }>;
+  readonly cells: LabelledCells<{ readonly labels: Labels; by: number }>;
   readonly metric: Counter;
 }
 
-interface Gauged {
+interface GaugeSeries {
   readonly type: 'gauge';
   /** The labels under which a value is exported. */
-  readonly cells: Cells<Labels>;
+  readonly cells: LabelledCells<Labels>;
   readonly metric: Gauge;
 }
 
-interface Observing {
+interface HistogramSeries {
   readonly type: 'histogram';
-  readonly metric: Distribution;
+  readonly metric: FastHistogram;
 }
 
-type Series = (Counted | Gauged | Observing) & {
+type Series = (CounterSeries | GaugeSeries | HistogramSeries) & {
   /** 0.001 for times, which come in milliseconds. */
   readonly scale: number;
 };
 
 /** The part of a replica that a scrape reads. Only a replica with a loop has queue depths. */
-export interface Watched extends Pick<ReplicaPort, 'explain' | 'log' | 'document'> {
+export interface ScrapedReplica extends Pick<ReplicaPort, 'explain' | 'log' | 'document'> {
   queueDepths?(): {
     readonly frames: number;
     readonly frameBytes: number;
@@ -53,7 +53,7 @@ export interface Watched extends Pick<ReplicaPort, 'explain' | 'log' | 'document
 }
 
 /** The name under which parts report a series. */
-function reportedAs(name: string, { type }: SeriesShape): string {
+function internalSeriesName(name: string, { type }: SeriesShape): string {
   return type === 'counter' ? name : name.replace(/_seconds$/, '_ms');
 }
 
@@ -63,13 +63,13 @@ export class Metrics implements Meter {
   backupAgeMs = (): number => 0;
   readonly #series = new Map<string, Series>();
   readonly #loopDelay = new LoopDelays();
-  #watched: Watched | null = null;
+  #replica: ScrapedReplica | null = null;
   #viewChanges = 0;
 
   constructor() {
     for (const [name, shape] of Object.entries<SeriesShape>(seriesTable)) {
-      const scale = reportedAs(name, shape) === name ? 1 : 0.001;
-      this.#series.set(reportedAs(name, shape), { ...this.#create(name, shape), scale });
+      const scale = internalSeriesName(name, shape) === name ? 1 : 0.001;
+      this.#series.set(internalSeriesName(name, shape), { ...this.#createSeries(name, shape), scale });
     }
 
     // The library's own timer for the event loop cannot be switched off. Make it rare, and drop its series.
@@ -78,24 +78,24 @@ export class Metrics implements Meter {
       if (name.startsWith('nodejs_eventloop_')) this.registry.removeSingleMetric(name);
   }
 
-  count(name: string, labels: Labels = none, by = 1): void {
-    this.#find(name, 'counter').cells.at(labels).by += by;
+  count(name: string, labels: Labels = NO_LABELS, by = 1): void {
+    this.#getSeries(name, 'counter').cells.getOrCreate(labels).by += by;
   }
 
-  gauge(name: string, value: number, labels: Labels = none): void {
-    const { metric, cells, scale } = this.#find(name, 'gauge');
-    metric.set(cells.at(labels), value * scale);
+  gauge(name: string, value: number, labels: Labels = NO_LABELS): void {
+    const { metric, cells, scale } = this.#getSeries(name, 'gauge');
+    metric.set(cells.getOrCreate(labels), value * scale);
   }
 
-  observe(name: string, value: number, labels: Labels = none): void {
-    const { metric, scale } = this.#find(name, 'histogram');
+  observe(name: string, value: number, labels: Labels = NO_LABELS): void {
+    const { metric, scale } = this.#getSeries(name, 'histogram');
     metric.add(labels, value * scale);
   }
 
   /** From now on every scrape reads this replica's status. */
-  watch(replica: Watched, member: string): void {
+  attachReplica(replica: ScrapedReplica, member: string): void {
     this.gauge('synod_member_info', 1, { member });
-    this.#watched = replica;
+    this.#replica = replica;
   }
 
   get contentType(): string {
@@ -104,11 +104,11 @@ export class Metrics implements Meter {
 
   /** The text of a scrape. */
   async scrape(): Promise<string> {
-    if (this.#watched !== null) {
-      const { log } = this.#watched;
-      const names = this.#watched.document.members.map(({ name }) => name);
-      this.#forgetAllBut(names);
-      this.#explained(this.#watched.explain(), names);
+    if (this.#replica !== null) {
+      const { log } = this.#replica;
+      const names = this.#replica.document.members.map(({ name }) => name);
+      this.#removeGaugesOfFormerMembers(names);
+      this.#setCoreGauges(this.#replica.explain(), names);
 
       this.gauge('synod_log_lowest_height', log.lowest);
       this.gauge('synod_log_sealing_backlog_blocks', log.sealingBacklog);
@@ -116,7 +116,7 @@ export class Metrics implements Meter {
       this.gauge('synod_log_missing_blocks', missing);
       this.gauge('synod_backup_age_ms', this.backupAgeMs());
 
-      const depths = this.#watched.queueDepths?.();
+      const depths = this.#replica.queueDepths?.();
       if (depths !== undefined) {
         for (const queue of ['frames', 'inputs', 'records'] as const)
           this.gauge('synod_queue_depth', depths[queue], { queue });
@@ -141,7 +141,7 @@ export class Metrics implements Meter {
   }
 
   /** Removes the gauges of former members, which would keep an alert firing. Evidence stays. */
-  #forgetAllBut(names: readonly string[]): void {
+  #removeGaugesOfFormerMembers(names: readonly string[]): void {
     for (const [name, series] of this.#series) {
       if (series.type !== 'gauge' || name === 'synod_evidence_kept') continue;
       for (const labels of series.cells.values())
@@ -149,7 +149,7 @@ export class Metrics implements Meter {
     }
   }
 
-  #explained(now: Explanation, names: readonly string[]): void {
+  #setCoreGauges(now: Explanation, names: readonly string[]): void {
     this.gauge('synod_quorum', now.quorum);
     this.gauge('synod_view', now.view);
     this.gauge('synod_epoch', now.epoch);
@@ -168,7 +168,7 @@ export class Metrics implements Meter {
     for (const view of now.peers) {
       const { replica, height, votes } = view;
       const peer = names[replica] ?? String(replica);
-      this.gauge('synod_peer_up', Number(answers(now, view)), { peer });
+      this.gauge('synod_peer_up', Number(isPeerResponsive(now, view)), { peer });
       this.gauge('synod_peer_height', height, { peer });
       const ratio = votes === null || votes.of === 0 ? 1 : votes.heard / votes.of;
       this.gauge('synod_peer_votes_ratio', ratio, { peer });
@@ -198,36 +198,36 @@ export class Metrics implements Meter {
     }
   }
 
-  #find<T extends Series['type']>(name: string, type: T): Extract<Series, { readonly type: T }> {
+  #getSeries<T extends Series['type']>(name: string, type: T): Extract<Series, { readonly type: T }> {
     const series = this.#series.get(name);
     assert(series !== undefined && series.type === type, () => `metrics: ${name} is not a ${type} of the table`);
     // The assertion above makes the cast safe.
     return series as Extract<Series, { readonly type: T }>;
   }
 
-  #create(name: string, shape: SeriesShape): Counted | Gauged | Observing {
+  #createSeries(name: string, shape: SeriesShape): CounterSeries | GaugeSeries | HistogramSeries {
     const labelNames = [...(shape.labels ?? [])];
     const options = { name, help: shape.help, labelNames, registers: [this.registry] };
     switch (shape.type) {
       case 'counter':
         return {
           type: shape.type,
-          cells: new Cells(labelNames, (labels) => ({ labels, by: 0 })),
+          cells: new LabelledCells(labelNames, (labels) => ({ labels, by: 0 })),
           metric: new Counter(options),
         };
       case 'gauge': {
         const metric = new Gauge(options);
         // A gauge begins at 0, which would raise an alert at a node without an application.
         if (name === 'synod_app_up') metric.remove();
-        return { type: shape.type, cells: new Cells(labelNames, (labels) => labels), metric };
+        return { type: shape.type, cells: new LabelledCells(labelNames, (labels) => labels), metric };
       }
       case 'histogram':
         return {
           type: shape.type,
-          metric: new Distribution({ ...options, buckets: [...(shape.buckets ?? slowSeconds)] }),
+          metric: new FastHistogram({ ...options, buckets: [...(shape.buckets ?? slowSeconds)] }),
         };
     }
   }
 }
 
-const none: Labels = {};
+const NO_LABELS: Labels = {};

@@ -8,7 +8,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Received } from '../../client/net/conversation.ts';
-import { learnProofs } from '../../client/net/epochs.ts';
+import { addNewEpochProofs } from '../../client/net/epochs.ts';
 import { randomBytes } from '../../client/runtime.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -16,8 +16,8 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { decodeReport, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
 import { WITHOUT_PROMISES } from '../inspect/why/damage.ts';
-import type { Line } from '../nodes/line.ts';
-import type { Nodes } from '../nodes/nodes.ts';
+import type { NodeConnection } from '../nodes/line.ts';
+import type { RemoteNodes } from '../nodes/nodes.ts';
 
 export const POLL_MS = 250;
 /** A report counts for this long after its query was sent, plus the pause and three round trips. */
@@ -28,7 +28,7 @@ const REDIAL_MS = 1_000;
 const REPORT_BYTES_PER_MS = 64;
 
 export interface PollRequest {
-  readonly nodes: Nodes;
+  readonly nodes: RemoteNodes;
   readonly url: string | undefined;
   /** The time from an answer to the next query. */
   readonly pauseMs: () => number;
@@ -38,7 +38,7 @@ export interface PollRequest {
   readonly observerKey?: Uint8Array | undefined;
 }
 
-export class Poller {
+export class ReportPoller {
   /** The reason why there is no report. */
   problem = 'silent';
   /** False until the first answer or failure. */
@@ -48,14 +48,14 @@ export class Poller {
   readonly #name: string;
   readonly #request: PollRequest;
   readonly #closing = new AbortController();
-  #line: Line | null = null;
+  #connection: NodeConnection | null = null;
   #reportBytes = 0;
   #last: { readonly report: SelfReport; readonly at: number; readonly freshMs: number } | null = null;
 
   constructor(name: string, request: PollRequest) {
     this.#name = name;
     this.#request = request;
-    void this.#run();
+    void this.#pollUntilClosed();
   }
 
   get report(): SelfReport | null {
@@ -70,14 +70,14 @@ export class Poller {
     return this.#request.url;
   }
 
-  get build(): Line['build'] {
-    return this.#line?.build ?? null;
+  get build(): NodeConnection['build'] {
+    return this.#connection?.build ?? null;
   }
 
   close(): void {
     this.#closing.abort();
-    if (this.#line?.isOpen) this.#forget('closed');
-    this.#line?.end();
+    if (this.#connection?.isOpen) this.#dropReport('closed');
+    this.#connection?.close();
   }
 
   get #key(): Uint8Array | undefined {
@@ -92,51 +92,51 @@ export class Poller {
     return Math.max(this.#request.pauseMs(), this.#reportBytes / REPORT_BYTES_PER_MS);
   }
 
-  async #run(): Promise<void> {
+  async #pollUntilClosed(): Promise<void> {
     const { nodes, url, learnsEpochs } = this.#request;
     const { signal } = this.#closing;
-    if (url === undefined) return this.#forget('no-address');
+    if (url === undefined) return this.#dropReport('no-address');
 
     do {
       const node = { name: this.#name, url, expected: this.#key };
-      const problem = await nodes.visit(node, (line) => this.#poll(line));
+      const problem = await nodes.withConnection(node, (connection) => this.#pollOverConnection(connection));
       if (signal.aborted) return;
-      this.#forget(problem);
+      this.#dropReport(problem);
       // The member may have a new key.
-      if (problem === 'handshake-unexpected-peer' && learnsEpochs) void nodes.learnEpochs(node);
+      if (problem === 'handshake-unexpected-peer' && learnsEpochs) void nodes.fetchEpochsFrom(node);
     } while (await sleep(Math.max(REDIAL_MS, this.#pauseMs), true, { signal }).catch(() => false));
   }
 
   /** Asks for reports until the connection ends or an answer is refused. Returns the reason. */
-  async #poll(line: Line): Promise<string> {
+  async #pollOverConnection(connection: NodeConnection): Promise<string> {
     const { nodes, learnsEpochs } = this.#request;
     const { epochs } = nodes;
     const ended = new AbortController();
-    this.#line = line;
-    line.onPush = (message) => {
+    this.#connection = connection;
+    connection.onPush = (message) => {
       if (message === null) return ended.abort();
-      if (message.kind !== 'epochs') return line.end('frame-kind');
-      const refused = learnsEpochs && learnProofs(epochs, message.proofs);
-      if (refused) line.end(refused.code);
+      if (message.kind !== 'epochs') return connection.close('frame-kind');
+      const refused = learnsEpochs && addNewEpochProofs(epochs, message.proofs);
+      if (refused) connection.close(refused.code);
     };
 
-    await line.ready;
+    await connection.ready;
     do {
       const needsEpochProofs =
         learnsEpochs && (this.#last === null || this.#last.report.explanation.epoch > epochs.last.epoch);
-      if (needsEpochProofs) await line.send({ kind: 'query-epochs', from: asEpoch(epochs.last.epoch + 1) });
+      if (needsEpochProofs) await connection.send({ kind: 'query-epochs', from: asEpoch(epochs.last.epoch + 1) });
 
       const nonce = randomBytes(32);
       const at = performance.now();
-      const answer = await line.ask({ kind: 'query-explain', nonce }, 'explain-here');
-      const problem = answer === null ? line.code : this.#take(answer, nonce, at);
+      const answer = await connection.query({ kind: 'query-explain', nonce }, 'explain-here');
+      const problem = answer === null ? connection.code : this.#verifyAndStoreReport(answer, nonce, at);
       if (problem !== null) return problem;
     } while (await sleep(this.#pauseMs, true, { signal: ended.signal }).catch(() => false));
-    return line.code;
+    return connection.code;
   }
 
   /** Drops the last report, because its connection has ended. */
-  #forget(problem: string): void {
+  #dropReport(problem: string): void {
     this.problem = problem;
     this.isSettled = true;
     this.#last = null;
@@ -145,7 +145,7 @@ export class Poller {
   /**
    * [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody.
    */
-  #take({ message, frame }: Received<'explain-here'>, nonce: Uint8Array, at: number): string | null {
+  #verifyAndStoreReport({ message, frame }: Received<'explain-here'>, nonce: Uint8Array, at: number): string | null {
     const { kind, payload, signature } = frame;
     const { chainId } = this.#request.nodes.epochs.last;
     if (!equalBytes(message.nonce, nonce)) return 'report-stale';

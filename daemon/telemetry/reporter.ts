@@ -6,7 +6,7 @@
 // status are in daemon/inspect/. This file gathers their input, and decides when to ask.
 //
 // The reporter has three products:
-//   - `report` and `encoded`: the core's explanation, with the state of the disk, the application and the connections.
+//   - `report` and `encodedReport`: the core's explanation, with the state of the disk, the application and the connections.
 //     service-meter.ts adds what users get.
 //   - The network overview: the health status from all reports (watch.ts, poller.ts). The reporter makes one each
 //     second, for the metrics and the list of incidents (incident-file.ts).
@@ -31,9 +31,9 @@ import type { CoreEvent } from '../../protocol/core.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../protocol/wire/codec.ts';
 import type { NetworkOverview } from '../inspect/reports/feed.ts';
-import type { IncidentList, Incidents } from '../inspect/reports/incidents.ts';
-import { blockEntry } from '../inspect/reports/network-overview.ts';
-import { Ring } from '../inspect/reports/ring.ts';
+import type { IncidentList, IncidentTracker } from '../inspect/reports/incidents.ts';
+import { blockFeedEntry } from '../inspect/reports/network-overview.ts';
+import { FeedRing } from '../inspect/reports/ring.ts';
 import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
 import { serviceCodes } from '../inspect/why/health-types.ts';
@@ -59,7 +59,7 @@ const LOST_TOKENS = { part: 'tokens', what: 'lost with the former host', at: 0, 
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly meter: Meter;
   readonly logger: Logger;
-  readonly incidents: Incidents;
+  readonly incidents: IncidentTracker;
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly name: string;
@@ -74,7 +74,7 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
 }
 
 /** Returns a function that is true a few times per second. */
-function sampler(): () => boolean {
+function createSampler(): () => boolean {
   let second = 0;
   let taken = 0;
   return () => {
@@ -85,19 +85,19 @@ function sampler(): () => boolean {
 }
 
 /** A map key that needs no allocation, because each decided bundle is looked up. */
-const prefixOf = (digest: Bytes): number => (digest[0]! << 16) | (digest[1]! << 8) | digest[2]!;
+const digestPrefix = (digest: Bytes): number => (digest[0]! << 16) | (digest[1]! << 8) | digest[2]!;
 
 export class Reporter {
-  readonly ring = new Ring();
+  readonly ring = new FeedRing();
   readonly service: ServiceMeter;
   draining = false;
   readonly #parts: ReporterParts;
   readonly #unsubscribe: () => void;
   readonly #watch: NetworkWatch;
-  readonly #uplink = new UplinkMeter();
-  readonly #timed = new Map<number, { readonly digest: Bytes; readonly since: number }>();
-  readonly #takesBlock = sampler();
-  readonly #takesBundle = sampler();
+  readonly #uplinkMeter = new UplinkMeter();
+  readonly #sampledBundles = new Map<number, { readonly digest: Bytes; readonly since: number }>();
+  readonly #trySampleBlock = createSampler();
+  readonly #trySampleBundle = createSampler();
   #commits: SelfReport['commits'] = [];
   #header: Bytes | null = null;
   #epoch: number;
@@ -113,35 +113,35 @@ export class Reporter {
     this.#epoch = parts.replica.document.epoch;
     const { replica, name: localNode } = parts;
     this.service = new ServiceMeter(parts.meter, () => replica.document.parameters.viewTimeoutMs);
-    this.#measured = this.service.read(0, 0);
+    this.#measured = this.service.collectFigures(0, 0);
 
     this.#watch = new NetworkWatch({
       ...parts,
       genesis: replica.genesis,
       localNode,
       ring: this.ring,
-      own: () => this.#whole(),
+      own: () => this.#buildFullReport(),
       timeoutMs: FIRST_ANSWER_MS,
     });
 
     this.#unsubscribe = replica.subscribe({
-      decided: (blocks) => {
-        for (const { block } of blocks) this.#decided(block);
+      onDecided: (blocks) => {
+        for (const { block } of blocks) this.#onBlockDecided(block);
       },
-      admission: (digest, code) => {
+      onAdmission: (digest, code) => {
         if (code === 'known') return;
-        if (code !== 'pooled') this.#timed.delete(prefixOf(digest));
-        else if (this.#timed.size < TIMED_BUNDLES_MAX && this.#takesBundle())
-          this.#timed.set(prefixOf(digest), { digest, since: performance.now() });
+        if (code !== 'pooled') this.#sampledBundles.delete(digestPrefix(digest));
+        else if (this.#sampledBundles.size < TIMED_BUNDLES_MAX && this.#trySampleBundle())
+          this.#sampledBundles.set(digestPrefix(digest), { digest, since: performance.now() });
       },
-      event: (event) => this.#event(event),
+      onCoreEvent: (event) => this.#onCoreEvent(event),
     });
   }
 
-  encoded(): Bytes {
+  encodedReport(): Bytes {
     const at = performance.now();
     if (this.#encoded === null || at - this.#encoded.at > REPORT_MS)
-      this.#encoded = { at, bytes: encodeReport(this.#whole()) };
+      this.#encoded = { at, bytes: encodeReport(this.#buildFullReport()) };
     return this.#encoded.bytes;
   }
 
@@ -159,7 +159,7 @@ export class Reporter {
   /** Returns the current overview, and polls the members often from now on, because a reader will ask again. */
   overview(): NetworkOverview {
     this.#readAt = performance.now();
-    return this.#look();
+    return this.#refreshOverview();
   }
 
   /** Returns the overview once all members have answered or failed. All callers share one health check. */
@@ -175,23 +175,23 @@ export class Reporter {
   }
 
   /** Keeps asking the members, so that this node's alerts also know what the users of the others get. */
-  scraped(): void {
+  onMetricsScraped(): void {
     this.#pollsUntil = performance.now() + SCRAPE_MS;
   }
 
   /** True if this node's application is overdue, and at least one honest member's is ahead and in time. */
-  #isLagging({ app, state }: Pick<Report, 'app' | 'state'>): boolean {
+  #pollAndCheckAppLag({ app, state }: Pick<Report, 'app' | 'state'>): boolean {
     const { document } = this.#parts.replica;
     const limitMs = overdueMs(document.parameters.viewTimeoutMs);
     if (!state || (app?.stage !== 'behind' && (state.lagMs ?? 0) < limitMs)) return false;
 
-    this.#troubled();
+    this.#keepPollingMembers();
     const others = [...this.#watch.pollers.values()].flatMap(({ report }) => (!report?.app && report?.state) || []);
     const ahead = others.filter(({ executed, lagMs = 0 }) => executed > state.executed && lagMs < limitMs / 4);
     return ahead.length >= quorumsOf(document).oneHonest;
   }
 
-  #troubled(): void {
+  #keepPollingMembers(): void {
     this.#pollsUntil = Math.max(this.#pollsUntil, performance.now() + WATCH_MS);
   }
 
@@ -201,17 +201,17 @@ export class Reporter {
   }
 
   /** Asks the other members only for a reader, or while something is wrong. */
-  #look(): NetworkOverview {
+  #refreshOverview(): NetworkOverview {
     const now = performance.now();
-    this.#noteEpoch();
-    const overview = this.#watch.look(this.#pollMs(now));
+    this.#recordEpochChange();
+    const overview = this.#watch.refreshOverview(this.#pollIntervalMs(now));
     // An observer hears no members, so without their reports it knows nothing.
-    if (this.#isMember && (overview.level !== 'well' || this.#watch.overview.isSettling)) this.#troubled();
+    if (this.#isMember && (overview.level !== 'well' || this.#watch.overview.isSettling)) this.#keepPollingMembers();
     return overview;
   }
 
   /** Returns how often to ask the other members, or null if there is no reason to ask them. */
-  #pollMs(now: number): number | null {
+  #pollIntervalMs(now: number): number | null {
     if (now - this.#readAt < WATCH_MS) return POLL_MS;
     return now < this.#pollsUntil ? TROUBLE_POLL_MS : null;
   }
@@ -219,13 +219,13 @@ export class Reporter {
   #tick(): void {
     const { meter, logger, incidents, replica, outflow } = this.#parts;
     try {
-      if (outflow) this.#uplink.note(performance.now(), outflow(), replica);
-      meter.gauge('synod_uplink_slow', Number(this.#uplink.slow !== undefined));
+      if (outflow) this.#uplinkMeter.recordSample(performance.now(), outflow(), replica);
+      meter.gauge('synod_uplink_slow', Number(this.#uplinkMeter.slow !== undefined));
 
-      const overview = this.#look();
+      const overview = this.#refreshOverview();
       const { service } = overview;
-      incidents.note(this.#isMember ? overview : null, Date.now(), performance.now());
-      meter.gauge('synod_observer_cut_off', Number(replica.reach?.().isCutOff ?? false));
+      incidents.recordOverview(this.#isMember ? overview : null, Date.now(), performance.now());
+      meter.gauge('synod_observer_cut_off', Number(replica.memberReachability?.().isCutOff ?? false));
 
       if (!this.#isMember) return;
       for (const code of CODES_IN_USE) meter.gauge('synod_service', Number(code === service.code), { code });
@@ -255,21 +255,21 @@ export class Reporter {
       damage: tokens?.areLost ? [...(damage?.all ?? []), LOST_TOKENS] : damage?.all,
       duplicates: duplicates?.(),
       failures: failures?.(),
-      throttled: replica.throttled?.(),
-      reach: replica.reach?.(),
+      throttled: replica.throttledPeers?.(),
+      reach: replica.memberReachability?.(),
       isUplinkFull: replica.isUplinkFull?.(),
-      slowUplink: this.#uplink.slow,
-      writingMs: Math.round(replica.writingMs()),
+      slowUplink: this.#uplinkMeter.slow,
+      writingMs: Math.round(replica.currentWriteMs()),
       ...ofApp,
-      isLagging: this.#isLagging(ofApp) || app?.isRebuilding === true,
+      isLagging: this.#pollAndCheckAppLag(ofApp) || app?.isRebuilding === true,
     };
   }
 
-  #whole(): SelfReport {
+  #buildFullReport(): SelfReport {
     const { replica, version, disk } = this.#parts;
     const { certificate } = replica.head();
     const { oldestMs = null, controls = [] } = replica.explainMempool?.() ?? {};
-    this.#measured = this.service.read(oldestMs ?? 0, Math.round(replica.writingMs()));
+    this.#measured = this.service.collectFigures(oldestMs ?? 0, Math.round(replica.currentWriteMs()));
     return {
       ...this.report(),
       lowest: replica.log.lowest,
@@ -287,17 +287,17 @@ export class Reporter {
     };
   }
 
-  #decided({ header, headerBytes, hash, bundles }: Block): void {
-    this.#noteEpoch();
+  #onBlockDecided({ header, headerBytes, hash, bundles }: Block): void {
+    this.#recordEpochChange();
     this.#header = headerBytes;
-    if (bundles.length > 0) this.service.ordered();
-    if (this.#takesBlock()) this.ring.add(blockEntry(header, toHex(hash), this.#parts.replica.document));
+    if (bundles.length > 0) this.service.onBlockOrdered();
+    if (this.#trySampleBlock()) this.ring.add(blockFeedEntry(header, toHex(hash), this.#parts.replica.document));
 
     for (const { digest } of bundles) {
-      if (this.#timed.size === 0) return;
-      const timed = this.#timed.get(prefixOf(digest));
+      if (this.#sampledBundles.size === 0) return;
+      const timed = this.#sampledBundles.get(digestPrefix(digest));
       if (timed === undefined || !equalBytes(timed.digest, digest)) continue;
-      this.#timed.delete(prefixOf(digest));
+      this.#sampledBundles.delete(digestPrefix(digest));
 
       const commit = { height: header.height, ms: Math.round(performance.now() - timed.since) };
       this.ring.add({ type: 'commit', at: Date.now(), ...commit });
@@ -307,16 +307,16 @@ export class Reporter {
     }
   }
 
-  #event(event: CoreEvent): void {
-    this.#noteEpoch();
-    if (event.type === 'checkpoint-installed') this.#timed.clear();
+  #onCoreEvent(event: CoreEvent): void {
+    this.#recordEpochChange();
+    if (event.type === 'checkpoint-installed') this.#sampledBundles.clear();
     if (event.type === 'view-change-started') this.ring.add({ ...event, type: 'view-change', at: Date.now() });
     if (event.type !== 'view-entered') return;
     const primary = this.#parts.replica.document.members[event.primary]?.name ?? '';
     this.ring.add({ type: 'view', at: Date.now(), view: event.view, primary });
   }
 
-  #noteEpoch(): void {
+  #recordEpochChange(): void {
     const { epoch } = this.#parts.replica.document;
     if (epoch !== this.#epoch) this.ring.add({ type: 'epoch', at: Date.now(), epoch });
     this.#epoch = epoch;

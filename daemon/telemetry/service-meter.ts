@@ -1,5 +1,5 @@
 // Counts what the users of one node ask for and what they get. The client API, the HTTP API and the
-// application's own submitter call `begin` when a request arrives, and its result when the answer is known.
+// application's own submitter call `beginRequest` when a request arrives, and its result when the answer is known.
 // The meter knows no causes, so it also sees an outage that nobody has thought of.
 //
 // For each kind of request, a user is in one of three states:
@@ -26,14 +26,14 @@ import { BoundedCache } from '../../crypto/cache.ts';
 import { APP_FAILURES } from '../app/contract/values.ts';
 import {
   type Activity,
-  commonest,
   type Habit,
-  isMild,
+  isMildFailure,
   isSlow,
   LISTED_REFUSALS,
   LISTED_USERS,
   MEMORY_MS,
   median,
+  mostFrequent,
   OUTAGE_USERS,
   overdueMs,
   type RequestFigures,
@@ -51,7 +51,7 @@ export const WITHDRAWN = 'withdrawn';
 export const HUNG_UP = 'hung-up';
 
 /** Returns the result for an application's answer. Its own refusal, such as "no funds", is a mild failure. */
-export function resultOfApp(refused = ''): string {
+export function classifyAppAnswer(refused = ''): string {
   if (refused === '') return SERVED;
   return APP_FAILURES.includes(refused) ? refused : 'app-refused';
 }
@@ -73,7 +73,7 @@ const HABIT_MS = 1_200_000;
 const WITHOUT_HABITS = [ANONYMOUS, 'application', 'operator'];
 const ANSWERS_KEPT = 32;
 /** No trial sees failing outcomes, and users may come rarely. So outcomes are remembered for longer. */
-const memoryMsOf = (kind: RequestKind): number => (kind === 'outcome' ? 180_000 : MEMORY_MS);
+const retentionMsOf = (kind: RequestKind): number => (kind === 'outcome' ? 180_000 : MEMORY_MS);
 /** A user whose credential stops working still counts for this long, because that may be an operator's mistake. */
 const KNOWN = { ms: 300_000, max: 4_096 };
 /** An operator's change is also refused if another copy of it has just succeeded. */
@@ -94,10 +94,10 @@ export interface OpenRequest {
   /** Takes `SERVED`, `WITHDRAWN`, or the code of a failure. Only the first call counts. */
   end(result: string): void;
   /** Begins the wait for a further answer to the same request. Its time counts from the same arrival. */
-  next(kind: RequestKind): OpenRequest;
+  beginFollowUp(kind: RequestKind): OpenRequest;
 }
 
-class User {
+class UserStats {
   open = 0;
   /** Since when the open requests have had no answer. */
   waitsFrom = 0;
@@ -112,7 +112,7 @@ class User {
   /** The successes of the current period, and of the one before. */
   #periods: { from: number; to: number; beatAt: number; beats: number; successes: number }[] = [];
 
-  answered(result: string, now: number, memoryMs: number): void {
+  recordAnswer(result: string, now: number, memoryMs: number): void {
     // A user that returns after a pause begins anew.
     if (now - this.answeredAt > memoryMs)
       Object.assign(this, { failure: undefined, retries: 0, failures: { share: 0, code: '' } });
@@ -120,11 +120,11 @@ class User {
     this.waitsFrom = now;
 
     const streak = this.#streak;
-    if (result === SERVED) this.#succeeded(now);
+    if (result === SERVED) this.#recordSuccess(now);
     else if (streak.answers++ === 0) streak.from = now;
 
     // A mild failure counts only when it repeats. A timer's exception counts at once, because nobody retries a timer.
-    if (isMild(result) && result !== 'timer-threw') {
+    if (isMildFailure(result) && result !== 'timer-threw') {
       const isLasting = streak.answers >= STREAK.answers && now - streak.from >= STREAK.ms;
       this.failure = isLasting ? { code: result, from: streak.from } : undefined;
       return;
@@ -136,7 +136,7 @@ class User {
     this.failure = result === SERVED ? undefined : { code: result, from: this.failure?.from ?? now };
   }
 
-  #succeeded(now: number): void {
+  #recordSuccess(now: number): void {
     this.#streak.answers = 0;
     if (!this.#periods[0] || now - this.#periods[0].from > HABIT_MS)
       this.#periods = [{ from: now, to: now, beatAt: now, beats: 1, successes: 0 }, ...this.#periods.slice(0, 1)];
@@ -146,7 +146,7 @@ class User {
     period.successes += 1;
   }
 
-  habits(name: string, now: number): Habit[] {
+  successHistory(name: string, now: number): Habit[] {
     const [last, before] = this.#periods;
     if (last === undefined || WITHOUT_HABITS.includes(name)) return [];
     const ages = { firstMsAgo: Math.round(now - (before ?? last).from), lastMsAgo: Math.round(now - last.to) };
@@ -155,7 +155,7 @@ class User {
   }
 
   /** Returns no entry while the user is neither served nor failing. */
-  entry(name: string, now: number, limitMs: number, memoryMs: number): RequestFigures['users'] {
+  toReportEntry(name: string, now: number, limitMs: number, memoryMs: number): RequestFigures['users'] {
     const isOverdue = this.open > 0 && now - this.waitsFrom > limitMs;
     const found = isOverdue ? { code: 'overdue', from: this.waitsFrom + limitMs / 2 } : this.failure;
     const failure = found && { code: found.code, ms: Math.round(now - found.from) };
@@ -176,37 +176,37 @@ class User {
 
 type Samples = readonly { readonly at: number; readonly ms: number }[];
 
-const recent = (samples: Samples, now: number): Samples => samples.filter(({ at }) => now - at <= RECENT_MS);
+const recentSamples = (samples: Samples, now: number): Samples => samples.filter(({ at }) => now - at <= RECENT_MS);
 
-const typical = (samples: readonly number[]): number | null =>
+const medianIfEnough = (samples: readonly number[]): number | null =>
   samples.length < SAMPLES.min ? null : (median(samples, (ms) => ms) ?? null);
 
 /** The users and the times of one kind of request. */
-class Tally {
-  readonly users = new Map<string, User>();
+class RequestStats {
+  readonly users = new Map<string, UserStats>();
   latest: Samples = [];
   usualMs: number | null = null;
-  readonly #past: number[] = [];
+  readonly #pastLatencies: number[] = [];
   #learnsAt = Number.NEGATIVE_INFINITY;
 
   /** Slow answers enter the past ten times more rarely, so that a trouble does not soon look usual. */
-  sample(kind: RequestKind, ms: number, now: number): void {
+  recordLatency(kind: RequestKind, ms: number, now: number): void {
     // The burst after an outage is one sample.
     if (now - (this.latest.at(-1)?.at ?? Number.NEGATIVE_INFINITY) <= BURST_MS) return;
     this.latest = [...this.latest, { at: now, ms }].slice(-SAMPLES.max);
     if (now < this.#learnsAt && this.usualMs !== null) return;
     this.#learnsAt = now + (isSlow({ kind, ms, usualMs: this.usualMs }) ? 10_000 : 1_000);
-    if (this.#past.push(ms) > PAST_MAX) this.#past.shift();
-    this.usualMs = typical(this.#past);
+    if (this.#pastLatencies.push(ms) > PAST_MAX) this.#pastLatencies.shift();
+    this.usualMs = medianIfEnough(this.#pastLatencies);
   }
 }
 
 export class ServiceMeter {
   readonly #meter: Pick<Meter, 'count' | 'observe'>;
-  readonly #limitMs: () => number;
+  readonly #overdueMs: () => number;
   readonly #now: () => number;
-  readonly #tallies = new Map<RequestKind, Tally>();
-  readonly #known = new BoundedCache<{ readonly name: string; readonly at: number }>(KNOWN.max);
+  readonly #tallies = new Map<RequestKind, RequestStats>();
+  readonly #namesByCredential = new BoundedCache<{ readonly name: string; readonly at: number }>(KNOWN.max);
   #orderedAt: number | null = null;
   #writes: Samples = [];
   #crowdedSince: number | undefined;
@@ -218,17 +218,17 @@ export class ServiceMeter {
   /** `now` is a monotonic clock, in milliseconds. */
   constructor(meter: Pick<Meter, 'count' | 'observe'>, viewTimeoutMs: () => number, now = () => performance.now()) {
     this.#meter = meter;
-    this.#limitMs = () => overdueMs(viewTimeoutMs());
+    this.#overdueMs = () => overdueMs(viewTimeoutMs());
     this.#now = now;
   }
 
   /** Notes a block with submissions. */
-  ordered(): void {
+  onBlockOrdered(): void {
     this.#orderedAt = this.#now();
   }
 
   /** Notes an answer that was no service. Callers need this only for strangers, whose answers are a mere hint. */
-  refused(code: string): void {
+  recordRefusal(code: string): void {
     const now = this.#now();
     if (this.#refusals.push({ at: now, code }) > ANSWERS_KEPT) this.#refusals.shift();
 
@@ -255,16 +255,16 @@ export class ServiceMeter {
   }
 
   /** Returns the name that a credential has now, or had lately. Undefined for a stranger. Give no secret. */
-  nameOf(credential: string, name: string | undefined): string | undefined {
-    if (name !== undefined) this.#known.set(credential, { name, at: this.#now() });
-    const known = this.#known.get(credential);
+  resolveUserName(credential: string, name: string | undefined): string | undefined {
+    if (name !== undefined) this.#namesByCredential.set(credential, { name, at: this.#now() });
+    const known = this.#namesByCredential.get(credential);
     return known && this.#now() - known.at < KNOWN.ms ? known.name : undefined;
   }
 
   /** `name` has 1 to 32 characters of a-z, 0-9 and -. The caller must end every request. */
-  begin(name: string, kind: RequestKind, arrivedAt = this.#now()): OpenRequest {
-    const tally = this.#tallies.get(kind) ?? new Tally();
-    const user = tally.users.get(name) ?? new User();
+  beginRequest(name: string, kind: RequestKind, arrivedAt = this.#now()): OpenRequest {
+    const tally = this.#tallies.get(kind) ?? new RequestStats();
+    const user = tally.users.get(name) ?? new UserStats();
     this.#tallies.set(kind, tally);
     tally.users.set(name, user);
     if (user.open++ === 0) user.waitsFrom = this.#now();
@@ -277,9 +277,9 @@ export class ServiceMeter {
 
       const now = this.#now();
       if (OF_CHANGE.test(given)) return;
-      if (given !== SERVED && given !== WITHDRAWN) this.refused(given);
+      if (given !== SERVED && given !== WITHDRAWN) this.recordRefusal(given);
 
-      const limitMs = this.#limitMs() / (given === WITHDRAWN || given === HUNG_UP ? 2 : 1);
+      const limitMs = this.#overdueMs() / (given === WITHDRAWN || given === HUNG_UP ? 2 : 1);
       const isLate = now - arrivedAt > limitMs;
       const isSelfInflicted = name === ANONYMOUS && SELF_MADE.test(given) && !(isLate && given === HUNG_UP);
       if (isSelfInflicted) return;
@@ -287,50 +287,50 @@ export class ServiceMeter {
       // A late read has failed. A late submission has not, because every outage ends with those.
       // But if further outcomes wait behind a late one, the application does not keep up.
       const isDone =
-        (given === SERVED || isMild(given)) && (kind === 'receipt' || (kind === 'outcome' && user.open === 0));
+        (given === SERVED || isMildFailure(given)) && (kind === 'receipt' || (kind === 'outcome' && user.open === 0));
       const result = !isDone && isLate ? 'overdue' : given;
       if (result === WITHDRAWN) return;
 
-      user.answered(result, now, memoryMsOf(kind));
+      user.recordAnswer(result, now, retentionMsOf(kind));
       this.#meter.count('synod_user_requests_total', { kind, result });
       if (result !== SERVED) return;
 
       this.#succeededAt = now;
       if (this.#refusalsSinceSuccess.size > 0) this.#refusalsSinceSuccess.clear();
       this.#meter.observe('synod_user_request_ms', now - arrivedAt, { kind });
-      tally.sample(kind, Math.round(now - arrivedAt), now);
+      tally.recordLatency(kind, Math.round(now - arrivedAt), now);
     };
-    return { end, next: (kind) => this.begin(name, kind, arrivedAt) };
+    return { end, beginFollowUp: (kind) => this.beginRequest(name, kind, arrivedAt) };
   }
 
   /** `waitingMs`: the age of the oldest bundle in the mempool. `writingMs`: the age of the synced write in progress. */
-  read(waitingMs: number, writingMs: number): ServiceFigures {
+  collectFigures(waitingMs: number, writingMs: number): ServiceFigures {
     const now = this.#now();
-    this.#writes = [...recent(this.#writes, now), { at: now, ms: writingMs }];
+    this.#writes = [...recentSamples(this.#writes, now), { at: now, ms: writingMs }];
     return {
       waitingMs,
-      ...this.#readers(now),
+      ...this.#detectHeavyReader(now),
       activity: this.activity,
-      answer: commonest(this.#refusals.flatMap(({ at, code }) => (now - at < MEMORY_MS ? code : []))),
+      answer: mostFrequent(this.#refusals.flatMap(({ at, code }) => (now - at < MEMORY_MS ? code : []))),
       quietMs: this.#orderedAt === null ? null : Math.round(now - this.#orderedAt),
       writeMs: Math.max(...this.#writes.map(({ ms }) => ms)),
       requests: [...this.#tallies].map(([kind, { users, latest, usualMs }]) => ({
         kind,
-        ms: typical(recent(latest, now).map(({ ms }) => ms)),
+        ms: medianIfEnough(recentSamples(latest, now).map(({ ms }) => ms)),
         usualMs,
-        users: this.#list(users, now, memoryMsOf(kind)),
+        users: this.#sampleUsers(users, now, retentionMsOf(kind)),
         // Users ask for fates mostly in trouble.
-        habits: kind === 'fate' ? [] : this.#habits(users, now),
+        habits: kind === 'fate' ? [] : this.#listSuccessHistories(users, now),
       })),
     };
   }
 
-  #habits(users: Map<string, User>, now: number): Habit[] {
-    const all = [...users].flatMap(([name, user]) => user.habits(name, now));
+  #listSuccessHistories(users: Map<string, UserStats>, now: number): Habit[] {
+    const all = [...users].flatMap(([name, user]) => user.successHistory(name, now));
     return all.sort((a, b) => b.beats - a.beats).slice(0, LISTED_USERS);
   }
 
-  #readers(now: number): Pick<ServiceFigures, 'readers'> {
+  #detectHeavyReader(now: number): Pick<ServiceFigures, 'readers'> {
     const users = (['fate', 'value', 'block'] as const).flatMap((kind) => [...(this.#tallies.get(kind)?.users ?? [])]);
     const [most] = users.filter(([, { open }]) => open >= CROWD.reads).sort(([, a], [, b]) => b.open - a.open);
     this.#crowdedSince = most && (this.#crowdedSince ?? now);
@@ -338,9 +338,9 @@ export class ServiceMeter {
   }
 
   /** Returns a sample of the users. It is taken by name, so all nodes list the same users. */
-  #list(users: Map<string, User>, now: number, memoryMs: number): RequestFigures['users'] {
+  #sampleUsers(users: Map<string, UserStats>, now: number, memoryMs: number): RequestFigures['users'] {
     for (const [name, { open, answeredAt }] of users) if (open === 0 && now - answeredAt > HABIT_MS) users.delete(name);
-    const all = [...users].flatMap(([name, user]) => user.entry(name, now, this.#limitMs(), memoryMs));
+    const all = [...users].flatMap(([name, user]) => user.toReportEntry(name, now, this.#overdueMs(), memoryMs));
     const rest = all.sort((a, b) => (a.name < b.name ? -1 : 1)).splice(LISTED_USERS);
     return [...all, ...rest.filter(({ failure }) => failure).slice(0, OUTAGE_USERS)];
   }

@@ -31,11 +31,11 @@ export class UplinkMeter {
   #span: { readonly at: number; readonly bytes: number; samples: number; queued: number } | null = null;
 
   /** Call this about once a second. `now` is in milliseconds. */
-  note(now: number, { bytes, queueMs }: Outflow, replica: ReplicaPort): void {
+  recordSample(now: number, { bytes, queueMs }: Outflow, replica: ReplicaPort): void {
     const needMbit = replica.document.parameters.uplinkMbit;
     if (now - this.#measuredAt > VALID_MS || needMbit !== this.slow?.needMbit) this.slow = undefined;
 
-    const { isFull = false, lagMs = 0 } = replica.uplink?.() ?? {};
+    const { isFull = false, lagMs = 0 } = replica.uplinkLoad?.() ?? {};
     if (!isFull) this.#span = null;
     else this.#span ??= { at: now, bytes, samples: 0, queued: 0 };
     const span = this.#span;

@@ -2,7 +2,7 @@
 // such as `synod why`, and each node use this one class, so they all judge by the same rules. Those rules have no I/O,
 // and are in daemon/inspect/reports/.
 //
-// `look` returns at once, with the answers that have arrived. `checkHealth` first waits until each member has answered
+// `refreshOverview` returns at once, with the answers that have arrived. `checkHealth` first waits until each member has answered
 // or failed. Inside a node, the node's own report needs no connection, and epochs are not learnt from the polled
 // members.
 
@@ -12,10 +12,10 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import type { Member } from '../../protocol/base/types.ts';
 import type { NetworkOverview } from '../inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../inspect/reports/health-checker.ts';
-import { type MemberAnswer, Overview, type OverviewParts } from '../inspect/reports/overview.ts';
+import { type MemberAnswer, OverviewBuilder, type OverviewParts } from '../inspect/reports/overview.ts';
 import type { SelfReport } from '../inspect/reports/self-report.ts';
-import { Nodes } from '../nodes/nodes.ts';
-import { POLL_MS, Poller } from './poller.ts';
+import { RemoteNodes } from '../nodes/nodes.ts';
+import { POLL_MS, ReportPoller } from './poller.ts';
 
 export interface WatchParts extends OverviewParts {
   /** The key with which to read. */
@@ -33,29 +33,31 @@ export interface WatchParts extends OverviewParts {
 const MEMBERS_AT_FULL_RATE = 8;
 
 export class NetworkWatch {
-  readonly overview: Overview;
-  readonly pollers = new Map<string, Poller>();
+  readonly overview: OverviewBuilder;
+  readonly pollers = new Map<string, ReportPoller>();
   readonly #parts: WatchParts;
-  readonly #nodes: Nodes;
+  readonly #nodes: RemoteNodes;
   #members: readonly Member[] = [];
   #pauseMs = POLL_MS;
   #isClosed = false;
 
   constructor(parts: WatchParts) {
     this.#parts = parts;
-    this.#nodes = new Nodes({ epochs: parts.epochs, key: parts.key, answerMs: parts.timeoutMs });
-    this.overview = new Overview(parts);
+    this.#nodes = new RemoteNodes({ epochs: parts.epochs, key: parts.key, answerMs: parts.timeoutMs });
+    this.overview = new OverviewBuilder(parts);
   }
 
   /**
    * Returns the overview of the latest answers. From now on, asks each member every `pauseMs`;
    * null ends the connections to the members.
    */
-  look(pauseMs: number | null = POLL_MS): NetworkOverview {
+  refreshOverview(pauseMs: number | null = POLL_MS): NetworkOverview {
     const { epochs, own, localNode } = this.#parts;
     const { members } = epochs.last;
     this.#pauseMs = (pauseMs ?? POLL_MS) * Math.max(1, members.length / MEMBERS_AT_FULL_RATE);
-    this.#connect(pauseMs === null || this.#isClosed ? [] : members.filter(({ name }) => !own || name !== localNode));
+    this.#reconcilePollers(
+      pauseMs === null || this.#isClosed ? [] : members.filter(({ name }) => !own || name !== localNode),
+    );
     const isObserver = localNode !== undefined && !members.some(({ name }) => name === localNode);
     if (isObserver && pauseMs !== null && !this.#isClosed) this.#connectToOwnObserver(localNode);
 
@@ -73,11 +75,12 @@ export class NetworkWatch {
    * [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a
    * moment longer, to expose false reports.
    */
-  async checkHealth({ isBrief = false, getOverview = () => this.look() }): Promise<NetworkOverview> {
+  async checkHealth({ isBrief = false, getOverview = () => this.refreshOverview() }): Promise<NetworkOverview> {
     const { timeoutMs } = this.#parts;
-    const isGathered = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
+    const areAllPollersSettled = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
     getOverview();
-    for (const end = performance.now() + 2 * timeoutMs; !isGathered() && performance.now() < end; ) await sleep(20);
+    for (const end = performance.now() + 2 * timeoutMs; !areAllPollersSettled() && performance.now() < end; )
+      await sleep(20);
 
     for (const end = performance.now() + DISPUTE_MS + 3 * POLL_MS; ; await sleep(POLL_MS / 2)) {
       const overview = getOverview();
@@ -98,11 +101,11 @@ export class NetworkWatch {
 
     const { url, publicKey: observerKey } = localAddress;
     const request = { nodes: this.#nodes, url, observerKey, pauseMs: () => this.#pauseMs, learnsEpochs: true };
-    this.pollers.set(name, new Poller(name, request));
+    this.pollers.set(name, new ReportPoller(name, request));
   }
 
   /** A member with a new key or address gets a new poller. */
-  #connect(members: readonly Member[]): void {
+  #reconcilePollers(members: readonly Member[]): void {
     const { urlOf, own } = this.#parts;
     for (const { name, address, publicKey } of this.#members) {
       const now = members.find((member) => member.name === name);
@@ -114,7 +117,7 @@ export class NetworkWatch {
     this.#members = members;
     for (const member of members.filter(({ name }) => !this.pollers.has(name))) {
       const request = { nodes: this.#nodes, url: urlOf(member), pauseMs: () => this.#pauseMs, learnsEpochs: !own };
-      this.pollers.set(member.name, new Poller(member.name, request));
+      this.pollers.set(member.name, new ReportPoller(member.name, request));
     }
   }
 }

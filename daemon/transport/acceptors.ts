@@ -25,26 +25,26 @@ export const ACCEPTORS = 32;
 const ECHO = `process.on('message', (count, handle) => { while (count-- > 0) process.send(count, handle); });`;
 
 export class Acceptors {
-  readonly #copies: Server[] = [];
-  #stop: (() => void) | null = null;
+  readonly #listenerCopies: Server[] = [];
+  #killChild: (() => void) | null = null;
 
   /** Adds the handles in the background, once. After an error, the server accepts as before. */
   start(server: Server, backlog: number, onError: (error: unknown) => void): void {
-    if (this.#stop !== null) return;
-    this.#stop = () => {};
+    if (this.#killChild !== null) return;
+    this.#killChild = () => {};
 
     try {
       const child = spawn(process.execPath, [NO_DEBUGGER, '-e', ECHO], {
         env: {},
         stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
       });
-      this.#stop = () => child.kill();
+      this.#killChild = () => child.kill();
 
       child.on('error', onError).on('message', (left, handle) => {
         const copy = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
           server.emit('connection', socket),
         );
-        this.#copies.push(copy.on('error', onError).listen(handle, backlog));
+        this.#listenerCopies.push(copy.on('error', onError).listen(handle, backlog));
         if (!server.listening) copy.close();
         if (left === 0) child.kill();
       });
@@ -59,7 +59,7 @@ export class Acceptors {
 
   /** Stops accepting, and resolves when the connections of these handles have ended. */
   async close(): Promise<void> {
-    this.#stop?.();
-    await Promise.all(this.#copies.map((copy) => new Promise((resolve) => copy.close(resolve))));
+    this.#killChild?.();
+    await Promise.all(this.#listenerCopies.map((copy) => new Promise((resolve) => copy.close(resolve))));
   }
 }

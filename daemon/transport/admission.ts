@@ -17,7 +17,7 @@
 // from then on.
 
 import type { Socket } from 'node:net';
-import { Crowd } from './crowd.ts';
+import { ConnectionsByAddress } from './crowd.ts';
 import type { TransportOptions } from './options.ts';
 
 type AdmissionLimits = Pick<
@@ -36,61 +36,62 @@ interface Entry {
   readonly deadline: number;
 }
 
-export class HandshakeAdmission {
+export class HandshakeSlots {
   readonly #limits: AdmissionLimits;
   readonly #sockets = new Set<Socket>();
   /**
    * Oldest first, by `address:port` of the other end. That is the same on a TLS socket and on the TCP socket under it.
    */
-  readonly #waiting = new Map<string, Entry>();
-  readonly #strangers = new Crowd<Entry>();
-  readonly #members = new Crowd<Entry>();
+  readonly #pendingHandshakes = new Map<string, Entry>();
+  readonly #strangers = new ConnectionsByAddress<Entry>();
+  readonly #members = new ConnectionsByAddress<Entry>();
   #sweptAt = 0;
-  readonly #refused: (code: string) => void;
+  readonly #onRefused: (code: string) => void;
 
-  constructor(limits: AdmissionLimits, refused: (code: string) => void) {
+  constructor(limits: AdmissionLimits, onRefused: (code: string) => void) {
     this.#limits = limits;
-    this.#refused = refused;
+    this.#onRefused = onRefused;
   }
 
-  get open(): number {
+  get openSockets(): number {
     return this.#sockets.size;
   }
 
   get unauthenticated(): number {
-    return this.#waiting.size;
+    return this.#pendingHandshakes.size;
   }
 
   /** [NET-4] Admits a new TCP connection. Displaces another stranger if necessary. */
   add(socket: Socket, now: number): void {
     const host = addressGroup(socket.remoteAddress);
-    const key = keyOf(socket);
+    const key = remoteEndpointOf(socket);
     // The socket is already closed.
-    if (host === undefined || this.#waiting.has(key)) return void socket.destroy();
+    if (host === undefined || this.#pendingHandshakes.has(key)) return void socket.destroy();
 
     const { unauthenticatedMax, unauthenticatedPerAddressMax, handshakeMsMax } = this.#limits;
-    const neighbours = this.#strangers.at(host);
-    if (neighbours.size >= unauthenticatedPerAddressMax) this.#displace(neighbours, 'address-unauthenticated-max');
-    if (this.#strangers.size >= unauthenticatedMax) this.#displace(this.#strangers.largest(), 'unauthenticated-max');
+    const neighbours = this.#strangers.fromAddress(host);
+    if (neighbours.size >= unauthenticatedPerAddressMax) this.#evictOldest(neighbours, 'address-unauthenticated-max');
+    if (this.#strangers.size >= unauthenticatedMax)
+      this.#evictOldest(this.#strangers.largestGroup(), 'unauthenticated-max');
 
     const entry: Entry = { key, socket, host, deadline: now + handshakeMsMax };
     this.#sockets.add(socket);
-    this.#waiting.set(key, entry);
+    this.#pendingHandshakes.set(key, entry);
     this.#strangers.add(entry);
 
     socket.once('close', () => {
       this.#sockets.delete(socket);
-      this.#remove(entry);
+      this.#removeEntry(entry);
     });
   }
 
   /** [NET-3] Moves the socket to a slot of this member, where only the member's own connections can displace it. */
-  reserveSlot(socket: Socket, member: string): void {
-    const entry = this.#waiting.get(keyOf(socket));
+  reserveMemberSlot(socket: Socket, member: string): void {
+    const entry = this.#pendingHandshakes.get(remoteEndpointOf(socket));
     if (entry === undefined) return;
 
-    const own = this.#members.at(member);
-    if (own.size >= HANDSHAKES_PER_MEMBER_MAX) this.#displace(own, 'member-unauthenticated-max');
+    const own = this.#members.fromAddress(member);
+    if (own.size >= HANDSHAKES_PER_MEMBER_MAX) this.#evictOldest(own, 'member-unauthenticated-max');
 
     this.#strangers.delete(entry);
     entry.host = member;
@@ -98,26 +99,26 @@ export class HandshakeAdmission {
   }
 
   hasReservedSlot(socket: Socket): boolean {
-    const entry = this.#waiting.get(keyOf(socket));
-    return entry !== undefined && this.#members.at(entry.host).has(entry);
+    const entry = this.#pendingHandshakes.get(remoteEndpointOf(socket));
+    return entry !== undefined && this.#members.fromAddress(entry.host).has(entry);
   }
 
   /** Stops tracking the handshake of a socket that now counts as a member or a client. */
-  authenticated(socket: Socket): void {
-    const entry = this.#waiting.get(keyOf(socket));
-    if (entry !== undefined) this.#remove(entry);
+  releaseSlot(socket: Socket): void {
+    const entry = this.#pendingHandshakes.get(remoteEndpointOf(socket));
+    if (entry !== undefined) this.#removeEntry(entry);
   }
 
   /** Closes sockets whose handshake has taken too long. */
-  sweep(now: number): void {
+  closeTimedOut(now: number): void {
     const stalled = now - this.#sweptAt > 2 * this.#limits.sweepMs;
     this.#sweptAt = now;
     // This process stalled. First read the data that arrived meanwhile.
     if (stalled) return;
 
-    for (const entry of this.#waiting.values()) {
+    for (const entry of this.#pendingHandshakes.values()) {
       if (entry.deadline > now) return;
-      this.#drop(entry, 'handshake-timeout');
+      this.#refuseAndClose(entry, 'handshake-timeout');
     }
   }
 
@@ -126,27 +127,27 @@ export class HandshakeAdmission {
   }
 
   /** Closes the oldest silent socket, or else the oldest. Spares the younger half, which has had no time to send. */
-  #displace(among: ReadonlySet<Entry>, code: string): void {
+  #evictOldest(among: ReadonlySet<Entry>, code: string): void {
     const older = [...among].slice(0, Math.ceil(among.size / 2));
     const entry = older.find(({ socket }) => socket.bytesRead === 0) ?? older[0];
-    if (entry !== undefined) this.#drop(entry, code);
+    if (entry !== undefined) this.#refuseAndClose(entry, code);
   }
 
-  #drop(entry: Entry, code: string): void {
-    this.#refused(code);
-    this.#remove(entry);
+  #refuseAndClose(entry: Entry, code: string): void {
+    this.#onRefused(code);
+    this.#removeEntry(entry);
     entry.socket.destroy();
   }
 
-  #remove(entry: Entry): void {
+  #removeEntry(entry: Entry): void {
     // A port number may be reused before the previous socket's close event arrives.
-    if (this.#waiting.get(entry.key) === entry) this.#waiting.delete(entry.key);
+    if (this.#pendingHandshakes.get(entry.key) === entry) this.#pendingHandshakes.delete(entry.key);
     this.#strangers.delete(entry);
     this.#members.delete(entry);
   }
 }
 
-function keyOf(socket: Socket): string {
+function remoteEndpointOf(socket: Socket): string {
   return `${socket.remoteAddress}:${socket.remotePort}`;
 }
 

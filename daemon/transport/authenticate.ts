@@ -2,7 +2,7 @@
 // pure state machine in protocol/wire/handshake.ts; this file decodes, signs, sends, and closes on failure.
 //
 // Everything runs in the connection's callbacks, without a promise. So no frame can arrive between the end of the
-// handshake and the next handler. `admit` lets the server postpone the signature checks until the caller's time account
+// handshake and the next handler. `whenAdmitted` lets the server postpone the signature checks until the caller's time account
 // can pay for them. There is no timer here: the caller enforces the deadline.
 
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -19,7 +19,7 @@ import {
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { ownBuild } from '../version.ts';
 import { type Connection, closeCode } from './connection.ts';
-import { stampOf } from './processes.ts';
+import { processStampOf } from './processes.ts';
 
 /** This replica's identity, and the members that it accepts. */
 export interface Credentials {
@@ -36,9 +36,9 @@ export interface Credentials {
   /** The guard's function for signing statements that are not votes. Returns 64 bytes. */
   readonly signStatement: (kind: string, payload: Bytes) => Bytes;
   /** Called when the other end has proved its key and its build, even if that build is refused. */
-  readonly met?: (peer: RemoteEnd) => void;
+  readonly onPeerIdentified?: (peer: RemoteEnd) => void;
   /** 32 bytes that nobody can predict. */
-  readonly nonce: () => Bytes;
+  readonly newNonce: () => Bytes;
 }
 
 export interface AuthenticateOptions {
@@ -53,28 +53,28 @@ export interface AuthenticateOptions {
   readonly isBound: boolean;
   /**
    * Gets the key that the first frame claims, before any signature is checked.
-   * Calls `goOn` now, later or never. Default: now.
+   * Calls `proceed` now, later or never. Default: now.
    */
-  readonly admit?: (key: Bytes, goOn: () => void) => void;
+  readonly whenAdmitted?: (key: Bytes, proceed: () => void) => void;
   /** Called once on success. The callee then owns the connection's handlers. */
-  readonly done: (peer: RemoteEnd, session: ConnectionKeys) => void;
+  readonly onAuthenticated: (peer: RemoteEnd, session: ConnectionKeys) => void;
   /** Called once on failure, after the connection is closed. */
-  readonly refused: (code: string) => void;
+  readonly onRefused: (code: string) => void;
 }
 
-export function authenticate({
+export function runHandshake({
   connection,
   credentials,
   side,
   expected,
   isBound,
-  admit = (_, goOn) => goOn(),
-  done,
-  refused,
+  whenAdmitted = (_, proceed) => proceed(),
+  onAuthenticated,
+  onRefused,
 }: AuthenticateOptions): void {
-  const { crypto, chainId, epoch, members, isRetired, key, nonce } = credentials;
+  const { crypto, chainId, epoch, members, isRetired, key, newNonce } = credentials;
   const own = { crypto, chainId, epoch: epoch(), side, key };
-  const binding = isBound ? connection.binding() : null;
+  const binding = isBound ? connection.tlsBinding() : null;
   const handshake = new Handshake({
     binding,
     ...own,
@@ -82,67 +82,67 @@ export function authenticate({
     ...(isRetired === undefined ? {} : { isRetired }),
     role: 'replica',
     build: ownBuild(),
-    nonce: nonce(),
+    nonce: newNonce(),
     expected,
   });
 
-  const refuse = (code: string): void => {
+  const refuseHandshake = (code: string): void => {
     connection.onClose = () => {};
     connection.close(closeCode.handshake, code);
-    refused(code);
+    onRefused(code);
   };
 
-  if (isBound && binding === null) return refuse('tls-required');
-  connection.onClose = refused;
+  if (isBound && binding === null) return refuseHandshake('tls-required');
+  connection.onClose = onRefused;
 
   /** Passes each well-formed frame to `handle`. */
-  const listen = (handle: (frame: Frame) => void): void => {
+  const setFrameHandler = (handle: (frame: Frame) => void): void => {
     connection.onFrame = (bytes) => {
       const frame = decodeFrame(bytes);
-      return 'refused' in frame ? refuse(frame.refused) : handle(frame);
+      return 'refused' in frame ? refuseHandshake(frame.refused) : handle(frame);
     };
   };
 
-  listen((first) => {
+  setFrameHandler((first) => {
     // The other end must wait for an answer to its hello.
-    listen(() => refuse('handshake-order'));
-    admit(first.sender, () => {
-      if (!connection.open) return;
-      listen(receive);
-      receive(first);
+    setFrameHandler(() => refuseHandshake('handshake-order'));
+    whenAdmitted(first.sender, () => {
+      if (!connection.isOpen) return;
+      setFrameHandler(onHandshakeFrame);
+      onHandshakeFrame(first);
     });
   });
 
-  const receive = (frame: Frame): void => {
+  const onHandshakeFrame = (frame: Frame): void => {
     const step = handshake.receive(frame);
     const reached = 'refused' in step ? step.proved : step;
-    for (const message of reached?.send ?? []) connection.send(signedFrame(message, credentials));
-    if (reached?.peer) credentials.met?.(reached.peer);
-    if ('refused' in step) return refuse(step.refused);
+    for (const message of reached?.send ?? []) connection.send(signHandshakeFrame(message, credentials));
+    if (reached?.peer) credentials.onPeerIdentified?.(reached.peer);
+    if ('refused' in step) return refuseHandshake(step.refused);
 
     const hello = frame.kind === 'hello' ? decodeHandshakePayload(frame.kind, frame.payload) : null;
-    if (hello !== null && 'nonce' in hello) connection.stamp = stampOf(hello.nonce);
+    if (hello !== null && 'nonce' in hello) connection.stamp = processStampOf(hello.nonce);
     if (step.peer === null) return;
 
-    connection.authenticated();
+    connection.markAuthenticated();
     connection.onFrame = () => {};
     connection.onClose = () => {};
-    done(step.peer, new ConnectionKeys(own, step.peer));
+    onAuthenticated(step.peer, new ConnectionKeys(own, step.peer));
   };
 
-  for (const message of handshake.start()) connection.send(signedFrame(message, credentials));
+  for (const message of handshake.start()) connection.send(signHandshakeFrame(message, credentials));
 }
 
 /**
  * [EPO-23] Returns the frame that must precede any use of the current key.
  * Null if the other end already knows this key.
  */
-export function rekeyFrame(session: ConnectionKeys, credentials: Credentials): Bytes | null {
-  const message = session.renew({ key: credentials.key, epoch: credentials.epoch() });
-  return message === null ? null : signedFrame(message, credentials);
+export function takeRekeyFrame(session: ConnectionKeys, credentials: Credentials): Bytes | null {
+  const message = session.changeOwnKey({ key: credentials.key, epoch: credentials.epoch() });
+  return message === null ? null : signHandshakeFrame(message, credentials);
 }
 
-function signedFrame(message: HandshakeMessage, { key, signStatement }: Credentials): Bytes {
+function signHandshakeFrame(message: HandshakeMessage, { key, signStatement }: Credentials): Bytes {
   const payload = encodeHandshakePayload(message);
   const signature = signStatement(message.kind, payload);
   return encodeFrame({ kind: message.kind, payload, sender: key, signature });

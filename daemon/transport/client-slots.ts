@@ -16,7 +16,7 @@
 // Example: all slots are taken, most of them by idle connections from one address. A user connects from another
 // address, and the oldest of those idle connections is closed.
 
-import { Crowd } from './crowd.ts';
+import { ConnectionsByAddress } from './crowd.ts';
 import type { TransportOptions } from './options.ts';
 
 export interface SlotClient {
@@ -26,7 +26,7 @@ export interface SlotClient {
   readonly grant?: { readonly key: string; isValid(): boolean } | undefined;
   readonly since: number;
   /** Receipts and blocks that it has been given. */
-  merit(): number;
+  servedCount(): number;
 }
 
 /** Connections of one granted key that count as named. Without a limit, one client could take all slots. */
@@ -40,8 +40,8 @@ export class ClientSlots<Client extends SlotClient> {
   readonly all = new Set<Client>();
   readonly #limits: Limits;
   readonly #granted = new Set<Client>();
-  readonly #regulars = new Crowd<Client>();
-  readonly #strangers = new Crowd<Client>();
+  readonly #regulars = new ConnectionsByAddress<Client>();
+  readonly #strangers = new ConnectionsByAddress<Client>();
 
   constructor(limits: Limits) {
     this.#limits = limits;
@@ -52,33 +52,33 @@ export class ClientSlots<Client extends SlotClient> {
    * Returns the newcomer itself if all others come first.
    */
   add(client: Client): Client | null {
-    const isGranted = this.#hasGrantedSlot(client);
-    const leaves = this.#displacedBy(client, client.isNamed || isGranted);
-    if (leaves === client) return client;
-    if (leaves !== null) this.delete(leaves);
+    const isGranted = this.#canTakeGrantedSlot(client);
+    const evictee = this.#chooseEvictee(client, client.isNamed || isGranted);
+    if (evictee === client) return client;
+    if (evictee !== null) this.delete(evictee);
 
     this.all.add(client);
     if (isGranted) this.#granted.add(client);
     else if (!client.isNamed) this.#strangers.add(client);
-    return leaves;
+    return evictee;
   }
 
   /** True if the client has a grant, and both its key and all granted clients have room for one more slot. */
-  #hasGrantedSlot({ isNamed, grant }: Client): boolean {
+  #canTakeGrantedSlot({ isNamed, grant }: Client): boolean {
     if (isNamed || grant === undefined || this.#granted.size >= GRANTED_PART_MAX * this.#limits.clientsMax)
       return false;
     return [...this.#granted].filter((other) => other.grant?.key === grant.key).length < GRANTED_CONNECTIONS_MAX;
   }
 
-  #displacedBy(client: Client, isNamed: boolean): Client | null {
+  #chooseEvictee(client: Client, isNamed: boolean): Client | null {
     const { clientsMax, connectionsPerAddressMax } = this.#limits;
-    const neighbours = this.#strangers.at(client.host);
-    if (!isNamed && neighbours.size + this.#regulars.at(client.host).size >= connectionsPerAddressMax)
-      return idlestOf(neighbours) ?? client;
+    const neighbours = this.#strangers.fromAddress(client.host);
+    if (!isNamed && neighbours.size + this.#regulars.fromAddress(client.host).size >= connectionsPerAddressMax)
+      return leastServedOf(neighbours) ?? client;
 
     if (this.all.size < clientsMax) return null;
-    const crowd = this.#strangers.size === 0 && isNamed ? this.#regulars : this.#strangers;
-    return idlestOf(crowd.largest()) ?? client;
+    const candidates = this.#strangers.size === 0 && isNamed ? this.#regulars : this.#strangers;
+    return leastServedOf(candidates.largestGroup()) ?? client;
   }
 
   delete(client: Client): void {
@@ -92,7 +92,7 @@ export class ClientSlots<Client extends SlotClient> {
    * Makes regulars of strangers that have been served for a while.
    * An attacker can wait too, so regulars get only half of the slots.
    */
-  promote(now: number): void {
+  updateRanks(now: number): void {
     const { clientsMax, connectionsPerAddressMax, regularAfterMs } = this.#limits;
     for (const client of this.#granted) {
       if (client.grant?.isValid() === true) continue;
@@ -102,8 +102,8 @@ export class ClientSlots<Client extends SlotClient> {
 
     for (const client of this.all) {
       if (now - client.since < regularAfterMs || this.#regulars.size + 1 > clientsMax / 2) return;
-      if (client.merit() === 0 || !this.#strangers.at(client.host).has(client)) continue;
-      if (this.#regulars.at(client.host).size + 1 > connectionsPerAddressMax / 2) continue;
+      if (client.servedCount() === 0 || !this.#strangers.fromAddress(client.host).has(client)) continue;
+      if (this.#regulars.fromAddress(client.host).size + 1 > connectionsPerAddressMax / 2) continue;
 
       this.#strangers.delete(client);
       this.#regulars.add(client);
@@ -112,8 +112,9 @@ export class ClientSlots<Client extends SlotClient> {
 }
 
 /** Returns the client that has been served least. On a tie, returns the oldest. */
-function idlestOf<Client extends SlotClient>(clients: Iterable<Client>): Client | undefined {
+function leastServedOf<Client extends SlotClient>(clients: Iterable<Client>): Client | undefined {
   let idlest: Client | undefined;
-  for (const client of clients) if (idlest === undefined || client.merit() < idlest.merit()) idlest = client;
+  for (const client of clients)
+    if (idlest === undefined || client.servedCount() < idlest.servedCount()) idlest = client;
   return idlest;
 }

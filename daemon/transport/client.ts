@@ -6,7 +6,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
-import { type SignedPart, signedPartsOf } from '../../protocol/wire/signed-part.ts';
+import { createQueryBinder, type SignedPart } from '../../protocol/wire/signed-part.ts';
 import { type Connection, closeCode } from './connection.ts';
 
 export interface ClientSocket {
@@ -28,7 +28,7 @@ export interface ClientSocket {
    * client.socketBytesMax, closes the connection with `reader-stalled`.
    */
   send(frame: Bytes): void;
-  /** Ends the connection with a stable code; `closed` follows. */
+  /** Ends the connection with a stable code; `onClose` follows. */
   close(code: string): void;
   /** Stops and restarts reading from the socket. Up to 64 KiB that were already read still arrive. */
   pause(): void;
@@ -38,15 +38,15 @@ export interface ClientSocket {
 /** The transport's callbacks for one client. They must not throw or block. */
 export interface ClientSocketEvents {
   /** Receipts and blocks that the client has been given. If slots are short, the client with the fewest leaves. */
-  readonly merit?: number;
+  readonly servedCount?: number;
   /** Bytes of received frames that wait to be handled. */
   readonly queuedBytes?: number;
   /** A whole frame, not yet decoded. The memory belongs to the receiver. */
-  frame(bytes: Bytes): void;
+  onFrame(bytes: Bytes): void;
   /** Called when `bufferedBytes` falls to zero after a backlog. */
-  drained(): void;
+  onDrain(): void;
   /** Called exactly once. */
-  closed(): void;
+  onClose(): void;
 }
 
 export interface ClientSocketParts {
@@ -55,47 +55,47 @@ export interface ClientSocketParts {
   readonly readsAs: Bytes;
   readonly bufferedBytesMax: number;
   /** [EPO-23] Returns a frame that must be sent before any other, or null. */
-  readonly due: () => Bytes | null;
+  readonly takePendingRekey: () => Bytes | null;
   readonly onClient: (socket: ClientSocket) => ClientSocketEvents;
-  readonly closed: () => void;
+  readonly onClose: () => void;
 }
 
-export function clientSocket({
+export function attachClientSocket({
   connection,
   peer,
   readsAs,
   bufferedBytesMax,
-  due,
+  takePendingRekey,
   onClient,
-  closed,
+  onClose,
 }: ClientSocketParts): ClientSocketEvents {
   const socket: ClientSocket = {
     clientKey: peer.key,
     readsAs,
     isBound: peer.boundTo !== null,
-    signedPart: signedPartsOf(peer),
+    signedPart: createQueryBinder(peer),
     address: connection.address,
     host: connection.host,
     get bufferedBytes() {
       return connection.bufferedBytes;
     },
     send(frame) {
-      const first = due();
-      if (first !== null) connection.send(first);
+      const rekey = takePendingRekey();
+      if (rekey !== null) connection.send(rekey);
       connection.send(frame);
       if (connection.bufferedBytes > bufferedBytesMax) connection.terminate('reader-stalled');
     },
     close: (code) => connection.close(closeCode.policy, code),
-    pause: () => connection.pause('owner'),
-    resume: () => connection.resume('owner'),
+    pause: () => connection.pauseReading('owner'),
+    resume: () => connection.resumeReading('owner'),
   };
 
   const events = onClient(socket);
   connection.onClose = () => {
-    closed();
-    events.closed();
+    onClose();
+    events.onClose();
   };
-  connection.onFrame = (frame) => events.frame(frame);
-  connection.onDrain = () => events.drained();
+  connection.onFrame = (frame) => events.onFrame(frame);
+  connection.onDrain = () => events.onDrain();
   return events;
 }

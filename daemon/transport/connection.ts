@@ -8,7 +8,7 @@
 //   trickles a message (slow loris)                   is closed
 //   neither answers pings nor reads our backlog       is closed
 //
-// No deadline has a timer of its own: the owner calls `sweep` four times a second.
+// No deadline has a timer of its own: the owner calls `checkLiveness` four times a second.
 //
 // Invariants:
 //   - The other end is never blamed for this side's delay. If this process stalls or pauses reading, the deadlines
@@ -25,13 +25,13 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
-import { bindingOf } from '../../client/net/tls.ts';
+import { tlsChannelBinding } from '../../client/net/tls.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { addressGroup } from './admission.ts';
 import { FrameMeter } from './frame-meter.ts';
 import type { ConnectionLimits, TransportOptions } from './options.ts';
-import type { Flow } from './tally.ts';
+import type { FrameCounters } from './tally.ts';
 
 /**
  * WebSocket close codes: RFC 6455 section 7.4.1, and ours from 4000 on. The reason is always the stable code in words.
@@ -64,8 +64,8 @@ export interface ConnectionParts {
   readonly socket: Socket;
   readonly options: TransportOptions;
   readonly limits: ConnectionLimits;
-  readonly flow: Flow;
-  readonly flusher: Flusher;
+  readonly flow: FrameCounters;
+  readonly flusher: WriteCoalescer;
   readonly now: () => number;
   readonly random: () => number;
 }
@@ -97,16 +97,16 @@ export class Connection {
   readonly #ws: WebSocket;
   readonly #socket: Socket;
   readonly #options: TransportOptions;
-  readonly #flusher: Flusher;
+  readonly #flusher: WriteCoalescer;
   readonly #now: () => number;
   readonly #random: () => number;
-  readonly #meter = new FrameMeter();
+  readonly #frameMeter = new FrameMeter();
   readonly #limits: ConnectionLimits;
-  readonly #flow: Flow;
-  #open = true;
-  #stranger = true;
-  #code: string | undefined;
-  readonly #paused = new Set<ReadPause>();
+  readonly #counters: FrameCounters;
+  #isOpen = true;
+  #isUnauthenticated = true;
+  #closeReason: string | undefined;
+  readonly #pauseReasons = new Set<ReadPause>();
   /** The flusher's count of turns when this socket was corked. */
   #corkedIn = -1;
 
@@ -125,7 +125,7 @@ export class Connection {
   #flushedBytes = 0;
   #backlogged = false;
   /** The payload of the unanswered ping, or empty. */
-  #pinged = '';
+  #pendingPing = '';
   #pingedAt: number;
   /** The value of #sentBytes at the last ping, and at the last ping that was answered. */
   #pingedBytes = 0;
@@ -140,7 +140,7 @@ export class Connection {
     this.#socket = socket;
     this.#options = options;
     this.#limits = limits;
-    this.#flow = flow;
+    this.#counters = flow;
     this.#flusher = flusher;
     this.#now = now;
     this.#random = random;
@@ -150,16 +150,16 @@ export class Connection {
     this.ip = socket.remoteAddress?.replace(/^::ffff:/, '') ?? '?';
     this.host = addressGroup(socket.remoteAddress) ?? '';
 
-    ws.on('message', (data, isBinary) => this.#message(data, isBinary));
-    ws.on('pong', (data) => this.#pong(data));
-    ws.on('error', (error) => this.#failed(error));
-    ws.on('close', (_code, reason) => this.#closed(reason));
-    socket.on('data', (chunk: Buffer) => this.#read(chunk));
+    ws.on('message', (data, isBinary) => this.#onMessage(data, isBinary));
+    ws.on('pong', (data) => this.#onPong(data));
+    ws.on('error', (error) => this.#onSocketError(error));
+    ws.on('close', (_code, reason) => this.#onSocketClosed(reason));
+    socket.on('data', (chunk: Buffer) => this.#onSocketData(chunk));
     socket.on('drain', () => this.onDrain());
   }
 
-  get open(): boolean {
-    return this.#open;
+  get isOpen(): boolean {
+    return this.#isOpen;
   }
 
   /** Bytes that this process has not sent yet. */
@@ -169,26 +169,26 @@ export class Connection {
 
   /** True if the socket's buffer is below the channel's limit. */
   get writable(): boolean {
-    return this.#open && this.#socket.writableLength < this.#limits.socketBytesMax;
+    return this.#isOpen && this.#socket.writableLength < this.#limits.socketBytesMax;
   }
 
   /** Bytes received of an incomplete message. */
   get unfinishedBytes(): number {
-    return this.#meter.messageBytes;
+    return this.#frameMeter.messageBytes;
   }
 
-  binding(): Bytes | null {
-    return bindingOf(this.#socket);
+  tlsBinding(): Bytes | null {
+    return tlsChannelBinding(this.#socket);
   }
 
   /** Allows large messages, now that the other end has proved its key. */
-  authenticated(): void {
-    this.#stranger = false;
+  markAuthenticated(): void {
+    this.#isUnauthenticated = false;
   }
 
   /** Never refuses. The caller must check `writable` first, or limit `bufferedBytes` itself. */
   send(frame: Bytes): void {
-    if (!this.#open) return;
+    if (!this.#isOpen) return;
 
     if (this.#corkedIn !== this.#flusher.turn) {
       this.#corkedIn = this.#flusher.turn;
@@ -196,54 +196,54 @@ export class Connection {
     }
 
     this.#sentBytes += frame.length;
-    this.#flow.sent(frame);
+    this.#counters.countSent(frame);
     this.#ws.send(frame, binary);
   }
 
-  pause(reason: ReadPause): void {
-    if (this.#paused.size === 0) this.#ws.pause();
-    this.#paused.add(reason);
+  pauseReading(reason: ReadPause): void {
+    if (this.#pauseReasons.size === 0) this.#ws.pause();
+    this.#pauseReasons.add(reason);
   }
 
-  resume(reason: ReadPause): void {
-    if (!this.#paused.delete(reason) || this.#paused.size > 0) return;
+  resumeReading(reason: ReadPause): void {
+    if (!this.#pauseReasons.delete(reason) || this.#pauseReasons.size > 0) return;
 
     const now = this.#now();
-    this.#meter.resumed(now);
+    this.#frameMeter.restartMessageTimer(now);
     this.#aliveAt = now;
     this.#ws.resume();
   }
 
   /** Sends a close frame with a code and a reason, and ignores further input. */
   close(code: number, reason: string): void {
-    if (!this.#open) return;
-    this.#end(reason);
+    if (!this.#isOpen) return;
+    this.#markClosed(reason);
     // ws throws if the reason is longer than 123 bytes.
     this.#ws.close(code, printable(reason));
   }
 
   /** Closes without a close frame, for a dead or abusive peer. */
   terminate(reason: string): void {
-    if (!this.#open) return;
-    this.#end(reason);
+    if (!this.#isOpen) return;
+    this.#markClosed(reason);
     this.#ws.terminate();
   }
 
   /** Checks that the other end is alive. If no answer comes within probeMsMax, the sweep closes the connection. */
-  probe(): void {
-    if (!this.#open || this.#probeUntil !== undefined) return;
+  probeLiveness(): void {
+    if (!this.#isOpen || this.#probeUntil !== undefined) return;
     const now = this.#now();
     this.#probeUntil = now + this.#options.probeMsMax;
-    if (this.#pinged === '') this.#ping(now);
+    if (this.#pendingPing === '') this.#sendPing(now);
   }
 
   /** Sends a ping if one is due, and closes a dead or slow connection. Called every sweepMs. */
-  sweep(now: number): void {
-    if (!this.#open) return;
+  checkLiveness(now: number): void {
+    if (!this.#isOpen) return;
     this.#discountOwnStall(now);
 
-    const isPingDue = this.#pinged === '' && now - this.#pingedAt >= this.#options.pingIntervalMs;
-    if (isPingDue) this.#ping(now);
+    const isPingDue = this.#pendingPing === '' && now - this.#pingedAt >= this.#options.pingIntervalMs;
+    if (isPingDue) this.#sendPing(now);
 
     this.#trackSendBacklog(now);
     this.#enforceDeadlines(now);
@@ -256,7 +256,7 @@ export class Connection {
     if (stalledMs <= this.#options.sweepMs) return;
 
     this.#aliveAt += stalledMs;
-    this.#meter.resumed(now);
+    this.#frameMeter.restartMessageTimer(now);
     if (this.#probeUntil !== undefined) this.#probeUntil += stalledMs;
   }
 
@@ -267,7 +267,7 @@ export class Connection {
 
     // Only a backlog from the last sweep counts, because the kernel accepts some data without any reader.
     const isReadingBacklog = bufferedBytes > 0 && this.#backlogged && flushedBytes > this.#flushedBytes;
-    if (isReadingBacklog) this.#showsLife(now);
+    if (isReadingBacklog) this.#markAlive(now);
 
     this.#backlogged = bufferedBytes > 0;
     this.#flushedBytes = Math.max(flushedBytes, this.#flushedBytes);
@@ -277,8 +277,8 @@ export class Connection {
     const silentMs = now - this.#aliveAt;
 
     // While this side does not read, the pong may be in the unread data. So judge the other end only by its reading.
-    if (this.#paused.size > 0) {
-      if (!this.#backlogged) this.#showsLife(now);
+    if (this.#pauseReasons.size > 0) {
+      if (!this.#backlogged) this.#markAlive(now);
       else if (silentMs > this.#limits.silenceMsMax) this.terminate('reader-stalled');
       return;
     }
@@ -288,7 +288,8 @@ export class Connection {
     if (silentMs > this.#pongMsMax) return this.terminate('silent');
 
     const { ingressBytesPerSecondMin, ingressGraceMs } = this.#options;
-    if (this.#meter.tooSlow(now, ingressBytesPerSecondMin, ingressGraceMs)) this.terminate('ingress-too-slow');
+    if (this.#frameMeter.isMessageTooSlow(now, ingressBytesPerSecondMin, ingressGraceMs))
+      this.terminate('ingress-too-slow');
   }
 
   /** [NET-9] The time for a pong, which comes only after the other end has read the data ahead of the ping. */
@@ -298,38 +299,39 @@ export class Connection {
     return silenceMsMax * (1 + Math.min(aheadBytes / bytesPerSilence, EXTRA_SILENCES_MAX));
   }
 
-  #message(data: unknown, isBinary: boolean): void {
+  #onMessage(data: unknown, isBinary: boolean): void {
     this.#isFrameEnded = true;
-    if (!this.#open) return this.#readLate(0);
+    if (!this.#isOpen) return this.#countBytesAfterClose(0);
 
     if (!isBinary) return this.close(closeCode.unsupported, 'text-refused');
     // The `ws` library hands out Buffers under its default binaryType, which nobody changes.
     if (!Buffer.isBuffer(data)) return this.terminate('message-type');
 
-    this.#flow.framesIn += 1;
-    this.#flow.bytesIn += data.length;
+    this.#counters.framesIn += 1;
+    this.#counters.bytesIn += data.length;
     this.#framesThisSecond += 1;
     this.#bytesThisSecond += data.length;
 
-    this.onFrame(detached(data));
+    this.onFrame(copyIfSmallSlice(data));
   }
 
   /** Applies the limits on incoming data. Called after the parser has seen the same bytes. */
-  #read(chunk: Buffer): void {
-    if (!this.#open) return this.#readLate(chunk.length);
+  #onSocketData(chunk: Buffer): void {
+    if (!this.#isOpen) return this.#countBytesAfterClose(chunk.length);
 
     const now = this.#now();
-    this.#meter.push(chunk, now);
+    this.#frameMeter.push(chunk, now);
     this.#maybeResetRateCounters(now);
 
     const isScrap = !this.#isFrameEnded && chunk.length < SCRAP_BYTES_MAX;
     if (isScrap) this.#scrapsThisSecond += 1;
     this.#isFrameEnded = false;
 
-    const controlFramesThisSecond = this.#meter.controlFrames - this.#controlAtSecond;
+    const controlFramesThisSecond = this.#frameMeter.controlFrames - this.#controlAtSecond;
     if (controlFramesThisSecond > this.#options.controlFramesPerSecondMax) return this.terminate('control-flood');
 
-    const exceedsHandshakeSize = this.#stranger && this.#meter.messageBytes > this.#options.handshakeMessageBytesMax;
+    const exceedsHandshakeSize =
+      this.#isUnauthenticated && this.#frameMeter.messageBytes > this.#options.handshakeMessageBytesMax;
     if (exceedsHandshakeSize) return this.terminate('message-too-large');
 
     this.#maybeThrottleReading(now);
@@ -341,7 +343,7 @@ export class Connection {
 
     this.#second = second;
     this.#framesThisSecond = this.#bytesThisSecond = this.#scrapsThisSecond = 0;
-    this.#controlAtSecond = this.#meter.controlFrames;
+    this.#controlAtSecond = this.#frameMeter.controlFrames;
   }
 
   /** If the other end has exceeded a rate limit, stops reading until this second is over. */
@@ -351,39 +353,40 @@ export class Connection {
       this.#framesThisSecond > ingressFramesPerSecondMax ||
       this.#bytesThisSecond > ingressBytesPerSecondMax ||
       this.#scrapsThisSecond > SCRAPS_PER_SECOND_MAX;
-    if (!isFlood || this.#paused.has('budget')) return;
+    if (!isFlood || this.#pauseReasons.has('budget')) return;
 
-    this.#flow.throttled += 1;
-    this.pause('budget');
+    this.#counters.throttled += 1;
+    this.pauseReading('budget');
     const restOfSecondMs = (this.#second + 1) * 1000 - now;
-    setTimeout(() => this.resume('budget'), restOfSecondMs).unref();
+    setTimeout(() => this.resumeReading('budget'), restOfSecondMs).unref();
   }
 
   /** Ends the closing handshake early if the other end keeps sending. */
-  #readLate(bytes: number): void {
+  #countBytesAfterClose(bytes: number): void {
     this.#lateBytes += Math.max(bytes, SCRAP_BYTES_MAX);
     if (this.#lateBytes > LATE_BYTES_MAX) this.#ws.terminate();
   }
 
   /** Extends the wait for a pong, after another sign of activity. */
-  #showsLife(now: number): void {
+  #markAlive(now: number): void {
     this.#aliveAt = now;
     if (this.#probeUntil !== undefined) this.#probeUntil = now + this.#options.probeMsMax;
   }
 
-  #ping(now: number): void {
+  #sendPing(now: number): void {
     this.#pingedAt = now;
     this.#pingedBytes = this.#sentBytes;
     // The payload is unpredictable, so a pong proves that the peer has read all earlier data.
-    this.#pinged = Math.floor(this.#random() * 2 ** 48).toString(36);
-    this.#ws.ping(this.#pinged);
+    this.#pendingPing = Math.floor(this.#random() * 2 ** 48).toString(36);
+    this.#ws.ping(this.#pendingPing);
   }
 
-  #pong(data: Buffer): void {
-    const answersLastPing = this.#pinged !== '' && data.length <= 16 && data.toString('latin1') === this.#pinged;
+  #onPong(data: Buffer): void {
+    const answersLastPing =
+      this.#pendingPing !== '' && data.length <= 16 && data.toString('latin1') === this.#pendingPing;
     if (!answersLastPing) return;
 
-    this.#pinged = '';
+    this.#pendingPing = '';
     this.provenAt = this.#pingedAt;
     this.#provenBytes = this.#pingedBytes;
     this.#aliveAt = this.#now();
@@ -395,18 +398,18 @@ export class Connection {
   }
 
   /** The library refused the input, or the socket failed. `close` follows. */
-  #failed(error: Error & { readonly code?: string }): void {
-    if (this.#open) this.#end(wsRefusals[error.code ?? ''] ?? 'socket-error');
+  #onSocketError(error: Error & { readonly code?: string }): void {
+    if (this.#isOpen) this.#markClosed(wsRefusals[error.code ?? ''] ?? 'socket-error');
   }
 
-  #end(code: string): void {
-    this.#open = false;
-    this.#code = code;
+  #markClosed(code: string): void {
+    this.#isOpen = false;
+    this.#closeReason = code;
   }
 
-  #closed(reason: Buffer): void {
-    const code = this.#code ?? (reason.length > 0 ? `peer: ${printable(reason.toString('latin1'))}` : 'closed');
-    this.#open = false;
+  #onSocketClosed(reason: Buffer): void {
+    const code = this.#closeReason ?? (reason.length > 0 ? `peer: ${printable(reason.toString('latin1'))}` : 'closed');
+    this.#isOpen = false;
     this.onClose(code);
     this.onFrame = this.onClose = this.onDrain = () => {};
   }
@@ -434,7 +437,7 @@ const wsRefusals: Readonly<Record<string, string>> = {
  * Copies a small frame, so that a stored vote does not keep a read buffer of up to 64 KiB alive. Buffer's pool of 8 KiB
  * limits the waste. Measured on Node 20.20 with 200 bytes: 0.2 us, against 0.7 us for a separate allocation.
  */
-function detached(data: Buffer): Bytes {
+function copyIfSmallSlice(data: Buffer): Bytes {
   return data.length * 2 < data.buffer.byteLength ? Buffer.from(data) : data;
 }
 
@@ -442,7 +445,7 @@ function detached(data: Buffer): Bytes {
  * Corks sockets, so that the frames of one event loop turn share one system call. With 64 frames of 200 bytes per turn,
  * the sender takes 3.4 us without corking, and 0.9 us with it (Node 20.20).
  */
-export class Flusher {
+export class WriteCoalescer {
   /** Changes with every flush: a socket is corked once per turn. */
   turn = 0;
   #corked: Duplex[] = [];

@@ -9,12 +9,12 @@ import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Meter } from '../ports.ts';
-import { Connection, Flusher } from './connection.ts';
-import { LimitedLog, type Log } from './log.ts';
+import { Connection, WriteCoalescer } from './connection.ts';
+import { type Log, RateLimitedLog } from './log.ts';
 import type { TransportOptions } from './options.ts';
 import { type Traffic, TrafficCounters } from './tally.ts';
 
-export interface ContextParts {
+export interface TransportContextParts {
   readonly options: TransportOptions;
   readonly meter: Meter;
   readonly log: Log;
@@ -24,25 +24,25 @@ export interface ContextParts {
   readonly random: () => number;
 }
 
-export class Context {
+export class TransportContext {
   readonly options: TransportOptions;
   readonly log: Log;
   readonly now: () => number;
   readonly random: () => number;
-  readonly tally: TrafficCounters;
-  readonly #refusals: LimitedLog;
-  readonly #flusher = new Flusher();
+  readonly metrics: TrafficCounters;
+  readonly #refusalLog: RateLimitedLog;
+  readonly #flusher = new WriteCoalescer();
 
-  constructor({ options, meter, log, now, random }: ContextParts) {
+  constructor({ options, meter, log, now, random }: TransportContextParts) {
     this.options = options;
     this.log = log;
     this.now = now;
     this.random = random;
-    this.tally = new TrafficCounters(meter);
-    this.#refusals = new LimitedLog(log, options.refusalLogsPerSecondMax);
+    this.metrics = new TrafficCounters(meter);
+    this.#refusalLog = new RateLimitedLog(log, options.refusalLogsPerSecondMax);
   }
 
-  connection({
+  createConnection({
     ws,
     socket,
     traffic,
@@ -57,7 +57,7 @@ export class Context {
       socket,
       options,
       limits: options[traffic],
-      flow: this.tally.frames[traffic],
+      flow: this.metrics.frames[traffic],
       flusher: this.#flusher,
       now,
       random,
@@ -65,16 +65,16 @@ export class Context {
   }
 
   /** @param code ours, or text from the other side, which is not safe as a label */
-  handshakeRefused(code: string, address: string, direction: 'in' | 'out', peer?: string): void {
-    this.tally.count('synod_transport_handshakes_refused_total', { direction, code: label(code) });
+  reportRefusedHandshake(code: string, address: string, direction: 'in' | 'out', peer?: string): void {
+    this.metrics.count('synod_transport_handshakes_refused_total', { direction, code: toMetricLabel(code) });
     const fields = { code: printable(code), address, direction, peer };
     // The reason of our own dials has its own line, which strangers cannot hide.
     if (direction === 'out') this.log.debug(fields, 'handshake refused');
-    else this.#refusals.warn(fields, 'handshake refused', this.now());
+    else this.#refusalLog.warn(fields, 'handshake refused', this.now());
   }
 }
 
 /** Returns the code as a metric label, or 'other' if it does not look like one of ours. */
-function label(code: string): string {
+function toMetricLabel(code: string): string {
   return /^[a-z][a-z-]{0,39}$/.test(code) ? code : 'other';
 }

@@ -3,7 +3,7 @@
 //
 // An entry is filed under its `host`. To change the host, delete the entry first and add it again afterwards.
 
-export class Crowd<Entry extends { readonly host: string }> {
+export class ConnectionsByAddress<Entry extends { readonly host: string }> {
   /** Each set has its oldest entry first. */
   readonly #byHost = new Map<string, Set<Entry>>();
   #size = 0;
@@ -24,12 +24,12 @@ export class Crowd<Entry extends { readonly host: string }> {
     if (entries.size === 0) this.#byHost.delete(entry.host);
   }
 
-  at(host: string): ReadonlySet<Entry> {
+  fromAddress(host: string): ReadonlySet<Entry> {
     return this.#byHost.get(host) ?? new Set();
   }
 
   /** Returns the entries of the address that holds most. */
-  largest(): ReadonlySet<Entry> {
+  largestGroup(): ReadonlySet<Entry> {
     let largest = new Set<Entry>();
     for (const entries of this.#byHost.values()) if (entries.size > largest.size) largest = entries;
     return largest;

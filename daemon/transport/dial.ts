@@ -5,7 +5,7 @@
 // because the handshake signs the TLS session with the members' keys. A wss:// address means a proxy, whose certificate
 // is checked as usual. The caller's signed key hint travels in the ALPN list, or in a header if there is a proxy.
 //
-// `losesLargePackets` dials only to test the path for a wrong MTU.
+// `probeLargePacketLoss` dials only to test the path for a wrong MTU.
 
 import type { IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
@@ -26,13 +26,13 @@ export interface DialTls {
   readonly rejectUnauthorized?: boolean;
 }
 
-export interface Dialled {
+export interface DialledSocket {
   readonly ws: WebSocket;
   readonly socket: IncomingMessage['socket'];
 }
 
-export interface Dialling {
-  /** Gives up; `failed` is not called any more. */
+export interface PendingDial {
+  /** Gives up; `onFailure` is not called any more. */
   abort(): void;
 }
 
@@ -42,15 +42,15 @@ export interface DialOptions {
   readonly keyHint: string;
   readonly tls: DialTls;
   readonly options: TransportOptions;
-  readonly opened: (dialled: Dialled) => void;
+  readonly onOpen: (dialled: DialledSocket) => void;
   /** Called at most once, with a readable reason. No callback follows. */
-  readonly failed: (why: string) => void;
+  readonly onFailure: (why: string) => void;
 }
 
 /** A member that dials through a proxy sends its key hint in this header. */
 export const PROXY_HEADER = 'synod-proxied';
 
-export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions): Dialling {
+export function dial({ url, keyHint, tls, options, onOpen, onFailure }: DialOptions): PendingDial {
   let settled = false;
   const limits = {
     perMessageDeflate: false,
@@ -67,18 +67,18 @@ export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions
     generateMask: (mask: Buffer) => mask.fill(0),
   };
 
-  const way = isProxied(url)
+  const routeOptions = isProxied(url)
     ? { ...tls, headers: { [PROXY_HEADER]: keyHint } }
     : { ...directTls, ALPNProtocols: ['http/1.1', keyHint] };
-  const ws = new WebSocket(tlsUrl(url), { ...limits, ...way });
+  const ws = new WebSocket(tlsUrl(url), { ...limits, ...routeOptions });
 
-  const fail = (why: string): void => {
+  const failDial = (why: string): void => {
     if (settled) return;
     settled = true;
-    failed(why);
+    onFailure(why);
   };
 
-  let socket: Dialled['socket'] | undefined;
+  let socket: DialledSocket['socket'] | undefined;
   ws.once('upgrade', (response) => {
     socket = response.socket;
   });
@@ -87,12 +87,12 @@ export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions
     settled = true;
     ws.off('error', onError);
     ws.off('close', onClose);
-    opened({ ws, socket });
+    onOpen({ ws, socket });
   });
 
   // If all addresses of a name fail, the error has no message.
-  const onError = ({ message, code = '' }: NodeJS.ErrnoException): void => fail(printable(message || code));
-  const onClose = (): void => fail('closed');
+  const onError = ({ message, code = '' }: NodeJS.ErrnoException): void => failDial(printable(message || code));
+  const onClose = (): void => failDial('closed');
   ws.on('error', onError);
   ws.on('close', onClose);
 
@@ -113,11 +113,11 @@ const TEST_PAYLOAD = Buffer.alloc(125);
  * True if a new connection opens, and then loses a burst of 4 KiB. No backlog waits in front of this burst,
  * and a slow opening extends its time. So a full or thin uplink passes the test.
  */
-export function losesLargePackets(target: Omit<DialOptions, 'opened' | 'failed'>): Promise<boolean> {
+export function probeLargePacketLoss(target: Omit<DialOptions, 'onOpen' | 'onFailure'>): Promise<boolean> {
   const began = performance.now();
   return new Promise((resolve) => {
-    const opened = ({ ws, socket }: Dialled): void => {
-      const end = (isLost: boolean): void => {
+    const onOpen = ({ ws, socket }: DialledSocket): void => {
+      const finishProbe = (isLost: boolean): void => {
         clearTimeout(deadline);
         ws.close(closeCode.goingAway, 'packet-test');
         resolve(isLost);
@@ -126,18 +126,18 @@ export function losesLargePackets(target: Omit<DialOptions, 'opened' | 'failed'>
       // The peer ends a connection without a handshake after `handshakeMsMax`, and that proves nothing.
       const waitMs = Math.max(target.options.handshakeMsMax / 2, 4 * (performance.now() - began));
       clearTimeout(deadline);
-      deadline = setTimeout(end, waitMs, true).unref();
+      deadline = setTimeout(finishProbe, waitMs, true).unref();
 
       let pongs = 0;
-      ws.on('pong', () => ++pongs === TEST_PINGS && end(false));
-      for (const event of ['message', 'error', 'close']) ws.on(event, () => end(false));
+      ws.on('pong', () => ++pongs === TEST_PINGS && finishProbe(false));
+      for (const event of ['message', 'error', 'close']) ws.on(event, () => finishProbe(false));
 
       socket.cork();
       for (let i = 0; i < TEST_PINGS; i++) ws.ping(TEST_PAYLOAD);
       socket.uncork();
     };
 
-    const dialling = dial({ ...target, opened, failed: () => resolve(false) });
+    const dialling = dial({ ...target, onOpen, onFailure: () => resolve(false) });
     let deadline = setTimeout(() => {
       dialling.abort();
       resolve(false);

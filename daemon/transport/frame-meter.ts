@@ -28,11 +28,11 @@ export class FrameMeter {
   #headerRead = 0;
   #headerLength = 2;
   #lengthEnd = 2;
-  #first = 0;
+  #firstByte = 0;
   /** The payload length as it is being read, then what is left of the payload. */
   #payload = 0;
   /** A data message has begun and its last frame has not ended. */
-  #open = false;
+  #isInMessage = false;
   /** Payload bytes of the open message. */
   #messageBytes = 0;
   /** Counts messages and lone control frames, to distinguish one unfinished message from the next. */
@@ -42,18 +42,18 @@ export class FrameMeter {
 
   /** Bytes received of the unfinished message. They stay in memory until it is complete. */
   get messageBytes(): number {
-    return this.#open ? this.#messageBytes : 0;
+    return this.#isInMessage ? this.#messageBytes : 0;
   }
 
   push(chunk: Bytes, now: number): void {
-    this.#scan(chunk);
-    if (!this.#open && this.#headerRead === 0) this.#unfinished = undefined;
-    else if (this.#unfinished?.started !== this.#started) this.resumed(now);
+    this.#scanChunk(chunk);
+    if (!this.#isInMessage && this.#headerRead === 0) this.#unfinished = undefined;
+    else if (this.#unfinished?.started !== this.#started) this.restartMessageTimer(now);
   }
 
   /** Restarts the timer of an unfinished message, after this side has paused reading. */
-  resumed(now: number): void {
-    if (this.#open || this.#headerRead > 0)
+  restartMessageTimer(now: number): void {
+    if (this.#isInMessage || this.#headerRead > 0)
       this.#unfinished = { started: this.#started, since: now, bytes: this.#messageBytes };
   }
 
@@ -61,41 +61,41 @@ export class FrameMeter {
    * True if the current message arrives slower than `bytesPerSecond`, after `graceMs`.
    * Pings inside the message do not count.
    */
-  tooSlow(now: number, bytesPerSecond: number, graceMs: number): boolean {
+  isMessageTooSlow(now: number, bytesPerSecond: number, graceMs: number): boolean {
     if (this.#unfinished === undefined) return false;
     const counted = now - this.#unfinished.since - graceMs;
     return counted > 0 && (this.#messageBytes - this.#unfinished.bytes) * 1000 < counted * bytesPerSecond;
   }
 
-  #scan(chunk: Bytes): void {
+  #scanChunk(chunk: Bytes): void {
     let at = 0;
     while (at < chunk.length) {
       if (this.#headerRead < this.#headerLength) {
-        this.#header(chunk[at]!);
+        this.#readHeaderByte(chunk[at]!);
         at += 1;
         if (this.#headerRead < this.#headerLength) continue;
       } else {
         const taken = Math.min(this.#payload, chunk.length - at);
         this.#payload -= taken;
         at += taken;
-        if ((this.#first & CONTROL) === 0) this.#messageBytes += taken;
+        if ((this.#firstByte & CONTROL) === 0) this.#messageBytes += taken;
       }
 
-      if (this.#payload === 0) this.#frameEnded();
+      if (this.#payload === 0) this.#onFrameEnd();
     }
   }
 
-  #header(byte: number): void {
+  #readHeaderByte(byte: number): void {
     this.#headerRead += 1;
     if (this.#headerRead === 1) {
-      this.#first = byte;
-      if (!this.#open) {
+      this.#firstByte = byte;
+      if (!this.#isInMessage) {
         this.#started += 1;
         this.#messageBytes = 0;
       }
 
       if ((byte & CONTROL) !== 0) this.controlFrames += 1;
-      else this.#open = true;
+      else this.#isInMessage = true;
     } else if (this.#headerRead === 2) {
       const length = byte & LENGTH;
       const extended = extendedLengthBytes(length);
@@ -108,9 +108,9 @@ export class FrameMeter {
     }
   }
 
-  #frameEnded(): void {
+  #onFrameEnd(): void {
     this.#headerRead = 0;
     this.#headerLength = 2;
-    if ((this.#first & CONTROL) === 0 && (this.#first & FIN) !== 0) this.#open = false;
+    if ((this.#firstByte & CONTROL) === 0 && (this.#firstByte & FIN) !== 0) this.#isInMessage = false;
   }
 }

@@ -9,12 +9,12 @@ export interface Log {
 }
 
 /** Limits the lines per second. The next line reports how many were dropped. */
-export class LimitedLog {
+export class RateLimitedLog {
   readonly #log: Log;
   readonly #perSecondMax: number;
   #second = 0;
   #written = 0;
-  #swallowed = 0;
+  #suppressed = 0;
 
   constructor(log: Log, perSecondMax: number) {
     this.#log = log;
@@ -29,12 +29,12 @@ export class LimitedLog {
     }
 
     if (this.#written >= this.#perSecondMax) {
-      this.#swallowed += 1;
+      this.#suppressed += 1;
       return;
     }
 
     this.#written += 1;
-    this.#log.warn(this.#swallowed > 0 ? { ...fields, swallowed: this.#swallowed } : fields, message);
-    this.#swallowed = 0;
+    this.#log.warn(this.#suppressed > 0 ? { ...fields, swallowed: this.#suppressed } : fields, message);
+    this.#suppressed = 0;
   }
 }

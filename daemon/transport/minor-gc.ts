@@ -11,21 +11,21 @@ import { runInNewContext } from 'node:vm';
 
 setFlagsFromString('--expose-gc');
 // The cast is needed because the exposed `gc` has no type.
-const collect = runInNewContext('gc') as (options: { readonly type: 'minor' }) => void;
+const collectGarbage = runInNewContext('gc') as (options: { readonly type: 'minor' }) => void;
 setFlagsFromString('--no-expose-gc');
 
 /** Less than the amount that triggers a full collection. */
 const spentBytesMax = 2 << 20;
 
 /** Counts off-heap memory that is garbage, or soon will be. */
-export class SpentBytes {
+export class MinorGcTrigger {
   #bytes = 0;
 
   /** Runs a minor collection when the limit is reached. */
-  add(bytes: number): void {
+  countGarbage(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes < spentBytesMax) return;
     this.#bytes = 0;
-    collect({ type: 'minor' });
+    collectGarbage({ type: 'minor' });
   }
 }

@@ -94,7 +94,7 @@ export interface TransportOptions {
   readonly stableMs: number;
   /** The least time between a peer's connections on one channel. Earlier ones are refused. */
   readonly connectionMsMin: number;
-  /** `punish`: the first refusal lasts this long, each further one twice as long as the one before. */
+  /** `banPeer`: the first refusal lasts this long, each further one twice as long as the one before. */
   readonly punishMsMin: number;
   readonly punishMsMax: number;
   /** A punished peer that behaves for this long starts again at punishMsMin. */

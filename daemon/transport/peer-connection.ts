@@ -27,10 +27,10 @@ import type { ReplicaId } from '../../protocol/base/types.ts';
 import { decodeFrame, kindInFrame } from '../../protocol/wire/frame.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { Channel } from '../ports.ts';
-import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
+import { type Credentials, runHandshake, takeRekeyFrame } from './authenticate.ts';
 import { type Connection, closeCode } from './connection.ts';
-import type { Context } from './context.ts';
-import { type Dialled, type DialTls, dial, losesLargePackets } from './dial.ts';
+import type { TransportContext } from './context.ts';
+import { type DialledSocket, type DialTls, dial, probeLargePacketLoss } from './dial.ts';
 
 /**
  * The dialled side sends this first, to accept the connection. It is MessagePack's nil, which is never a valid frame.
@@ -47,7 +47,7 @@ export interface ConnectionEnds {
 }
 
 export interface PeerConnectionParts {
-  readonly context: Context;
+  readonly context: TransportContext;
   readonly ends: ConnectionEnds;
   /** The peer's name, for the log. */
   readonly name: string;
@@ -59,18 +59,18 @@ export interface PeerConnectionParts {
   /** The peer's public key in the current epoch. */
   readonly key: Bytes;
   /** Returns how many more milliseconds the peer is refused, or 0. */
-  readonly refusedFor: () => number;
+  readonly banRemainingMs: () => number;
   /** True if frames should be queued, not dropped, while there is no connection. */
-  readonly queuesWhileDown: () => boolean;
+  readonly shouldQueueWhileDown: () => boolean;
   /** `key` is set if the peer uses its key of a later epoch. */
-  readonly frame: (bytes: Bytes, key?: Bytes) => void;
-  readonly overloaded: (channel: Channel) => boolean;
+  readonly onFrame: (bytes: Bytes, key?: Bytes) => void;
+  readonly isOverloaded: (channel: Channel) => boolean;
   /** Called for each connection that proves the peer's current key, and for the live one at each sweep. */
-  readonly saw: (connection: Connection) => void;
-  readonly up: () => void;
-  readonly down: (code: string) => void;
+  readonly recordPeerProcess: (connection: Connection) => void;
+  readonly onConnected: () => void;
+  readonly onDisconnected: (code: string) => void;
   /** Called with the error or close code of each dial that leaves the channel without a connection. */
-  readonly failed: (problem: string) => void;
+  readonly onDialFailed: (problem: string) => void;
 }
 
 /**
@@ -79,14 +79,14 @@ export interface PeerConnectionParts {
  */
 type ProvenKeys = 'current' | 'ahead' | 'none';
 
-interface Live {
+interface LiveConnection {
   readonly connection: Connection;
   readonly session: ConnectionKeys;
   readonly dialledBySelf: boolean;
   readonly since: number;
   provenKeys: ProvenKeys;
   /** When an epoch switch last changed `provenKeys`. */
-  judgedAt: number;
+  unprovenSince: number;
   /** The peer's key changes since the current epoch began here. */
   rekeys: number;
 }
@@ -96,25 +96,25 @@ const REKEYS_MAX = 8;
 
 const isDuplicate = (code: string): boolean => /^(peer: )?duplicate$/.test(code);
 
-interface Attempt {
+interface DialAttempt {
   deadline: NodeJS.Timeout | undefined;
   /** Aborts the attempt silently. */
-  give: () => void;
+  abort: () => void;
   connection: Connection | undefined;
 }
 
 export class PeerConnection {
   readonly #parts: PeerConnectionParts;
   #ends: ConnectionEnds;
-  readonly #context: Context;
+  readonly #context: TransportContext;
   readonly #queue: FrameQueue;
   /** The dials that were scheduled since the backoff was reset. */
   #dials = 0;
   #key: Bytes;
-  #live: Live | undefined;
+  #live: LiveConnection | undefined;
   /** The attempt that is under way. */
-  #attempt: Attempt | undefined;
-  #timer: NodeJS.Timeout | undefined;
+  #attempt: DialAttempt | undefined;
+  #dialTimer: NodeJS.Timeout | undefined;
   #attachedAt = Number.NEGATIVE_INFINITY;
   #paused = false;
   #started = false;
@@ -140,10 +140,12 @@ export class PeerConnection {
   }
 
   /** Tests the path on a separate connection. False if only the peer dials. */
-  async losesLargePackets(): Promise<boolean> {
+  async probeLargePacketLoss(): Promise<boolean> {
     const { url, tls, credentials } = this.#parts;
     const { options } = this.#context;
-    return url !== undefined && losesLargePackets({ url, tls, options, keyHint: keyHintFor(this.#key, credentials()) });
+    return (
+      url !== undefined && probeLargePacketLoss({ url, tls, options, keyHint: keyHintFor(this.#key, credentials()) })
+    );
   }
 
   /** The time that the last ping spent in queues, in ms. Undefined if the peer is silent. */
@@ -160,26 +162,26 @@ export class PeerConnection {
   }
 
   /** Begins to dial. */
-  start(): void {
+  startDialling(): void {
     this.#started = true;
-    this.#schedule(this.#takePauseMs());
+    this.#scheduleDial(this.#nextBackoffMs());
   }
 
   /**
-   * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `isAnew` is
+   * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `hasKeyChanged` is
    * true if either key has changed. A channel without a connection then dials at once.
    */
-  enter(ends: ConnectionEnds, key: Bytes, isAnew: boolean): void {
+  enterEpoch(ends: ConnectionEnds, key: Bytes, hasKeyChanged: boolean): void {
     const isSameKey = equalBytes(this.#key, key);
     this.#ends = ends;
     this.#key = key;
 
     const live = this.#live;
     if (live === undefined) {
-      if (!isAnew || !this.#started) return;
-      this.#abandon();
+      if (!hasKeyChanged || !this.#started) return;
+      this.#abortDial();
       this.#dials = 0;
-      this.#schedule(this.#takePauseMs());
+      this.#scheduleDial(this.#nextBackoffMs());
       return;
     }
 
@@ -189,12 +191,12 @@ export class PeerConnection {
     if (equalBytes(peer.key, key)) live.provenKeys = 'current';
     else if (!isAhead && live.provenKeys !== 'none') {
       live.provenKeys = 'none';
-      live.judgedAt = this.#context.now();
+      live.unprovenSince = this.#context.now();
     }
 
-    this.#announce(live);
+    this.#maybeAnnounceNewKey(live);
     // Send the frames that waited for the peer's proof.
-    this.#drain();
+    this.#sendQueuedFrames();
   }
 
   /** Sends the frame at once if the socket has room. Otherwise queues the frame, or drops it. */
@@ -204,108 +206,109 @@ export class PeerConnection {
     if (canSendNow) return connection.send(frame);
 
     // A full queue makes room by dropping its oldest frames.
-    const mayQueue = connection !== undefined || this.#parts.queuesWhileDown();
+    const mayQueue = connection !== undefined || this.#parts.shouldQueueWhileDown();
     const droppedFrames = mayQueue ? this.#queue.push(frame) : 1;
-    this.#context.tally.frames[this.#parts.channel].dropped += droppedFrames;
+    this.#context.metrics.frames[this.#parts.channel].dropped += droppedFrames;
   }
 
   /** Takes a connection that the peer dialled and authenticated with its current key. */
-  arrived(connection: Connection, session: ConnectionKeys): void {
-    this.#parts.saw(connection);
+  onInboundConnection(connection: Connection, session: ConnectionKeys): void {
+    this.#parts.recordPeerProcess(connection);
     if (this.#closed) return connection.close(closeCode.goingAway, 'going-away');
-    if (this.#parts.refusedFor() > 0) return connection.close(closeCode.punished, 'peer-punished');
+    if (this.#parts.banRemainingMs() > 0) return connection.close(closeCode.punished, 'peer-punished');
 
     // If both sides have dialled, the lower id's connection stays. The probe finds out whether that one is dead.
     const { self, peer } = this.#ends;
     const hasOutbound = this.#live?.dialledBySelf === true;
     const keepsOutbound = hasOutbound && self < peer && this.isUp;
     if (keepsOutbound) {
-      this.probe();
+      this.probeLiveness();
       return connection.close(closeCode.duplicate, 'duplicate');
     }
 
     // Every new connection makes the core retransmit, so limit how often a peer can cause that.
     const isTooSoon = !hasOutbound && this.#context.now() - this.#attachedAt < this.#context.options.connectionMsMin;
-    if (isTooSoon || this.#parts.overloaded('vote')) return connection.close(closeCode.duplicate, 'too-soon');
+    if (isTooSoon || this.#parts.isOverloaded('vote')) return connection.close(closeCode.duplicate, 'too-soon');
 
     connection.send(WELCOME);
-    this.#attach(connection, session, false);
+    this.#adoptConnection(connection, session, false);
   }
 
   /** [LIVE-2] Checks that the other end is alive. */
-  probe(): void {
-    this.#live?.connection.probe();
+  probeLiveness(): void {
+    this.#live?.connection.probeLiveness();
   }
 
   /**
    * [SHARE-2] Stops reading while the replica cannot take this peer's frames.
    * The kernel's buffers fill, and the rest waits at the sender.
    */
-  #pushBack(): void {
-    const isOverloaded = !this.#closed && this.#parts.overloaded(this.#parts.channel);
-    if (isOverloaded && !this.#paused) this.#context.tally.count('synod_transport_overloads_total');
+  #updateBackpressure(): void {
+    const isOverloaded = !this.#closed && this.#parts.isOverloaded(this.#parts.channel);
+    if (isOverloaded && !this.#paused) this.#context.metrics.count('synod_transport_overloads_total');
     this.#paused = isOverloaded;
 
-    if (!isOverloaded) return this.#live?.connection.resume('owner');
-    this.#live?.connection.pause('owner');
-    setTimeout(() => this.#pushBack(), this.#context.options.overloadPollMs).unref();
+    if (!isOverloaded) return this.#live?.connection.resumeReading('owner');
+    this.#live?.connection.pauseReading('owner');
+    setTimeout(() => this.#updateBackpressure(), this.#context.options.overloadPollMs).unref();
   }
 
   /** Called every sweepMs. Connections that came in are swept by the server. */
-  sweep(now: number): void {
+  checkLiveness(now: number): void {
     const live = this.#live;
-    if (live?.provenKeys === 'current') this.#parts.saw(live.connection);
+    if (live?.provenKeys === 'current') this.#parts.recordPeerProcess(live.connection);
 
     // While reading is paused, the proof of the peer's new key may be in the unread data.
     const awaitsKeyProof = live?.provenKeys === 'none' && !this.#paused;
-    if (awaitsKeyProof && now - live.judgedAt > this.#context.options.rekeyMsMax) this.#refuse(live, 'rekey-missing');
+    if (awaitsKeyProof && now - live.unprovenSince > this.#context.options.rekeyMsMax)
+      this.#refuseConnection(live, 'rekey-missing');
 
-    if (this.#live?.dialledBySelf === true) this.#live.connection.sweep(now);
-    this.#attempt?.connection?.sweep(now);
+    if (this.#live?.dialledBySelf === true) this.#live.connection.checkLiveness(now);
+    this.#attempt?.connection?.checkLiveness(now);
   }
 
   /** Closes the connection, and dials again once the peer is not refused. */
-  cut(code: number, reason: string): void {
-    this.#abandon();
+  disconnectAndRedial(code: number, reason: string): void {
+    this.#abortDial();
     const live = this.#live;
     live?.connection.close(code, reason);
-    if (live === undefined) this.#schedule(this.#takePauseMs());
-    else this.#detach(reason);
+    if (live === undefined) this.#scheduleDial(this.#nextBackoffMs());
+    else this.#onConnectionLost(reason);
   }
 
   /** Forgets the frames that wait. */
-  drop(): void {
-    this.#context.tally.frames[this.#parts.channel].dropped += this.#queue.clear();
+  dropQueuedFrames(): void {
+    this.#context.metrics.frames[this.#parts.channel].dropped += this.#queue.clear();
   }
 
   /** [EPO-24] Ignores all further frames, because the peer is no longer a member. The connection is closed later. */
-  leave(): void {
+  markPeerRemoved(): void {
     this.#closed = true;
-    this.#abandon();
-    clearTimeout(this.#timer);
+    this.#abortDial();
+    clearTimeout(this.#dialTimer);
 
     const live = this.#live;
     if (live === undefined) return;
     live.provenKeys = 'none';
-    live.judgedAt = this.#context.now();
+    live.unprovenSince = this.#context.now();
     live.connection.onFrame = () => {};
   }
 
   close(code: number = closeCode.goingAway, reason = 'going-away'): void {
     this.#closed = true;
-    this.cut(code, reason);
-    clearTimeout(this.#timer);
+    this.disconnectAndRedial(code, reason);
+    clearTimeout(this.#dialTimer);
   }
 
-  #schedule(delayMs: number): void {
-    clearTimeout(this.#timer);
+  #scheduleDial(delayMs: number): void {
+    clearTimeout(this.#dialTimer);
     const { url } = this.#parts;
     const { self, peer } = this.#ends;
     if (this.#closed || url === undefined) return;
     // Without this delay both sides would dial at once, and one connection would be wasted.
     const tieBreakMs = self > peer ? this.#context.options.secondDialMs : 0;
-    const waitMs = Math.max(delayMs + tieBreakMs, this.#parts.refusedFor());
-    this.#timer = setTimeout(() => this.#dial(url), waitMs);
+    const waitMs = Math.max(delayMs + tieBreakMs, this.#parts.banRemainingMs());
+    this.#dialTimer = setTimeout(() => this.#dial(url), waitMs);
   }
 
   /** Makes one attempt: opens a socket, runs the handshake, and waits for the peer's WELCOME. */
@@ -316,9 +319,9 @@ export class PeerConnection {
     const context = this.#context;
     const { channel, tls, name: peer } = this.#parts;
     const credentials = this.#parts.credentials();
-    context.tally.count('synod_transport_dials_total', { channel });
+    context.metrics.count('synod_transport_dials_total', { channel });
 
-    const attempt: Attempt = { deadline: undefined, give: () => dialling.abort(), connection: undefined };
+    const attempt: DialAttempt = { deadline: undefined, abort: () => dialling.abort(), connection: undefined };
     this.#attempt = attempt;
     const onDialFailed = (why: string): void => {
       context.log.debug({ peer, channel, why }, 'dial failed');
@@ -327,23 +330,23 @@ export class PeerConnection {
 
     // The attempt needs a deadline of its own, because the library's timeout begins again with every byte.
     attempt.deadline = setTimeout(() => {
-      attempt.give();
+      attempt.abort();
       onDialFailed('dial-timeout');
     }, context.options.handshakeMsMax);
 
-    const startHandshake = ({ ws, socket }: Dialled): void => {
-      const connection = context.connection({ ws, socket, traffic: channel });
+    const startHandshake = ({ ws, socket }: DialledSocket): void => {
+      const connection = context.createConnection({ ws, socket, traffic: channel });
       attempt.connection = connection;
-      attempt.give = () => connection.terminate('abandoned');
+      attempt.abort = () => connection.terminate('abandoned');
 
-      authenticate({
+      runHandshake({
         connection,
         credentials,
         side: 'initiator',
         expected: this.#key,
         isBound: !isProxied(url),
-        done: (_, session) => this.#awaitWelcome(attempt, connection, session),
-        refused: (code) => this.#onDialRefused(attempt, code),
+        onAuthenticated: (_, session) => this.#awaitWelcome(attempt, connection, session),
+        onRefused: (code) => this.#onDialRefused(attempt, code),
       });
     };
 
@@ -352,12 +355,12 @@ export class PeerConnection {
       keyHint: keyHintFor(this.#key, credentials),
       tls,
       options: context.options,
-      opened: startHandshake,
-      failed: onDialFailed,
+      onOpen: startHandshake,
+      onFailure: onDialFailed,
     });
   }
 
-  #awaitWelcome(attempt: Attempt, connection: Connection, session: ConnectionKeys): void {
+  #awaitWelcome(attempt: DialAttempt, connection: Connection, session: ConnectionKeys): void {
     connection.onClose = (code) => this.#onDialRefused(attempt, code);
     connection.onFrame = (frame) => {
       const isWelcome = frame.length === 1 && frame[0] === WELCOME[0];
@@ -367,136 +370,144 @@ export class PeerConnection {
       if (!equalBytes(session.peer.key, this.#key)) return connection.close(closeCode.handshake, 'not-a-peer');
 
       this.#clearDialAttempt(attempt);
-      this.#welcomed(connection, session);
+      this.#onOutboundAccepted(connection, session);
     };
   }
 
-  #onDialRefused(attempt: Attempt, code: string): void {
+  #onDialRefused(attempt: DialAttempt, code: string): void {
     if (this.#attempt === attempt && !isDuplicate(code))
-      this.#context.handshakeRefused(code, attempt.connection?.address ?? '', 'out', this.#parts.name);
+      this.#context.reportRefusedHandshake(code, attempt.connection?.address ?? '', 'out', this.#parts.name);
     this.#failDial(attempt, code);
   }
 
   /** Ends a failed attempt. Dials again, unless the attempt was aborted, or the peer has connected meanwhile. */
-  #failDial(attempt: Attempt, reason: string): void {
+  #failDial(attempt: DialAttempt, reason: string): void {
     const wasCurrent = this.#attempt === attempt;
     this.#clearDialAttempt(attempt);
     if (!wasCurrent || this.#live !== undefined) return;
 
-    if (!isDuplicate(reason)) this.#parts.failed(reason);
-    this.#schedule(this.#takePauseMs());
+    if (!isDuplicate(reason)) this.#parts.onDialFailed(reason);
+    this.#scheduleDial(this.#nextBackoffMs());
   }
 
-  #clearDialAttempt(attempt: Attempt): void {
+  #clearDialAttempt(attempt: DialAttempt): void {
     clearTimeout(attempt.deadline);
     if (this.#attempt === attempt) this.#attempt = undefined;
   }
 
   /** Takes a connection that this side has dialled, and that the peer has accepted. */
-  #welcomed(connection: Connection, session: ConnectionKeys): void {
-    this.#parts.saw(connection);
-    if (this.#closed || this.#parts.refusedFor() > 0) return connection.close(closeCode.goingAway, 'going-away');
+  #onOutboundAccepted(connection: Connection, session: ConnectionKeys): void {
+    this.#parts.recordPeerProcess(connection);
+    if (this.#closed || this.#parts.banRemainingMs() > 0) return connection.close(closeCode.goingAway, 'going-away');
 
     // If both sides have dialled, the lower id's connection stays.
     const { self, peer } = this.#ends;
     const keepsInbound = this.#live?.dialledBySelf === false && peer < self && this.isUp;
     if (keepsInbound) return connection.close(closeCode.duplicate, 'duplicate');
 
-    this.#attach(connection, session, true);
+    this.#adoptConnection(connection, session, true);
   }
 
-  #attach(connection: Connection, session: ConnectionKeys, dialledBySelf: boolean): void {
+  #adoptConnection(connection: Connection, session: ConnectionKeys, dialledBySelf: boolean): void {
     const old = this.#live?.connection;
     // Frames on the old connection may be lost. Report a disconnect, so that the core retransmits.
     if (old !== undefined) {
       old.close(closeCode.duplicate, 'replaced');
-      this.#detach('replaced');
+      this.#onConnectionLost('replaced');
     }
 
-    clearTimeout(this.#timer);
+    clearTimeout(this.#dialTimer);
     this.#attachedAt = this.#context.now();
     const since = this.#attachedAt;
-    const live: Live = { connection, session, dialledBySelf, since, provenKeys: 'current', judgedAt: since, rekeys: 0 };
+    const live: LiveConnection = {
+      connection,
+      session,
+      dialledBySelf,
+      since,
+      provenKeys: 'current',
+      unprovenSince: since,
+      rekeys: 0,
+    };
     this.#live = live;
 
     connection.onClose = (code) => {
-      if (this.#live?.connection === connection) this.#detach(code);
+      if (this.#live?.connection === connection) this.#onConnectionLost(code);
     };
-    connection.onDrain = () => this.#drain();
-    connection.onFrame = (bytes) => this.#frame(live, bytes);
-    if (this.#paused) connection.pause('owner');
+    connection.onDrain = () => this.#sendQueuedFrames();
+    connection.onFrame = (bytes) => this.#onFrame(live, bytes);
+    if (this.#paused) connection.pauseReading('owner');
 
     // This replica's key may have changed since the handshake began.
-    this.#announce(live);
-    this.#parts.up();
-    this.#drain();
+    this.#maybeAnnounceNewKey(live);
+    this.#parts.onConnected();
+    this.#sendQueuedFrames();
   }
 
   // ---- incoming frames and key changes ------------------------------------------------------------------------------
 
   /** Passes a frame to the replica. Ignores the frame while the peer has not proved its current key. */
-  #frame(live: Live, bytes: Bytes): void {
-    if (kindInFrame(bytes) === 'rekey') this.#rekeyed(live, bytes);
-    else if (live.provenKeys === 'current') this.#parts.frame(bytes);
-    else if (live.provenKeys === 'ahead') this.#parts.frame(bytes, live.session.peer.key);
+  #onFrame(live: LiveConnection, bytes: Bytes): void {
+    if (kindInFrame(bytes) === 'rekey') this.#onRekeyFrame(live, bytes);
+    else if (live.provenKeys === 'current') this.#parts.onFrame(bytes);
+    else if (live.provenKeys === 'ahead') this.#parts.onFrame(bytes, live.session.peer.key);
 
-    if (!this.#paused) this.#pushBack();
+    if (!this.#paused) this.#updateBackpressure();
   }
 
   /** [EPO-23] Announces this replica's new key. Queued frames go first, because the old key signed them. */
-  #announce({ connection, session, provenKeys }: Live): void {
-    const frame = rekeyFrame(session, this.#parts.credentials());
+  #maybeAnnounceNewKey({ connection, session, provenKeys }: LiveConnection): void {
+    const frame = takeRekeyFrame(session, this.#parts.credentials());
     if (frame === null) return;
 
-    if (provenKeys === 'none') this.drop();
+    if (provenKeys === 'none') this.dropQueuedFrames();
     for (let old = this.#queue.shift(); old !== undefined; old = this.#queue.shift()) connection.send(old);
     connection.send(frame);
   }
 
   /** [EPO-23] Handles the peer's new key. Errors are not punished, because somebody else may hold the replaced key. */
-  #rekeyed(live: Live, bytes: Bytes): void {
+  #onRekeyFrame(live: LiveConnection, bytes: Bytes): void {
     const wasUp = this.isUp;
     const frame = decodeFrame(bytes);
     const refusal = 'refused' in frame ? frame : live.session.receive(frame);
-    if (refusal !== null) return this.#refuse(live, refusal.refused);
+    if (refusal !== null) return this.#refuseConnection(live, refusal.refused);
 
     const { key, epoch } = live.session.peer;
     live.rekeys += 1;
-    if (live.rekeys > REKEYS_MAX) return this.#refuse(live, 'rekeys-max');
+    if (live.rekeys > REKEYS_MAX) return this.#refuseConnection(live, 'rekeys-max');
 
     if (equalBytes(key, this.#key)) {
       live.provenKeys = 'current';
       if (wasUp) return;
-      this.#parts.up();
-      this.#drain();
+      this.#parts.onConnected();
+      this.#sendQueuedFrames();
       return;
     }
 
     if (!wasUp) return;
     // The peer's key for the current epoch is fixed, so any other key must belong to a later epoch.
-    if (epoch <= this.#parts.credentials().epoch()) return this.#refuse(live, 'rekey-unexpected');
+    if (epoch <= this.#parts.credentials().epoch()) return this.#refuseConnection(live, 'rekey-unexpected');
     live.provenKeys = 'ahead';
   }
 
-  #refuse({ connection, dialledBySelf }: Live, code: string): void {
+  #refuseConnection({ connection, dialledBySelf }: LiveConnection, code: string): void {
     const direction = dialledBySelf ? 'out' : 'in';
-    this.#context.handshakeRefused(code, connection.address, direction, this.#parts.name);
-    this.cut(closeCode.handshake, code);
+    this.#context.reportRefusedHandshake(code, connection.address, direction, this.#parts.name);
+    this.disconnectAndRedial(closeCode.handshake, code);
   }
 
-  #detach(code: string): void {
+  #onConnectionLost(code: string): void {
     const live = this.#live;
     if (live === undefined) return;
 
     this.#live = undefined;
-    this.drop();
+    this.dropQueuedFrames();
 
     if (this.#context.now() - live.since >= this.#context.options.stableMs) this.#dials = 0;
-    if (live.provenKeys !== 'none') this.#parts.down(code);
-    if (code !== 'replaced') this.#schedule(this.#takePauseMs());
+    if (live.provenKeys !== 'none') this.#parts.onDisconnected(code);
+    if (code !== 'replaced') this.#scheduleDial(this.#nextBackoffMs());
   }
 
-  #drain(): void {
+  #sendQueuedFrames(): void {
     const connection = this.#live?.connection;
     if (connection === undefined || !this.isUp) return;
     while (connection.writable) {
@@ -506,15 +517,15 @@ export class PeerConnection {
     }
   }
 
-  #abandon(): void {
+  #abortDial(): void {
     const attempt = this.#attempt;
     this.#attempt = undefined;
     clearTimeout(attempt?.deadline);
-    attempt?.give();
+    attempt?.abort();
   }
 
   /** Returns the pause before the next dial, and counts that dial. The first dial after a reset has no pause. */
-  #takePauseMs(): number {
+  #nextBackoffMs(): number {
     const { options, random } = this.#context;
     const limits = { firstMs: options.backoffMsMin, maxMs: options.backoffMsMax };
     const earlierDials = this.#dials++;

@@ -12,11 +12,11 @@
 //   - If the replica cannot take a peer's frames, the channel is not read, and the frames wait at the sender.
 //   - A peer that breaks the protocol is refused for a time that doubles with each offence (`Penalty`).
 //
-// The transport outlives an epoch change. `enter` renumbers the peers and keeps their connections.
-// Handshakes with new members wait for `meet`, so that they do not delay the first block of the epoch.
+// The transport outlives an epoch change. `enterEpoch` renumbers the peers and keeps their connections.
+// Handshakes with new members wait for `applyPeerChanges`, so that they do not delay the first block of the epoch.
 //
 // Example: node-2 loses power. Its vote channel answers no ping for six seconds and is closed, and the core gets
-// `disconnected`. The bulk channel is probed at once, and closed too. Both channels dial with growing pauses until
+// `onDisconnected`. The bulk channel is probed at once, and closed too. Both channels dial with growing pauses until
 // node-2 is back.
 //
 // The files of this folder:
@@ -35,21 +35,21 @@ import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';
-import { Budget } from '../access/budget.ts';
+import { TimeBudget } from '../access/budget.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
 import type { Report } from '../inspect/why/schema.ts';
 import type { Channel, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import type { ClientSocket, ClientSocketEvents } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
-import { Context } from './context.ts';
+import { TransportContext } from './context.ts';
 import type { DialTls } from './dial.ts';
-import { PeerFailure } from './failure.ts';
+import { FailureDiagnoser } from './failure.ts';
 import type { Log } from './log.ts';
 import { channels, defaultOptions, type TransportOptions } from './options.ts';
 import { type ConnectionEnds, PeerConnection } from './peer-connection.ts';
-import { markedNonces, Processes } from './processes.ts';
-import { type Arrival, type Listen, SocketServer } from './server.ts';
+import { createStampedNonceSource, ProcessTracker } from './processes.ts';
+import { type InboundPeerConnection, type ListenOptions, SocketServer } from './server.ts';
 
 export interface PenaltyLimits {
   readonly punishMsMin: number;
@@ -71,7 +71,7 @@ export class Penalty {
   }
 
   /** Records an offence. Returns how many milliseconds from now the peer is refused. */
-  strike(now: number): number {
+  recordOffence(now: number): number {
     const { punishMsMin, punishMsMax, punishForgetMs } = this.#limits;
     if (now - this.#until > punishForgetMs) this.#strikes = 0;
     // Frames that were in flight at the first offence do not count as new offences.
@@ -84,7 +84,7 @@ export class Penalty {
   }
 
   /** Returns how many more milliseconds the peer is refused, or 0. */
-  remaining(now: number): number {
+  remainingMs(now: number): number {
     return Math.max(0, this.#until - now);
   }
 }
@@ -93,16 +93,16 @@ export class Penalty {
 export interface TransportEpoch {
   /** Null for an observer, which has no peers and serves only clients. */
   readonly self: ReplicaId | null;
-  readonly credentials: Omit<Credentials, 'nonce'>;
+  readonly credentials: Omit<Credentials, 'newNonce'>;
   /** The ws:// or wss:// addresses of the other members. A member without one must dial this replica. */
   readonly peers: ReadonlyMap<ReplicaId, string>;
 }
 
 export interface TransportConfig extends TransportEpoch {
-  readonly listen: Listen;
+  readonly listen: ListenOptions;
   readonly tls?: DialTls;
   /** Pays for the handshakes of strangers. Default: a budget of the transport's own. */
-  readonly budget?: Budget;
+  readonly budget?: TimeBudget;
   readonly events: PeerEvents;
   /** A client has proved its key. Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
@@ -110,7 +110,7 @@ export interface TransportConfig extends TransportEpoch {
    * [SHARE-2] While this returns true, the peer's channel is not read.
    * For the vote channel, its new connections are refused too.
    */
-  readonly overloaded: (peer: ReplicaId, channel: Channel) => boolean;
+  readonly isOverloaded: (peer: ReplicaId, channel: Channel) => boolean;
   readonly meter: Meter;
   readonly log: Log;
   readonly options?: Partial<TransportOptions>;
@@ -127,10 +127,10 @@ interface Peer {
   readonly name: string;
   readonly url: string | undefined;
   readonly connections: Readonly<Record<Channel, PeerConnection>>;
-  readonly failure: PeerFailure;
+  readonly failure: FailureDiagnoser;
   /** Belongs to the key: a new key starts without a penalty. */
   penalty: Penalty;
-  processes: Processes;
+  processes: ProcessTracker;
   /** The addresses of processes that share the key, as of the last sweep. */
   duplicates: readonly string[];
 }
@@ -139,16 +139,16 @@ export class Transport implements PeerTransport {
   /** [REC-23] True once a recovery is known that this node has not accepted. That explains every missing peer. */
   lacksRecovery = false;
   readonly #config: TransportConfig;
-  readonly #context: Context;
-  readonly #nonce = markedNonces();
+  readonly #context: TransportContext;
+  readonly #nonce = createStampedNonceSource();
   readonly #peers = new Map<ReplicaId, Peer>();
-  /** [EPO-24] Peers that joined or left at the last switch, until `meet` handles them. */
-  #comers: readonly Peer[] = [];
-  #leavers: readonly Peer[] = [];
+  /** [EPO-24] Peers that joined or left at the last switch, until `applyPeerChanges` handles them. */
+  #joinedPeers: readonly Peer[] = [];
+  #removedPeers: readonly Peer[] = [];
   #credentials: Credentials;
   #server: SocketServer | undefined;
-  #meeting: NodeJS.Timeout | undefined;
-  #sweeper: NodeJS.Timeout | undefined;
+  #peerChangeTimer: NodeJS.Timeout | undefined;
+  #sweepTimer: NodeJS.Timeout | undefined;
   #closed = false;
 
   /**
@@ -157,16 +157,22 @@ export class Transport implements PeerTransport {
    */
   static async open(config: TransportConfig): Promise<Transport> {
     const transport = new Transport(config);
-    await transport.#open();
+    await transport.#listenAndDial();
     return transport;
   }
 
   private constructor(config: TransportConfig) {
     this.#config = config;
     const { meter, log, now = () => performance.now(), random = systemRandom } = config;
-    this.#context = new Context({ options: { ...defaultOptions, ...config.options }, meter, log, now, random });
+    this.#context = new TransportContext({
+      options: { ...defaultOptions, ...config.options },
+      meter,
+      log,
+      now,
+      random,
+    });
     this.#credentials = this.#credentialsOf(config);
-    this.#setPeers(config, [], true);
+    this.#fillPeerTable(config, [], true);
   }
 
   /** The port it listens on. */
@@ -184,7 +190,7 @@ export class Transport implements PeerTransport {
     for (const peer of this.#peers.values()) peer.connections[channel].send(frame);
   }
 
-  punish(id: ReplicaId, code: string, isSigned = true): void {
+  banPeer(id: ReplicaId, code: string, isSigned = true): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
 
@@ -192,31 +198,33 @@ export class Transport implements PeerTransport {
     const mayBeInjected =
       !isSigned && (this.#config.listen.behindProxy === true || (peer.url !== undefined && isProxied(peer.url)));
     if (mayBeInjected) {
-      for (const channel of channels) peer.connections[channel].cut(closeCode.protocol, code);
+      for (const channel of channels) peer.connections[channel].disconnectAndRedial(closeCode.protocol, code);
       return;
     }
 
-    const forMs = peer.penalty.strike(this.#context.now());
-    this.#context.tally.count('synod_transport_punished_total', { peer: peer.name });
+    const forMs = peer.penalty.recordOffence(this.#context.now());
+    this.#context.metrics.count('synod_transport_punished_total', { peer: peer.name });
     this.#context.log.warn({ peer: peer.name, code: printable(code), forMs }, 'peer punished');
 
     // Send the code, so that the peer's operator finds it in their log.
-    for (const channel of channels) peer.connections[channel].cut(closeCode.punished, code);
+    for (const channel of channels) peer.connections[channel].disconnectAndRedial(closeCode.punished, code);
   }
 
-  duplicates(): Duplicate[] {
+  duplicateProcesses(): Duplicate[] {
     return [...this.#peers.values()]
       .filter(({ duplicates }) => duplicates.length > 0)
       .map(({ id, duplicates }) => ({ replica: id, addresses: [...duplicates] }));
   }
 
-  failures(): NonNullable<Report['failures']> {
-    return [...this.#peers.values()].flatMap(({ id, failure: { found } }) => (found ? { replica: id, ...found } : []));
+  connectionFailures(): NonNullable<Report['failures']> {
+    return [...this.#peers.values()].flatMap(({ id, failure: { reason } }) =>
+      reason ? { replica: id, ...reason } : [],
+    );
   }
 
   /** Returns all bytes ever sent to peers, and the shortest queue to any answering peer in ms, or 0 without one. */
-  outflow(): { readonly bytes: number; readonly queueMs: number } {
-    const { vote, bulk } = this.#context.tally.frames;
+  outboundStats(): { readonly bytes: number; readonly queueMs: number } {
+    const { vote, bulk } = this.#context.metrics.frames;
     const queues = [...this.#peers.values()].flatMap(({ connections }) => connections.bulk.queueMs ?? []);
     return { bytes: vote.bytesOutTotal + bulk.bytesOutTotal, queueMs: queues.length > 0 ? Math.min(...queues) : 0 };
   }
@@ -228,87 +236,90 @@ export class Transport implements PeerTransport {
   /**
    * [EPO-22] [EPO-23] Enters the next epoch. Members with unchanged addresses keep their connections under their new
    * numbers. New keys are proved on those connections. Former members are ignored from now on.
-   * [EPO-24] New members wait for `meet`.
+   * [EPO-24] New members wait for `applyPeerChanges`.
    */
-  enter(epoch: TransportEpoch): void {
+  enterEpoch(epoch: TransportEpoch): void {
     if (this.#closed) return;
 
-    const late = this.#comers;
-    this.#cutLeavers();
+    const stillJoining = this.#joinedPeers;
+    this.#disconnectRemovedPeers();
     const isSameKey = equalBytes(this.#credentials.key, epoch.credentials.key);
     this.#credentials = this.#credentialsOf(epoch);
 
     const before = [...this.#peers.values()];
     this.#peers.clear();
-    const kept = this.#setPeers(epoch, before, isSameKey);
-    this.#leavers = before.filter((peer) => !kept.has(peer));
-    for (const { connections } of this.#leavers) for (const channel of channels) connections[channel].leave();
-    this.#comers = [...this.#peers.values()].filter((peer) => !kept.has(peer) || late.includes(peer));
-    clearTimeout(this.#meeting);
+    const retainedPeers = this.#fillPeerTable(epoch, before, isSameKey);
+    this.#removedPeers = before.filter((peer) => !retainedPeers.has(peer));
+    for (const { connections } of this.#removedPeers)
+      for (const channel of channels) connections[channel].markPeerRemoved();
+    this.#joinedPeers = [...this.#peers.values()].filter(
+      (peer) => !retainedPeers.has(peer) || stillJoining.includes(peer),
+    );
+    clearTimeout(this.#peerChangeTimer);
 
     // If a member's address has changed, connect now, because a quorum may need that member.
-    const hasMemberMoved = this.#comers.some(({ name }) => before.some((peer) => peer.name === name));
-    if (hasMemberMoved) return this.meet();
+    const hasMemberMoved = this.#joinedPeers.some(({ name }) => before.some((peer) => peer.name === name));
+    if (hasMemberMoved) return this.applyPeerChanges();
 
     this.#server?.postponeHandshakes();
     // Incoming connections would time out if they waited longer.
-    this.#meeting = setTimeout(() => this.meet(), this.#context.options.handshakeMsMax / 2);
+    this.#peerChangeTimer = setTimeout(() => this.applyPeerChanges(), this.#context.options.handshakeMsMax / 2);
   }
 
   /** [EPO-24] Connects to the members that joined at the last switch, and disconnects those that left. */
-  meet(): void {
-    clearTimeout(this.#meeting);
+  applyPeerChanges(): void {
+    clearTimeout(this.#peerChangeTimer);
     if (this.#closed) return;
-    this.#cutLeavers();
+    this.#disconnectRemovedPeers();
 
-    const comers = this.#comers;
-    this.#comers = [];
-    for (const { connections } of comers) for (const channel of channels) connections[channel].start();
+    const joinedPeers = this.#joinedPeers;
+    this.#joinedPeers = [];
+    for (const { connections } of joinedPeers) for (const channel of channels) connections[channel].startDialling();
     this.#server?.resumeHandshakes();
   }
 
-  #cutLeavers(): void {
-    for (const { connections } of this.#leavers)
+  #disconnectRemovedPeers(): void {
+    for (const { connections } of this.#removedPeers)
       for (const channel of channels) connections[channel].close(closeCode.handshake, 'not-a-peer');
-    this.#leavers = [];
+    this.#removedPeers = [];
   }
 
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
 
-    clearInterval(this.#sweeper);
-    clearTimeout(this.#meeting);
+    clearInterval(this.#sweepTimer);
+    clearTimeout(this.#peerChangeTimer);
 
-    this.#cutLeavers();
+    this.#disconnectRemovedPeers();
     for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].close();
     await this.#server?.close();
-    this.#context.tally.flush();
+    this.#context.metrics.flush();
   }
 
-  async #open(): Promise<void> {
-    const { listen, onClient, budget = new Budget({ isBusy: () => false }) } = this.#config;
+  async #listenAndDial(): Promise<void> {
+    const { listen, onClient, budget = new TimeBudget({ isBusy: () => false }) } = this.#config;
     this.#server = await SocketServer.listen({
       context: this.#context,
       listen,
       budget,
       credentials: () => this.#credentials,
-      onPeer: (arrival) => this.#arrived(arrival),
+      onPeer: (arrival) => this.#onInboundConnection(arrival),
       ...(onClient === undefined ? {} : { onClient }),
     });
 
-    this.#sweeper = setInterval(() => this.#sweep(), this.#context.options.sweepMs);
-    for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].start();
+    this.#sweepTimer = setInterval(() => this.#runPeriodicChecks(), this.#context.options.sweepMs);
+    for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].startDialling();
   }
 
   /** Fills the table of peers for an epoch. Returns the peers of `before` that keep their connections. */
-  #setPeers(
+  #fillPeerTable(
     { self, credentials, peers }: TransportEpoch,
     before: readonly Peer[],
     isSameKey: boolean,
   ): ReadonlySet<Peer> {
-    const kept = new Set<Peer>();
-    if (self === null) return kept;
+    const retainedPeers = new Set<Peer>();
+    if (self === null) return retainedPeers;
     for (const member of credentials.members()) {
       const { id, name, publicKey } = member;
       if (id === self) continue;
@@ -316,56 +327,56 @@ export class Transport implements PeerTransport {
       const ends = { self, peer: id };
       const url = peers.get(id);
       const known = before.find((peer) => peer.name === name && peer.url === url);
-      this.#peers.set(id, known ?? this.#peer(ends, member, url));
+      this.#peers.set(id, known ?? this.#createPeer(ends, member, url));
       if (known === undefined) continue;
 
-      const isAnew = !isSameKey || !equalBytes(known.key, publicKey);
-      if (!equalBytes(known.key, publicKey)) Object.assign(known, this.#cleanRecord());
+      const hasKeyChanged = !isSameKey || !equalBytes(known.key, publicKey);
+      if (!equalBytes(known.key, publicKey)) Object.assign(known, this.#freshKeyState());
       known.id = id;
       known.key = publicKey;
-      for (const channel of channels) known.connections[channel].enter(ends, publicKey, isAnew);
-      kept.add(known);
+      for (const channel of channels) known.connections[channel].enterEpoch(ends, publicKey, hasKeyChanged);
+      retainedPeers.add(known);
     }
-    return kept;
+    return retainedPeers;
   }
 
-  #peer(ends: ConnectionEnds, { name, publicKey: key }: Member, url: string | undefined): Peer {
-    const { events, overloaded, tls = {} } = this.#config;
+  #createPeer(ends: ConnectionEnds, { name, publicKey: key }: Member, url: string | undefined): Peer {
+    const { events, isOverloaded, tls = {} } = this.#config;
     const common = {
       context: this.#context,
       ends,
       name,
-      saw: (connection: Connection) => peer.processes.saw(connection, this.#context.now()),
+      recordPeerProcess: (connection: Connection) => peer.processes.recordSighting(connection, this.#context.now()),
       key,
       tls,
       credentials: () => this.#credentials,
-      refusedFor: () => peer.penalty.remaining(this.#context.now()),
-      frame: (bytes: Bytes, key?: Bytes) => events.frame(peer.id, bytes, key),
-      overloaded: (channel: Channel) => overloaded(peer.id, channel),
+      banRemainingMs: () => peer.penalty.remainingMs(this.#context.now()),
+      onFrame: (bytes: Bytes, key?: Bytes) => events.onFrame(peer.id, bytes, key),
+      isOverloaded: (channel: Channel) => isOverloaded(peer.id, channel),
     };
 
     const vote = new PeerConnection({
       ...common,
       channel: 'vote',
       url: url === undefined ? undefined : channelUrl(url, 'vote'),
-      queuesWhileDown: () => false,
-      failed: (problem) => failure.dialled(problem),
-      up: () => {
-        failure.dialled(null);
+      shouldQueueWhileDown: () => false,
+      onDialFailed: (problem) => failure.recordDialResult(problem),
+      onConnected: () => {
+        failure.recordDialResult(null);
         this.#context.log.info({ peer: name }, 'peer connected');
-        events.connected(peer.id);
+        events.onConnected(peer.id);
       },
-      down: (code) => {
-        this.#context.tally.count('synod_transport_disconnects_total', { peer: name });
-        if (code === 'peer: going-away') this.#context.tally.count('synod_transport_shutdowns_total');
+      onDisconnected: (code) => {
+        this.#context.metrics.count('synod_transport_disconnects_total', { peer: name });
+        if (code === 'peer: going-away') this.#context.metrics.count('synod_transport_shutdowns_total');
         this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');
 
-        bulk.drop();
+        bulk.dropQueuedFrames();
         // Probe the bulk channel: the same cause has often broken it too, unnoticed by either side [LIVE-2].
-        bulk.probe();
+        bulk.probeLiveness();
 
         // Another peer may have this number by now.
-        if (this.#peers.get(peer.id) === peer) events.disconnected(peer.id);
+        if (this.#peers.get(peer.id) === peer) events.onDisconnected(peer.id);
       },
     });
 
@@ -374,72 +385,82 @@ export class Transport implements PeerTransport {
       channel: 'bulk',
       url: url === undefined ? undefined : channelUrl(url, 'bulk'),
       // The peer is connected, so this channel should follow soon.
-      queuesWhileDown: () => vote.isUp,
-      failed: (problem) => vote.isUp && failure.dialled(problem),
-      up: () => vote.isUp && failure.dialled(null),
-      down: () => vote.probe(),
+      shouldQueueWhileDown: () => vote.isUp,
+      onDialFailed: (problem) => vote.isUp && failure.recordDialResult(problem),
+      onConnected: () => vote.isUp && failure.recordDialResult(null),
+      onDisconnected: () => vote.probeLiveness(),
     });
 
-    const failure: PeerFailure = new PeerFailure(this.#context, name, () => bulk.losesLargePackets());
-    const peer: Peer = { id: ends.peer, key, name, url, connections: { vote, bulk }, failure, ...this.#cleanRecord() };
+    const failure: FailureDiagnoser = new FailureDiagnoser(this.#context, name, () => bulk.probeLargePacketLoss());
+    const peer: Peer = {
+      id: ends.peer,
+      key,
+      name,
+      url,
+      connections: { vote, bulk },
+      failure,
+      ...this.#freshKeyState(),
+    };
     return peer;
   }
 
   #credentialsOf({ credentials }: TransportEpoch): Credentials {
-    const met: Credentials['met'] = (end) => end.role === 'replica' && this.#peerWith(end.key)?.failure.met(end);
-    return { ...credentials, nonce: this.#nonce, met };
+    const onPeerIdentified: Credentials['onPeerIdentified'] = (end) =>
+      end.role === 'replica' && this.#findPeerByKey(end.key)?.failure.recordPeerBuild(end);
+    return { ...credentials, newNonce: this.#nonce, onPeerIdentified };
   }
 
-  #peerWith(key: Bytes): Peer | undefined {
+  #findPeerByKey(key: Bytes): Peer | undefined {
     return [...this.#peers.values()].find((peer) => equalBytes(peer.key, key));
   }
 
-  #findFailure({ url, failure, connections: { vote, bulk } }: Peer, now: number): void {
+  #updateFailureReason({ url, failure, connections: { vote, bulk } }: Peer, now: number): void {
     const addressProblem = url === undefined && !vote.isUp ? 'no-address' : null;
     const known = this.lacksRecovery ? 'recovery-unknown' : addressProblem;
-    failure.sweep(now, known, vote.isUp && (vote.isSilent(now) || bulk.isSilent(now)));
+    failure.updateReason(now, known, vote.isUp && (vote.isSilent(now) || bulk.isSilent(now)));
   }
 
-  #cleanRecord(): Pick<Peer, 'penalty' | 'processes' | 'duplicates'> {
-    return { penalty: new Penalty(this.#context.options), processes: new Processes(), duplicates: [] };
+  #freshKeyState(): Pick<Peer, 'penalty' | 'processes' | 'duplicates'> {
+    return { penalty: new Penalty(this.#context.options), processes: new ProcessTracker(), duplicates: [] };
   }
 
-  #findDuplicates(peer: Peer, now: number): void {
-    const addresses = peer.processes.concurrent(now);
+  #reportDuplicateProcesses(peer: Peer, now: number): void {
+    const addresses = peer.processes.findConcurrentAddresses(now);
     if (addresses.length > 0 && peer.duplicates.length === 0)
       this.#context.log.error({ peer: peer.name, code: 'duplicate-process', addresses }, 'two processes use one key');
     peer.duplicates = addresses;
-    this.#context.tally.gauge('synod_peer_duplicate', Number(addresses.length > 0), { peer: peer.name });
+    this.#context.metrics.gauge('synod_peer_duplicate', Number(addresses.length > 0), { peer: peer.name });
   }
 
-  #arrived({ channel, connection, session }: Arrival): void {
-    const peer = this.#peerWith(session.peer.key);
+  #onInboundConnection({ channel, connection, session }: InboundPeerConnection): void {
+    const peer = this.#findPeerByKey(session.peer.key);
     if (peer === undefined) {
       connection.close(closeCode.handshake, 'not-a-peer');
       return;
     }
-    peer.connections[channel].arrived(connection, session);
+    peer.connections[channel].onInboundConnection(connection, session);
   }
 
-  #sweep(): void {
-    const { tally, now } = this.#context;
+  #runPeriodicChecks(): void {
+    const { metrics, now } = this.#context;
     const time = now();
-    this.#server?.sweep(time);
-    for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].sweep(time);
+    this.#server?.runPeriodicChecks(time);
+    for (const peer of this.#peers.values())
+      for (const channel of channels) peer.connections[channel].checkLiveness(time);
 
-    for (const peer of this.#peers.values()) this.#findDuplicates(peer, time);
-    for (const peer of this.#peers.values()) this.#findFailure(peer, time);
+    for (const peer of this.#peers.values()) this.#reportDuplicateProcesses(peer, time);
+    for (const peer of this.#peers.values()) this.#updateFailureReason(peer, time);
 
-    tally.gauge('synod_transport_peers_connected', this.connectedPeers().length);
+    metrics.gauge('synod_transport_peers_connected', this.connectedPeers().length);
     for (const { name, connections } of this.#peers.values()) {
       for (const channel of channels) {
         const labels = { peer: name, channel };
-        tally.gauge('synod_transport_queue_frames', connections[channel].queuedFrames, labels);
-        tally.gauge('synod_transport_queue_bytes', connections[channel].queuedBytes, labels);
+        metrics.gauge('synod_transport_queue_frames', connections[channel].queuedFrames, labels);
+        metrics.gauge('synod_transport_queue_bytes', connections[channel].queuedBytes, labels);
       }
     }
 
-    tally.flush();
+    metrics.flush();
   }
 }
 

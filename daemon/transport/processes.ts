@@ -15,13 +15,13 @@ const PROCESSES_MAX = 8;
 export const FORGET_MS = 20_000;
 
 /** Returns the source of one process's nonces. */
-export function markedNonces(): () => Bytes {
+export function createStampedNonceSource(): () => Bytes {
   const stamp = Buffer.concat([TAG, randomBytes(STAMP_BYTES - TAG.length)]);
   return () => Buffer.concat([stamp, randomBytes(32 - STAMP_BYTES)]);
 }
 
 /** Returns the stamp in a nonce, or '' if it has none. So all processes without a stamp count as one. */
-export const stampOf = (nonce: Bytes): string =>
+export const processStampOf = (nonce: Bytes): string =>
   equalBytes(nonce.subarray(0, TAG.length), TAG) ? toHex(nonce.subarray(0, STAMP_BYTES)) : '';
 
 export interface Sighting {
@@ -32,10 +32,10 @@ export interface Sighting {
 }
 
 /** The recent processes of one key. */
-export class Processes {
+export class ProcessTracker {
   readonly #seen = new Map<string, { readonly ip: string; readonly firstAt: number; readonly provenAt: number }>();
 
-  saw({ stamp, ip, provenAt }: Sighting, now: number): void {
+  recordSighting({ stamp, ip, provenAt }: Sighting, now: number): void {
     const known = this.#seen.get(stamp) ?? { firstAt: now, provenAt };
     this.#seen.delete(stamp);
     this.#seen.set(stamp, { ip, firstAt: known.firstAt, provenAt: Math.max(provenAt, known.provenAt) });
@@ -46,7 +46,7 @@ export class Processes {
    * Returns the addresses of processes that ran at the same time.
    * Late packets of a dead process answer no new challenge.
    */
-  concurrent(now: number): string[] {
+  findConcurrentAddresses(now: number): string[] {
     const recent = [...this.#seen.values()].filter(({ provenAt }) => now - provenAt < FORGET_MS);
     const overlapping = recent.filter((a) =>
       recent.some((b) => a !== b && a.provenAt > b.firstAt && b.provenAt > a.firstAt),

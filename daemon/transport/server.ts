@@ -33,23 +33,23 @@ import { type WebSocket, WebSocketServer } from 'ws';
 import { KEY_HINT_MARK, keyHintPayload } from '../../client/net/key-hint.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
-import { sponsorOf } from '../../keys/reader-pass.ts';
+import { findVerifiedSponsor } from '../../keys/reader-pass.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import type { Budget, TimeAccount } from '../access/budget.ts';
-import { bindingOf } from '../config.ts';
+import type { TimeAccount, TimeBudget } from '../access/budget.ts';
+import { toListenOptions } from '../config.ts';
 import type { Channel } from '../ports.ts';
-import { addressGroup, HandshakeAdmission } from './admission.ts';
-import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
-import { type ClientSocket, type ClientSocketEvents, clientSocket } from './client.ts';
+import { addressGroup, HandshakeSlots } from './admission.ts';
+import { type Credentials, runHandshake, takeRekeyFrame } from './authenticate.ts';
+import { attachClientSocket, type ClientSocket, type ClientSocketEvents } from './client.ts';
 import { ClientSlots, type SlotClient } from './client-slots.ts';
 import { type Connection, closeCode } from './connection.ts';
-import type { Context } from './context.ts';
+import type { TransportContext } from './context.ts';
 import { PROXY_HEADER } from './dial.ts';
 
-export interface Listen {
+export interface ListenOptions {
   readonly host: string;
   /** 0: any free one, see Server.port. */
   readonly port: number;
@@ -60,7 +60,7 @@ export interface Listen {
 }
 
 /** A replica's connection after the handshake. */
-export interface Arrival {
+export interface InboundPeerConnection {
   readonly channel: Channel;
   readonly connection: Connection;
   /** Has the member's key from the start of the handshake. That key may no longer belong to the member. */
@@ -68,11 +68,11 @@ export interface Arrival {
 }
 
 export interface ServerParts {
-  readonly context: Context;
-  readonly listen: Listen;
-  readonly budget: Budget;
+  readonly context: TransportContext;
+  readonly listen: ListenOptions;
+  readonly budget: TimeBudget;
   readonly credentials: () => Credentials;
-  readonly onPeer: (arrival: Arrival) => void;
+  readonly onPeer: (arrival: InboundPeerConnection) => void;
   /** Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
 }
@@ -88,7 +88,7 @@ const paths: ReadonlyMap<string, Channel | 'client'> = new Map([
 /** The first byte of a TLS connection (RFC 8446, section 5.1). */
 const TLS_HANDSHAKE = 0x16;
 
-interface Call {
+interface UpgradeRequest {
   readonly socket: Socket;
   readonly path: Channel | 'client';
   readonly isBound: boolean;
@@ -102,16 +102,16 @@ interface Client extends SlotClient {
 
 export class SocketServer {
   readonly #parts: ServerParts;
-  readonly #context: Context;
+  readonly #context: TransportContext;
   /** Only this one listens. It hands each socket to one of the next two, by its first byte. */
   readonly #tcp: TcpServer;
   readonly #tls: TlsServer;
   readonly #http: HttpServer;
   readonly #keyHints: KeyHints;
   readonly #ws: WebSocketServer;
-  readonly #admission: HandshakeAdmission;
+  readonly #handshakeSlots: HandshakeSlots;
   readonly #connections = new Set<Connection>();
-  readonly #slots: ClientSlots<Client>;
+  readonly #clientSlots: ClientSlots<Client>;
   #closing = false;
   /** Postponed handshakes. Null while handshakes run at once. */
   #postponed: (() => void)[] | null = null;
@@ -121,7 +121,7 @@ export class SocketServer {
     const server = new SocketServer(parts);
     await new Promise<void>((resolve, reject) => {
       server.#tcp.once('error', reject);
-      server.#tcp.listen(bindingOf(parts.listen), () => {
+      server.#tcp.listen(toListenOptions(parts.listen), () => {
         server.#tcp.off('error', reject);
         server.#tcp.on('error', (error) => parts.context.log.error({ problem: error.message }, 'listener'));
         resolve();
@@ -133,20 +133,20 @@ export class SocketServer {
   private constructor(parts: ServerParts) {
     this.#parts = parts;
     this.#context = parts.context;
-    const { options, tally } = parts.context;
-    this.#admission = new HandshakeAdmission(options, (code) =>
-      tally.count('synod_transport_connections_refused_total', { code }),
+    const { options, metrics } = parts.context;
+    this.#handshakeSlots = new HandshakeSlots(options, (code) =>
+      metrics.count('synod_transport_connections_refused_total', { code }),
     );
-    this.#keyHints = new KeyHints((key) => parts.budget.hasOwnShare(key));
-    this.#slots = new ClientSlots(options);
+    this.#keyHints = new KeyHints((key) => parts.budget.isKnownKey(key));
+    this.#clientSlots = new ClientSlots(options);
 
-    this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, upgradeRequired);
+    this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, sendUpgradeRequired);
     this.#tls = createTlsServer({ ...(parts.listen.tls ?? makeTlsIdentity()), minVersion: 'TLSv1.3' }, (socket) =>
       this.#http.emit('connection', socket),
     );
-    this.#tcp = createTcpServer({ noDelay: true }, (socket) => this.#accept(socket));
+    this.#tcp = createTcpServer({ noDelay: true }, (socket) => this.#acceptSocket(socket));
     this.#http.on('clientError', (_error, socket) => socket.destroy());
-    this.#http.on('upgrade', (request, socket, head) => this.#upgrade(request, socket, head));
+    this.#http.on('upgrade', (request, socket, head) => this.#onUpgradeRequest(request, socket, head));
 
     const limits = {
       maxPayload: options.messageBytesMax,
@@ -163,23 +163,27 @@ export class SocketServer {
   }
 
   get clients(): number {
-    return this.#slots.all.size;
+    return this.#clientSlots.all.size;
   }
 
   /** Called every sweepMs. */
-  sweep(now: number): void {
-    this.#admission.sweep(now);
-    for (const connection of this.#connections) connection.sweep(now);
-    this.#slots.promote(now);
+  runPeriodicChecks(now: number): void {
+    this.#handshakeSlots.closeTimedOut(now);
+    for (const connection of this.#connections) connection.checkLiveness(now);
+    this.#clientSlots.updateRanks(now);
 
     const { clientUnfinishedBytesMax, clientWaitingBytesMax } = this.#context.options;
-    this.#bound(({ connection }) => connection.unfinishedBytes, clientUnfinishedBytesMax, 'clients-unfinished-max');
-    this.#bound((client) => client.waitingBytes(), clientWaitingBytesMax, 'clients-waiting-max');
+    this.#evictOverMemoryLimit(
+      ({ connection }) => connection.unfinishedBytes,
+      clientUnfinishedBytesMax,
+      'clients-unfinished-max',
+    );
+    this.#evictOverMemoryLimit((client) => client.waitingBytes(), clientWaitingBytesMax, 'clients-waiting-max');
 
-    const { tally } = this.#context;
-    tally.gauge('synod_transport_connections', this.#admission.open);
-    tally.gauge('synod_transport_connections_unauthenticated', this.#admission.unauthenticated);
-    tally.gauge('synod_transport_clients', this.clients);
+    const { metrics } = this.#context;
+    metrics.gauge('synod_transport_connections', this.#handshakeSlots.openSockets);
+    metrics.gauge('synod_transport_connections_unauthenticated', this.#handshakeSlots.unauthenticated);
+    metrics.gauge('synod_transport_clients', this.clients);
   }
 
   /** [EPO-24] Postpones the handshakes of incoming replicas until `resumeHandshakes`. */
@@ -190,7 +194,7 @@ export class SocketServer {
   resumeHandshakes(): void {
     const postponed = this.#postponed ?? [];
     this.#postponed = null;
-    for (const greet of postponed) greet();
+    for (const startHandshake of postponed) startHandshake();
   }
 
   /** Closes all connections, and waits at most closeMsMax. */
@@ -201,14 +205,14 @@ export class SocketServer {
     const closed = new Promise<void>((resolve) => this.#tcp.close(() => resolve()));
     for (const connection of this.#connections) connection.close(closeCode.goingAway, 'going-away');
 
-    const timer = setTimeout(() => this.#admission.destroyAll(), this.#context.options.closeMsMax);
+    const timer = setTimeout(() => this.#handshakeSlots.destroyAll(), this.#context.options.closeMsMax);
     await closed;
     clearTimeout(timer);
   }
 
   /** [NET-7] Closes the clients that use most memory, until the sum of all clients is within the limit. */
-  #bound(bytesOf: (client: Client) => number, bytesMax: number, code: string): void {
-    const clients = [...this.#slots.all];
+  #evictOverMemoryLimit(bytesOf: (client: Client) => number, bytesMax: number, code: string): void {
+    const clients = [...this.#clientSlots.all];
     let bytes = clients.reduce((sum, client) => sum + bytesOf(client), 0);
     if (bytes <= bytesMax) return;
 
@@ -219,19 +223,19 @@ export class SocketServer {
     }
   }
 
-  #accept(socket: Socket): void {
+  #acceptSocket(socket: Socket): void {
     const { context, credentials, budget } = this.#parts;
     socket.on('error', () => socket.destroy());
-    this.#admission.add(socket, context.now());
+    this.#handshakeSlots.add(socket, context.now());
 
     socket.once('data', (first: Buffer) => {
       socket.pause().unshift(first);
-      const caller = this.#keyHints.callerIn(first, credentials(), context.now());
-      if (caller?.member !== undefined) this.#admission.reserveSlot(socket, caller.member);
+      const caller = this.#keyHints.identifyCaller(first, credentials(), context.now());
+      if (caller?.member !== undefined) this.#handshakeSlots.reserveMemberSlot(socket, caller.member);
 
-      const account = caller === null ? this.#accountOf(socket, 'strangers') : budget.ofClient('', caller.key);
+      const account = caller === null ? this.#accountOf(socket, 'strangers') : budget.accountOfClient('', caller.key);
       if (first[0] === TLS_HANDSHAKE)
-        return this.#paid(socket, account, budget.prices.tls, () => this.#tls.emit('connection', socket));
+        return this.#chargeThenRun(socket, account, budget.prices.tls, () => this.#tls.emit('connection', socket));
 
       this.#http.emit('connection', socket);
       socket.resume();
@@ -239,24 +243,24 @@ export class SocketServer {
   }
 
   #accountOf(socket: Socket, purpose: 'handshakes' | 'strangers'): TimeAccount {
-    return this.#parts.budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', purpose);
+    return this.#parts.budget.accountOfAddress(addressGroup(socket.remoteAddress) ?? '', purpose);
   }
 
   /**
    * [BUD-2] Takes a step of a handshake when the time account can pay for it.
    * A member that has sent its key hint pays nothing.
    */
-  #paid(socket: Socket, account: TimeAccount, micros: number, step: () => void): void {
-    if (this.#admission.hasReservedSlot(socket)) return step();
-    const pay = () => {
+  #chargeThenRun(socket: Socket, account: TimeAccount, micros: number, step: () => void): void {
+    if (this.#handshakeSlots.hasReservedSlot(socket)) return step();
+    const chargeAndRun = () => {
       if (socket.destroyed) return;
       account.surcharge(micros);
       step();
     };
-    if (!account.defers(pay)) pay();
+    if (!account.deferIfOverdrawn(chargeAndRun)) chargeAndRun();
   }
 
-  #upgrade(request: IncomingMessage, stream: Duplex, head: Buffer): void {
+  #onUpgradeRequest(request: IncomingMessage, stream: Duplex, head: Buffer): void {
     stream.on('error', () => stream.destroy());
 
     // This is the socket that the HTTP server accepted: a net.Socket, or the TLSSocket over it.
@@ -273,55 +277,57 @@ export class SocketServer {
     const { listen, budget } = this.#parts;
     const isProxied = listen.behindProxy === true && (PROXY_HEADER in request.headers || !('encrypted' in socket));
     const call = { socket, path, isBound: path === 'client' ? 'encrypted' in socket : !isProxied };
-    this.#paid(socket, this.#accountOf(socket, 'handshakes'), budget.prices.upgrade, () =>
-      this.#ws.handleUpgrade(request, stream, head, (ws) => this.#opened(ws, call)),
+    this.#chargeThenRun(socket, this.#accountOf(socket, 'handshakes'), budget.prices.upgrade, () =>
+      this.#ws.handleUpgrade(request, stream, head, (ws) => this.#onWebSocketOpen(ws, call)),
     );
   }
 
-  #opened(ws: WebSocket, call: Call): void {
+  #onWebSocketOpen(ws: WebSocket, call: UpgradeRequest): void {
     const { socket, path } = call;
     const { context } = this.#parts;
-    const connection = context.connection({ ws, socket, traffic: path });
+    const connection = context.createConnection({ ws, socket, traffic: path });
     this.#connections.add(connection);
     ws.once('close', () => this.#connections.delete(connection));
 
     const { unauthenticatedMax } = context.options;
     if (this.#postponed === null || this.#postponed.length >= unauthenticatedMax || path === 'client')
-      return this.#greet(connection, call);
+      return this.#startHandshake(connection, call);
 
-    connection.pause('owner');
+    connection.pauseReading('owner');
     this.#postponed.push(() => {
-      this.#greet(connection, call);
-      connection.resume('owner');
+      this.#startHandshake(connection, call);
+      connection.resumeReading('owner');
     });
   }
 
-  #greet(connection: Connection, { socket, path, isBound }: Call): void {
+  #startHandshake(connection: Connection, { socket, path, isBound }: UpgradeRequest): void {
     const { context, credentials, budget } = this.#parts;
-    if (!connection.open) return;
+    if (!connection.isOpen) return;
 
-    authenticate({
+    runHandshake({
       connection,
       credentials: credentials(),
       side: 'responder',
       expected: null,
       isBound,
       // Anybody can claim a known key, so that key pays only once it is proved.
-      admit: (key, goOn) => {
-        if (budget.hasOwnShare(key)) return this.#paid(socket, budget.ofClient(connection.host, key), 0, goOn);
-        this.#paid(socket, this.#accountOf(socket, 'strangers'), budget.prices.handshake, goOn);
+      whenAdmitted: (key, proceed) => {
+        if (budget.isKnownKey(key))
+          return this.#chargeThenRun(socket, budget.accountOfClient(connection.host, key), 0, proceed);
+        this.#chargeThenRun(socket, this.#accountOf(socket, 'strangers'), budget.prices.handshake, proceed);
       },
-      done: (peer, session) => {
-        if (budget.hasOwnShare(peer.key) && !this.#admission.hasReservedSlot(socket))
-          budget.ofClient(connection.host, peer.key).surcharge(budget.prices.upgrade + budget.prices.handshake);
-        this.#authenticated(connection, peer, session, path);
-        if (connection.open) this.#admission.authenticated(socket);
+      onAuthenticated: (peer, session) => {
+        if (budget.isKnownKey(peer.key) && !this.#handshakeSlots.hasReservedSlot(socket))
+          budget.accountOfClient(connection.host, peer.key).surcharge(budget.prices.upgrade + budget.prices.handshake);
+        this.#onAuthenticated(connection, peer, session, path);
+        if (connection.isOpen) this.#handshakeSlots.releaseSlot(socket);
       },
-      refused: (code) => code === 'peer: packet-test' || context.handshakeRefused(code, connection.address, 'in'),
+      onRefused: (code) =>
+        code === 'peer: packet-test' || context.reportRefusedHandshake(code, connection.address, 'in'),
     });
   }
 
-  #authenticated(connection: Connection, peer: RemoteEnd, session: ConnectionKeys, path: Channel | 'client'): void {
+  #onAuthenticated(connection: Connection, peer: RemoteEnd, session: ConnectionKeys, path: Channel | 'client'): void {
     const { role } = peer;
     if (role === 'replica' && path !== 'client') {
       this.#parts.onPeer({ channel: path, connection, session });
@@ -329,57 +335,57 @@ export class SocketServer {
     }
 
     if (role === 'client' && path === 'client') {
-      this.#client(connection, peer, session);
+      this.#admitClient(connection, peer, session);
       return;
     }
 
     connection.close(closeCode.handshake, 'role-path');
-    this.#context.handshakeRefused('role-path', connection.address, 'in');
+    this.#context.reportRefusedHandshake('role-path', connection.address, 'in');
   }
 
   /** [AUTH-12] Returns the key whose rights and budget a client uses: its own, or that of its sponsor. */
-  #readsAs({ key, passes }: RemoteEnd, host: string): Bytes {
+  #resolveReaderKey({ key, passes }: RemoteEnd, host: string): Bytes {
     const { credentials, budget } = this.#parts;
-    if (passes === undefined || budget.hasOwnShare(key)) return key;
-    budget.ofAddress(host, 'strangers').surcharge(budget.prices.key + budget.prices.frame);
-    return sponsorOf(credentials(), key, passes, (each) => budget.hasOwnShare(each)) ?? key;
+    if (passes === undefined || budget.isKnownKey(key)) return key;
+    budget.accountOfAddress(host, 'strangers').surcharge(budget.prices.key + budget.prices.frame);
+    return findVerifiedSponsor(credentials(), key, passes, (each) => budget.isKnownKey(each)) ?? key;
   }
 
-  #client(connection: Connection, peer: RemoteEnd, session: ConnectionKeys): void {
-    const readsAs = this.#readsAs(peer, connection.host);
+  #admitClient(connection: Connection, peer: RemoteEnd, session: ConnectionKeys): void {
+    const readsAs = this.#resolveReaderKey(peer, connection.host);
     const { onClient, context, credentials, budget } = this.#parts;
 
     let events: ClientSocketEvents | undefined;
-    const isNamed = budget.isNamed(readsAs);
-    const isValid = () => budget.hasOwnShare(readsAs);
+    const isNamed = budget.isNamedInConfig(readsAs);
+    const isGrantValid = () => budget.isKnownKey(readsAs);
     const client = {
       connection,
       host: connection.host,
       isNamed,
-      grant: isValid() ? { key: Buffer.from(readsAs).toString('hex'), isValid } : undefined,
+      grant: isGrantValid() ? { key: Buffer.from(readsAs).toString('hex'), isValid: isGrantValid } : undefined,
       since: context.now(),
-      merit: () => events?.merit ?? 0,
+      servedCount: () => events?.servedCount ?? 0,
       waitingBytes: () => connection.bufferedBytes + (events?.queuedBytes ?? 0),
     };
 
-    const leaves = onClient === undefined ? client : this.#slots.add(client);
-    if (leaves !== null) context.tally.count('synod_transport_connections_refused_total', { code: 'clients-max' });
-    if (onClient === undefined || leaves === client) return connection.close(closeCode.overloaded, 'clients-max');
-    leaves?.connection.terminate('clients-max');
+    const evictee = onClient === undefined ? client : this.#clientSlots.add(client);
+    if (evictee !== null) context.metrics.count('synod_transport_connections_refused_total', { code: 'clients-max' });
+    if (onClient === undefined || evictee === client) return connection.close(closeCode.overloaded, 'clients-max');
+    evictee?.connection.terminate('clients-max');
 
-    events = clientSocket({
+    events = attachClientSocket({
       connection,
       peer,
       readsAs,
       bufferedBytesMax: context.options.client.socketBytesMax,
-      due: () => rekeyFrame(session, credentials()),
+      takePendingRekey: () => takeRekeyFrame(session, credentials()),
       onClient,
-      closed: () => this.#slots.delete(client),
+      onClose: () => this.#clientSlots.delete(client),
     });
   }
 }
 
-function upgradeRequired(_request: IncomingMessage, response: ServerResponse): void {
+function sendUpgradeRequired(_request: IncomingMessage, response: ServerResponse): void {
   const body = 'Upgrade Required\n';
   response.writeHead(426, { connection: 'close', upgrade: 'websocket', 'content-length': body.length });
   response.end(body);
@@ -394,7 +400,7 @@ const KEY_HINTS_PER_SECOND_MAX = 16;
 const NONCES_MAX = 4096;
 
 export class KeyHints {
-  readonly #isKnown: (key: Bytes) => boolean;
+  readonly #isKnownKey: (key: Bytes) => boolean;
   readonly #nonces = new BoundedCache<true>(NONCES_MAX);
   /** By key in hex, in `#second`. */
   readonly #counts = new Map<string, number>();
@@ -402,14 +408,14 @@ export class KeyHints {
 
   /** `isKnown` is true for the keys that may send a key hint, besides those of members. */
   constructor(isKnown: (key: Bytes) => boolean = () => false) {
-    this.#isKnown = isKnown;
+    this.#isKnownKey = isKnown;
   }
 
   /**
    * [NET-3] Returns the key whose fresh key hint is in these bytes, and its member's name, or null.
    * Checks one signature at most.
    */
-  callerIn(
+  identifyCaller(
     first: Buffer,
     { crypto, chainId, key, members }: Pick<Credentials, 'crypto' | 'chainId' | 'key' | 'members'>,
     now: number,
@@ -424,7 +430,7 @@ export class KeyHints {
     if (signature.length !== 64 || this.#nonces.get(toHex(nonce))) return null;
 
     const member = members().find(({ publicKey }) => equalBytes(publicKey, sender))?.name;
-    if (member === undefined && !this.#isKnown(sender)) return null;
+    if (member === undefined && !this.#isKnownKey(sender)) return null;
 
     const second = Math.floor(now / 1_000);
     if (second !== this.#second) this.#counts.clear();

@@ -19,7 +19,7 @@ export class TrafficCounters {
     string,
     { readonly name: SeriesName<'counter'>; readonly labels: Record<string, string>; by: number }
   >();
-  readonly frames = { vote: new Flow(), bulk: new Flow(), client: new Flow() };
+  readonly frames = { vote: new FrameCounters(), bulk: new FrameCounters(), client: new FrameCounters() };
 
   constructor(meter: Meter) {
     this.#meter = meter;
@@ -46,7 +46,8 @@ export class TrafficCounters {
 
     for (const [traffic, flow] of Object.entries(this.frames)) {
       const labels = { channel: traffic };
-      for (const [name, by] of flow.take()) if (by > 0) this.#meter.count(`synod_transport_${name}_total`, labels, by);
+      for (const [name, by] of flow.takeAndReset())
+        if (by > 0) this.#meter.count(`synod_transport_${name}_total`, labels, by);
       for (const [kind, by] of flow.bytesOut)
         this.#meter.count('synod_transport_bytes_out_total', { ...labels, kind }, by);
       flow.bytesOut.clear();
@@ -55,7 +56,7 @@ export class TrafficCounters {
 }
 
 /** Hot counters of one kind of traffic. */
-export class Flow {
+export class FrameCounters {
   framesIn = 0;
   bytesIn = 0;
   framesOut = 0;
@@ -66,14 +67,14 @@ export class Flow {
   dropped = 0;
   throttled = 0;
 
-  sent(frame: Bytes): void {
+  countSent(frame: Bytes): void {
     const kind = kindInFrame(frame) ?? 'other';
     this.framesOut += 1;
     this.bytesOutTotal += frame.length;
     this.bytesOut.set(kind, (this.bytesOut.get(kind) ?? 0) + frame.length);
   }
 
-  take() {
+  takeAndReset() {
     const out = [
       ['frames_in', this.framesIn],
       ['bytes_in', this.bytesIn],

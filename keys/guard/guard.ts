@@ -8,8 +8,8 @@
 // that the log must reach (GRD-13). The price under PBFT is a second synced write for each vote.
 //
 // There are three ways to sign:
-//   a pledge     Call `remember`, which checks the pledge and makes its mark durable. Then call `sign`.
-//   a proposal   Call `lead` once for the view, which is durable. Then `signProposal` needs no disk for each block. In
+//   a pledge     Call `recordPledges`, which checks the pledge and makes its mark durable. Then call `sign`.
+//   a proposal   Call `recordLead` once for the view, which is durable. Then `signProposal` needs no disk for each block. In
 //                return, the key never votes in that view again after a restart.
 //   a statement  A message that binds nobody, such as a status. `signStatement` signs it at once.
 //
@@ -35,7 +35,7 @@
 // reaches below the floor. Checksums and the lock detect neither a whole file that is valid but old, nor a copy on a
 // second host (ADR 6, "Copies").
 //
-// Example: the core commits block A in view 3 at height 7. `remember` writes the mark, `sign` signs, and the host
+// Example: the core commits block A in view 3 at height 7. `recordPledges` writes the mark, `sign` signs, and the host
 // crashes. After the restart, a core that has lost the end of its log asks to commit block B at that position. The
 // guard finds A's mark, and refuses with `guard-conflict`. Block A may be signed again, and gets the same signature.
 //
@@ -58,8 +58,8 @@ import { GuardError } from '../errors.ts';
 import { type SecretKey, signBytes } from '../keypair.ts';
 import type { FrameSigningBytes } from '../statement.ts';
 import type { PledgeLayouts } from './pledges.ts';
-import { type GivenUp, type GuardState, type PledgeBatch, type ProposalPosition, VoteGuard } from './rules.ts';
-import { beginEpoch, encodeSignState, firstState, isBound, type SignState } from './sign-state.ts';
+import { type AbstentionBound, type GuardState, type PledgeBatch, type ProposalPosition, VoteGuard } from './rules.ts';
+import { encodeSignState, initialSignState, isBoundToChain, type SignState, stateForNewEpoch } from './sign-state.ts';
 import { openSignState } from './sign-state-file.ts';
 import { SlotFile } from './slot-file.ts';
 
@@ -92,20 +92,20 @@ export interface Guard {
   readonly floor: LogPosition;
 
   /**
-   * For the loop, which records pledges first and then waits for `settle`.
+   * For the loop, which records pledges first and then waits for `flushToDisk`.
    * @throws GuardError guard-poisoned, guard-closed
    */
-  readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit' | 'endQuarantine'>;
+  readonly rules: Pick<VoteGuard, 'recordAllowedPledges' | 'tryRecordLead' | 'readmit' | 'endQuarantine'>;
 
   /** Resolves when every change until now is durable. @throws GuardError guard-poisoned */
-  settle(): Promise<void>;
+  flushToDisk(): Promise<void>;
 
   /**
    * All or nothing: checks every pledge, then makes the marks durable with one write and one data sync. Calls may
    * overlap; the waiting calls share the next write.
    * @throws GuardRefusal (nothing has changed), GuardError guard-poisoned or guard-closed
    */
-  remember(batch: PledgeBatch): Promise<void>;
+  recordPledges(batch: PledgeBatch): Promise<void>;
 
   /**
    * Returns the signature, 64 bytes. May be repeated: the same pledge has the same signature.
@@ -116,7 +116,7 @@ export interface Guard {
   /**
    * Records durably that this replica leads `view`. It may propose in that view until it restarts. @throws GuardRefusal
    */
-  lead(view: View): Promise<void>;
+  recordLead(view: View): Promise<void>;
 
   /** Signs at once (64 bytes). No mark is needed, because the view is burned at the next start. @throws GuardRefusal */
   signProposal(position: ProposalPosition): Bytes;
@@ -156,7 +156,7 @@ export interface Guard {
   beginEpoch(epoch: Epoch): void;
 
   /** Returns the `state` that `beginEpoch` would produce now. Changes nothing. @throws GuardError guard-epoch-passed */
-  stateIn(epoch: Epoch): GuardState;
+  previewStateIn(epoch: Epoch): GuardState;
 
   /** Replaces the floor after a repair of the log. Otherwise the floor only rises. @throws GuardError */
   resetFloor(log: LogPosition): Promise<void>;
@@ -176,19 +176,19 @@ export async function openGuard(options: GuardOptions): Promise<Guard> {
 
   let opened = await openSignState(path, owner);
   if (opened === undefined && create) {
-    await SlotFile.create(path, encodeSignState(firstState(owner, options.epoch ?? asEpoch(0), false)));
+    await SlotFile.create(path, encodeSignState(initialSignState(owner, options.epoch ?? asEpoch(0), false)));
     opened = await openSignState(path, owner);
   }
   if (opened === undefined) throw new GuardError('guard-missing', { path });
 
   const { file, state } = opened;
   try {
-    if (!isBound(state)) throw new GuardError('guard-unbound', { path });
+    if (!isBoundToChain(state)) throw new GuardError('guard-unbound', { path });
     const epoch = options.epoch ?? state.marks.epoch;
     if (epoch < state.marks.epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: state.marks.epoch });
 
-    const guard = new FileGuard(options, file, epoch === state.marks.epoch ? state : beginEpoch(state, epoch));
-    await guard.settle();
+    const guard = new FileGuard(options, file, epoch === state.marks.epoch ? state : stateForNewEpoch(state, epoch));
+    await guard.flushToDisk();
     return guard;
   } catch (error) {
     await file.close();
@@ -202,12 +202,12 @@ class FileGuard implements Guard {
   readonly #options: GuardOptions;
   readonly #rules: VoteGuard;
   readonly #file: SlotFile;
-  #writing: Promise<void> | null = null;
+  #currentWrite: Promise<void> | null = null;
   /** The next write. It includes all changes made until it begins. */
-  #waiting: Promise<void> | null = null;
+  #nextWrite: Promise<void> | null = null;
   /** Set once; from then on nothing is signed. */
-  #ended: 'guard-poisoned' | 'guard-closed' | null = null;
-  #cause: unknown;
+  #unusableCode: 'guard-poisoned' | 'guard-closed' | null = null;
+  #writeError: unknown;
 
   constructor(options: GuardOptions, file: SlotFile, state: SignState) {
     this.publicKey = options.secret.publicKey;
@@ -227,9 +227,9 @@ class FileGuard implements Guard {
     return this.#rules.state;
   }
 
-  stateIn(epoch: Epoch): GuardState {
-    this.#assertLater(epoch);
-    return this.#rules.stateIn(epoch);
+  previewStateIn(epoch: Epoch): GuardState {
+    this.#assertLaterEpoch(epoch);
+    return this.#rules.previewStateIn(epoch);
   }
 
   get floor(): LogPosition {
@@ -237,66 +237,66 @@ class FileGuard implements Guard {
   }
 
   get rules(): VoteGuard {
-    return this.#alive;
+    return this.#rulesIfUsable;
   }
 
-  async remember(batch: PledgeBatch): Promise<void> {
-    this.#alive.remember(batch);
-    await this.settle();
+  async recordPledges(batch: PledgeBatch): Promise<void> {
+    this.#rulesIfUsable.recordPledges(batch);
+    await this.flushToDisk();
   }
 
   sign(pledge: ReplicaPledge, payload: Bytes): Bytes {
-    return this.#signed(this.#alive.pledgeBytes(pledge, payload));
+    return this.#signBytes(this.#rulesIfUsable.authorizePledge(pledge, payload));
   }
 
-  async lead(view: View): Promise<void> {
-    this.#alive.lead(view);
-    await this.settle();
+  async recordLead(view: View): Promise<void> {
+    this.#rulesIfUsable.recordLead(view);
+    await this.flushToDisk();
   }
 
   signProposal(position: ProposalPosition): Bytes {
-    return this.#signed(this.#alive.proposalBytes(position));
+    return this.#signBytes(this.#rulesIfUsable.authorizeProposal(position));
   }
 
   signDecided(position: Omit<ProposalPosition, 'view'>): Bytes {
-    return this.#signed(this.#alive.decidedBytes(position));
+    return this.#signBytes(this.#rulesIfUsable.authorizeDecision(position));
   }
 
   signStatement(kind: string, payload: Bytes): Bytes {
-    return this.#signed(this.#alive.statementBytes(kind, payload));
+    return this.#signBytes(this.#rulesIfUsable.authorizeStatement(kind, payload));
   }
 
   signNoOp(height: Height, cause?: NoOpCause): Bytes {
-    return this.#signed(this.#alive.noOpBytes(height, this.publicKey, cause));
+    return this.#signBytes(this.#rulesIfUsable.noOpSigningBytes(height, this.publicKey, cause));
   }
 
-  async abstain(givenUp: GivenUp): Promise<void> {
-    this.#alive.abstain(givenUp);
-    await this.settle();
+  async abstain(givenUp: AbstentionBound): Promise<void> {
+    this.#rulesIfUsable.abstain(givenUp);
+    await this.flushToDisk();
   }
 
   async readmit(terms: Parameters<Guard['readmit']>[0]): Promise<void> {
-    this.#alive.readmit(terms);
-    await this.settle();
+    this.#rulesIfUsable.readmit(terms);
+    await this.flushToDisk();
   }
 
   beginEpoch(epoch: Epoch): void {
-    const rules = this.#alive;
-    this.#assertLater(epoch);
+    const rules = this.#rulesIfUsable;
+    this.#assertLaterEpoch(epoch);
     rules.beginEpoch(epoch);
   }
 
   async resetFloor(log: LogPosition): Promise<void> {
-    this.#alive.resetFloor(log);
-    await this.settle();
+    this.#rulesIfUsable.resetFloor(log);
+    await this.flushToDisk();
   }
 
   async close(): Promise<void> {
-    if (this.#ended === 'guard-closed') return;
-    this.#ended = 'guard-closed';
+    if (this.#unusableCode === 'guard-closed') return;
+    this.#unusableCode = 'guard-closed';
 
     // A failed write is reported to its own caller.
-    await Promise.allSettled([this.#writing, this.#waiting]);
+    await Promise.allSettled([this.#currentWrite, this.#nextWrite]);
     await this.#file.close();
   }
 
@@ -304,55 +304,56 @@ class FileGuard implements Guard {
    * Resolves when every change is durable. Also called at the start, since the content that was read may come from a
    * write whose sync failed.
    */
-  settle(): Promise<void> {
-    if (!this.#rules.isWriteDue) return this.#writing ?? Promise.resolve();
-    return this.#flush();
+  flushToDisk(): Promise<void> {
+    if (!this.#rules.isWriteDue) return this.#currentWrite ?? Promise.resolve();
+    return this.#startOrJoinWrite();
   }
 
   /** Starts a write, or joins the next one. Writes never overlap, so one slot of the file is always whole. */
-  #flush(): Promise<void> {
-    if (this.#waiting !== null) return this.#waiting;
-    if (this.#writing === null) return this.#write();
+  #startOrJoinWrite(): Promise<void> {
+    if (this.#nextWrite !== null) return this.#nextWrite;
+    if (this.#currentWrite === null) return this.#writeSignState();
 
-    this.#waiting = this.#writing.then(() => {
-      this.#waiting = null;
-      return this.#write();
+    this.#nextWrite = this.#currentWrite.then(() => {
+      this.#nextWrite = null;
+      return this.#writeSignState();
     });
-    return this.#waiting;
+    return this.#nextWrite;
   }
 
   /**
    * [GRD-14] A failed write may or may not have reached the disk.
    * The guard then does not know its durable state, and signs nothing.
    */
-  #write(): Promise<void> {
-    this.#writing = this.#file.write(encodeSignState(this.#rules.beginWrite())).then(
+  #writeSignState(): Promise<void> {
+    this.#currentWrite = this.#file.write(encodeSignState(this.#rules.beginWrite())).then(
       () => {
-        this.#writing = null;
-        this.#rules.written();
+        this.#currentWrite = null;
+        this.#rules.onWriteDurable();
       },
       (cause: unknown) => {
-        this.#ended ??= 'guard-poisoned';
-        this.#cause = cause;
+        this.#unusableCode ??= 'guard-poisoned';
+        this.#writeError = cause;
         throw new GuardError('guard-poisoned', { path: this.#options.path }, cause);
       },
     );
-    return this.#writing;
+    return this.#currentWrite;
   }
 
-  #signed(bytes: Bytes): Bytes {
+  #signBytes(bytes: Bytes): Bytes {
     return signBytes(this.#options.secret, bytes);
   }
 
-  #assertLater(epoch: Epoch): void {
+  #assertLaterEpoch(epoch: Epoch): void {
     const { path } = this.#options;
     const fileEpoch = this.#rules.content.marks.epoch;
     if (epoch <= fileEpoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: fileEpoch });
   }
 
   /** Returns the rules if this guard may still sign. @throws GuardError guard-poisoned, guard-closed */
-  get #alive(): VoteGuard {
-    if (this.#ended !== null) throw new GuardError(this.#ended, { path: this.#options.path }, this.#cause);
+  get #rulesIfUsable(): VoteGuard {
+    if (this.#unusableCode !== null)
+      throw new GuardError(this.#unusableCode, { path: this.#options.path }, this.#writeError);
     return this.#rules;
   }
 }

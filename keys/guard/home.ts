@@ -8,10 +8,10 @@
 import { chmod, readFile, rm, stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { errnoOf, GuardError } from '../errors.ts';
-import { createFirst } from '../first-file.ts';
+import { createFileExclusively } from '../first-file.ts';
 
 /** The note is beside the file, so that a copy of the directory includes it. */
-export const homeFileOf = (path: string): string => `${path}.home`;
+export const identityNotePathOf = (path: string): string => `${path}.home`;
 
 const bytesMax = 256;
 /** Longer than one step of the kernel's clock for file times. */
@@ -21,11 +21,11 @@ const clockTickMs = 20;
  * [REC-8] Records the file's identity, or checks that it is unchanged. The caller holds the file's lock.
  * @throws GuardError guard-copied if the file was copied or restored
  */
-export async function assertAtHome(path: string): Promise<void> {
-  const notePath = homeFileOf(path);
-  const actual = await positionOf(path);
-  const recorded = await readNote(notePath);
-  if (recorded === undefined) return note(notePath, actual);
+export async function pinOrCheckFileIdentity(path: string): Promise<void> {
+  const notePath = identityNotePathOf(path);
+  const actual = await readFileIdentity(path);
+  const recorded = await readIdentityNote(notePath);
+  if (recorded === undefined) return writeIdentityNote(notePath, actual);
 
   // Prefer the birth time, in nanoseconds. Inodes are reused, and some file systems assign new ones at each mount.
   const [inode, born] = recorded.trim().split(' ');
@@ -38,9 +38,9 @@ export async function assertAtHome(path: string): Promise<void> {
  * [REC-8] Accepts this file as the original; the operator guarantees that no newer one exists.
  * Needs the file's lock, or a stopped replica.
  */
-export async function settleHere(path: string): Promise<void> {
-  await rm(homeFileOf(path), { force: true });
-  await note(homeFileOf(path), await positionOf(path));
+export async function acceptFileAsOriginal(path: string): Promise<void> {
+  await rm(identityNotePathOf(path), { force: true });
+  await writeIdentityNote(identityNotePathOf(path), await readFileIdentity(path));
 }
 
 interface FileIdentity {
@@ -49,7 +49,7 @@ interface FileIdentity {
   readonly born: string;
 }
 
-async function positionOf(path: string): Promise<FileIdentity> {
+async function readFileIdentity(path: string): Promise<FileIdentity> {
   const first = await stat(path, { bigint: true });
 
   // Equal times may mean that the file system has no birth times. But a new file or copy has equal times too, and may
@@ -64,7 +64,7 @@ async function positionOf(path: string): Promise<FileIdentity> {
   return { inode: String(ino), born: birthtimeNs === ctimeNs ? '0' : String(birthtimeNs) };
 }
 
-async function readNote(notePath: string): Promise<string | undefined> {
+async function readIdentityNote(notePath: string): Promise<string | undefined> {
   try {
     const text = await readFile(notePath, 'utf8');
     return text.length > bytesMax ? '' : text;
@@ -74,5 +74,5 @@ async function readNote(notePath: string): Promise<string | undefined> {
   }
 }
 
-const note = (notePath: string, { inode, born }: FileIdentity): Promise<void> =>
-  createFirst(notePath, `${inode} ${born}\n`);
+const writeIdentityNote = (notePath: string, { inode, born }: FileIdentity): Promise<void> =>
+  createFileExclusively(notePath, `${inode} ${born}\n`);

@@ -16,7 +16,7 @@
 // for block B there is a `guard-conflict`. A view-change for view 3 then drops the mark. From now on every vote of view
 // 2 is refused with `guard-view-passed`, also the one for A.
 //
-// A protocol with a new kind of position adds a field to `Marks`, a case to `mark`, and its bytes to sign-state.ts.
+// A protocol with a new kind of position adds a field to `Marks`, a case to `markPosition`, and its bytes to sign-state.ts.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../../protocol/base/assert.ts';
@@ -76,7 +76,7 @@ export type BallotKind = 'promise' | 'accepted' | 'configured' | 'fast-accepted'
 export const PROMISED: Bytes = new Uint8Array(32);
 
 /** Returns the digest that identifies a vote's candidate. */
-export const votedDigest = (candidate: ReplicaId): Bytes => new Uint8Array(32).fill(candidate + 1);
+export const candidateDigest = (candidate: ReplicaId): Bytes => new Uint8Array(32).fill(candidate + 1);
 
 /** The hashes voted for at one height of the highest view; null: no vote of that phase. */
 export type HeightMarks = Readonly<Record<VotePhase, Bytes | null>>;
@@ -127,7 +127,7 @@ export interface Incarnation {
   /** No vote at or below this view; -1: none is burned. */
   readonly burned: number;
   /** The proposals signed without a mark since the start. */
-  readonly proposals: Proposals;
+  readonly proposals: SignedProposals;
 }
 
 export function emptyMarks(epoch: Epoch, view: View): Marks {
@@ -166,37 +166,37 @@ export class MarksDraft {
   }
 
   /** Marks the position, unless it is already marked with the same digest. Copies the digest. @throws GuardRefusal */
-  mark(position: PledgePosition): void {
+  markPosition(position: PledgePosition): void {
     assertEpoch(this.#marks, position.epoch);
     assert(position.digest.length === 32, 'a position is taken for a digest of 32 bytes');
-    if ('view' in position) assertCount(position.view, 'view');
-    if ('height' in position) assertCount(position.height, 'height');
+    if ('view' in position) assertUnsignedInteger(position.view, 'view');
+    if ('height' in position) assertUnsignedInteger(position.height, 'height');
 
     switch (position.kind) {
       case 'prepare':
       case 'commit':
-        this.#vote(position.kind, position.view, position.height, position.digest);
+        this.#markVote(position.kind, position.view, position.height, position.digest);
         break;
       case 'checkpoint':
-        this.#checkpoint(position.height, position.digest);
+        this.#markCheckpoint(position.height, position.digest);
         break;
       case 'view-change':
-        this.#viewMark('viewChange', position, position.payload);
+        this.#markViewMessage('viewChange', position, position.payload);
         break;
       // [GRD-19] A Raft vote uses the view-change mark: one per term, in rising order.
       // The log records the candidate (RAFT-E-2).
       case 'vote':
-        this.#viewMark('viewChange', position, null);
+        this.#markViewMessage('viewChange', position, null);
         break;
       case 'new-view':
-        this.#viewMark('newView', position, null);
+        this.#markViewMessage('newView', position, null);
         break;
       case 'promise':
       case 'accepted':
       case 'configured':
       case 'fast-accepted':
       case 'appended':
-        this.#ballot(position.kind, position.view);
+        this.#markBallot(position.kind, position.view);
         break;
       default:
         unreachable(position);
@@ -204,8 +204,8 @@ export class MarksDraft {
   }
 
   /** [GRD-6] Records that this key leads the view. The next start burns the view. @throws GuardRefusal */
-  lead(view: View): void {
-    assertCount(view, 'view');
+  markLead(view: View): void {
+    assertUnsignedInteger(view, 'view');
     assertVotable(this.#marks, this.#incarnation, view);
 
     this.#raiseView(view);
@@ -214,8 +214,8 @@ export class MarksDraft {
 
   /** [GRD-12] Gives up every position at or below the view or the height. */
   abstain(view: View, height: Height): void {
-    assertCount(view, 'view');
-    assertCount(height, 'height');
+    assertUnsignedInteger(view, 'view');
+    assertUnsignedInteger(height, 'height');
 
     const { abstainedView, abstainedHeight } = this.#marks;
     this.#marks = {
@@ -235,12 +235,12 @@ export class MarksDraft {
     this.#marks = { ...this.#marks, viewChange: { view: entered, digest: new Uint8Array(32) } };
   }
 
-  #vote(phase: VotePhase, view: View, height: Height, digest: Bytes): void {
+  #markVote(phase: VotePhase, view: View, height: Height, digest: Bytes): void {
     assertVotable(this.#marks, this.#incarnation, view);
 
     // Check the marks first: a prepare that contradicts a mark must count as a conflict, and burn the view (GRD-17).
-    if (assertVoteFree(this.#marks, phase, view, height, digest) === 'held') return;
-    if (phase === 'prepare') this.#incarnation.proposals.assertAgrees(view, height, digest);
+    if (checkVoteAgainstMarks(this.#marks, phase, view, height, digest) === 'held') return;
+    if (phase === 'prepare') this.#incarnation.proposals.assertNoConflict(view, height, digest);
 
     this.#raiseView(view);
     this.#copyVotes();
@@ -261,7 +261,7 @@ export class MarksDraft {
    * [GRD-5] Drops the marks of heights that the log holds as decided, and refuses further votes there. So a write
    * contains only the window. Ballots and terms have no such marks, so they cause no write here (GRD-19).
    */
-  forget(decided: Height): void {
+  forgetVotesUpTo(decided: Height): void {
     if (decided <= this.#marks.heightFloor || this.#marks.votes.size === 0) return;
 
     this.#copyVotes();
@@ -290,7 +290,7 @@ export class MarksDraft {
    * [GRD-8] Allows one digest per height, in rising order.
    * A lower height is signed again only if its mark is still held.
    */
-  #checkpoint(height: Height, digest: Bytes): void {
+  #markCheckpoint(height: Height, digest: Bytes): void {
     const { checkpoints, abstainedHeight } = this.#marks;
     const marked = checkpoints.find((mark) => mark.height === height);
     if (marked !== undefined && !equalBytes(marked.digest, digest))
@@ -310,7 +310,7 @@ export class MarksDraft {
    * already marked.
    * @param request the payload to retransmit after a restart (GRD-18)
    */
-  #viewMark(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPosition, request: Bytes | null): void {
+  #markViewMessage(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPosition, request: Bytes | null): void {
     const existing = this.#marks[field];
     const { abstainedView } = this.#marks;
     if (abstainedView !== null && view <= abstainedView) throw new GuardRefusal('guard-view-burned', { kind, view });
@@ -331,7 +331,7 @@ export class MarksDraft {
    * [GRD-19] Refuses ballots below the highest marked one. Only the log holds the accepted values, so only the first
    * acceptance of a ballot needs a write here.
    */
-  #ballot(kind: BallotKind, view: View): void {
+  #markBallot(kind: BallotKind, view: View): void {
     const { abstainedView } = this.#marks;
     if (abstainedView !== null && view <= abstainedView) throw new GuardRefusal('guard-view-burned', { kind, view });
     if (view < this.#marks.view) throw new GuardRefusal('guard-view-passed', { kind, view, marked: this.#marks.view });
@@ -353,7 +353,7 @@ export class MarksDraft {
  * [GRD-7] The proposals signed without a mark, in the view that this process leads.
  * A restart loses them and burns the view.
  */
-export class Proposals {
+export class SignedProposals {
   #view: View | null = null;
   #lowest = Number.POSITIVE_INFINITY;
   #highest = -1;
@@ -364,7 +364,7 @@ export class Proposals {
     return this.#view;
   }
 
-  start(view: View): void {
+  startView(view: View): void {
     if (this.#view === view) return;
 
     this.#view = view;
@@ -377,7 +377,7 @@ export class Proposals {
    * Checks that a prepare in the led view matches the proposal. Heights below the first proposal are free: the primary
    * prepares the view's base like every replica (PBFT-NV-3), often after proposing on top. @throws GuardRefusal
    */
-  assertAgrees(view: View, height: Height, hash: Bytes): void {
+  assertNoConflict(view: View, height: Height, hash: Bytes): void {
     if (view !== this.#view) return;
 
     const proposed = this.#hashes.get(height);
@@ -391,12 +391,12 @@ export class Proposals {
   }
 
   /** Checks that a new proposal is above all others. @throws GuardRefusal */
-  assertRises(view: View, height: Height): void {
+  assertHeightRises(view: View, height: Height): void {
     if (view === this.#view && !this.#hashes.has(height) && height <= this.#highest)
       throw new GuardRefusal('guard-height-passed', { kind: 'proposal', view, height });
   }
 
-  /** Call after `assertAgrees` and `assertRises`. Copies the hash. */
+  /** Call after `assertNoConflict` and `assertHeightRises`. Copies the hash. */
   add(height: Height, hash: Bytes): void {
     if (this.#hashes.has(height)) return;
     assert(height > this.#highest, 'the heights of proposals rise');
@@ -457,7 +457,7 @@ export function positionName(position: PledgePosition, of: Bytes | undefined): s
 }
 
 /** Asserts that the file can hold this number. */
-export function assertCount(value: number, what: string): void {
+export function assertUnsignedInteger(value: number, what: string): void {
   assert(Number.isSafeInteger(value) && value >= 0, `a ${what} is an integer from 0 to 2^53 - 1`);
 }
 
@@ -476,7 +476,7 @@ export function assertVotable(marks: Marks, { burned }: Incarnation, view: View)
  * [GRD-2] Allows one hash per view, height and phase.
  * At or below the floor, allows only votes that are still marked. @throws GuardRefusal
  */
-export function assertVoteFree(
+export function checkVoteAgainstMarks(
   marks: Marks,
   phase: VotePhase,
   view: View,
@@ -498,7 +498,7 @@ export function assertVoteFree(
 }
 
 /** Returns the marked votes as positions, by rising height. */
-export function votesOf({ view, votes }: Marks): Omit<VotePosition, 'epoch'>[] {
+export function markedVotesOf({ view, votes }: Marks): Omit<VotePosition, 'epoch'>[] {
   const marks: Omit<VotePosition, 'epoch'>[] = [];
   for (const [height, marked] of [...votes].sort(([a], [b]) => a - b)) {
     for (const phase of ['prepare', 'commit'] as const) {

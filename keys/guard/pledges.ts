@@ -9,8 +9,8 @@ import { native } from '../../crypto/native.ts';
 import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import type { CheckpointContent, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
-import { assertFrame, assertNote, type FrameSigningBytes } from '../statement.ts';
-import { type PledgePosition, PROMISED, votedDigest } from './marks.ts';
+import { assertCheckpointNote, assertNotVoteOrBundle, type FrameSigningBytes } from '../statement.ts';
+import { candidateDigest, type PledgePosition, PROMISED } from './marks.ts';
 
 /** The layouts of one chain. */
 export interface PledgeLayouts {
@@ -20,18 +20,18 @@ export interface PledgeLayouts {
   readonly frameSigningBytes: FrameSigningBytes;
 }
 
-export interface ReadPledge {
+export interface PledgeSigningData {
   readonly position: PledgePosition;
   readonly signingBytes: Bytes;
   /** Distinguishes the pledges of a position at which several may be signed. */
   readonly of?: Bytes;
 }
 
-export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: PledgeLayouts): ReadPledge {
+export function signingDataOf(pledge: ReplicaPledge, payload: Bytes, layouts: PledgeLayouts): PledgeSigningData {
   const { chainId, checkpointSigningBytes } = layouts;
   const checkedFrameBytes = (kind: ReplicaPledge['kind']) => {
     const signingBytes = layouts.frameSigningBytes(kind, payload);
-    assertFrame(kind, signingBytes);
+    assertNotVoteOrBundle(kind, signingBytes);
     return signingBytes;
   };
 
@@ -45,7 +45,7 @@ export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: Pledg
     case 'checkpoint': {
       const { kind, epoch, height } = pledge;
       const signingBytes = checkpointSigningBytes(pledge);
-      assertNote(signingBytes);
+      assertCheckpointNote(signingBytes);
       return { position: { kind, epoch, height, digest: sha256(signingBytes) }, signingBytes };
     }
     case 'view-change':
@@ -58,7 +58,7 @@ export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: Pledg
     }
     case 'vote': {
       const { kind, epoch, term, candidate } = pledge;
-      const position = { kind, epoch, view: term, digest: votedDigest(candidate) } as const;
+      const position = { kind, epoch, view: term, digest: candidateDigest(candidate) } as const;
       return { position, signingBytes: checkedFrameBytes(kind), of: sha256(payload) };
     }
     case 'appended': {

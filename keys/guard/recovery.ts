@@ -11,11 +11,11 @@ import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import { decodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { GuardState } from './rules.ts';
 
-export function recoveryOf({ view, led, lock, request, abstained, marks }: GuardState): CoreRecovery['guard'] {
+export function guardRecoveryOf({ view, led, lock, request, abstained, marks }: GuardState): CoreRecovery['guard'] {
   return {
     view: asView(Math.max(view, abstained.view ?? 0)),
     led,
-    lock: lock === null ? null : certificateIn(lock),
+    lock: lock === null ? null : decodeStoredCertificate(lock),
     request,
     abstained: abstained.view,
     height: marks.at(-1)?.height ?? asHeight(0),
@@ -23,7 +23,7 @@ export function recoveryOf({ view, led, lock, request, abstained, marks }: Guard
 }
 
 /** Decodes a certificate from a file of this replica. A digest protects the file, so a failure means a bug. */
-export function certificateIn(bytes: Bytes): Certificate {
+export function decodeStoredCertificate(bytes: Bytes): Certificate {
   const certificate = decodeCertificate(bytes);
   if (isRefusal(certificate)) throw new Error(`a file holds a malformed certificate: ${certificate.refused}`);
   return certificate;

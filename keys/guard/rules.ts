@@ -3,11 +3,11 @@
 //
 // marks.ts says which pledges contradict each other. This file adds time: a pledge may be signed only when its mark is
 // durable (GRD-1). A pledge passes through three states:
-//   remembered  `remember` has checked it, and has changed `content`. The change gets a number.
+//   remembered  `recordPledges` has checked it, and has changed `content`. The change gets a number.
 //   in a write  `beginWrite` has returned a content that includes the change.
-//   signable    `written` has reported that write as durable. Only now does `pledgeBytes` return the bytes.
+//   signable    `onWriteDurable` has reported that write as durable. Only now does `authorizePledge` return the bytes.
 //
-// Three counters track this, with `#durable` <= `#carried` <= `#changes`. A change that is made after `beginWrite` is
+// Three counters track this, with `#durableChanges` <= `#changesInWrite` <= `#changes`. A change that is made after `beginWrite` is
 // not part of that write, and waits for the next one.
 //
 // Example: vote X is remembered as change 5, and a write begins. Vote Y is remembered as change 6. The write ends, so X
@@ -31,21 +31,21 @@ import { type NoOpCause, noOpAt } from '../../protocol/engine/no-op.ts';
 import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
 import type { ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { GuardRefusal } from '../errors.ts';
-import { statementBytes } from '../statement.ts';
+import { checkedStatementBytes } from '../statement.ts';
 import {
-  assertCount,
   assertEpoch,
+  assertUnsignedInteger,
   assertVotable,
-  assertVoteFree,
+  checkVoteAgainstMarks,
   MarksDraft,
-  Proposals,
+  markedVotesOf,
   positionName,
   SignedDecisions,
+  SignedProposals,
   type ViewMark,
-  votesOf,
 } from './marks.ts';
-import { type PledgeLayouts, readPledge } from './pledges.ts';
-import { beginEpoch, fits, lockBytesMax, type SignState } from './sign-state.ts';
+import { type PledgeLayouts, signingDataOf } from './pledges.ts';
+import { fitsInSlot, lockBytesMax, type SignState, stateForNewEpoch } from './sign-state.ts';
 
 /**
  * A pledge with its encoded message. Prepares, commits and checkpoints ignore the payload;
@@ -100,19 +100,19 @@ export interface GuardState {
 export const floorLagMax = 64;
 
 /** The maximum number of signable pledges, unless one batch has more. Older ones are dropped, and then refused. */
-const promisedMax = 4 * GUARDED_HEIGHTS_MAX;
+const recordedPledgesMax = 4 * GUARDED_HEIGHTS_MAX;
 
-interface Promised {
+interface RecordedPledge {
   readonly digest: Bytes;
   readonly signingBytes: Bytes;
   /** The number of the state change that records the pledge. */
   readonly change: number;
 }
 
-type MarkedPledge = readonly [positionName: string, pledge: Omit<Promised, 'change'>];
+type MarkedPledge = readonly [positionName: string, pledge: Omit<RecordedPledge, 'change'>];
 
 /** A position to give up: nothing is signed at or below either. */
-export interface GivenUp {
+export interface AbstentionBound {
   readonly view: View;
   readonly height: Height;
 }
@@ -122,20 +122,20 @@ export class VoteGuard {
   /** Ahead of the disk while a write is under way. Replaced, never changed in place. */
   #state: SignState;
   /** [GRD-7] The highest view led before the start, or abstained from. Only rises. */
-  #burned: number;
-  #proposals = new Proposals();
+  #burnedView: number;
+  #proposals = new SignedProposals();
   /**
    * The pledges remembered since the start, by position.
    * Older ones must be remembered again, which checks them against the marks.
    */
-  readonly #promised = new Map<string, Promised>();
-  readonly #decided = new SignedDecisions();
+  readonly #recordedPledges = new Map<string, RecordedPledge>();
+  readonly #signedDecisions = new SignedDecisions();
   /** Counts changes of `#state`: how many there were, and how many are durable. */
   #changes = 1;
-  #durable = 0;
+  #durableChanges = 0;
   /** The number of changes in the latest write, and that write's floor. */
-  #carried = 0;
-  #carriedFloor: LogPosition;
+  #changesInWrite = 0;
+  #floorInWrite: LogPosition;
   /** The floor on disk. */
   #floor: LogPosition;
   /** The change that recorded the lead of `#proposals.view`. */
@@ -146,8 +146,8 @@ export class VoteGuard {
     this.#layouts = layouts;
     this.#state = state;
     this.#floor = state.floor;
-    this.#carriedFloor = state.floor;
-    this.#burned = burnedAtFirst(state);
+    this.#floorInWrite = state.floor;
+    this.#burnedView = initialBurnedView(state);
   }
 
   /** All that this guard knows, durable or not. */
@@ -156,13 +156,13 @@ export class VoteGuard {
   }
 
   get state(): GuardState {
-    return shown(this.#state, this.#burned);
+    return toGuardState(this.#state, this.#burnedView);
   }
 
   /** Returns the `state` that `beginEpoch` would produce. Changes nothing. */
-  stateIn(epoch: Epoch): GuardState {
-    const state = beginEpoch(this.#state, epoch);
-    return shown(state, burnedAtFirst(state));
+  previewStateIn(epoch: Epoch): GuardState {
+    const state = stateForNewEpoch(this.#state, epoch);
+    return toGuardState(state, initialBurnedView(state));
   }
 
   /** The position that the log must reach at the next start, as the file on disk has it. */
@@ -174,21 +174,21 @@ export class VoteGuard {
 
   /** True if something has changed since the latest write began. */
   get isWriteDue(): boolean {
-    return this.#carried !== this.#changes;
+    return this.#changesInWrite !== this.#changes;
   }
 
-  /** Returns what to write. One write at a time: call `written` when it is durable, before the next one begins. */
+  /** Returns what to write. One write at a time: call `onWriteDurable` when it is durable, before the next one begins. */
   beginWrite(): SignState {
-    assert(this.#carried === this.#durable, 'writes of the guard never overlap');
-    this.#carried = this.#changes;
-    this.#carriedFloor = this.#state.floor;
+    assert(this.#changesInWrite === this.#durableChanges, 'writes of the guard never overlap');
+    this.#changesInWrite = this.#changes;
+    this.#floorInWrite = this.#state.floor;
     return this.#state;
   }
 
   /** [GRD-1] Reports that the latest write is durable, with all changes made before it began. */
-  written(): void {
-    this.#durable = this.#carried;
-    this.#floor = this.#carriedFloor;
+  onWriteDurable(): void {
+    this.#durableChanges = this.#changesInWrite;
+    this.#floor = this.#floorInWrite;
   }
 
   // ---- pledges and proposals --------------------------------------------------------------------------------------
@@ -198,35 +198,36 @@ export class VoteGuard {
    * durable. At least the last `keep` pledges stay signable.
    * @throws GuardRefusal, and then nothing is marked
    */
-  remember({ pledges, lock, log, decided }: PledgeBatch, keep = pledges.length): void {
-    this.#assertRemembers();
-    const floor = this.#risenFloor(log);
+  recordPledges({ pledges, lock, log, decided }: PledgeBatch, keep = pledges.length): void {
+    this.#assertNotQuarantined();
+    const floor = this.#checkedLogFloor(log);
     if (lock !== null && lock.length > lockBytesMax)
       throw new GuardRefusal('guard-lock-too-large', { bytes: lock.length });
 
     // Every check runs on a draft, so that a refusal leaves the marks unchanged.
-    const draft = this.#draft();
-    if (decided !== undefined) draft.forget(decided);
+    const draft = this.#newMarksDraft();
+    if (decided !== undefined) draft.forgetVotesUpTo(decided);
     const marked = this.#markPledges(draft, pledges);
-    if (!fits({ marks: draft.marks, lock: lock ?? this.#state.lock })) throw new GuardRefusal('guard-lock-too-large');
+    if (!fitsInSlot({ marks: draft.marks, lock: lock ?? this.#state.lock }))
+      throw new GuardRefusal('guard-lock-too-large');
 
     this.#adoptDraft(draft, lock, floor);
 
     for (const [key, { digest, signingBytes }] of marked)
       this.#keepSignable(key, { digest, signingBytes, change: this.#changes });
-    while (this.#promised.size > Math.max(promisedMax, keep))
-      this.#promised.delete(this.#promised.keys().next().value!); // not empty
+    while (this.#recordedPledges.size > Math.max(recordedPledgesMax, keep))
+      this.#recordedPledges.delete(this.#recordedPledges.keys().next().value!); // not empty
   }
 
   /** [GRD-1] Marks each pledge in the draft. Returns what to sign, by the name of its position. @throws GuardRefusal */
   #markPledges(draft: MarksDraft, pledges: readonly PledgePayload[]): MarkedPledge[] {
     const marked: MarkedPledge[] = [];
     for (const { pledge, payload } of pledges) {
-      const { position, signingBytes, of } = readPledge(pledge, payload, this.#layouts);
+      const { position, signingBytes, of } = signingDataOf(pledge, payload, this.#layouts);
       try {
-        draft.mark(position);
+        draft.markPosition(position);
       } catch (error) {
-        if (position.kind === 'prepare' || position.kind === 'commit') this.#burnOnConflict(position.view, error);
+        if (position.kind === 'prepare' || position.kind === 'commit') this.#burnViewOnConflict(position.view, error);
         throw error;
       }
 
@@ -256,7 +257,7 @@ export class VoteGuard {
    * Remembers and returns the pledges that the rules allow. A refused pledge changes nothing, but may burn its view
    * (GRD-17). The lock is kept in any case. @throws GuardRefusal guard-lock-too-large
    */
-  rememberAllowed<P extends PledgePayload>(
+  recordAllowedPledges<P extends PledgePayload>(
     batch: PledgeBatch<P>,
     onRefused: (pledge: P, refusal: GuardRefusal) => void,
     keep = batch.pledges.length,
@@ -265,7 +266,7 @@ export class VoteGuard {
     if (pledges.length === 0 && lock === null) return [];
 
     try {
-      this.remember(batch, keep);
+      this.recordPledges(batch, keep);
       return pledges;
     } catch (error) {
       if (!(error instanceof GuardRefusal) || pledges.length === 0) throw error;
@@ -276,9 +277,9 @@ export class VoteGuard {
     }
 
     // Some part of the batch was refused. Store the lock alone, and then try the pledges one by one.
-    if (lock !== null) this.remember({ ...batch, pledges: [] });
+    if (lock !== null) this.recordPledges({ ...batch, pledges: [] });
     return pledges.filter(
-      (pledge) => this.rememberAllowed({ ...batch, pledges: [pledge], lock: null }, onRefused, keep).length > 0,
+      (pledge) => this.recordAllowedPledges({ ...batch, pledges: [pledge], lock: null }, onRefused, keep).length > 0,
     );
   }
 
@@ -287,21 +288,22 @@ export class VoteGuard {
    * it accepted in this view. A vote also covers the blocks below it,
    * so even a vote at a free height could contradict the forgotten ones.
    */
-  #burnOnConflict(view: View, error: unknown): void {
-    if (error instanceof GuardRefusal && error.code === 'guard-conflict') this.#burned = Math.max(this.#burned, view);
+  #burnViewOnConflict(view: View, error: unknown): void {
+    if (error instanceof GuardRefusal && error.code === 'guard-conflict')
+      this.#burnedView = Math.max(this.#burnedView, view);
   }
 
   /**
    * Returns the bytes to sign. May be repeated: the same pledge has the same bytes.
    * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
    */
-  pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes {
-    const { position, signingBytes, of } = readPledge(pledge, payload, this.#layouts);
-    const promised = this.#promised.get(positionName(position, of));
+  authorizePledge(pledge: ReplicaPledge, payload: Bytes): Bytes {
+    const { position, signingBytes, of } = signingDataOf(pledge, payload, this.#layouts);
+    const promised = this.#recordedPledges.get(positionName(position, of));
 
     const isPromised =
       promised !== undefined &&
-      promised.change <= this.#durable &&
+      promised.change <= this.#durableChanges &&
       equalBytes(promised.digest, position.digest) &&
       equalBytes(promised.signingBytes, signingBytes);
     if (!isPromised) throw new GuardRefusal('guard-not-promised', { kind: position.kind });
@@ -312,15 +314,15 @@ export class VoteGuard {
   /**
    * [GRD-6] Allows proposals in `view`, from when this change is durable until the next restart. @throws GuardRefusal
    */
-  lead(view: View): void {
-    this.#assertRemembers();
-    const draft = this.#draft();
-    draft.lead(view);
+  recordLead(view: View): void {
+    this.#assertNotQuarantined();
+    const draft = this.#newMarksDraft();
+    draft.markLead(view);
 
     if (this.#proposals.view !== view) {
       this.#changes += 1;
       this.#leadChange = this.#changes;
-      this.#proposals.start(view);
+      this.#proposals.startView(view);
       this.#state = { ...this.#state, marks: draft.marks };
     }
   }
@@ -328,9 +330,9 @@ export class VoteGuard {
   /**
    * True if this replica leads `view` once that is durable. False if the view has passed, or was led before the start.
    */
-  leadIfAllowed(view: View, onRefused: (refusal: GuardRefusal) => void): boolean {
+  tryRecordLead(view: View, onRefused: (refusal: GuardRefusal) => void): boolean {
     try {
-      this.lead(view);
+      this.recordLead(view);
       return true;
     } catch (error) {
       if (!(error instanceof GuardRefusal)) throw error;
@@ -343,25 +345,25 @@ export class VoteGuard {
    * Returns the bytes to sign. A proposal needs no mark, because its view is burned at the next start.
    * @throws GuardRefusal
    */
-  proposalBytes({ epoch, view, height, hash }: ProposalPosition): Bytes {
+  authorizeProposal({ epoch, view, height, hash }: ProposalPosition): Bytes {
     const { marks } = this.#state;
     assertEpoch(marks, epoch);
-    assertVotable(marks, { burned: this.#burned, proposals: this.#proposals }, view);
+    assertVotable(marks, { burned: this.#burnedView, proposals: this.#proposals }, view);
 
-    const isLeadDurable = this.#proposals.view === view && this.#leadChange <= this.#durable;
+    const isLeadDurable = this.#proposals.view === view && this.#leadChange <= this.#durableChanges;
     if (!isLeadDurable) throw new GuardRefusal('guard-not-leading', { view });
 
     try {
-      assertVoteFree(marks, 'prepare', view, height, hash);
-      this.#proposals.assertAgrees(view, height, hash);
+      checkVoteAgainstMarks(marks, 'prepare', view, height, hash);
+      this.#proposals.assertNoConflict(view, height, hash);
     } catch (error) {
       // A proposal is its primary's prepare, so a conflict burns the view here too. Otherwise the next proposal would
       // cover the conflicting block (PBFT-PP-5).
-      this.#burnOnConflict(view, error);
+      this.#burnViewOnConflict(view, error);
       throw error;
     }
 
-    this.#proposals.assertRises(view, height);
+    this.#proposals.assertHeightRises(view, height);
     this.#proposals.add(height, hash);
 
     const position = { phase: 'prepare', epoch, view, height, hash } as const;
@@ -369,21 +371,21 @@ export class VoteGuard {
   }
 
   /** [GRD-20] Returns the bytes to sign. @throws GuardRefusal guard-conflict */
-  decidedBytes({ epoch, height, hash }: Omit<ProposalPosition, 'view'>): Bytes {
+  authorizeDecision({ epoch, height, hash }: Omit<ProposalPosition, 'view'>): Bytes {
     assertEpoch(this.#state.marks, epoch);
-    this.#decided.record(height, hash);
+    this.#signedDecisions.record(height, hash);
     return decidedSigningBytes(this.#layouts.chainId, { epoch, height, hash });
   }
 
   /**
    * Returns the bytes to sign for a non-binding message. @throws GuardRefusal guard-binding-kind, guard-unknown-kind
    */
-  statementBytes(kind: string, payload: Bytes): Bytes {
-    return statementBytes(this.#layouts.frameSigningBytes, kind, payload);
+  authorizeStatement(kind: string, payload: Bytes): Bytes {
+    return checkedStatementBytes(this.#layouts.frameSigningBytes, kind, payload);
   }
 
   /** [GRANT-11] Builds the bundle itself, so that no caller can get another bundle signed. */
-  noOpBytes(height: Height, publicKey: Bytes, cause?: NoOpCause): Bytes {
+  noOpSigningBytes(height: Height, publicKey: Bytes, cause?: NoOpCause): Bytes {
     const payload = encodeBundlePayload(noOpAt(height, publicKey, cause));
     return bundleSigningBytes(this.#layouts.chainId, asHash(native.sha256(payload)));
   }
@@ -393,17 +395,20 @@ export class VoteGuard {
   /**
    * [GRD-12] Gives up signing at or below this view and this height, for good. Remembered pledges stop being signable.
    */
-  abstain({ view, height }: GivenUp): void {
-    this.#giveUp((draft) => draft.abstain(view, height), view, {});
+  abstain({ view, height }: AbstentionBound): void {
+    this.#applyAbstention((draft) => draft.abstain(view, height), view, {});
   }
 
   /**
    * [REC-4] Ends a quarantine: abstains up to this view and height, and stores the lock.
    * @throws GuardRefusal guard-lock-too-large
    */
-  readmit({ view, height, lock }: GivenUp & { readonly lock: Bytes }): void {
+  readmit({ view, height, lock }: AbstentionBound & { readonly lock: Bytes }): void {
     if (lock.length > lockBytesMax) throw new GuardRefusal('guard-lock-too-large', { bytes: lock.length });
-    this.#giveUp((draft) => draft.readmit(view, height), view, { lock: new Uint8Array(lock), quarantined: false });
+    this.#applyAbstention((draft) => draft.readmit(view, height), view, {
+      lock: new Uint8Array(lock),
+      quarantined: false,
+    });
   }
 
   /** [REC-14] Ends the quarantine in an epoch that began after the loss of memory, so that nothing is given up. */
@@ -412,16 +417,16 @@ export class VoteGuard {
     this.#state = { ...this.#state, quarantined: false };
   }
 
-  #giveUp(
+  #applyAbstention(
     updateDraft: (draft: MarksDraft) => void,
     view: View,
     changes: Partial<Pick<SignState, 'lock' | 'quarantined'>>,
   ): void {
-    const draft = this.#draft();
+    const draft = this.#newMarksDraft();
     updateDraft(draft);
 
-    this.#burned = Math.max(this.#burned, view);
-    this.#promised.clear();
+    this.#burnedView = Math.max(this.#burnedView, view);
+    this.#recordedPledges.clear();
     this.#changes += 1;
     this.#state = { ...this.#state, ...changes, marks: draft.marks };
   }
@@ -429,54 +434,54 @@ export class VoteGuard {
   /** [GRD-10] Moves to a later epoch, in which views begin at 0 again. Keeps the marks of checkpoints. */
   beginEpoch(epoch: Epoch): void {
     assert(epoch > this.#state.marks.epoch, 'epochs of the guard rise');
-    this.#state = beginEpoch(this.#state, epoch);
-    this.#burned = burnedAtFirst(this.#state);
-    this.#proposals = new Proposals();
-    this.#promised.clear();
+    this.#state = stateForNewEpoch(this.#state, epoch);
+    this.#burnedView = initialBurnedView(this.#state);
+    this.#proposals = new SignedProposals();
+    this.#recordedPledges.clear();
     this.#changes += 1;
   }
 
   /** Replaces the floor after a repair of the log. This is the only way in which a running guard lowers it. */
   resetFloor(log: LogPosition): void {
     this.#changes += 1;
-    this.#state = { ...this.#state, floor: copyOf(log) };
+    this.#state = { ...this.#state, floor: copyLogPosition(log) };
   }
 
-  #draft(): MarksDraft {
-    return new MarksDraft(this.#state.marks, { burned: this.#burned, proposals: this.#proposals });
+  #newMarksDraft(): MarksDraft {
+    return new MarksDraft(this.#state.marks, { burned: this.#burnedView, proposals: this.#proposals });
   }
 
-  #keepSignable(key: string, promised: Promised): void {
+  #keepSignable(key: string, promised: RecordedPledge): void {
     // Delete first, so that the map keeps the order in which the pledges were remembered.
-    this.#promised.delete(key);
-    this.#promised.set(key, promised);
+    this.#recordedPledges.delete(key);
+    this.#recordedPledges.set(key, promised);
   }
 
   /**
    * [GRD-13] Returns the new floor.
    * Earlier signatures depend on the log up to the floor, so a shorter log must be repaired first.
    */
-  #risenFloor(log: LogPosition): LogPosition {
+  #checkedLogFloor(log: LogPosition): LogPosition {
     const { floor } = this.#state;
     if (log.sequence === floor.sequence && equalBytes(log.hash, floor.hash)) return floor;
     if (log.sequence <= floor.sequence) {
       throw new GuardRefusal('guard-log-behind', { sequence: log.sequence, floor: floor.sequence });
     }
-    return copyOf(log);
+    return copyLogPosition(log);
   }
 
   /**
    * [REC-1] Refuses pledges, leads and so proposals during a quarantine. Statements are non-binding and stay allowed.
    */
-  #assertRemembers(): void {
+  #assertNotQuarantined(): void {
     if (this.#state.quarantined) throw new GuardRefusal('guard-quarantined');
   }
 }
 
 /** [GRD-7] Returns the view at or below which a newly opened guard signs no vote. */
-const burnedAtFirst = ({ marks }: SignState): number => Math.max(marks.led ?? -1, marks.abstainedView ?? -1);
+const initialBurnedView = ({ marks }: SignState): number => Math.max(marks.led ?? -1, marks.abstainedView ?? -1);
 
-const shown = ({ marks, floor, lock, quarantined }: SignState, burned: number): GuardState => ({
+const toGuardState = ({ marks, floor, lock, quarantined }: SignState, burned: number): GuardState => ({
   epoch: marks.epoch,
   view: marks.view,
   led: marks.led,
@@ -488,11 +493,11 @@ const shown = ({ marks, floor, lock, quarantined }: SignState, burned: number): 
   viewChange: marks.viewChange,
   newView: marks.newView,
   request: marks.request,
-  marks: votesOf(marks),
+  marks: markedVotesOf(marks),
 });
 
-function copyOf({ sequence, hash }: LogPosition): LogPosition {
-  assertCount(sequence, 'sequence');
+function copyLogPosition({ sequence, hash }: LogPosition): LogPosition {
+  assertUnsignedInteger(sequence, 'sequence');
   assert(hash.length === 32, 'a log position has a hash of 32 bytes');
   return { sequence, hash: new Uint8Array(hash) };
 }

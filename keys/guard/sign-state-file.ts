@@ -25,19 +25,19 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { GuardError } from '../errors.ts';
-import { assertAtHome, homeFileOf } from './home.ts';
+import { identityNotePathOf, pinOrCheckFileIdentity } from './home.ts';
 import {
   decodeSignState,
   encodeSignState,
-  firstState,
-  frozen,
   hasSigned,
-  isBound,
+  initialSignState,
+  isBoundToChain,
   isFrozen,
   NO_CHAIN,
   type SignState,
   type SignStateOwner,
-  withoutLog,
+  stateAfterLogLoss,
+  withFrozenEpoch,
 } from './sign-state.ts';
 import { SlotFile } from './slot-file.ts';
 
@@ -54,7 +54,7 @@ export async function openSignState(
     const state = decodeSignState(content);
     if (state === undefined) throw new GuardError('guard-damaged', { path });
 
-    const isOfOtherChain = isBound(state) && !equalBytes(state.chainId, chainId);
+    const isOfOtherChain = isBoundToChain(state) && !equalBytes(state.chainId, chainId);
     if (!equalBytes(state.publicKey, publicKey) || isOfOtherChain) throw new GuardError('guard-wrong-owner', { path });
 
     return { file, state };
@@ -69,20 +69,20 @@ export async function openSignState(
  * @param replaced the digest of the previous file (REC-12); null if that was missing or damaged
  * @returns false if the file already exists
  */
-export function createQuarantined(
+export function createQuarantinedSignState(
   path: string,
   owner: SignStateOwner,
   epoch: Epoch,
   replaced: Bytes | null = null,
 ): Promise<boolean> {
-  return SlotFile.create(path, encodeSignState({ ...firstState(owner, epoch, true), replaced }));
+  return SlotFile.create(path, encodeSignState({ ...initialSignState(owner, epoch, true), replaced }));
 }
 
 /** [FND-4] Creates an empty file that belongs to no chain yet. This is safe only for a key that was just generated. */
-export async function createUnbound(path: string, publicKey: Bytes): Promise<void> {
-  await SlotFile.create(path, encodeSignState(firstState({ publicKey, chainId: NO_CHAIN }, asEpoch(0), false)));
+export async function createUnboundSignState(path: string, publicKey: Bytes): Promise<void> {
+  await SlotFile.create(path, encodeSignState(initialSignState({ publicKey, chainId: NO_CHAIN }, asEpoch(0), false)));
   // Without the note, two copies of the new directory could both start.
-  await assertAtHome(path);
+  await pinOrCheckFileIdentity(path);
 }
 
 /**
@@ -97,9 +97,9 @@ export async function bindSignState({ path, owner }: SignStateLocation, hasRun: 
 
   const { file, state } = opened;
   try {
-    if (isBound(state)) return false;
+    if (isBoundToChain(state)) return false;
     if (hasRun) throw new GuardError('guard-copied', { path });
-    await assertAtHome(path);
+    await pinOrCheckFileIdentity(path);
 
     await file.write(encodeSignState({ ...state, chainId: owner.chainId }));
     return true;
@@ -142,7 +142,7 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
   const digest = digestOf(state);
   const abstained = { view: marks.abstainedView };
   return {
-    bound: isBound(state),
+    bound: isBoundToChain(state),
     quarantined,
     frozen: isFrozen({ abstained }),
     hasSigned: hasSigned(state),
@@ -169,12 +169,12 @@ export async function undoQuarantine({ path, owner }: SignStateLocation, aside: 
   try {
     const { quarantined, replaced } = state;
     if (!quarantined || replaced === null) return false;
-    await assertAtHome(path);
+    await pinOrCheckFileIdentity(path);
 
     for (const candidate of aside) {
-      const earlier = await memoryIn(candidate, owner, replaced);
+      const earlier = await readStateWithDigest(candidate, owner, replaced);
       if (earlier === null) continue;
-      await file.write(encodeSignState(withoutLog(earlier)));
+      await file.write(encodeSignState(stateAfterLogLoss(earlier)));
       return true;
     }
     return false;
@@ -187,7 +187,7 @@ export async function undoQuarantine({ path, owner }: SignStateLocation, aside: 
  * Returns the file's state, or null if it is unreadable or has another digest.
  * @throws GuardError guard-copied, guard-locked (still in use)
  */
-async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Promise<SignState | null> {
+async function readStateWithDigest(path: string, owner: SignStateOwner, digest: Bytes): Promise<SignState | null> {
   let opened: Awaited<ReturnType<typeof openSignState>>;
   try {
     opened = await openSignState(path, owner);
@@ -203,8 +203,8 @@ async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Pro
     if (!equalBytes(digestOf(state), digest)) return null;
 
     // The note was written at the first start, or when the file was replaced. Without it, the file may be a copy.
-    if (!existsSync(homeFileOf(path))) throw new GuardError('guard-copied', { path });
-    await assertAtHome(path);
+    if (!existsSync(identityNotePathOf(path))) throw new GuardError('guard-copied', { path });
+    await pinOrCheckFileIdentity(path);
     return state;
   } finally {
     await file.close();
@@ -218,7 +218,10 @@ async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Pro
  * Missing files have no floor and are skipped.
  * @throws GuardError as `inspectSignState`; guard-missing if none of the files exists
  */
-export async function giveUpLog(files: readonly SignStateLocation[], moveAside: () => Promise<void>): Promise<void> {
+export async function recordLogLoss(
+  files: readonly SignStateLocation[],
+  moveAside: () => Promise<void>,
+): Promise<void> {
   const opened: { readonly file: SlotFile; readonly state: SignState }[] = [];
   try {
     for (const { path, owner } of files) {
@@ -228,7 +231,7 @@ export async function giveUpLog(files: readonly SignStateLocation[], moveAside: 
     if (opened.length === 0) throw new GuardError('guard-missing', { path: files[0]?.path ?? '' });
 
     await moveAside();
-    for (const { file, state } of opened) await file.write(encodeSignState(withoutLog(state)));
+    for (const { file, state } of opened) await file.write(encodeSignState(stateAfterLogLoss(state)));
   } finally {
     for (const { file } of opened) await file.close();
   }
@@ -250,12 +253,12 @@ export async function freezeEpoch(
   const { file, state } = opened;
   try {
     if (state.quarantined) return 'forgotten';
-    await assertAtHome(path);
+    await pinOrCheckFileIdentity(path);
 
     const { marks } = state;
     if (marks.epoch > epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: marks.epoch });
 
-    const frozenState = frozen(state, epoch);
+    const frozenState = withFrozenEpoch(state, epoch);
     await file.write(encodeSignState(frozenState));
     return frozenState.lock;
   } finally {

@@ -60,14 +60,18 @@ export type SignStateOwner = Pick<SignState, 'publicKey' | 'chainId'>;
 /** The chain id in a founder's sign-state before its first start. No document has this hash. */
 export const NO_CHAIN = asHash(new Uint8Array(32));
 
-export const isBound = ({ chainId }: SignStateOwner): boolean => chainId.some((byte) => byte !== 0);
+export const isBoundToChain = ({ chainId }: SignStateOwner): boolean => chainId.some((byte) => byte !== 0);
 
 const noFloor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
 
 /**
  * [REC-1] Returns the first state for a key that has never signed or, if `quarantined`, whose signatures are unknown.
  */
-export function firstState({ publicKey, chainId }: SignStateOwner, epoch: Epoch, quarantined: boolean): SignState {
+export function initialSignState(
+  { publicKey, chainId }: SignStateOwner,
+  epoch: Epoch,
+  quarantined: boolean,
+): SignState {
   const marks = emptyMarks(epoch, asView(0));
   return { publicKey, chainId, marks, floor: noFloor, lock: null, quarantined, replaced: null };
 }
@@ -76,7 +80,7 @@ export function firstState({ publicKey, chainId }: SignStateOwner, epoch: Epoch,
  * [REC-6] Returns a state that accepts an empty log.
  * Gives up voting at or below the marked view, which depended on the old log.
  */
-export function withoutLog(state: SignState): SignState {
+export function stateAfterLogLoss(state: SignState): SignState {
   const { view, abstainedView, request } = state.marks;
   // If the key has only requested the view, no vote in it depended on the log. The request stays valid.
   const givenUp = asView(Math.max(request === null ? view : view - 1, abstainedView ?? 0));
@@ -91,8 +95,8 @@ const FROZEN = asView(Number.MAX_SAFE_INTEGER);
  * [REC-20] Returns a state that signs nothing binding in this epoch.
  * The marks stay, and a later epoch begins without the freeze.
  */
-export function frozen(state: SignState, epoch: Epoch): SignState {
-  const { marks, ...rest } = epoch > state.marks.epoch ? beginEpoch(state, epoch) : state;
+export function withFrozenEpoch(state: SignState, epoch: Epoch): SignState {
+  const { marks, ...rest } = epoch > state.marks.epoch ? stateForNewEpoch(state, epoch) : state;
   return { ...rest, marks: { ...marks, abstainedView: FROZEN } };
 }
 
@@ -127,16 +131,16 @@ export const contentBytesMax = FIXED_BYTES + checkpointsMax * CHECKPOINT_BYTES +
  * True if the request fits. It uses the space of the absent votes and of a shorter lock:
  * for 128 replicas it has two large certificates.
  */
-export function fits({ marks: { request }, lock }: Pick<SignState, 'marks' | 'lock'>): boolean {
+export function fitsInSlot({ marks: { request }, lock }: Pick<SignState, 'marks' | 'lock'>): boolean {
   return request === null || 4 + request.length + (lock?.length ?? 0) <= votesBytesMax + lockBytesMax;
 }
 
-const hasPrepare = 1;
-const hasCommit = 2;
+const FLAG_PREPARE = 1;
+const FLAG_COMMIT = 2;
 /** Prepare and commit name one hash, as they nearly always do: it is written once. */
-const isShared = 4;
+const FLAG_SHARED_HASH = 4;
 
-function layoutOf({ quarantined, replaced, marks: { request } }: SignState): number {
+function layoutNumberOf({ quarantined, replaced, marks: { request } }: SignState): number {
   if (quarantined) return replaced === null ? MARKS_PBFT_QUARANTINED : MARKS_PBFT_REPLACING;
   return request === null ? MARKS_PBFT : MARKS_PBFT_ASKING;
 }
@@ -156,7 +160,7 @@ export function encodeSignState(state: SignState): Bytes {
     FIXED_BYTES + marks.checkpoints.length * CHECKPOINT_BYTES + votes.length + (lock?.length ?? 0) + tailBytes;
 
   const out = new LayoutWriter(size)
-    .u8(layoutOf(state))
+    .u8(layoutNumberOf(state))
     .bytes(publicKey, 32)
     .bytes(chainId, 32)
     .u64(marks.epoch)
@@ -255,9 +259,9 @@ function readSignState(input: LayoutReader): SignState | undefined {
 
 function readHeightMarks(input: LayoutReader): HeightMarks {
   const flags = input.u8();
-  const prepare = (flags & hasPrepare) === 0 ? null : input.bytes(32);
-  if ((flags & isShared) !== 0) return { prepare, commit: prepare };
-  return { prepare, commit: (flags & hasCommit) === 0 ? null : input.bytes(32) };
+  const prepare = (flags & FLAG_PREPARE) === 0 ? null : input.bytes(32);
+  if ((flags & FLAG_SHARED_HASH) !== 0) return { prepare, commit: prepare };
+  return { prepare, commit: (flags & FLAG_COMMIT) === 0 ? null : input.bytes(32) };
 }
 
 /**
@@ -276,7 +280,8 @@ function encodeVotes(votes: ReadonlyMap<Height, HeightMarks>): Bytes {
     const shared = prepare !== null && prepare === commit;
     view.setUint32(at, Math.floor(height / 0x1_0000_0000));
     view.setUint32(at + 4, height >>> 0);
-    out[at + 8] = (prepare === null ? 0 : hasPrepare) | (commit === null ? 0 : hasCommit) | (shared ? isShared : 0);
+    out[at + 8] =
+      (prepare === null ? 0 : FLAG_PREPARE) | (commit === null ? 0 : FLAG_COMMIT) | (shared ? FLAG_SHARED_HASH : 0);
     at += voteBytes.empty;
 
     if (prepare !== null) {
@@ -316,7 +321,7 @@ function readViewMark(input: LayoutReader): ViewMark | null {
 }
 
 /** [GRD-10] Views restart with each epoch. Checkpoints and the abstained height stay, since heights continue. */
-export function beginEpoch(state: SignState, epoch: Epoch): SignState {
+export function stateForNewEpoch(state: SignState, epoch: Epoch): SignState {
   const { checkpoints, abstainedHeight } = state.marks;
   return { ...state, marks: { ...emptyMarks(epoch, asView(0)), checkpoints, abstainedHeight }, lock: null };
 }

@@ -10,8 +10,8 @@ import { close, constants, fdatasync, fsync, open, read, write } from 'node:fs';
 import { promisify } from 'node:util';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { errnoOf, GuardError } from '../errors.ts';
-import { createFirst } from '../first-file.ts';
-import { decodeFile, encodeSlot, FILE_BYTES, offsetOf } from './slots.ts';
+import { createFileExclusively } from '../first-file.ts';
+import { decodeSlotFile, encodeSlot, FILE_BYTES, slotOffsetOf } from './slots.ts';
 
 /** O_EXLOCK, which Node has no name for; O_NONBLOCK makes a lock that is held fail instead of wait. */
 const openLocked = 0x20 | constants.O_NONBLOCK;
@@ -53,7 +53,7 @@ export class SlotFile {
       // Read only under the lock, since another process may have been writing until now. Sync first: a killed process
       // may have left a generation only in memory, and the next write overwrites the one before it.
       await fsyncAsync(fd);
-      const newest = decodeFile(await readAll(fd, path));
+      const newest = decodeSlotFile(await readAll(fd, path));
       if (newest === undefined) throw new GuardError('guard-damaged', { path });
       return { file: new SlotFile(fd, newest.number), content: newest.content };
     } catch (error) {
@@ -66,10 +66,10 @@ export class SlotFile {
   static async create(path: string, content: Bytes): Promise<boolean> {
     // Zeros are written, not left as a hole, so that later writes find their blocks allocated.
     const image = Buffer.alloc(FILE_BYTES);
-    image.set(encodeSlot({ number: 1, content }), offsetOf(1));
+    image.set(encodeSlot({ number: 1, content }), slotOffsetOf(1));
 
     try {
-      await createFirst(path, image);
+      await createFileExclusively(path, image);
     } catch (error) {
       if (errnoOf(error) === 'EEXIST') return false;
       throw error;
@@ -81,7 +81,7 @@ export class SlotFile {
   write(content: Bytes): Promise<void> {
     this.#generation += 1;
     const slot = encodeSlot({ number: this.#generation, content });
-    return writeDurably(this.#fd, slot, offsetOf(this.#generation));
+    return writeDurably(this.#fd, slot, slotOffsetOf(this.#generation));
   }
 
   /** Also releases the lock. */

@@ -47,7 +47,7 @@ export interface Generation {
 }
 
 /** Returns a generation's offset in the file. */
-export function offsetOf(generation: number): number {
+export function slotOffsetOf(generation: number): number {
   return (generation % 2) * SLOT_BYTES;
 }
 
@@ -56,7 +56,7 @@ export function encodeSlot({ number, content }: Generation): Bytes {
   assert(content.length <= contentBytesMax, 'the content fits into its slot');
   const sectors = Math.ceil((PREFIX_BYTES + content.length) / SECTOR_DATA_BYTES);
   const out = Buffer.alloc(sectors * SECTOR_BYTES);
-  const prefix = prefixOf(number, content);
+  const prefix = encodeSlotPrefix(number, content);
 
   for (let i = 0; i < sectors; i++) {
     const at = i * SECTOR_BYTES;
@@ -67,14 +67,14 @@ export function encodeSlot({ number, content }: Generation): Bytes {
     const data = content.subarray(Math.max(from, 0), from + SECTOR_DATA_BYTES);
     out.set(data, at + SECTOR_HEADER_BYTES + (i === 0 ? PREFIX_BYTES : 0));
 
-    out.writeUInt32BE(sectorCrc(out, at, positionOf(number, i)), at);
+    out.writeUInt32BE(sectorCrc(out, at, sectorPositionOf(number, i)), at);
   }
 
   return out;
 }
 
 /** [GRD-15] Returns the newest generation that was certainly durable, or undefined if the file is damaged. */
-export function decodeFile(file: Bytes): Generation | undefined {
+export function decodeSlotFile(file: Bytes): Generation | undefined {
   if (file.length !== FILE_BYTES) return undefined;
 
   const buffer = Buffer.from(file.buffer, file.byteOffset, file.length);
@@ -107,7 +107,7 @@ type Slot =
 
 function readSlot(file: Buffer, slot: 0 | 1): Slot {
   const start = slot * SLOT_BYTES;
-  const first = readSector(file, start, slot, 0);
+  const first = readSectorGeneration(file, start, slot, 0);
 
   // Without a first sector the length is unknown, so check the whole slot.
   let sectors = sectorsPerSlot;
@@ -119,7 +119,7 @@ function readSlot(file: Buffer, slot: 0 | 1): Slot {
   }
 
   const generations = [first];
-  for (let i = 1; i < sectors; i++) generations.push(readSector(file, start + i * SECTOR_BYTES, slot, i));
+  for (let i = 1; i < sectors; i++) generations.push(readSectorGeneration(file, start + i * SECTOR_BYTES, slot, i));
   if (generations.includes(INVALID)) return { is: 'damaged' };
 
   const highest = Math.max(...generations);
@@ -130,7 +130,7 @@ function readSlot(file: Buffer, slot: 0 | 1): Slot {
   const prefix = file.subarray(start + SECTOR_HEADER_BYTES, start + SECTOR_HEADER_BYTES + PREFIX_BYTES);
   // Valid sectors of one generation with a wrong digest come from two interrupted attempts,
   // with a restart between them.
-  if (!equalBytes(prefix, prefixOf(highest, content))) return { is: 'torn', highest };
+  if (!equalBytes(prefix, encodeSlotPrefix(highest, content))) return { is: 'torn', highest };
   return { is: 'whole', generation: { number: highest, content } };
 }
 
@@ -138,7 +138,7 @@ const EMPTY = 0;
 const INVALID = -1;
 
 /** The generation of a sector, EMPTY if it was never written, or INVALID. */
-function readSector(file: Buffer, at: number, slot: 0 | 1, index: number): number {
+function readSectorGeneration(file: Buffer, at: number, slot: 0 | 1, index: number): number {
   if (file.subarray(at, at + SECTOR_BYTES).every((byte) => byte === 0)) return EMPTY;
 
   const generation = file.readUInt32BE(at + 4) * 0x1_0000_0000 + file.readUInt32BE(at + 8);
@@ -158,7 +158,7 @@ function joinContent(file: Buffer, start: number, sectors: number): Bytes {
   return joined.subarray(PREFIX_BYTES, PREFIX_BYTES + length);
 }
 
-function prefixOf(number: number, content: Bytes): Bytes {
+function encodeSlotPrefix(number: number, content: Bytes): Bytes {
   const out = Buffer.alloc(PREFIX_BYTES);
   out.set(magic);
   out.writeUInt32BE(content.length, 8);
@@ -178,7 +178,7 @@ function writeGeneration(out: Buffer, at: number, generation: number): void {
 }
 
 /** Returns the sector's position. It seeds the CRC, so that a misplaced sector is invalid too. */
-function positionOf(generation: number, index: number): number {
+function sectorPositionOf(generation: number, index: number): number {
   return (generation % 2) * sectorsPerSlot + index;
 }
 

@@ -11,8 +11,8 @@ import { connect } from 'node:net';
 import { setPriority } from 'node:os';
 import { WebSocket } from 'ws';
 import { findNetwork } from '../../cli/shared/network.ts';
-import { Conversation } from '../../client/net/conversation.ts';
-import { bindingOf, directTls, tlsUrl } from '../../client/net/tls.ts';
+import { QueryConnection } from '../../client/net/conversation.ts';
+import { directTls, tlsChannelBinding, tlsUrl } from '../../client/net/tls.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
@@ -66,10 +66,10 @@ class Attacker {
     const ws = new WebSocket(tlsUrl(url), { ...directTls, localAddress: this.#localAddress }).on('error', () => {});
     const epochs = new EpochChain({ genesis: this.#genesis, crypto: native });
     const request = { url, epochs, crypto: native, signer, timeoutMs: 600_000 };
-    const talk = new Conversation({
+    const talk = new QueryConnection({
       ...request,
       openSocket: (_, events) => {
-        ws.on('upgrade', ({ socket }) => ws.on('open', () => events.open(bindingOf(socket))))
+        ws.on('upgrade', ({ socket }) => ws.on('open', () => events.open(tlsChannelBinding(socket))))
           .on('message', events.message)
           .on('close', () => events.closed(''));
         return { send: (bytes) => ws.send(bytes), bufferedBytes: 0, close: () => ws.terminate() };

@@ -6,7 +6,7 @@
 // baseline-tasks.ts has the measurements, and paths.ts counts how many of each a commit needs.
 
 import { join } from 'node:path';
-import { freePortRange } from '../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../cli/shared/ports.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import type { ComputeBaselines } from './baseline-tasks.ts';
 import type { Quantiles } from './harness/histogram.ts';
@@ -94,7 +94,7 @@ async function inSequence<A, B>(each: readonly A[], work: (item: A) => Promise<B
 }
 
 async function measureExchange(n: number, directory: string, ms: number): Promise<Quantiles> {
-  const basePort = await freePortRange('127.0.0.1', n);
+  const basePort = await findFreePortRange('127.0.0.1', n);
   const ports = Array.from({ length: n }, (_, i) => basePort + i);
   const replicas = ports.map((_, index) =>
     startWorker({

@@ -6,16 +6,16 @@
 
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { bytesOf } from '../../apps/drivers/evm/geth.ts';
+import { fromPrefixedHex } from '../../apps/drivers/evm/geth.ts';
 import { callRpc } from '../../apps/drivers/shared/setup.ts';
 import { checkDriver } from '../../cli/shared/drivers.ts';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { CONFIG_FILE } from '../../cli/shared/network-files.ts';
-import { table } from '../../cli/shared/output.ts';
-import { freePortRange, portsOf } from '../../cli/shared/ports.ts';
+import { formatTable } from '../../cli/shared/output.ts';
+import { findFreePortRange, portsOf } from '../../cli/shared/ports.ts';
 import { connect } from '../../client/index.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
-import { appModule } from '../../daemon/own-files.ts';
+import { resolveAppModule } from '../../daemon/own-files.ts';
 import { BenchCluster, setField } from './harness/cluster.ts';
 import { CHAIN_ID, EthAccount, funding, transactionHash } from './harness/ethereum.ts';
 import { median } from './harness/histogram.ts';
@@ -29,7 +29,7 @@ const SENDERS = 40;
 const PATIENCE_MS = 120_000;
 
 export async function measureEvm(seconds: number, say: (what: string) => void): Promise<string> {
-  await checkDriver(appModule('evm'));
+  await checkDriver(resolveAppModule('evm'));
   const lone = new LoneSender();
   const senders = Array.from({ length: SENDERS }, (_, index) => new EthAccount(`sender ${index}`));
   const transfers = Array.from({ length: 2 * RATE * seconds }, (_, index) =>
@@ -43,10 +43,10 @@ export async function measureEvm(seconds: number, say: (what: string) => void): 
     profileDirectory: null,
     viewTimeoutMs: 5_000,
     recorderMiB: [],
-    app: { name: 'evm', version: 1, code: codeHashOf(appModule('evm')), settings },
+    app: { name: 'evm', version: 1, code: codeHashOf(resolveAppModule('evm')), settings },
     args: ['--app', 'evm'],
     async prepare({ directory, names }) {
-      const port = await freePortRange(
+      const port = await findFreePortRange(
         '127.0.0.1',
         names.length,
         portsOf(findNetwork({ network: directory }).replicas),
@@ -70,7 +70,7 @@ export async function measureEvm(seconds: number, say: (what: string) => void): 
     const quiet = await lone.probe(urls[1]!, seconds);
     say(`evm: ${FLOOD_RATE} invalid transactions a second`);
     const [flooded, rate] = await Promise.all([lone.probe(urls[1]!, seconds), flood(cluster, senders[0]!, seconds)]);
-    return table([
+    return formatTable([
       ['four members with geth', 'measured', 'target'],
       ['processor ms for a transfer: geth', geth.toFixed(2), ''],
       ['  replica and driver', `${replica.toFixed(2)} + ${driver.toFixed(2)}`, 'less than geth'],
@@ -126,7 +126,7 @@ async function send(urls: readonly string[], transfers: readonly string[]): Prom
 /** One key orders well-signed transactions that can never be valid. Returns how many were ordered in a second. */
 async function flood(cluster: BenchCluster, signer: EthAccount, seconds: number): Promise<number> {
   const size = FLOOD_RATE / SLICES_PER_SECOND;
-  const template = bytesOf(signer.sign({ nonce: 1e6, value: 1n << 63n }));
+  const template = fromPrefixedHex(signer.sign({ nonce: 1e6, value: 1n << 63n }));
   // Another value makes another sender, so no two are alike.
   const at = template.indexOf(Buffer.of(0x88, 0x80)) + 2;
   const junk = () => Buffer.concat([template.subarray(0, at), randomBytes(7), template.subarray(at + 7)]);

@@ -4,7 +4,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import Accounts from '../../apps/examples/accounts/ledger.ts';
-import { IDS, idName } from '../../client/ledger/id-bucket.ts';
+import { hashSignerAndId, ID_KEY_PREFIX } from '../../client/ledger/id-bucket.ts';
 import { hasValidSignature } from '../../client/ledger/user-transaction.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { UserKey } from '../../keys/user-key.ts';
@@ -59,7 +59,7 @@ export function measureExecution(seconds: number): string {
     // The ids that only fill the state need no signatures, and are stored fastest in the order of their names.
     const old = Array.from(
       { length: 1e6 * scale },
-      (_, id) => `${idName({ signer: 'old', id: `${id}` })} ${id}`,
+      (_, id) => `${hashSignerAndId({ signer: 'old', id: `${id}` })} ${id}`,
     ).sort();
     ids += old.length;
     ledger.read = () => ({ signer: 'old', id: old.pop()!.split(' ')[1]!, start: time, expires: time, body: {} });
@@ -71,7 +71,7 @@ export function measureExecution(seconds: number): string {
       measure(10),
       measure(users.length),
     ];
-    const buckets = ledger.state.scan({ prefix: IDS, limit: 1_000 }).join('\n');
+    const buckets = ledger.state.scan({ prefix: ID_KEY_PREFIX, limit: 1_000 }).join('\n');
     const bytes = buckets.length / buckets.match(/,[0-9a-f]{32} /g)!.length;
     return `${table('The executing thread', rows)}\nAn id takes ${bytes.toFixed(0)} bytes of the state.`;
   } finally {

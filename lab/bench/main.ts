@@ -34,7 +34,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { END_SIGNALS } from '../../cli/shared/cluster.ts';
-import { wholeNumber } from '../../cli/shared/options.ts';
+import { integerParser } from '../../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import type { Backend } from '../../storage/engine-location.ts';
 import { measureAge } from './age.ts';
@@ -130,34 +130,38 @@ interface Options {
 
 const wholeNumbers =
   (low: number, high: number) =>
-  (text: string, before: readonly number[] = []) => [...before, wholeNumber(low, high)(text)];
+  (text: string, before: readonly number[] = []) => [...before, integerParser(low, high)(text)];
 
 const program = new Command('bench')
   .description('measure a whole cluster on this machine, beside the baselines that the machine sets')
   .option('--quick', 'a few short runs in place of all of them')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
-  .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3; distance: 15)', wholeNumber(1, 3600))
+  .option(
+    '--seconds <n>',
+    'length of each measured phase (default: 10; quick: 3; distance: 15)',
+    integerParser(1, 3600),
+  )
   .addOption(
     new Option('--protocol <name...>', 'protocols (default: all; links, users: pbft and raft)').choices(protocols),
   )
   .addOption(new Option('--attack <name...>', 'attacks for the part `member` (default: all)').choices(MEMBER_ATTACKS))
   .addOption(new Option('--placement <name...>', 'distance: where the members are (default: all)').choices(placements))
-  .option('--n <n>', 'replicas (default: 4 and 7; links: 4; users: the fewest)', wholeNumber(3, 31))
+  .option('--n <n>', 'replicas (default: 4 and 7; links: 4; users: the fewest)', integerParser(3, 31))
   .option(
     '--size <bytes>',
     'size of a transaction (default: 256 and 1024; links: 1024; users: 256)',
-    wholeNumber(1, 100_000),
+    integerParser(1, 100_000),
   )
-  .option('--bundle <n>', 'transactions in a bundle (default: 1 and 500)', wholeNumber(1, 1024))
+  .option('--bundle <n>', 'transactions in a bundle (default: 1 and 500)', integerParser(1, 1024))
   .addOption(new Option('--sync <which>', 'only with, or only without, waiting for the disk').choices(['on', 'off']))
-  .option('--view-timeout <ms>', 'view timeout (default: as in a new chain)', wholeNumber(300, 600_000))
+  .option('--view-timeout <ms>', 'view timeout (default: as in a new chain)', integerParser(300, 600_000))
   .option(
     '--recorder <mib...>',
     'flight recorder sizes, assigned to the replicas in rotation; 0: none (default: as in a new node)',
     wholeNumbers(0, 65_536),
   )
-  .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', wholeNumber(1, 65_536))
-  .option('--blocks <n>', 'age: blocks of the older log (default: 1000000; quick: 100000)', wholeNumber(1, 1e9))
+  .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', integerParser(1, 65_536))
+  .option('--blocks <n>', 'age: blocks of the older log (default: 1000000; quick: 100000)', integerParser(1, 1e9))
   .addOption(
     new Option('--engine <name>', 'age: the storage engine')
       .choices(['rocksdb', 'classic-level'] as const)
@@ -165,15 +169,15 @@ const program = new Command('bench')
   )
   .option('--users <n...>', 'links, users: the loads (default: 4 to 1500; 1 to 10000)', wholeNumbers(1, 20_000))
   .option('--mbit <n...>', "links: each member's uplink; the last repeats (default: 20)", wholeNumbers(1, 100_000))
-  .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', wholeNumber(0, 1_000), 0)
+  .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', integerParser(0, 1_000), 0)
   .option('--relay', 'links: use the relay in user space, even as root')
   .option(
     '--warmup <n>',
     'links, users, distance: seconds of load before synod is first measured',
-    wholeNumber(0, 600),
+    integerParser(0, 600),
     15,
   )
-  .option('--rounds <n>', 'links, users: how often each system gets its turn', wholeNumber(1, 99), 1)
+  .option('--rounds <n>', 'links, users: how often each system gets its turn', integerParser(1, 99), 1)
   .option('--results <dir>', 'links, users, distance: where their results are saved', 'bench-results')
   .option('--draw', 'measure nothing, and draw the saved results as SVG')
   .option('--json <file>', 'also write the results of the other parts to this file')

@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Ledger } from '../../apps/ledger/index.ts';
-import { table } from '../../cli/shared/output.ts';
+import { formatTable } from '../../cli/shared/output.ts';
 import type { OrderedBlock } from '../../daemon/app/contract/application.ts';
 import { NO_DEBUGGER } from '../../daemon/debugger.ts';
 import { median } from './harness/histogram.ts';
@@ -104,7 +104,7 @@ if (part === 'fill') {
   }
   // A start then has a journal to apply, as it has after a crash.
   for (let block = 0; block < 7; block++) write(Array.from({ length: 500 }, () => randomInt(keys)));
-} else if (part === 'measure') console.log(table([['keys', count], ...(await measure())]).join('\n'));
+} else if (part === 'measure') console.log(formatTable([['keys', count], ...(await measure())]).join('\n'));
 else {
   const made = mkdtempSync(join(tmpdir(), 'synod-bench-'));
   try {

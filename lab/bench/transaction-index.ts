@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Database, openSqlite } from '../../apps/ledger/sqlite.ts';
-import { entryOf, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
+import { encodeIndexEntry, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
 
 const BLOCK = 1_000;
 const SEARCHES = 2_000;
@@ -21,7 +21,7 @@ interface Index {
 function inRuns(database: Database): Index {
   const index = new TransactionIndex(database);
   const entries = (height: number, names: readonly string[]) =>
-    names.map((name, at) => entryOf(name, true, height, at, at));
+    names.map((name, at) => encodeIndexEntry(name, true, height, at, at));
   return { add: (height, names) => index.add(height, entries(height, names), 0), find: (name) => index.find(name) };
 }
 

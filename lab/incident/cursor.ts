@@ -8,13 +8,18 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import {
   ENDS_EARLY,
-  entryAt,
-  readStart,
+  readEntryAt,
+  readSegmentStart,
   SEGMENT_BYTES_MAX,
   type SegmentEntry,
 } from '../../daemon/inspect/replay/format.ts';
-import { type Origin, originOf, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
-import { type Difference, type ReplayedStep, SegmentReplay, stepText } from '../../daemon/inspect/replay/replay.ts';
+import { type Origin, parseRecordingOrigin, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
+import {
+  type Difference,
+  formatStepName,
+  type ReplayedStep,
+  SegmentReplay,
+} from '../../daemon/inspect/replay/replay.ts';
 import { asHash } from '../../protocol/base/types.ts';
 
 /** The part of a browser's `File` that a replay needs. */
@@ -65,13 +70,13 @@ async function read(file: FlightFile, from: number, length: number): Promise<Byt
 export async function openSegment(file: FlightFile): Promise<{ origin: Origin; start: Bookmark }> {
   if (file.size > SEGMENT_BYTES_MAX) throw new Unplayable('recording-malformed', 'larger than any segment');
   for (let length = WINDOW_BYTES; ; length *= 2) {
-    const start = readStart(await read(file, 0, length));
+    const start = readSegmentStart(await read(file, 0, length));
     if (start === ENDS_EARLY && length < file.size) continue;
     if ('refused' in start) throw new Unplayable(start.refused, start.problem);
     // Copies, because a view would keep the whole window in memory.
     const { chainId, genesis, epoch } = start.head;
     const copies = { chainId: asHash(chainId.slice()), genesis: genesis.slice(), epoch: epoch?.slice() ?? null };
-    const origin = originOf(file.name, { ...start.head, ...copies });
+    const origin = parseRecordingOrigin(file.name, { ...start.head, ...copies });
     if ('refused' in origin) throw new Unplayable(origin.refused, origin.problem);
     return { origin, start: { done: 0, offset: start.next, keyframe: start.keyframe } };
   }
@@ -90,7 +95,7 @@ export class ReplayCursor {
 
   /** @throws Unplayable */
   constructor(file: FlightFile, origin: Origin, { done, offset, keyframe }: Bookmark) {
-    const replay = SegmentReplay.begin(origin, keyframe, done);
+    const replay = SegmentReplay.fromKeyframe(origin, keyframe, done);
     if ('refused' in replay) throw new Unplayable(replay.refused, replay.problem);
     this.#file = file;
     this.#software = origin.head.software;
@@ -116,7 +121,7 @@ export class ReplayCursor {
       return null;
     }
     // A copy, because the core keeps views of its inputs.
-    const step = this.#replay.step({ ...entry.step, inputs: entry.step.inputs.slice() });
+    const step = this.#replay.replayStep({ ...entry.step, inputs: entry.step.inputs.slice() });
     if ('refused' in step) throw new Unplayable(step.refused, step.problem);
     if ('problem' in step) throw this.#differs(step);
     this.done += 1;
@@ -126,7 +131,7 @@ export class ReplayCursor {
 
   async #entry(): Promise<SegmentEntry> {
     for (let length = WINDOW_BYTES; ; length *= 2) {
-      const entry = entryAt(this.#window, this.offset - this.#windowAt, this.done);
+      const entry = readEntryAt(this.#window, this.offset - this.#windowAt, this.done);
       const isLast = this.#windowAt + this.#window.length >= this.#file.size;
       if ('step' in entry || entry.stop.kind === 'damaged' || isLast) return entry;
       this.#window = await read(this.#file, this.offset, length);
@@ -135,7 +140,7 @@ export class ReplayCursor {
   }
 
   #differs({ name, problem }: Difference): Unplayable {
-    const where = name === null ? '' : `step ${stepText(name)}: `;
+    const where = name === null ? '' : `step ${formatStepName(name)}: `;
     return new Unplayable('replay-differs', `${where}${problem}; synod ${this.#software} wrote it`);
   }
 }

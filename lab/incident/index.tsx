@@ -19,7 +19,7 @@
 
 import './incident.css';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
-import { count, sentence } from '../../daemon/page/format.ts';
+import { pluralize, toSentence } from '../../daemon/page/format.ts';
 import { chosenFiles, droppedFiles, paced } from './browser.ts';
 import type { FlightFile } from './cursor.ts';
 import { type FileProblem, load, type Track } from './load.ts';
@@ -37,7 +37,7 @@ export function Incident() {
   };
   const isOver = useDrop((data) =>
     droppedFiles(data).then(add, (error: Error) =>
-      setNotice(sentence(`the folder cannot be searched: ${error.message}`)),
+      setNotice(toSentence(`the folder cannot be searched: ${error.message}`)),
     ),
   );
   useEffect(() => {
@@ -53,7 +53,7 @@ export function Incident() {
   const isShown = loaded !== null && loaded.tracks.length > 0;
   const isLoading = loaded === null && files.length > 0;
   const prompt = isLoading
-    ? `Replaying ${count(files.length, 'file')}…`
+    ? `Replaying ${pluralize(files.length, 'file')}…`
     : 'Drop the flight recordings of one or several replicas here';
   return (
     <div class="incident">
@@ -106,7 +106,7 @@ function Problems({ problems }: { problems: readonly FileProblem[] }) {
           <b>
             {file} {steps === 0 ? 'is left out.' : `is shown only up to step ${steps}.`}
           </b>{' '}
-          {sentence(words)} {remedy} <span class="mono">[{code}]</span>
+          {toSentence(words)} {remedy} <span class="mono">[{code}]</span>
         </p>
       ))}
     </div>
@@ -116,7 +116,7 @@ function Problems({ problems }: { problems: readonly FileProblem[] }) {
 function summaryOf(tracks: readonly Track[]): string {
   const steps = tracks.reduce((sum, { survey }) => sum + survey.times.length, 0);
   const members = new Set(tracks.map(({ origin }) => origin.head.member));
-  return `Replayed ${count(steps, 'step')} of ${count(members.size, 'replica')}, each with the recorded result.`;
+  return `Replayed ${pluralize(steps, 'step')} of ${pluralize(members.size, 'replica')}, each with the recorded result.`;
 }
 
 function Chooser({

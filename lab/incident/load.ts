@@ -6,8 +6,8 @@
 // before the problem. Files of another chain than most, and second copies of a segment, are left out and reported.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { advice, type Origin } from '../../daemon/inspect/replay/origin.ts';
-import { short } from '../../protocol/wire/describe.ts';
+import { type Origin, recordingRemedies } from '../../daemon/inspect/replay/origin.ts';
+import { shortHash } from '../../protocol/wire/describe.ts';
 import {
   type Bookmark,
   type FlightFile,
@@ -56,7 +56,7 @@ export interface FileProblem {
 export type LoadProgress = (share: number) => boolean | Promise<boolean>;
 
 const remedies: Record<ReplayProblemCode, string> = {
-  ...advice,
+  ...recordingRemedies,
   'recording-missing': 'Copy the files first, and open the copies: a running replica changes them.',
   'replay-differs':
     'Open it with the synod that wrote it. If this is that version, report the bug as SECURITY.md says.',
@@ -143,7 +143,10 @@ async function choose(files: readonly FlightFile[], problems: FileProblem[]): Pr
     const refuse = (code: ReplayProblemCode, words: string) =>
       problems.push(problemOf(file.name, new Unplayable(code, words)));
     if (!equalBytes(chainId, chain))
-      refuse('recording-foreign', `it belongs to another network: chain ${short(chainId)}, not ${short(chain)}`);
+      refuse(
+        'recording-foreign',
+        `it belongs to another network: chain ${shortHash(chainId)}, not ${shortHash(chain)}`,
+      );
     else if (chosen.has(key)) refuse('recording-repeated', `segment ${number} of ${member} is already open`);
     else chosen.set(key, file);
   }
@@ -159,7 +162,7 @@ function bookmarker(tracks: readonly Track[], { bookmarkBytes, spacingBytes }: t
   return (track: Track, { done, offset, core }: ReplayCursor): void => {
     if (done === 0) dueAt = offset + spacing;
     if (offset < dueAt) return;
-    const keyframe = core.keyframe(largest)?.slice();
+    const keyframe = core.encodeKeyframe(largest)?.slice();
     // A large state is saved less often, so that bookmarks never cost more than the replay.
     dueAt = offset + Math.max(spacing, keyframe?.length ?? largest);
     if (keyframe === undefined) return;

@@ -4,14 +4,14 @@
 
 import '../../daemon/page/look.css';
 import { render } from 'preact';
-import { Top } from '../../daemon/page/views/top.tsx';
+import { TopBar } from '../../daemon/page/views/top.tsx';
 import { Incident } from './index.tsx';
 
 render(
   <>
-    <Top>
+    <TopBar>
       <span class="soft">Replay an incident</span>
-    </Top>
+    </TopBar>
     <main>
       <Incident />
     </main>

@@ -6,7 +6,7 @@
 // dashed if either end lacks it.
 
 import { isBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
-import { hue } from '../../daemon/page/format.ts';
+import { replicaColour } from '../../daemon/page/format.ts';
 import '../course/page/playground.css';
 import { useWidth } from '../../daemon/page/views/time-axis.tsx';
 import { Ring } from '../course/page/ring.tsx';
@@ -33,7 +33,7 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
   const width = Math.max(pixels, seats.length > 4 ? 520 : 340);
   const points = pointsOf(seats.length, width);
   const self = seats.findIndex(({ name }) => name === member);
-  const colourOf = (id: number) => hue(names.indexOf(seats[id]!.name));
+  const colourOf = (id: number) => replicaColour(names.indexOf(seats[id]!.name));
   const shown = seats
     .map(({ name }) => frames.get(name))
     .map((each) => (each?.explanation.epoch === frame.explanation.epoch ? each : undefined));

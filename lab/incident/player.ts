@@ -17,12 +17,12 @@
 // Example: the user is at step 5,000 of node-1, and goes back one step. That frame is kept. A jump to step 900 restores
 // the bookmark at step 700, and replays 200 steps. Every other member is brought to its last step up to that time.
 
-import { type ReplayedStep, stepText } from '../../daemon/inspect/replay/replay.ts';
-import { describeEffects, describeInput, type Told } from '../../daemon/inspect/replay/words.ts';
+import { formatStepName, type ReplayedStep } from '../../daemon/inspect/replay/replay.ts';
+import { type Description, describeEffects, describeInput } from '../../daemon/inspect/replay/words.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
-import { judge } from '../../daemon/inspect/why/health.ts';
-import { formatterOf, headline } from '../../daemon/inspect/why/words.ts';
-import { type HealthStatus, type SeatView, toned } from '../../daemon/page/model.ts';
+import { assessHealth } from '../../daemon/inspect/why/health.ts';
+import { createFormatter, replicaHeadline } from '../../daemon/inspect/why/words.ts';
+import { type HealthStatus, type SeatView, toHealthStatus } from '../../daemon/page/model.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { openSegment, ReplayCursor, Unplayable } from './cursor.ts';
@@ -221,20 +221,20 @@ function frameOf(
   { explanation, next }: ReturnType<typeof stateOf>,
   names: readonly string[],
 ): IncidentFrame {
-  const formatter = formatterOf(explanation, names);
+  const formatter = createFormatter(explanation, names);
   const messages = inputs.flatMap((input) => (input.type === 'message' ? [input.signed] : []));
   return {
-    name: stepText(name),
+    name: formatStepName(name),
     inputs: linesOf(inputs.map((input) => describeInput(input, formatter.nameOf))),
     effects: ready === null ? [`the core throws: ${threw}`] : linesOf(describeEffects(ready, formatter.nameOf)),
     received: messages.slice(0, LINES_MAX).map(({ sender, message }) => ({ from: sender, kind: message.kind })),
     explanation,
     next,
-    why: headline(diagnose(reportOf(explanation)), explanation, formatter),
+    why: replicaHeadline(diagnose(reportOf(explanation)), explanation, formatter),
   };
 }
 
-function linesOf(told: readonly Told[]): string[] {
+function linesOf(told: readonly Description[]): string[] {
   const lines = told.slice(0, LINES_MAX).map(({ words }) => words);
   return told.length > LINES_MAX ? [...lines, `and ${told.length - LINES_MAX} more`] : lines;
 }
@@ -248,10 +248,10 @@ function judged(
   const names = namesOf(origin);
   const known = explanations.filter(({ epoch }) => epoch === own.epoch);
   const asked = known.map((explanation) => ({ replica: explanation.self, report: reportOf(explanation) }));
-  const judgement = judge({ protocol: origin.document.protocol, names, timeoutMs: own.baseTimeoutMs, asked });
+  const judgement = assessHealth({ protocol: origin.document.protocol, names, timeoutMs: own.baseTimeoutMs, asked });
   const { margin } = judgement;
   return {
-    healthStatus: toned(judgement),
+    healthStatus: toHealthStatus(judgement),
     seats: names.map((name, id) => ({ id, name, counts: margin.voting.some((voter) => voter === id) })),
   };
 }

@@ -10,8 +10,13 @@ import { toHex } from '../../crypto/bytes.ts';
 import type { Origin } from '../../daemon/inspect/replay/origin.ts';
 import type { ReplayedStep } from '../../daemon/inspect/replay/replay.ts';
 import type { CauseCode } from '../../daemon/inspect/why/causes.ts';
-import { answers, diagnose, isDiskStop, waitBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
-import { describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
+import {
+  diagnose,
+  findViewChangeWait,
+  isPeerResponsive,
+  isStoppedByLowDisks,
+} from '../../daemon/inspect/why/diagnosis.ts';
+import { createFormatter, describeCause } from '../../daemon/inspect/why/words.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../../daemon/page/model.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { type ReplayCursor, Unplayable } from './cursor.ts';
@@ -171,7 +176,7 @@ export class Survey {
     if (mempool.bundles === 0 && inFlight === 0) this.#waiting.clear();
     if (this.#wallAheadMs !== null && typeof clock?.offMs === 'number')
       this.#shifts.add({ at, ms: this.#wallAheadMs - clock.offMs });
-    const wait = waitBetweenViews(explanation);
+    const wait = findViewChangeWait(explanation);
     const primary = wait === undefined ? explanation.primary : null;
     // Between views, this is the view that the replica waits for.
     const view = wait?.what === 'leader' ? explanation.view + 1 : (wait ?? explanation).view;
@@ -184,7 +189,7 @@ export class Survey {
 
     const { causes, ready } = diagnose(reportOf(explanation));
     if (ready && wait === undefined) this.#isStarting = false;
-    const isBlocked = !ready || causes.some((cause) => blocking.includes(cause.code) || isDiskStop(cause));
+    const isBlocked = !ready || causes.some((cause) => blocking.includes(cause.code) || isStoppedByLowDisks(cause));
     const kindOnceStarted = isBlocked ? 'outage' : 'degraded';
     const kind = this.#isStarting ? 'start' : kindOnceStarted;
     if (this.#trouble !== null) this.#trouble.end = at;
@@ -195,7 +200,7 @@ export class Survey {
     }
     const key = `${kind} ${cause.code} ${cause.who}`;
     if (this.#spell?.key !== key)
-      this.#spell = { key, at, ms: 0, words: describeCause(cause, formatterOf(explanation, this.#names)) };
+      this.#spell = { key, at, ms: 0, words: describeCause(cause, createFormatter(explanation, this.#names)) };
     this.#spell.ms = at - this.#spell.at;
     if (this.#trouble?.kind !== kind) {
       this.#trouble = { at, end: at, kind, settled: this.#spell, step: this.times.length + 1 };
@@ -206,7 +211,7 @@ export class Survey {
 }
 
 export const heardBy = (explanation: Explanation): number[] =>
-  explanation.peers.flatMap((peer) => (answers(explanation, peer) ? peer.replica : []));
+  explanation.peers.flatMap((peer) => (isPeerResponsive(explanation, peer) ? peer.replica : []));
 
 function isQuiet({ inputs, ready }: ReplayedStep): boolean {
   return (

@@ -7,9 +7,9 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { duration, list, sentence } from '../../daemon/page/format.ts';
+import { formatDuration, joinNames, toSentence } from '../../daemon/page/format.ts';
 import { Headline } from '../../daemon/page/views/headline.tsx';
-import { Seats, Who } from '../../daemon/page/views/seats.tsx';
+import { MemberLabel, Seats } from '../../daemon/page/views/seats.tsx';
 import { TimeAxis } from '../../daemon/page/views/time-axis.tsx';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { paced } from './browser.ts';
@@ -33,7 +33,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const navigation = useNavigation(tracks);
   const { player, position, names } = navigation;
   const { moment, share, problem } = useMoment(player, position);
-  const who = (name: string) => <Who id={names.indexOf(name)} name={name} />;
+  const who = (name: string) => <MemberLabel id={names.indexOf(name)} name={name} />;
 
   if (problem !== null)
     return (
@@ -201,7 +201,7 @@ function Replicas({ moment: { seats, frames }, who }: { moment: Moment; who: Nam
                     <td>{`${own.explanation.view}`}</td>
                     <td>{`${own.explanation.height}`}</td>
                     <td>{`${own.explanation.mempool.bundles}`}</td>
-                    <td>{sentence(own.why)}</td>
+                    <td>{toSentence(own.why)}</td>
                   </>
                 )}
               </tr>
@@ -227,10 +227,10 @@ function Troubles({ troubleSpans, at, jump }: Navigation) {
             onClick={() => jump(troubleSpan)}
           >
             <b>
-              {kinds[troubleSpan.kind]}, {duration(troubleSpan.end - troubleSpan.at)}
+              {kinds[troubleSpan.kind]}, {formatDuration(troubleSpan.end - troubleSpan.at)}
             </b>{' '}
             <span class="soft">
-              from {clockOf(troubleSpan.at)} at {list([...troubleSpan.members].sort())}
+              from {clockOf(troubleSpan.at)} at {joinNames([...troubleSpan.members].sort())}
             </span>
             <br />
             {troubleSpan.settled.words}
@@ -291,7 +291,7 @@ function remarksOf({ origin: { head }, survey: { shiftMs, threw }, ending }: Tra
   if (head.missed > 0) remarks.push(`${head.missed} steps before it are not recorded (${head.gap})`);
   if (shiftMs !== 0)
     remarks.push(
-      `shown ${duration(Math.abs(shiftMs))} ${shiftMs > 0 ? 'later' : 'earlier'}, to match the other clocks`,
+      `shown ${formatDuration(Math.abs(shiftMs))} ${shiftMs > 0 ? 'later' : 'earlier'}, to match the other clocks`,
     );
   return remarks.join('; ');
 }

@@ -496,11 +496,11 @@ class Simulation {
 /** [SES-5] Leaves only a few entries in every table of this process. Returns a function that undoes this. */
 function shrinkTables(): () => void {
   const { prototype } = SessionTable;
-  const { sizeOf } = prototype;
-  prototype.sizeOf = function (bucket) {
-    return sizeOf.call(this, bucket) + BUCKET_SESSIONS_MAX - (bucket === 0 ? SMALL_TABLE_POSITIONS : 0);
+  const { bucketSize } = prototype;
+  prototype.bucketSize = function (bucket) {
+    return bucketSize.call(this, bucket) + BUCKET_SESSIONS_MAX - (bucket === 0 ? SMALL_TABLE_POSITIONS : 0);
   };
   return () => {
-    prototype.sizeOf = sizeOf;
+    prototype.bucketSize = bucketSize;
   };
 }

@@ -38,9 +38,9 @@
 // patch from block 17. Its epoch revokes the statements about A, so the marks end, and all four sign again.
 
 import { assert, unreachable } from '../base/assert.ts';
-import { appAt, isSameApp, skippedAt, UNNAMED } from '../chain/app.ts';
+import { appVersionAt, DEFAULT_APP_VERSION, isSameApp, skippedTransactionsAt } from '../chain/app.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import { revokedFrom } from '../epoch/handover.ts';
+import { revokedFromHeight } from '../epoch/handover.ts';
 
 /** If a member signs more states than this above its certified one, the highest ones share a mark. */
 export const SIGNED_MARKS_MAX = 64;
@@ -98,42 +98,47 @@ export type SigningInput<Proved extends HighWaterMark = HighWaterMark> =
  * [SIGN-1] Returns the record after the input, or null if the input is refused. If the input adds nothing, the result
  * is the same object. A statement may leave the node only when the record that its step has returned is durable.
  */
-export function signingStep<Proved extends HighWaterMark>(
+export function stepSigningRecord<Proved extends HighWaterMark>(
   record: SigningRecord<Proved>,
   input: SigningInput<Proved>,
   documents: Documents,
 ): SigningRecord<Proved> | null {
-  const kept = stillBinding(record, documents);
-  const certifiedHeight = kept.certified?.height ?? -1;
+  const binding = withoutEndedMarks(record, documents);
+  const certifiedHeight = binding.certified?.height ?? -1;
 
   switch (input.type) {
     case 'sign': {
       const { state, key, app } = input;
-      if (record.doubted.includes(key) || !maySign(marksOf(kept), state, app, documents)) return null;
-      const isKnown = kept.signed.some(({ height, epoch }) => height === state.height && epoch === state.epoch);
-      return isKnown || state.height <= certifiedHeight ? record : { ...kept, signed: withMark(kept.signed, state) };
+      if (record.doubted.includes(key) || !maySign(highWaterMarksOf(binding), state, app, documents)) return null;
+      const isKnown = binding.signed.some(({ height, epoch }) => height === state.height && epoch === state.epoch);
+      return isKnown || state.height <= certifiedHeight
+        ? record
+        : { ...binding, signed: withMark(binding.signed, state) };
     }
     case 'certified': {
       const { height, epoch } = input.state;
       // A state says nothing about those that were signed after a patch, or after a change of its signers' keys.
-      if (marksOf(kept).some((mark) => mark.epoch > epoch)) return null;
-      if (height >= firstRevoked(documents, epoch) || height < certifiedHeight) return null;
+      if (highWaterMarksOf(binding).some((mark) => mark.epoch > epoch)) return null;
+      if (height >= firstRevokedHeight(documents, epoch) || height < certifiedHeight) return null;
 
-      if (height === kept.certified?.height && epoch === kept.certified.epoch) return record;
-      return { ...kept, certified: input.state, signed: kept.signed.filter((mark) => mark.height > height) };
+      if (height === binding.certified?.height && epoch === binding.certified.epoch) return record;
+      return { ...binding, certified: input.state, signed: binding.signed.filter((mark) => mark.height > height) };
     }
     case 'differs': {
-      const first = kept.signed.find(({ height }) => height >= input.height);
+      const first = binding.signed.find(({ height }) => height >= input.height);
       if (first === undefined || first.isDisputed) return record;
-      return { ...kept, signed: kept.signed.map((mark) => (mark === first ? { ...mark, isDisputed: true } : mark)) };
+      return {
+        ...binding,
+        signed: binding.signed.map((mark) => (mark === first ? { ...mark, isDisputed: true } : mark)),
+      };
     }
     case 'doubt':
       return record.doubted.includes(input.key) ? record : { ...record, doubted: [...record.doubted, input.key] };
     case 'fresh': {
       // [SIGN-5] Each quorum that the doubted key was part of shares an honest member with the certifying quorum.
-      const { certified } = kept;
+      const { certified } = binding;
       if (certified?.epoch !== documents.length - 1 || certified.height < input.height) return null;
-      return hashAt(input.app, certified.height) === certified.hash ? { ...kept, doubted: [] } : null;
+      return stateHashAt(input.app, certified.height) === certified.hash ? { ...binding, doubted: [] } : null;
     }
     default:
       return unreachable(input);
@@ -151,14 +156,14 @@ function maySign(
   if (state.epoch !== documents.length - 1 || marks.some(({ epoch }) => epoch > state.epoch)) return false;
   if ((app.noted ?? 0) > state.epoch) return false;
   if (state.height < app.floor || state.height > app.height) return false;
-  if ((hashAt(app, state.height) ?? state.hash) !== state.hash) return false;
+  if ((stateHashAt(app, state.height) ?? state.hash) !== state.hash) return false;
 
-  const descends = (mark: HighWaterMark) => {
-    const own = hashAt(app, mark.height);
+  const descendsFrom = (mark: HighWaterMark) => {
+    const own = stateHashAt(app, mark.height);
     // If this run has no hash for a lower mark, the state has passed the mark in an earlier run.
     return own === undefined ? state.height > mark.height : own === mark.hash;
   };
-  return statePause(marks, app, documents) === undefined && marks.every(descends);
+  return statePauseReason(marks, app, documents) === undefined && marks.every(descendsFrom);
 }
 
 /** Returns the signed marks with one for this state. The lowest stay apart, since a patch begins among those. */
@@ -177,22 +182,25 @@ function withMark(signed: readonly SignedMark[], { epoch, height, hash }: HighWa
 }
 
 /** True if a recovery has dropped the state's block. */
-export const isDropped = ({ epoch, height }: HighWaterMark, { documents }: { readonly documents: Documents }) =>
-  height > (documents[epoch + 1]?.start.height ?? height);
+export const isDroppedByRecovery = (
+  { epoch, height }: HighWaterMark,
+  { documents }: { readonly documents: Documents },
+) => height > (documents[epoch + 1]?.start.height ?? height);
 
 /** [SIGN-2] Returns the record without the marks that later epochs have ended. */
-export function stillBinding<Proved extends HighWaterMark>(
+export function withoutEndedMarks<Proved extends HighWaterMark>(
   record: SigningRecord<Proved>,
   documents: Documents,
 ): SigningRecord<Proved> {
-  const certified = record.certified && isDropped(record.certified, { documents }) ? null : record.certified;
+  const certified = record.certified && isDroppedByRecovery(record.certified, { documents }) ? null : record.certified;
   const uncertified = (certified?.height ?? -1) + 1;
-  const binds = (mark: SignedMark) =>
-    !isDropped(mark, { documents }) && Math.max(mark.lowest, uncertified) < firstRevoked(documents, mark.epoch);
-  return { ...record, certified, signed: record.signed.filter(binds) };
+  const isBinding = (mark: SignedMark) =>
+    !isDroppedByRecovery(mark, { documents }) &&
+    Math.max(mark.lowest, uncertified) < firstRevokedHeight(documents, mark.epoch);
+  return { ...record, certified, signed: record.signed.filter(isBinding) };
 }
 
-export const marksOf = ({ certified, signed }: SigningRecord): readonly HighWaterMark[] =>
+export const highWaterMarksOf = ({ certified, signed }: SigningRecord): readonly HighWaterMark[] =>
   certified === null ? signed : [certified, ...signed];
 
 /**
@@ -202,12 +210,12 @@ export const marksOf = ({ certified, signed }: SigningRecord): readonly HighWate
  *   contradicts   The state is at the height of a mark, and has another hash. Or it is a snapshot that has skipped a
  *                 disputed mark, and so may come from the other side of a split.
  */
-export function statePause(marks: readonly HighWaterMark[], app: ExecutedState, documents: Documents) {
-  if (marks.some((mark) => mark.height >= firstChanged(documents, mark.epoch))) return 'patch';
-  if (app.height >= firstOvertaken(app, documents)) return 'overtaken';
+export function statePauseReason(marks: readonly HighWaterMark[], app: ExecutedState, documents: Documents) {
+  if (marks.some((mark) => mark.height >= firstChangedHeight(documents, mark.epoch))) return 'patch';
+  if (app.height >= firstOutdatedHeight(app, documents)) return 'overtaken';
   if (app.noted === null && marks.some((mark) => mark.isDisputed && mark.height < app.height)) return 'contradicts';
 
-  const own = hashAt(app, app.height);
+  const own = stateHashAt(app, app.height);
   const contradicts = own !== undefined && marks.some((mark) => mark.height === app.height && mark.hash !== own);
   return contradicts ? 'contradicts' : undefined;
 }
@@ -216,33 +224,39 @@ export function statePause(marks: readonly HighWaterMark[], app: ExecutedState, 
  * True if the state allows the block at this height. The blocks below that one may still be in the application.
  * `marks` must include those of the durable record, because a crash brings them back, and they then count as passed.
  */
-export function mayContinue(marks: readonly HighWaterMark[], app: ExecutedState, documents: Documents, height: number) {
-  if (statePause(marks, app, documents) !== undefined || height > firstOvertaken(app, documents)) return false;
+export function mayExecuteBlock(
+  marks: readonly HighWaterMark[],
+  app: ExecutedState,
+  documents: Documents,
+  height: number,
+) {
+  if (statePauseReason(marks, app, documents) !== undefined || height > firstOutdatedHeight(app, documents))
+    return false;
   // If the state passed a mark before the comparison, nobody could make that comparison after a crash.
   return !marks.some((mark) => mark.height === height - 1 && mark.height > app.height);
 }
 
 /** Returns the first block that has changed since the state was made. A snapshot is of the epoch after its block. */
-const firstOvertaken = ({ noted, height }: ExecutedState, documents: Documents): number =>
-  firstChanged(documents, noted ?? documents.findLastIndex(({ start }) => start.height <= height));
+const firstOutdatedHeight = ({ noted, height }: ExecutedState, documents: Documents): number =>
+  firstChangedHeight(documents, noted ?? documents.findLastIndex(({ start }) => start.height <= height));
 
-const hashAt = (app: ExecutedState, height: number) =>
+const stateHashAt = (app: ExecutedState, height: number) =>
   height <= app.height ? app.states.get(height)?.hash : undefined;
 
 /**
  * [PRF-4] Returns the first height from which later epochs revoke the statements of this one, or Infinity.
  * A recovery revokes more for a verifier, but a member stays bound to the blocks that the recovery has kept.
  */
-function firstRevoked(documents: Documents, epoch: number): number {
+function firstRevokedHeight(documents: Documents, epoch: number): number {
   const heights = documents.slice(epoch + 1).map((next, index) => {
     const ended = documents[epoch + index]!; // the epoch before `next`
-    return revokedFrom(ended, { next, height: next.start.height, isRecovery: false });
+    return revokedFromHeight(ended, { next, height: next.start.height, isRecovery: false });
   });
   return Math.min(...heights);
 }
 
 /** Returns the first block to which the epochs after this one give another version, settings or skips, or Infinity. */
-function firstChanged(documents: Documents, epoch: number): number {
+function firstChangedHeight(documents: Documents, epoch: number): number {
   const named = documents[epoch]?.app;
   // The usual case, which the search below would make slow on a chain with many epochs.
   if (documents.slice(epoch + 1).every(({ app, skips }) => !skips && (app === undefined || isSameApp(named, app))))
@@ -251,9 +265,9 @@ function firstChanged(documents: Documents, epoch: number): number {
   const earlier = documents.slice(0, epoch + 1);
   const changes = documents.flatMap(({ app, skips = [] }) => [...skips, ...(app === undefined ? [] : [app])]);
   const heights = [...new Set(changes.map(({ from }) => from))].filter((height) => {
-    if (skippedAt(earlier, height).join() !== skippedAt(documents, height).join()) return true;
-    const then = appAt(earlier, height) ?? UNNAMED;
-    const now = appAt(documents, height) ?? UNNAMED;
+    if (skippedTransactionsAt(earlier, height).join() !== skippedTransactionsAt(documents, height).join()) return true;
+    const then = appVersionAt(earlier, height) ?? DEFAULT_APP_VERSION;
+    const now = appVersionAt(documents, height) ?? DEFAULT_APP_VERSION;
     return then.version !== now.version || then.settings !== now.settings;
   });
   return Math.min(...heights);

@@ -50,23 +50,23 @@ export class LayoutWriter {
   }
 
   u8(value: number): this {
-    const at = this.#advance(1);
+    const at = this.#reserveBytes(1);
     this.#out[at] = value;
     return this;
   }
 
   u32(value: number): this {
     assert(value >= 0 && value <= 0xffffffff, 'u32 in range');
-    this.#word(value, this.#advance(4));
+    this.#writeUint32(value, this.#reserveBytes(4));
     return this;
   }
 
   /** Unsigned 64 bit from a safe integer. */
   u64(value: number): this {
     assert(Number.isSafeInteger(value) && value >= 0, 'u64 from a safe integer');
-    const at = this.#advance(8);
-    this.#word(Math.floor(value / 0x1_0000_0000), at);
-    this.#word(value, at + 4);
+    const at = this.#reserveBytes(8);
+    this.#writeUint32(Math.floor(value / 0x1_0000_0000), at);
+    this.#writeUint32(value, at + 4);
     return this;
   }
 
@@ -83,7 +83,7 @@ export class LayoutWriter {
   }
 
   /** Reserves the next field, which must fit, and returns its offset. */
-  #advance(size: number): number {
+  #reserveBytes(size: number): number {
     const at = this.#at;
     this.#at = at + size;
     assert(this.#at <= this.#out.length, 'a field within its layout');
@@ -91,7 +91,7 @@ export class LayoutWriter {
   }
 
   /** Writes the low 32 bits, big-endian. */
-  #word(value: number, at: number): void {
+  #writeUint32(value: number, at: number): void {
     const out = this.#out;
     out[at] = value >>> 24;
     out[at + 1] = value >>> 16;

@@ -38,7 +38,10 @@ export const quorumsAmong = (protocol: Protocol | undefined, n: number): Quorums
   isByzantine(protocol) ? byzantineQuorums(n) : crashQuorums(n);
 
 /** [CHP-1] Returns the members that order and keep the log: all of them, or in Cheap Paxos the first majority. */
-export function mainsOf({ protocol, members }: OfProtocol & { readonly members: readonly Member[] }): ReplicaId[] {
+export function mainMemberIds({
+  protocol,
+  members,
+}: OfProtocol & { readonly members: readonly Member[] }): ReplicaId[] {
   const { quorum } = quorumsOf({ protocol, members });
   return members.slice(0, protocol === 'cheap-paxos' ? quorum : members.length).map(({ id }) => id);
 }
@@ -49,7 +52,7 @@ export function mainsOf({ protocol, members }: OfProtocol & { readonly members: 
  * proved epoch never cause that.
  */
 export function mainMembers(of: OfProtocol & { readonly members: readonly Member[] }): Member[] {
-  const mains = mainsOf(of);
+  const mains = mainMemberIds(of);
   return of.members.filter(({ id }) => mains.includes(id));
 }
 
@@ -67,7 +70,7 @@ export const membersMin = (protocol: Protocol): number => (isByzantine(protocol)
  * [CFT-PR-1] Returns what proves a block: a quorum's commits in Byzantine mode, one member's signature in crash-fault
  * mode. Neither proof is accepted in the other mode.
  */
-export function proofOf({ protocol }: OfProtocol): { readonly phase: ProofPhase; readonly trust: Trust } {
+export function proofKindOf({ protocol }: OfProtocol): { readonly phase: ProofPhase; readonly trust: Trust } {
   return isByzantine(protocol) ? { phase: 'commit', trust: 'byzantine' } : { phase: 'decided', trust: 'crash-fault' };
 }
 

@@ -73,7 +73,7 @@ export function decodeMsgpack(
 
 /** Returns the canonical encoding in new memory. Throws on a number outside the subset, which is a bug. */
 export function encodeMsgpack(value: WireValue): Bytes {
-  const ready = widen(value);
+  const ready = widenLargeIntegers(value);
   // The result is copied, because msgpackr returns a slice that would keep its whole slab alive.
   const bytes = new Uint8Array(packr.pack(ready));
   if (ready !== value) int64ToUint64(bytes);
@@ -106,7 +106,7 @@ export function scanMsgpack(bytes: Bytes, { bytesMax, depthMax, valuesMax }: Sca
     at += 1;
     if (tag < 0x80 || tag === 0xc0 || tag === 0xc2 || tag === 0xc3) continue;
 
-    const width = widthOf(tag);
+    const width = numberWidthOf(tag);
     if (width < 0) return 'msgpack-type';
     if (at + width > end) return 'msgpack-truncated';
     let number = tag & 0x1f; // fixstr; a fixarray has four bits only
@@ -118,11 +118,11 @@ export function scanMsgpack(bytes: Bytes, { bytesMax, depthMax, valuesMax }: Sca
 
     if (tag >= 0xcc && tag <= 0xcf) {
       if (number > Number.MAX_SAFE_INTEGER) return 'msgpack-integer';
-      if (number < leastOf(tag)) return 'msgpack-not-minimal';
+      if (number < minimalValueOf(tag)) return 'msgpack-not-minimal';
       continue;
     }
 
-    if (width > 0 && number < leastOf(tag)) return 'msgpack-not-minimal';
+    if (width > 0 && number < minimalValueOf(tag)) return 'msgpack-not-minimal';
     // Every value takes at least one byte, so no count or length can exceed the remaining bytes.
     if (number > end - at) return 'msgpack-truncated';
 
@@ -141,7 +141,7 @@ const isArray = (tag: number) => (tag >= 0x90 && tag <= 0x9f) || tag === 0xdc ||
 const isString = (tag: number) => (tag >= 0xa0 && tag <= 0xbf) || (tag >= 0xd9 && tag <= 0xdb);
 
 /** Bytes of the number after a tag: an integer, a length or a count. -1: not in the subset. */
-function widthOf(tag: number): number {
+function numberWidthOf(tag: number): number {
   if (tag >= 0x90 && tag <= 0xbf) return 0;
   switch (tag) {
     case 0xc4: // bin 8
@@ -166,7 +166,7 @@ function widthOf(tag: number): number {
 }
 
 /** The least number that this tag may carry, since a smaller one has a shorter form. */
-function leastOf(tag: number): number {
+function minimalValueOf(tag: number): number {
   switch (tag) {
     case 0xc4:
       return 0;
@@ -232,7 +232,7 @@ type Packable = null | boolean | number | bigint | string | Bytes | readonly Pac
 /**
  * Turns numbers from 2^32 up into bigints, or msgpackr would write floats. Returns the same object if there are none.
  */
-function widen(value: WireValue): Packable {
+function widenLargeIntegers(value: WireValue): Packable {
   if (typeof value === 'number') {
     if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`msgpack: ${value} is not in the subset`);
     return value > 0xffff_ffff ? BigInt(value) : value;
@@ -242,7 +242,7 @@ function widen(value: WireValue): Packable {
   let changed: Packable[] | undefined;
   for (let i = 0; i < value.length; i++) {
     const before = value[i]!;
-    const after = widen(before);
+    const after = widenLargeIntegers(before);
     if (after === before) continue;
     changed ??= [...value];
     changed[i] = after;
@@ -264,7 +264,7 @@ function int64ToUint64(bytes: Uint8Array): void {
     }
 
     at += 1;
-    const width = Math.max(0, widthOf(tag));
+    const width = Math.max(0, numberWidthOf(tag));
     let number = tag >= 0xa0 && tag <= 0xbf ? tag & 0x1f : 0;
     for (let i = 0; i < width; i++) number = number * 256 + bytes[at + i]!;
     at += width;

@@ -24,7 +24,7 @@ export const SLOW_FACTOR = 2;
 /** [LINK-21] Slow answers and misses raise a deadline by at most this factor, because an outage looks like them. */
 export const RAISE_FACTOR_MAX = 16;
 
-interface Source {
+interface PeerRequests {
   readonly window: SendWindow;
   /** When the peer last answered its oldest request. */
   movedAt: number;
@@ -35,29 +35,29 @@ interface Source {
 }
 
 /** A request is known by its peer and a key: the number of a chunk, or a height. */
-export class Requests {
-  #sources = new Map<ReplicaId, Source>();
+export class OpenRequests {
+  #sources = new Map<ReplicaId, PeerRequests>();
 
   /** Returns the keys of the open requests that are not overdue. */
-  keys(): number[] {
+  openKeys(): number[] {
     return [...this.#sources.values()].flatMap(({ window }) => [...window.flights.keys()]);
   }
 
   /** Returns the peers that owe such a request. */
-  peers(): ReplicaId[] {
+  busyPeers(): ReplicaId[] {
     return [...this.#sources].flatMap(([peer, { window }]) => (window.flights.size > 0 ? peer : []));
   }
 
   /** Returns the keys whose answers are taken from this peer: the open ones, oldest first, and then the overdue. */
-  owed(peer: ReplicaId): number[] {
+  keysOwedBy(peer: ReplicaId): number[] {
     const source = this.#sources.get(peer);
     return source === undefined ? [] : [...source.window.flights.keys(), ...source.late.map(({ key }) => key)];
   }
 
   /** Returns the first of these peers whose window has room, and the size of that window in bytes. */
-  withRoom(peers: readonly ReplicaId[]): { peer: ReplicaId; bytesMax: number } | undefined {
+  firstPeerWithRoom(peers: readonly ReplicaId[]): { peer: ReplicaId; bytesMax: number } | undefined {
     for (const peer of peers) {
-      const { room, flights, bytesMax } = this.#source(peer).window;
+      const { room, flights, bytesMax } = this.#requestsTo(peer).window;
       if (room > 0 && flights.size < PEER_REQUESTS_MAX) return { peer, bytesMax };
     }
     return undefined;
@@ -69,7 +69,7 @@ export class Requests {
   }
 
   /** [PBFT-CU-10] Returns the peers that have answered and owe nothing, the fastest first. */
-  idle(): { peer: ReplicaId; answerMs: number }[] {
+  idlePeers(): { peer: ReplicaId; answerMs: number }[] {
     return [...this.#sources]
       .flatMap(([peer, { window, answerMs }]) =>
         answerMs === null || window.flights.size > 0 ? [] : { peer, answerMs },
@@ -78,16 +78,16 @@ export class Requests {
   }
 
   /** @param bytes the expected size of the answer */
-  sent(peer: ReplicaId, key: number, bytes: number, now: Millis): void {
-    const source = this.#source(peer);
+  recordSent(peer: ReplicaId, key: number, bytes: number, now: Millis): void {
+    const source = this.#requestsTo(peer);
     // A repeated request is timed from its last copy, so that a lost one does not look like a slow answer.
     source.late = source.late.filter((each) => each.key !== key);
-    source.window.sent(key, bytes, now);
+    source.window.recordSent(key, bytes, now);
   }
 
   /** Returns how long the answer took, in ms. Infinity if the request is unknown. */
-  answered(peer: ReplicaId, key: number, now: Millis): number {
-    const source = this.#source(peer);
+  recordAnswer(peer: ReplicaId, key: number, now: Millis): number {
+    const source = this.#requestsTo(peer);
     const { window } = source;
     const [oldest] = window.flights.keys();
     if (oldest === key) source.movedAt = now;
@@ -96,7 +96,7 @@ export class Requests {
     if (request !== undefined) source.answerMs = now - request.sentAt;
     source.late = source.late.filter((each) => each.key !== key);
 
-    window.delivered(key, now);
+    window.recordAck(key, now);
     return now - (request?.sentAt ?? Number.NEGATIVE_INFINITY);
   }
 
@@ -106,7 +106,7 @@ export class Requests {
    * If `oneHonest` peers have answered slowly, every peer gets more time.
    * @param backoff the factor by which earlier misses have raised the deadline
    */
-  expire(now: Millis, timeoutMs: number, oneHonest: number, bytesMin = 0, backoff = 1): ReplicaId[] {
+  expireOverdue(now: Millis, timeoutMs: number, oneHonest: number, bytesMin = 0, backoff = 1): ReplicaId[] {
     const overdue: ReplicaId[] = [];
     const measured = [...this.#sources.values()].map(({ answerMs }) => answerMs ?? 0).sort((a, b) => b - a);
     const slowMs = SLOW_FACTOR * (measured[oneHonest - 1] ?? 0);
@@ -137,7 +137,7 @@ export class Requests {
     this.#sources.delete(peer);
   }
 
-  #source(peer: ReplicaId): Source {
+  #requestsTo(peer: ReplicaId): PeerRequests {
     const source = this.#sources.get(peer) ?? { window: new SendWindow(), movedAt: 0, late: [], answerMs: null };
     this.#sources.set(peer, source);
     return source;
@@ -147,7 +147,7 @@ export class Requests {
     return [...this.#sources].map(([peer, source]) => ({ ...source, peer, window: { ...source.window } }));
   }
 
-  load(sources: ReturnType<Requests['dump']>): void {
+  load(sources: ReturnType<OpenRequests['dump']>): void {
     this.#sources = new Map();
     for (const { peer, window, ...rest } of sources)
       this.#sources.set(peer, { ...rest, window: Object.assign(new SendWindow(), window) });

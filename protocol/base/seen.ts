@@ -9,7 +9,7 @@ import { BoundedCache } from '../../crypto/cache.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 
 /** A cache of valid signatures. The caller supplies it, and so controls its size. */
-export interface Seen {
+export interface SignatureCache {
   /** True only if exactly this signature, by this key, over these bytes was added before. */
   has(publicKey: Bytes, message: Bytes, signature: Bytes): boolean;
   add(publicKey: Bytes, message: Bytes, signature: Bytes): void;
@@ -18,8 +18,8 @@ export interface Seen {
 /** Longer messages are not cached, because certificates hold only votes and checkpoint notes. */
 const messageBytesMax = 1024;
 
-/** A bounded cache of valid signatures, for `verifyOnce` and the `seen` option of the verifiers. No method throws. */
-export class SeenSignatures implements Seen {
+/** A bounded cache of valid signatures, for `verifyCached` and the `seen` option of the verifiers. No method throws. */
+export class SeenSignatures implements SignatureCache {
   /** Key, signature and message in one piece. */
   readonly #entries: BoundedCache<Bytes, number>;
 
@@ -30,38 +30,38 @@ export class SeenSignatures implements Seen {
 
   has(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
     // A longer signature must not pass for the one it begins with (rule (a) of crypto/rule.ts).
-    if (!areSized(publicKey, signature)) return false;
+    if (!haveValidLengths(publicKey, signature)) return false;
 
-    const entry = this.#entries.get(bucketOf(signature));
+    const entry = this.#entries.get(cacheKeyOf(signature));
     return (
       entry?.length === KEY_BYTES + SIGNATURE_BYTES + message.length &&
-      standsAt(entry, 0, publicKey) &&
-      standsAt(entry, KEY_BYTES, signature) &&
-      standsAt(entry, KEY_BYTES + SIGNATURE_BYTES, message)
+      matchesAt(entry, 0, publicKey) &&
+      matchesAt(entry, KEY_BYTES, signature) &&
+      matchesAt(entry, KEY_BYTES + SIGNATURE_BYTES, message)
     );
   }
 
   add(publicKey: Bytes, message: Bytes, signature: Bytes): void {
-    if (message.length > messageBytesMax || !areSized(publicKey, signature)) return;
-    this.#entries.set(bucketOf(signature), concat(publicKey, signature, message));
+    if (message.length > messageBytesMax || !haveValidLengths(publicKey, signature)) return;
+    this.#entries.set(cacheKeyOf(signature), concat(publicKey, signature, message));
   }
 }
 
 const KEY_BYTES = 32;
 const SIGNATURE_BYTES = 64;
 
-const areSized = (publicKey: Bytes, signature: Bytes): boolean =>
+const haveValidLengths = (publicKey: Bytes, signature: Bytes): boolean =>
   publicKey.length === KEY_BYTES && signature.length === SIGNATURE_BYTES;
 
-function standsAt(entry: Bytes, at: number, part: Bytes): boolean {
+function matchesAt(entry: Bytes, at: number, part: Bytes): boolean {
   for (let i = 0; i < part.length; i++) if (entry[at + i] !== part[i]) return false;
   return true;
 }
 
 /** True if the Ed25519 signature is valid. Looks in `seen` first, and adds a valid signature to it. Never throws. */
-export function verifyOnce(
+export function verifyCached(
   crypto: Crypto,
-  seen: Seen | undefined,
+  seen: SignatureCache | undefined,
   publicKey: Bytes,
   message: Bytes,
   signature: Bytes,
@@ -76,6 +76,6 @@ export function verifyOnce(
  * Returns 30 bits of the signature as the cache key. A collision only costs another verification. Measured:
  * a tenth of a string key's cost.
  */
-function bucketOf(signature: Bytes): number {
+function cacheKeyOf(signature: Bytes): number {
   return signature[0]! | (signature[1]! << 8) | (signature[2]! << 16) | ((signature[3]! & 0x3f) << 24);
 }

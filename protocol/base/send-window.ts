@@ -2,7 +2,7 @@
 //
 // The problem. TCP accepts data until the buffers on the path are full. On a thin uplink, a vote or a heartbeat then
 // waits for seconds behind block bodies, and peers suspect a replica that works. So bulk senders ask this window for
-// `room`, report each message with `sent`, and report its acknowledgement with `delivered`.
+// `room`, report each message with `recordSent`, and report its acknowledgement with `recordAck`.
 //
 // The control is by delay, as in LEDBAT (RFC 6817). The shortest round trip is the base, and any time above the base
 // counts as a queue. The target is a queue of 60 ms, plus a quarter of the base:
@@ -93,7 +93,7 @@ export class SendWindow {
   }
 
   /** Notes a message. `key` must differ from the keys in flight. */
-  sent(key: number, bytes: number, now: Millis): void {
+  recordSent(key: number, bytes: number, now: Millis): void {
     if (this.bytes === 0) this.total = { ...this.total, at: now };
     this.bytes += bytes;
     this.flights.set(key, { bytes, sentAt: now, load: this.bytes, before: this.total });
@@ -104,8 +104,8 @@ export class SendWindow {
    * @param queuedMs the part of the round trip that was a queue,
    *   if the caller knows better than the shortest round trip does
    */
-  delivered(key: number, now: Millis, queuedMs?: number): void {
-    const flight = this.forget(key);
+  recordAck(key: number, now: Millis, queuedMs?: number): void {
+    const flight = this.removeFlight(key);
     if (flight === undefined) return;
 
     const ms = now - flight.sentAt;
@@ -131,7 +131,7 @@ export class SendWindow {
   }
 
   /** Removes a message without a measurement, and returns it. */
-  forget(key: number): InFlight | undefined {
+  removeFlight(key: number): InFlight | undefined {
     const flight = this.flights.get(key);
     this.flights.delete(key);
     this.bytes -= flight?.bytes ?? 0;

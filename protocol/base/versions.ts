@@ -25,7 +25,7 @@ export const VERSION_PATTERN = /^[0-9A-Za-z.+-]{0,64}$/;
 export const thisBuild: Build = { version: '', wireMin: WIRE_MIN, wireMax: WIRE_MAX, rules: RULES_MAX };
 
 /** [VER-1] Returns the highest wire format that both builds speak, or null if there is none. */
-export function commonWire(a: Build, b: Build): number | null {
+export function commonWireVersion(a: Build, b: Build): number | null {
   const wire = Math.min(a.wireMax, b.wireMax);
   return wire >= Math.max(a.wireMin, b.wireMin) ? wire : null;
 }

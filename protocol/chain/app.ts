@@ -3,11 +3,11 @@
 // to.
 //
 // That block is normally the first one of the epoch. A patch names an earlier block, and so also replaces the version
-// for blocks that are already decided. So `appAt` searches backwards from the latest document, not from the block's own
+// for blocks that are already decided. So `appVersionAt` searches backwards from the latest document, not from the block's own
 // epoch.
 //
 // A skip is a patch of another kind: it keeps one transaction from the application, from a block on.
-// A document has only the skips that began its epoch, so no number of skips can fill it. `skippedAt` adds them up.
+// A document has only the skips that began its epoch, so no number of skips can fill it. `skippedTransactionsAt` adds them up.
 //
 // The reasons for this design:
 //   - A switch is a control transaction, so it needs no running application. It holds no statements of members, as a
@@ -52,7 +52,7 @@ export const appValues = ({ name, version, code, settings }: AppVersion): WireVa
 ];
 
 /** The version and settings of blocks for which no epoch names any. */
-export const UNNAMED = { version: 1, settings: '{}' } as const;
+export const DEFAULT_APP_VERSION = { version: 1, settings: '{}' } as const;
 
 export const isSameApp = (one: NamedApp | undefined, other: NamedApp): boolean =>
   one?.from === other.from && appValues(one).join() === appValues(other).join();
@@ -60,7 +60,7 @@ export const isSameApp = (one: NamedApp | undefined, other: NamedApp): boolean =
 /**
  * [APP-29] Returns the application of a block, given the documents from epoch 0 on. Undefined if none names one for it.
  */
-export function appAt(documents: readonly { readonly app?: NamedApp }[], height: number): NamedApp | undefined {
+export function appVersionAt(documents: readonly { readonly app?: NamedApp }[], height: number): NamedApp | undefined {
   let app = documents.at(-1)?.app;
   while (app !== undefined && app.from > height) {
     const named = app;
@@ -82,7 +82,10 @@ export interface Skip {
 export const skipValues = ({ transaction, from, isUndo }: Skip): WireValue[] => [transaction, from, isUndo];
 
 /** [APP-47] Returns the hashes of the transactions that are skipped in a block, sorted, and each once. */
-export function skippedAt(documents: readonly { readonly skips?: readonly Skip[] }[], height: number): string[] {
+export function skippedTransactionsAt(
+  documents: readonly { readonly skips?: readonly Skip[] }[],
+  height: number,
+): string[] {
   const latest = new Map<string, Skip>();
   for (const { skips = [] } of documents)
     for (const skip of skips) latest.set(`${skip.transaction} ${skip.from}`, skip);

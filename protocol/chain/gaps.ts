@@ -24,16 +24,16 @@ export const gapAt = (gaps: readonly Gap[], height: number): Gap | undefined =>
   gaps.find(({ from, to }) => from <= height && height <= to);
 
 /** Returns the first height from `height` on that is neither pruned nor in a gap. */
-export function nextHeld({ lowest, gaps }: Extent, height: number): Height {
+export function nextStoredHeight({ lowest, gaps }: Extent, height: number): Height {
   const from = Math.max(lowest, height);
   return asHeight((gapAt(gaps, from)?.to ?? from - 1) + 1);
 }
 
 /** True if the block is pruned or in a gap. */
-export const lacks = (extent: Extent, height: number): boolean => nextHeld(extent, height) > height;
+export const isBlockMissing = (extent: Extent, height: number): boolean => nextStoredHeight(extent, height) > height;
 
 /** Returns the height from which no block is missing up to the head. */
-export const contiguousFrom = ({ lowest, gaps }: Extent): Height =>
+export const lowestContiguousHeight = ({ lowest, gaps }: Extent): Height =>
   asHeight(Math.max(lowest, (gaps.at(-1)?.to ?? 0) + 1));
 
 /** Adds a gap, and joins it with those that it touches. */
@@ -43,7 +43,7 @@ export function withGap(gaps: readonly Gap[], { from, to }: Gap): readonly Gap[]
 }
 
 /** Takes these heights out of the gaps, because they were filled or are no longer wanted. */
-export function without(gaps: readonly Gap[], { from, to }: Gap): readonly Gap[] {
+export function gapsWithout(gaps: readonly Gap[], { from, to }: Gap): readonly Gap[] {
   const parts = gaps.flatMap((gap) => [
     { from: gap.from, to: Math.min(gap.to, from - 1) },
     { from: Math.max(gap.from, to + 1), to: gap.to },
@@ -55,7 +55,7 @@ export const describeGaps = (gaps: readonly Gap[]): string =>
   `blocks ${gaps.map(({ from, to }) => `${from} to ${to}`).join(', ')} are missing`;
 
 /** Says why a log lacks this block. */
-export function describeLack({ lowest, gaps }: Extent, height: number): string {
+export function describeMissingBlock({ lowest, gaps }: Extent, height: number): string {
   const gap = gapAt(gaps, height);
   return gap === undefined ? `the lowest stored block is ${lowest}` : `${describeGaps([gap])} here`;
 }

@@ -83,24 +83,24 @@ export interface Genesis {
 /** The largest message on the wire; `blockBytesMax` and `bundleBytesMax` leave room for what surrounds them. */
 export const FRAME_BYTES_MAX = 1 << 20;
 
-const integer = (low: number, high: number) => z.int().min(low).max(high);
+const integerBetween = (low: number, high: number) => z.int().min(low).max(high);
 
 const parametersSchema = z.strictObject({
-  blockBytesMax: integer(1024, 786_432).default(524_288),
-  blockBundlesMax: integer(1, 2048).default(1024),
-  bundleBytesMax: integer(256, 524_288).default(262_144),
-  bundleTransactionsMax: integer(1, 4096).default(1024),
-  transactionBytesMax: integer(1, 524_288).default(131_072),
-  window: integer(1, WINDOW_MAX).default(8),
-  checkpointInterval: integer(4, 4096).default(64),
-  validUntilHorizon: integer(64, 10_000_000).default(100_000),
-  timeDriftMsMax: integer(100, 3_600_000).default(10_000),
-  viewTimeoutMs: integer(50, 600_000).default(500),
-  heartbeatMs: integer(10, 60_000).default(100),
-  leaseMs: integer(0, 600_000).default(0),
-  retainBlocksMin: integer(0, 1_000_000_000).default(0),
-  clientMempoolPercent: integer(1, 100).default(50),
-  uplinkMbit: integer(1, 100_000).default(5),
+  blockBytesMax: integerBetween(1024, 786_432).default(524_288),
+  blockBundlesMax: integerBetween(1, 2048).default(1024),
+  bundleBytesMax: integerBetween(256, 524_288).default(262_144),
+  bundleTransactionsMax: integerBetween(1, 4096).default(1024),
+  transactionBytesMax: integerBetween(1, 524_288).default(131_072),
+  window: integerBetween(1, WINDOW_MAX).default(8),
+  checkpointInterval: integerBetween(4, 4096).default(64),
+  validUntilHorizon: integerBetween(64, 10_000_000).default(100_000),
+  timeDriftMsMax: integerBetween(100, 3_600_000).default(10_000),
+  viewTimeoutMs: integerBetween(50, 600_000).default(500),
+  heartbeatMs: integerBetween(10, 60_000).default(100),
+  leaseMs: integerBetween(0, 600_000).default(0),
+  retainBlocksMin: integerBetween(0, 1_000_000_000).default(0),
+  clientMempoolPercent: integerBetween(1, 100).default(50),
+  uplinkMbit: integerBetween(1, 100_000).default(5),
 });
 
 /** For the names of networks and members. */
@@ -120,7 +120,7 @@ const documentSchema = z.strictObject({
   name,
   protocol: z.enum(protocols),
   rules: z.int().min(RULES_MIN).max(thisBuild.rules, 'this version does not know these rules: install a later one'),
-  createdAt: integer(0, Number.MAX_SAFE_INTEGER),
+  createdAt: integerBetween(0, Number.MAX_SAFE_INTEGER),
   members: z
     .array(
       z.strictObject({
@@ -145,7 +145,7 @@ const documentSchema = z.strictObject({
     })
     .optional(),
   parameters: parametersSchema.prefault({}),
-  policy: z.strictObject({ signatures: integer(1, 128) }).optional(),
+  policy: z.strictObject({ signatures: integerBetween(1, 128) }).optional(),
 });
 
 /**

@@ -41,12 +41,12 @@ export const ROW_BYTES = 32 + 1 + 8 + NAME_BYTES;
 const BODY_BYTES = 16 + 32 + 8 + 8 + ROW_BYTES;
 
 /** Writes a grant without its issuer, as both a transaction and the state hold it. */
-export function writeRow(layout: LayoutWriter, { client, share, end, name = '' }: Grant): LayoutWriter {
+export function writeGrantRow(layout: LayoutWriter, { client, share, end, name = '' }: Grant): LayoutWriter {
   const padded = Uint8Array.from(name.padEnd(NAME_BYTES, '\0'), (character) => character.charCodeAt(0));
   return layout.bytes(client, 32).u8(share).u64(end).bytes(padded, NAME_BYTES);
 }
 
-export const readRow = (reader: LayoutReader) => ({
+export const readGrantRow = (reader: LayoutReader) => ({
   client: reader.bytes(32),
   share: reader.u8(),
   end: reader.u64(),
@@ -69,19 +69,19 @@ export function encodeGrant(chainId: Hash, change: GrantChange, sign: (bytes: By
 /** Returns what the issuer signs: the transaction's body, and then the chain id. */
 export function grantSigningBytes(chainId: Hash, change: GrantChange): Bytes {
   const layout = new LayoutWriter(BODY_BYTES).bytes(tag, 16).bytes(change.issuer, 32);
-  return concat(writeRow(layout.u64(change.epoch).u64(change.serial), change).done(), chainId);
+  return concat(writeGrantRow(layout.u64(change.epoch).u64(change.serial), change).done(), chainId);
 }
 
 /**
  * [GRANT-2] Returns the change if the bundle holds one well-formed grant transaction and nothing else. Otherwise null.
  */
-export function grantIn({ transactions }: Pick<Bundle, 'transactions'>): GrantChange | null {
+export function grantChangeIn({ transactions }: Pick<Bundle, 'transactions'>): GrantChange | null {
   const [only] = transactions;
   if (transactions.length !== 1 || only?.length !== BODY_BYTES + 64 || !isGrant(only)) return null;
 
   // The bytes are copied, because a view would keep their whole frame in memory.
   const reader = new LayoutReader(Uint8Array.from(only.subarray(tag.length, BODY_BYTES)));
-  const change = { issuer: reader.bytes(32), epoch: reader.u64(), serial: reader.u64(), ...readRow(reader) };
+  const change = { issuer: reader.bytes(32), epoch: reader.u64(), serial: reader.u64(), ...readGrantRow(reader) };
 
   if (change.name !== '' && !NAME_PATTERN.test(change.name)) return null;
   // A number above 2^53 is read as NaN, and fails its comparison.
@@ -96,7 +96,7 @@ export function isGrantValid(bundle: Pick<Bundle, 'transactions'>, crypto: Crypt
   const transaction = bundle.transactions.find(isGrant);
   if (transaction === undefined) return true;
 
-  const change = grantIn(bundle);
+  const change = grantChangeIn(bundle);
   const signed = concat(transaction.subarray(0, BODY_BYTES), chainId);
   return change !== null && crypto.verify(change.issuer, signed, transaction.subarray(BODY_BYTES));
 }

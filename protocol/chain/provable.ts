@@ -23,22 +23,22 @@ interface MaybeCertified {
 }
 
 /** Returns those of the consecutive `blocks` that no certificate proves, in order. `above` follow them, as proof. */
-export function unprovable<Entry extends MaybeCertified>(
+export function unprovableBlocks<Entry extends MaybeCertified>(
   blocks: readonly Entry[],
   above: readonly MaybeCertified[] = [],
 ): Entry[] {
-  const found: Entry[] = [];
+  const unproved: Entry[] = [];
   let certifiedAt = Number.POSITIVE_INFINITY;
   for (let at = blocks.length + above.length - 1; at >= 0; at--) {
     const block = blocks[at];
     if ((block ?? above[at - blocks.length])?.certificate) certifiedAt = at;
-    if (block !== undefined && certifiedAt - at >= CERTIFIED_RUN_MAX) found.push(block);
+    if (block !== undefined && certifiedAt - at >= CERTIFIED_RUN_MAX) unproved.push(block);
   }
-  return found.reverse();
+  return unproved.reverse();
 }
 
 /** Returns the blocks that an answer does not prove. A tail without links cannot replace a block's own certificate. */
-export function unprovableIn<Entry extends MaybeCertified>({
+export function unprovableBlocksIn<Entry extends MaybeCertified>({
   blocks,
   tail,
 }: {
@@ -46,5 +46,5 @@ export function unprovableIn<Entry extends MaybeCertified>({
   readonly tail: (MaybeCertified & { readonly links: readonly unknown[] }) | null;
 }): Entry[] {
   const above = tail?.links.map((_, at) => (at === tail.links.length - 1 ? tail : { certificate: null }));
-  return unprovable(blocks, above);
+  return unprovableBlocks(blocks, above);
 }

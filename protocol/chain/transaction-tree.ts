@@ -34,7 +34,7 @@ export function* prepareTransactionTree(sha256: Sha256, bundles: readonly Signed
     leaves.push(...bundle.leaves);
     yield stepCostOf(bundle);
   }
-  trees.set(bundles, yield* MerkleTree.inSteps(sha256, leaves));
+  trees.set(bundles, yield* MerkleTree.buildInSteps(sha256, leaves));
 }
 
 /** So many bytes take about as long to hash as one more call does. */

@@ -39,24 +39,30 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { Extension } from '../engine/chain-state.ts';
-import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
-import { heedDisks } from '../engine/disk-low.ts';
+import { adoptState, type CheckpointState, deliver, endEpoch, maybeSweepMempool } from '../engine/deliver.ts';
+import { updateDiskPressure } from '../engine/disk-low.ts';
 import { explainBundle } from '../engine/explain.ts';
-import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverChainState } from '../engine/recover.ts';
+import {
+  decodeOwnBlock,
+  hardStateOfEpoch,
+  inheritChainState,
+  isOfOtherEpoch,
+  recoverChainState,
+} from '../engine/recover.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
-import { type SharedPeer, statusWith } from '../engine/state.ts';
+import { buildStatus, type SharedPeer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
-import { explainHeight, explainOf } from './explain.ts';
-import { forgetSent, loadOf, noteChosen } from './feed.ts';
-import { forwardBundles, mempoolForwarded } from './forward.ts';
-import { beginTransfer, type Lead, transferLeadership } from './leadership-transfer.ts';
+import { explainHeight, explainReplica } from './explain.ts';
+import { discardSentUpTo, recordValueChosen, uplinkLoadOf } from './feed.ts';
+import { admitForwardedBundles, forwardBundles } from './forward.ts';
+import { beginTransfer, maybeFinishTransfer, type TransferHooks } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
-import { type CrashState, heardWithin, horizonOf, newState, peerOf } from './state.ts';
-import { chained, makeValue } from './value.ts';
+import { type CrashState, countActiveWithin, getOrAddPeer, horizonOf, newState } from './state.ts';
+import { buildBlockFromValue, makeValue } from './value.ts';
 
 export abstract class CrashCore extends Shell implements Core {
   protected readonly s: CrashState;
@@ -64,9 +70,9 @@ export abstract class CrashCore extends Shell implements Core {
   constructor(options: CoreOptions, { inherited }: CoreRecovery, now: Millis) {
     super(now);
     const catchUp = new CatchUp({
-      noteCertificate: () => {},
+      onCertificate: () => {},
       decideFetched: (block) => this.#decideFetched(block),
-      install: (state) => this.#install(state),
+      installState: (state) => this.#installCheckpoint(state),
     });
     this.s = newState(options, inherited?.chainState ?? null, now, catchUp);
   }
@@ -78,36 +84,36 @@ export abstract class CrashCore extends Shell implements Core {
   /** True if this replica leads or has a live leader. Reported in the status. */
   protected abstract get active(): boolean;
   /** The operations for a leadership transfer. Null if this replica does not lead. */
-  protected get transferHooks(): Lead | null {
+  protected get transferHooks(): TransferHooks | null {
     return null;
   }
   /** The replica to which bundles are forwarded. Null if there is none, or if this replica proposes them itself. */
   protected abstract get forwardTo(): ReplicaId | null;
   /** True if a protocol-specific message is worth verifying. */
-  protected abstract wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean;
+  protected abstract isConsensusMessageUseful(message: ReplicaMessage, sender: ReplicaId): boolean;
   /** Handles a protocol-specific message or a status. */
-  protected abstract onOwnKind(signed: Verified<ReplicaMessage>): void;
+  protected abstract onConsensusMessage(signed: Verified<ReplicaMessage>): void;
   /** Decides and delivers as many slots as possible. */
-  protected abstract advance(): void;
-  protected abstract onTime(): void;
+  protected abstract decideReadySlots(): void;
+  protected abstract checkTimers(): void;
   protected abstract propose(): void;
   /** Sends what the step has batched, at its end. */
   protected abstract flush(): void;
   /** Forgets the slots up to this height, which are decided. */
-  protected abstract forget(height: Height): void;
+  protected abstract discardUpTo(height: Height): void;
   /**
    * Retransmits messages that may have been lost. [LINK-11] One peer gets whole values, and `all` get only references.
    */
   protected abstract retransmit(to: ReplicaId | 'all'): void;
   /** True if there is unfinished work that a retransmission may help. */
-  protected abstract get stuck(): boolean;
+  protected abstract get hasPendingWork(): boolean;
   /** Extends the timers by the length of this replica's own stall. */
-  protected abstract forgive(lateMs: number): void;
+  protected abstract extendTimers(lateMs: number): void;
   /** Returns the next time at which the protocol's own timers need a step. */
-  protected abstract deadline(): Millis;
-  protected abstract waits(): Wait[];
+  protected abstract nextDeadline(): Millis;
+  protected abstract explainWaits(): Wait[];
   protected abstract get elections(): number;
-  protected abstract acceptedBy(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
+  protected abstract acceptancesAt(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
   /**
    * The protocol's state outside `s`, as plain values.
    * Each class dumps and loads its own fields and those of its superclass.
@@ -116,12 +122,12 @@ export abstract class CrashCore extends Shell implements Core {
   abstract load(fields: never): void;
 
   /** [CFT-RP-2] The data for read points. Null if this replica serves no reads. */
-  protected abstract get reading(): ReadContext | null;
+  protected abstract get readContext(): ReadContext | null;
 
   /** Called before a fetched block is decided. */
-  protected fetched(_block: Block): void {}
+  protected onBlockFetched(_block: Block): void {}
   /** Called before a fetched checkpoint replaces everything below it. */
-  protected installing(_header: BlockHeader): void {}
+  protected onCheckpointFetched(_header: BlockHeader): void {}
 
   /**
    * Recovers the chain state, and returns this epoch's hard state and accepted values.
@@ -134,66 +140,67 @@ export abstract class CrashCore extends Shell implements Core {
     const { s } = this;
     assert(!quarantine, 'a replica that has forgotten its votes cannot start in crash-fault mode (CFT-R-1)');
 
-    for (const id of connected) Object.assign(this.peer(id), { connected: true, heardAt: s.now, heard: 'handshake' });
-    if (inherited) inherit(s, inherited);
+    for (const id of connected)
+      Object.assign(this.peerState(id), { connected: true, heardAt: s.now, heard: 'handshake' });
+    if (inherited) inheritChainState(s, inherited);
     if (log === null) return { hardState: null, accepted: [] };
 
     recoverChainState(s, log, () => {});
     const accepted = log.accepted.flatMap(({ height, view, bytes }) => {
       if (isOfOtherEpoch(s, bytes)) return [];
-      const value = decoded(bytes, s);
+      const value = decodeOwnBlock(bytes, s);
       s.known.set(hexOf(value.hash), { block: value, stored: true });
       return [{ height, ballot: view, value }];
     });
-    return { hardState: hardStateIn(log, s.epoch), accepted };
+    return { hardState: hardStateOfEpoch(log, s.epoch), accepted };
   }
 
   // ---- a step -------------------------------------------------------------------------------------------------------
 
   protected runRules(): void {
-    heedDisks(this.s);
-    for (const rule of this.#rules) if (!this.isOver) rule();
+    updateDiskPressure(this.s);
+    for (const rule of this.#rules) if (!this.hasEpochEnded) rule();
   }
 
   protected endStep(): Millis {
     const { s } = this;
-    return Math.min(s.heartbeatAt, this.deadline(), s.reads.dueAt(s.now)) as Millis; // the least of branded numbers
+    return Math.min(s.heartbeatAt, this.nextDeadline(), s.reads.dueAt(s.now)) as Millis; // the least of branded numbers
   }
 
   /** The rules that every step runs, in order. */
   readonly #rules: readonly (() => void)[] = [
     () => this.keepsLog && this.s.catchUp.tick(this.s),
-    () => this.advance(),
-    () => this.#heartbeat(),
-    () => this.onTime(),
-    () => this.s.transfer !== null && transferLeadership(this.s, this.transferHooks),
-    () => this.#repeat(),
+    () => this.decideReadySlots(),
+    () => this.#maybeSendHeartbeat(),
+    () => this.checkTimers(),
+    () => this.s.transfer !== null && maybeFinishTransfer(this.s, this.transferHooks),
+    () => this.#maybeRetransmit(),
     () => forwardBundles(this.s, this.forwardTo),
-    () => this.s.budget.requests.size > 0 && this.#limitAnswers(),
-    () => sweep(this.s),
+    () => this.s.budget.requests.size > 0 && this.#updateAnswerRateLimit(),
+    () => maybeSweepMempool(this.s),
     () => this.propose(),
     () => this.flush(),
-    () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.reading),
+    () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.readContext),
   ];
 
   /** [BUDGET-2] Trusted peers ask only for what they need, so their answers wait only while the uplink is full. */
-  #limitAnswers(): void {
-    const { isFull, bytesPerSecond } = this.uplink();
+  #updateAnswerRateLimit(): void {
+    const { isFull, bytesPerSecond } = this.uplinkLoad();
     this.s.budget.bytesPerMs = isFull ? bytesPerSecond / 1_000 : Number.POSITIVE_INFINITY;
   }
 
   /**
    * [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/explain/adversary.md, A32).
    */
-  protected blameSelf(ms: number): void {
+  protected onOwnStall(ms: number): void {
     const { s } = this;
-    for (const peer of s.peers.values()) if (peer.heardAt !== null) peer.heardAt = this.later(peer.heardAt, ms);
-    s.decidedAt = this.later(s.decidedAt, ms);
-    this.forgive(ms);
+    for (const peer of s.peers.values()) if (peer.heardAt !== null) peer.heardAt = this.shiftByStall(peer.heardAt, ms);
+    s.decidedAt = this.shiftByStall(s.decidedAt, ms);
+    this.extendTimers(ms);
   }
 
   /** Returns a time moved on by a stall, but not beyond now. */
-  protected later(at: Millis, lateMs: number): Millis {
+  protected shiftByStall(at: Millis, lateMs: number): Millis {
     return plus.millis(at, Math.min(lateMs, this.s.now - at));
   }
 
@@ -201,11 +208,11 @@ export abstract class CrashCore extends Shell implements Core {
     const { s } = this;
     switch (input.type) {
       case 'read':
-        return s.reads.ask(s, input.id, this.reading);
+        return s.reads.enqueue(s, input.id, this.readContext);
       case 'connected':
-        s.reads.connected(input.peer);
+        s.reads.onPeerConnected(input.peer);
         if (input.peer === s.forwarded.to) s.forwarded.to = null;
-        this.#sayStatus(input.peer);
+        this.#sendStatus(input.peer);
         for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to: input.peer, signed });
         return this.retransmit(input.peer);
       case 'transfer-leadership':
@@ -223,17 +230,17 @@ export abstract class CrashCore extends Shell implements Core {
 
   protected onMessage(signed: Verified<ReplicaMessage>): void {
     if (signed.kind === 'batch')
-      return mempoolForwarded(this.s, signed.sender, this.keepsLog ? signed.message.bundles : []);
-    if (signed.kind !== 'read-query' && signed.kind !== 'read-reply') return this.onOwnKind(signed);
-    this.s.reads.onMessage(this.s, signed.message, signed.sender, this.reading);
+      return admitForwardedBundles(this.s, signed.sender, this.keepsLog ? signed.message.bundles : []);
+    if (signed.kind !== 'read-query' && signed.kind !== 'read-reply') return this.onConsensusMessage(signed);
+    this.s.reads.onMessage(this.s, signed.message, signed.sender, this.readContext);
   }
 
-  protected wantsMessage(message: ReplicaMessage, sender: ReplicaId): boolean {
+  protected isProtocolMessageUseful(message: ReplicaMessage, sender: ReplicaId): boolean {
     return (
       message.kind === 'batch' ||
       message.kind === 'read-query' ||
       message.kind === 'read-reply' ||
-      this.wantsOwn(message, sender)
+      this.isConsensusMessageUseful(message, sender)
     );
   }
 
@@ -243,33 +250,33 @@ export abstract class CrashCore extends Shell implements Core {
   protected decideValue(value: Block): void {
     const { s } = this;
     assert(value.header.height === s.chainState.height + 1, 'slots are decided in order');
-    noteChosen(s, value);
+    recordValueChosen(s, value);
 
-    const guess = s.chainOf[0];
-    if (guess === undefined || !equalBytes(guess, value.hash)) this.dropChain();
-    s.chainOf.shift();
-    this.#decide(s.chain.shift() ?? chained(s.chainState, [], value));
+    const predicted = s.chainValueHashes[0];
+    if (predicted === undefined || !equalBytes(predicted, value.hash)) this.dropPredictedChain();
+    s.chainValueHashes.shift();
+    this.#decideBlock(s.chain.shift() ?? buildBlockFromValue(s.chainState, [], value));
   }
 
   /** [PBFT-CU-2] Decides a fetched block, by the rules for every block. */
   #decideFetched(block: Block): void {
     const { s } = this;
-    this.fetched(block);
+    this.onBlockFetched(block);
 
-    const guess = s.chain[0];
-    if (guess === undefined || !equalBytes(guess.block.hash, block.hash)) {
-      this.dropChain();
+    const predicted = s.chain[0];
+    if (predicted === undefined || !equalBytes(predicted.block.hash, block.hash)) {
+      this.dropPredictedChain();
       const extension = s.chainState.extend([], block);
       assert(!('refused' in extension), () => `a decided block is valid: ${JSON.stringify(extension)}`);
-      return this.#decide(extension);
+      return this.#decideBlock(extension);
     }
 
     s.chain.shift();
-    s.chainOf.shift();
-    this.#decide(guess);
+    s.chainValueHashes.shift();
+    this.#decideBlock(predicted);
   }
 
-  #decide(extension: Extension): void {
+  #decideBlock(extension: Extension): void {
     const { s } = this;
     const { block } = extension;
     const { height } = block.header;
@@ -277,36 +284,36 @@ export abstract class CrashCore extends Shell implements Core {
     s.out.records.push({ type: 'block', height, hash: block.hash, bytes });
 
     deliver(s, extension, null);
-    this.#passed(height);
+    this.#onHeightDecided(height);
 
-    if (this.isOver) return endEpoch(s, block, null);
-    s.checkpoints.sayResumed(s);
-    if (height % s.parameters.checkpointInterval === 0) s.checkpoints.take(s, block);
+    if (this.hasEpochEnded) return endEpoch(s, block, null);
+    s.checkpoints.castScheduledVote(s);
+    if (height % s.parameters.checkpointInterval === 0) s.checkpoints.takeAndVote(s, block);
   }
 
-  #install(state: CheckpointState): void {
+  #installCheckpoint(state: CheckpointState): void {
     const { s } = this;
-    this.dropChain();
-    this.installing(state.header);
+    this.dropPredictedChain();
+    this.onCheckpointFetched(state.header);
     adoptState(s, state);
-    this.#passed(state.certificate.height);
-    s.out.admissions.push(...s.mempool.sweep(s.chainState));
+    this.#onHeightDecided(state.certificate.height);
+    s.out.admissions.push(...s.mempool.evictInvalid(s.chainState));
   }
 
-  #passed(height: Height): void {
+  #onHeightDecided(height: Height): void {
     const { s } = this;
     s.decidedAt = s.now;
     s.mayPropose = true;
     for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
-    forgetSent(s, height);
-    this.forget(height);
+    discardSentUpTo(s, height);
+    this.discardUpTo(height);
   }
 
   /** Discards the predicted blocks, so that their bundles can be picked again. */
-  protected dropChain(): void {
+  protected dropPredictedChain(): void {
     this.s.chain = [];
-    this.s.chainOf = [];
-    forgetSent(this.s, Number.POSITIVE_INFINITY);
+    this.s.chainValueHashes = [];
+    discardSentUpTo(this.s, Number.POSITIVE_INFINITY);
     this.s.mayPropose = true;
   }
 
@@ -321,7 +328,7 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   /** Keeps a value in memory until its slot is decided, so that `findValue` finds it by its hash. */
-  protected hold(value: Block): void {
+  protected cacheValue(value: Block): void {
     const key = hexOf(value.hash);
     if (!this.s.known.has(key)) this.s.known.set(key, { block: value, stored: false });
   }
@@ -334,28 +341,31 @@ export abstract class CrashCore extends Shell implements Core {
   // ---- timers -------------------------------------------------------------------------------------------------------
 
   /** [PBFT-HB-1] If a heartbeat is due, sends this replica's status to all. */
-  #heartbeat(): void {
+  #maybeSendHeartbeat(): void {
     const { s } = this;
     if (s.now < s.heartbeatAt) return;
     s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
-    this.#sayStatus('all');
-    s.checkpoints.sayResumed(s);
+    this.#sendStatus('all');
+    s.checkpoints.castScheduledVote(s);
   }
 
   /** Makes the next heartbeat due now. */
-  protected sayStatusSoon(): void {
+  protected scheduleStatusNow(): void {
     this.s.heartbeatAt = this.s.now;
   }
 
-  #sayStatus(to: ReplicaId | 'all'): void {
-    this.s.out.say(to, statusWith(this.s, { view: this.ballot, active: this.active, voting: true, suspects: false }));
+  #sendStatus(to: ReplicaId | 'all'): void {
+    this.s.out.sendTo(
+      to,
+      buildStatus(this.s, { view: this.ballot, active: this.active, voting: true, suspects: false }),
+    );
   }
 
   /** [PBFT-HB-2] Without progress, retransmits messages that a connection may have lost. */
-  #repeat(): void {
+  #maybeRetransmit(): void {
     const { s } = this;
     const votes = s.checkpoints.ownVotes(s.self);
-    if (!this.stuck && votes.length === 0) {
+    if (!this.hasPendingWork && votes.length === 0) {
       s.idleAt = s.now;
       return;
     }
@@ -371,37 +381,43 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- peers --------------------------------------------------------------------------------------------------------
 
-  protected peer(replica: ReplicaId): SharedPeer {
-    return peerOf(this.s, replica);
+  protected peerState(replica: ReplicaId): SharedPeer {
+    return getOrAddPeer(this.s, replica);
   }
 
   /** Counts this replica and the peers from which a message arrived within `ms`. */
-  protected heardWithin(ms: number): number {
-    return heardWithin(this.s, ms);
+  protected countActiveWithin(ms: number): number {
+    return countActiveWithin(this.s, ms);
   }
 
-  protected get members(): number {
+  protected get memberCount(): number {
     return this.s.members.length;
   }
 
   /** Ballot b belongs to member b mod n, so two proposers never use the same number. */
   protected ownerOf(ballot: View): ReplicaId {
-    return asReplicaId(ballot % this.members);
+    return asReplicaId(ballot % this.memberCount);
   }
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
 
   explain(): Explanation {
     const { ballot, active, elections } = this;
-    return explainOf(this.s, { ballot, primary: this.ownerOf(ballot), active, elections, waits: this.waits() });
+    return explainReplica(this.s, {
+      ballot,
+      primary: this.ownerOf(ballot),
+      active,
+      elections,
+      waits: this.explainWaits(),
+    });
   }
 
-  override uplink(): UplinkLoad {
-    return this.active && this.forwardTo === null ? loadOf(this.s) : super.uplink();
+  override uplinkLoad(): UplinkLoad {
+    return this.active && this.forwardTo === null ? uplinkLoadOf(this.s) : super.uplinkLoad();
   }
 
   explainHeight(height: Height): HeightExplanation {
-    const accepted = height <= this.s.chainState.height ? [] : this.acceptedBy(height);
+    const accepted = height <= this.s.chainState.height ? [] : this.acceptancesAt(height);
     return explainHeight(this.s, { height, ballot: this.ballot, accepted });
   }
 

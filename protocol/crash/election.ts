@@ -34,8 +34,8 @@ export class Election {
   /** When this replica last began to wait for a leader, or to be one. */
   #since: Millis;
   /** This replica's consecutive failed elections. */
-  #failed = 0;
-  #begun = 0;
+  #failureCount = 0;
+  #startedCount = 0;
 
   constructor(now: Millis) {
     this.#heardAt = now;
@@ -60,33 +60,33 @@ export class Election {
   }
 
   /** Elections that this replica has begun since its start. */
-  get begun(): number {
-    return this.#begun;
+  get startedCount(): number {
+    return this.#startedCount;
   }
 
   /** True if this candidate has waited too long for its votes. */
   isOverdue(s: CrashState): boolean {
-    return s.now - this.#since > patienceMs(s, this.#failed);
+    return s.now - this.#since > ballotTimeoutMs(s, this.#failureCount);
   }
 
   /** True if this replica follows a leader, and has heard from it within the last view timeout. */
-  hears({ now, parameters }: CrashState): boolean {
+  hasLiveLeader({ now, parameters }: CrashState): boolean {
     return this.#leader !== 0 && now - this.#heardAt <= parameters.viewTimeoutMs;
   }
 
   /** Notes a message from the leader, which postpones elections. All bundles are forwarded again to a new leader. */
-  heard(s: CrashState, view: View): void {
+  onLeaderMessage(s: CrashState, view: View): void {
     if (this.#leader !== view) s.forwarded.to = null;
     this.#leader = view;
     if (view > this.#followed) this.#followed = view;
     this.#heardAt = s.now;
     this.#leads = false;
     this.#hasVoted = false;
-    this.#failed = 0;
+    this.#failureCount = 0;
   }
 
   /** Notes that this replica has no leader any more, or has stopped leading. */
-  lost(s: CrashState): void {
+  onLeaderLost(s: CrashState): void {
     if (this.#leads) this.#heardAt = s.now;
     this.#leads = false;
     this.#hasVoted = false;
@@ -95,27 +95,27 @@ export class Election {
   }
 
   /** Postpones this replica's election, because another candidate may win soon. */
-  wait(s: CrashState): void {
+  postpone(s: CrashState): void {
     this.#hasVoted = true;
     this.#since = s.now;
   }
 
   begin(s: CrashState): void {
-    this.lost(s);
-    this.#begun += 1;
+    this.onLeaderLost(s);
+    this.#startedCount += 1;
   }
 
-  won(s: CrashState, view: View): void {
+  onWon(s: CrashState, view: View): void {
     s.feed.window.baseMs = s.now - this.#since; // an election takes a round trip
     this.#leads = true;
     this.#since = s.now;
-    this.#failed = 0;
+    this.#failureCount = 0;
     if (view > this.#followed) this.#followed = view;
   }
 
-  failed(s: CrashState): void {
-    this.#failed += 1;
-    this.lost(s);
+  onFailed(s: CrashState): void {
+    this.#failureCount += 1;
+    this.onLeaderLost(s);
   }
 
   /**
@@ -130,9 +130,9 @@ export class Election {
     last: { readonly rank: number; readonly round: number; readonly first: boolean },
   ): Millis {
     const timeout = parameters.viewTimeoutMs;
-    const backoff = 2 ** Math.min(this.#failed, DOUBLINGS_MAX);
+    const backoff = 2 ** Math.min(this.#failureCount, DOUBLINGS_MAX);
     const { first, round } = last;
-    const rank = this.#failed === 0 ? last.rank : (self + round) % members.length;
+    const rank = this.#failureCount === 0 ? last.rank : (self + round) % members.length;
 
     // [LINK-13] The candidate's victory is known only after a round trip.
     const since = Math.max(
@@ -143,9 +143,9 @@ export class Election {
   }
 
   /** Extends the timers after this replica's own stall. */
-  forgive(later: (at: Millis) => Millis): void {
-    this.#heardAt = later(this.#heardAt);
-    this.#since = later(this.#since);
+  extendTimers(shiftByStall: (at: Millis) => Millis): void {
+    this.#heardAt = shiftByStall(this.#heardAt);
+    this.#since = shiftByStall(this.#since);
   }
 
   dump() {
@@ -156,8 +156,8 @@ export class Election {
       leads: this.#leads,
       hasVoted: this.#hasVoted,
       since: this.#since,
-      failureCount: this.#failed,
-      startedCount: this.#begun,
+      failureCount: this.#failureCount,
+      startedCount: this.#startedCount,
     };
   }
 
@@ -177,8 +177,8 @@ export class Election {
     this.#leads = leads;
     this.#hasVoted = hasVoted;
     this.#since = since;
-    this.#failed = failureCount;
-    this.#begun = startedCount;
+    this.#failureCount = failureCount;
+    this.#startedCount = startedCount;
   }
 }
 
@@ -186,11 +186,11 @@ export class Election {
  * [LINK-13] Returns how long a ballot or a term may wait for answers:
  * T after the known round trip, and 2 T after a failure.
  */
-export const patienceMs = ({ parameters, feed }: CrashState, failed: number): number =>
+export const ballotTimeoutMs = ({ parameters, feed }: CrashState, failed: number): number =>
   (failed > 0 ? 2 : 1) * parameters.viewTimeoutMs + Math.floor(feed.window.baseMs ?? 0);
 
 /** Returns this replica and the peers that recently reported having no leader. */
-export function leaderless({ now, self, peers, parameters, epoch }: CrashState): ReplicaId[] {
+export function leaderlessReplicas({ now, self, peers, parameters, epoch }: CrashState): ReplicaId[] {
   const replicas = [self];
   for (const [replica, { connected, status, heardAt }] of peers) {
     const reportsNoLeader = status?.active === false && status.epoch === epoch;
@@ -201,4 +201,4 @@ export function leaderless({ now, self, peers, parameters, epoch }: CrashState):
 }
 
 /** True if a majority has no leader. Otherwise an election would only disrupt a working leader. */
-export const isLeaderless = (s: CrashState): boolean => leaderless(s).length >= s.quorums.quorum;
+export const isMajorityLeaderless = (s: CrashState): boolean => leaderlessReplicas(s).length >= s.quorums.quorum;

@@ -6,10 +6,10 @@
 
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { hexOf, plus } from '../base/types.ts';
-import { explainShared, latest } from '../engine/explain.ts';
+import { explainSharedState, latestTime } from '../engine/explain.ts';
 import { explainClock } from '../engine/wall-clock.ts';
-import type { Candidate, Explanation, HeightExplanation, Wait } from '../explanation.ts';
-import { leaderless } from './election.ts';
+import type { CandidateBlock, Explanation, HeightExplanation, Wait } from '../explanation.ts';
+import { leaderlessReplicas } from './election.ts';
 import type { CrashState } from './state.ts';
 
 export interface CrashStatus {
@@ -20,10 +20,10 @@ export interface CrashStatus {
   readonly waits: readonly Wait[];
 }
 
-export function explainOf(s: CrashState, { ballot, primary, active, elections, waits }: CrashStatus): Explanation {
+export function explainReplica(s: CrashState, { ballot, primary, active, elections, waits }: CrashStatus): Explanation {
   const undecided = new Set([...s.known.values()].map(({ block }) => block.header.height)).size;
   return {
-    ...explainShared(s, ballot),
+    ...explainSharedState(s, ballot),
     primary,
     phase: phaseOf(s, active, undecided),
     inFlight: undecided,
@@ -43,10 +43,10 @@ function phaseOf(s: CrashState, active: boolean, undecided: number): Explanation
 }
 
 /** Returns a wait for `need` replicas, by default a quorum. Without `have`, the wait is for any one of `missing`. */
-export function waitOf(
+export function describeWait(
   s: CrashState,
   view: View,
-  { what, height, have, need = have === undefined ? 1 : s.quorums.quorum, missing, since }: Waited,
+  { what, height, have, need = have === undefined ? 1 : s.quorums.quorum, missing, since }: WaitDetails,
 ): Wait {
   const all = s.members.map(({ id }) => id);
   return {
@@ -60,7 +60,7 @@ export function waitOf(
   };
 }
 
-interface Waited {
+interface WaitDetails {
   readonly what: Wait['what'];
   readonly height: Height;
   readonly have?: readonly ReplicaId[];
@@ -70,20 +70,20 @@ interface Waited {
 }
 
 /** Returns the wait of a replica without a leader: a majority must report the same. */
-export const waitForLeader = (s: CrashState, view: View, since: Millis): Wait =>
-  waitOf(s, view, { what: 'leader', height: nextOf(s), have: leaderless(s), since });
+export const describeLeaderWait = (s: CrashState, view: View, since: Millis): Wait =>
+  describeWait(s, view, { what: 'leader', height: nextHeightOf(s), have: leaderlessReplicas(s), since });
 
 /** Returns a follower's wait for its leader, if the mempool holds a bundle. */
-export function waitForProposal(s: CrashState, view: View, leader: ReplicaId, since: Millis): Wait[] {
+export function describeProposalWait(s: CrashState, view: View, leader: ReplicaId, since: Millis): Wait[] {
   if (s.mempool.oldestAt === null) return [];
-  const waiting = latest(s.decidedAt, s.mempool.oldestAt, since);
-  return [waitOf(s, view, { what: 'pre-prepare', height: nextOf(s), missing: [leader], since: waiting })];
+  const waiting = latestTime(s.decidedAt, s.mempool.oldestAt, since);
+  return [describeWait(s, view, { what: 'pre-prepare', height: nextHeightOf(s), missing: [leader], since: waiting })];
 }
 
-export const nextOf = ({ chainState }: CrashState): Height => plus.height(chainState.height, 1);
+export const nextHeightOf = ({ chainState }: CrashState): Height => plus.height(chainState.height, 1);
 
 /** Returns since when work has been pending without a decision. */
-export const openSince = (s: CrashState): Millis => latest(s.decidedAt, s.idleAt);
+export const pendingSince = (s: CrashState): Millis => latestTime(s.decidedAt, s.idleAt);
 
 /** Returns the stage of a height and, if it is undecided, its known acceptances. */
 export function explainHeight(
@@ -98,7 +98,7 @@ export function explainHeight(
     readonly accepted: readonly { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
   },
 ): HeightExplanation {
-  const candidates = accepted.map(({ hash, by }): Candidate => {
+  const candidates = accepted.map(({ hash, by }): CandidateBlock => {
     const header = s.known.get(hexOf(hash))?.block.header;
     const block =
       header === undefined
@@ -110,7 +110,7 @@ export function explainHeight(
   return { height, stage: stageOf(s, height, candidates), view: ballot, candidates };
 }
 
-function stageOf(s: CrashState, height: Height, candidates: readonly Candidate[]): HeightExplanation['stage'] {
+function stageOf(s: CrashState, height: Height, candidates: readonly CandidateBlock[]): HeightExplanation['stage'] {
   if (height < s.lowest) return 'pruned';
   if (height <= s.chainState.height) return 'decided';
   if (candidates.some(({ commits }) => commits.length >= s.quorums.quorum)) return 'committed';

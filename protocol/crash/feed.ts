@@ -3,12 +3,12 @@
 //
 // So a value stays in a send window (base/send-window.ts) until its slot is decided. The window shrinks if values wait
 // behind each other, and grows otherwise. The window gives three answers:
-//   - `blockBytes`: how large a block should be, so that about three blocks fill the window.
-//   - `flightMs`: how long the values in flight may still need. The protocols add that time to their timeouts, so that
+//   - `targetBlockBytes`: how large a block should be, so that about three blocks fill the window.
+//   - `inFlightAllowanceMs`: how long the values in flight may still need. The protocols add that time to their timeouts, so that
 //     a slow transfer does not look like a failure.
-//   - `loadOf`: whether the uplink is full, so that the APIs slow their clients down.
+//   - `uplinkLoadOf`: whether the uplink is full, so that the APIs slow their clients down.
 //
-// Also, a follower that is far behind gets no new values (`recipients`), and catches up from any peer. All of this
+// Also, a follower that is far behind gets no new values (`selectRecipients`), and catches up from any peer. All of this
 // affects only speed, and never which value is chosen.
 
 import { hasLeader } from '../base/modes.ts';
@@ -16,12 +16,12 @@ import { QUEUE_MS, transferMs } from '../base/send-window.ts';
 import { asMillis, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { noteVotingTime } from '../engine/pacing.ts';
+import { recordVotingTime } from '../engine/pacing.ts';
 import type { UplinkLoad } from '../explanation.ts';
 import type { CrashState } from './state.ts';
 
 /** The weight of the earlier values in the measured rate. */
-const MEMORY = 7 / 8;
+const RATE_DECAY = 7 / 8;
 /** A transfer is in time if the uplink keeps this share of its measured rate. */
 const RATE_SHARE = 1 / 4;
 /** The window holds at least this many blocks, so that the uplink works while acknowledgements travel. */
@@ -36,42 +36,42 @@ export const payloadBytes = (bundles: readonly SignedBundle[]): number =>
  * [LINK-10] Returns the payload bytes at which a block is full.
  * The window holds three blocks, and more if the round trip is long.
  */
-export function blockBytes({ feed: { window, followers }, parameters, chainState }: CrashState): number {
+export function targetBlockBytes({ feed: { window, followers }, parameters, chainState }: CrashState): number {
   const undecidedMax = hasLeader(chainState.document) ? parameters.window : 1;
   const blocks = Math.min(undecidedMax, WINDOW_BLOCKS + (window.baseMs ?? 0) / QUEUE_MS);
   return Math.min(parameters.blockBytesMax, Math.floor(window.bytesMax / blocks / followers.length));
 }
 
 /** Notes a value that leaves now. A value from an earlier round may be chosen at any moment, so it is not timed. */
-export function noteSent({ feed, now }: CrashState, { header, bundles }: Block, isNew = true): void {
+export function recordValueSent({ feed, now }: CrashState, { header, bundles }: Block, isNew = true): void {
   const bytes = payloadBytes(bundles) + bundles.length * OVERHEAD_BYTES.bundle + OVERHEAD_BYTES.value;
-  feed.window.forget(header.height);
-  feed.window.forget(-header.height);
-  feed.window.sent(isNew ? header.height : -header.height, bytes * feed.followers.length, now);
+  feed.window.removeFlight(header.height);
+  feed.window.removeFlight(-header.height);
+  feed.window.recordSent(isNew ? header.height : -header.height, bytes * feed.followers.length, now);
 }
 
 /** [LINK-10] Adapts the window to the time for which the chosen value has waited behind earlier ones. */
-export function noteChosen(s: CrashState, { header, bundles }: Block): void {
+export function recordValueChosen(s: CrashState, { header, bundles }: Block): void {
   const { feed, now, parameters, self, uplink } = s;
   const { window, busy, deliveredAt } = feed;
   const flight = window.flights.get(header.height);
   if (flight === undefined || header.proposer !== self) return;
 
   const ms = now - Math.max(deliveredAt, flight.sentAt);
-  feed.busy = { bytes: MEMORY * busy.bytes + flight.bytes, ms: MEMORY * busy.ms + ms };
+  feed.busy = { bytes: RATE_DECAY * busy.bytes + flight.bytes, ms: RATE_DECAY * busy.ms + ms };
   feed.deliveredAt = now;
-  noteVotingTime(s, now - flight.sentAt);
+  recordVotingTime(s, now - flight.sentAt);
 
   // A value's own transfer time is not queueing delay. It counts only if it is long, and a smaller block would help.
   const ownFrom = bundles.length > 1 ? now - parameters.viewTimeoutMs / 2 : 0;
   const firstByteAt = Math.max(flight.sentAt + (window.baseMs ?? ms), deliveredAt, ownFrom);
   window.slackMs = uplink.slackMs; // LINK-4
-  window.delivered(header.height, asMillis(Math.min(now, firstByteAt)));
+  window.recordAck(header.height, asMillis(Math.min(now, firstByteAt)));
 }
 
 /** Takes the values up to a height out of the window, without a measurement. */
-export function forgetSent({ feed, chainState }: CrashState, upTo: number): void {
-  for (const key of feed.window.flights.keys()) if (Math.abs(key) <= upTo) feed.window.forget(key);
+export function discardSentUpTo({ feed, chainState }: CrashState, upTo: number): void {
+  for (const key of feed.window.flights.keys()) if (Math.abs(key) <= upTo) feed.window.removeFlight(key);
   for (const slot of feed.sent.keys()) if (slot <= chainState.height) feed.sent.delete(slot);
 }
 
@@ -79,7 +79,7 @@ export function forgetSent({ feed, chainState }: CrashState, upTo: number): void
  * [LINK-13] Returns how long the values in flight may need to be chosen if nothing fails, in ms,
  * rounded down to whole heartbeats.
  */
-export function flightMs({ feed: { window, busy }, parameters }: CrashState): number {
+export function inFlightAllowanceMs({ feed: { window, busy }, parameters }: CrashState): number {
   const measured = busy.bytes === 0 ? Number.POSITIVE_INFINITY : (window.bytes * busy.ms) / busy.bytes / RATE_SHARE;
   const ms = (window.baseMs ?? 0) + Math.min(transferMs(window.bytes), measured);
   return parameters.heartbeatMs * Math.floor(ms / parameters.heartbeatMs);
@@ -89,19 +89,19 @@ export function flightMs({ feed: { window, busy }, parameters }: CrashState): nu
  * [LINK-11] Returns the peers that get a new value.
  * A follower that lacks a block from 2 T to 4 T ago is left to its catch-up.
  */
-export function recipients(s: CrashState): 'all' | ReplicaId[] {
+export function selectRecipients(s: CrashState): 'all' | ReplicaId[] {
   const { feed, now, peers } = s;
   const sinceMs = now - feed.marks.at;
   const periodMs = 2 * s.parameters.viewTimeoutMs;
   if (sinceMs >= periodMs) feed.marks = { at: now, last: s.chainState.height, before: feed.marks.last };
 
-  const lags = (id: ReplicaId) =>
+  const isLagging = (id: ReplicaId) =>
     (peers.get(id)?.status?.height ?? feed.marks.before) < feed.marks.before && feed.followers.includes(id);
-  return feed.followers.some(lags) ? [...peers.keys()].filter((id) => !lags(id)) : 'all';
+  return feed.followers.some(isLagging) ? [...peers.keys()].filter((id) => !isLagging(id)) : 'all';
 }
 
 /** [LINK-5] Returns the load on the uplink of a replica that proposes. */
-export function loadOf(s: CrashState): UplinkLoad {
+export function uplinkLoadOf(s: CrashState): UplinkLoad {
   const { window, busy, followers } = s.feed;
   const waitingBytes = Math.max(0, s.mempool.bytes - Math.floor(window.bytes / followers.length));
   const bytesPerMs = busy.ms === 0 ? window.bytesPerMs : busy.bytes / busy.ms;
@@ -110,7 +110,7 @@ export function loadOf(s: CrashState): UplinkLoad {
     wasFull: false,
     waitingBytes,
     bytesPerSecond: Math.ceil((1000 * bytesPerMs) / followers.length),
-    bundleBytes: Math.min(s.parameters.bundleBytesMax, blockBytes(s)),
+    bundleBytes: Math.min(s.parameters.bundleBytesMax, targetBlockBytes(s)),
     lagMs: s.paths.lagMs,
   };
 }

@@ -6,39 +6,39 @@
 
 import { hexOf, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { costOf } from '../engine/mempool-limits.ts';
-import { batchBytes, leastRate, sendBatch } from '../engine/paths.ts';
-import { enqueue, nextToLeave, partOfShare, takeBatch } from '../engine/send-queue.ts';
+import { memoryCostOf } from '../engine/mempool-limits.ts';
+import { batchBytes, minUplinkRate, sendBatch } from '../engine/paths.ts';
+import { advanceToNextBundle, dequeueBatch, enqueueForSending, peerQuotaFraction } from '../engine/send-queue.ts';
 import { SendQueue } from '../engine/traffic-state.ts';
 import type { CrashState } from './state.ts';
 
 /** [LINK-2] Sends the waiting bundles to the leader. `leader` is null if no bundles can leave now. */
 export function forwardBundles(s: CrashState, leader: ReplicaId | null): void {
-  const fresh = s.mempool.takeFresh();
-  const isNew = leader !== s.forwarded.to;
+  const fresh = s.mempool.drainNewBundles();
+  const isNewLeader = leader !== s.forwarded.to;
   s.forwarded.to = leader;
-  if (isNew) Object.assign(s.queue, new SendQueue());
+  if (isNewLeader) Object.assign(s.queue, new SendQueue());
   if (leader === null || leader === s.self) return;
 
-  for (const bundle of isNew ? s.mempool.waiting() : fresh) sendAgain(s, bundle);
-  if (s.now >= s.forwarded.repeatAt) repeatOldest(s);
+  for (const bundle of isNewLeader ? s.mempool.pooledBundles() : fresh) requeueBundle(s, bundle);
+  if (s.now >= s.forwarded.repeatAt) requeueOverdueBundles(s);
 
-  while (nextToLeave(s) !== undefined) {
+  while (advanceToNextBundle(s) !== undefined) {
     let cost = 0;
-    for (const { bundle } of s.queue.sent.values()) cost += costOf(bundle);
-    const bundles = takeBatch(s, partOfShare(s, { bundles: s.queue.sent.size, cost }), 1);
+    for (const { bundle } of s.queue.sent.values()) cost += memoryCostOf(bundle);
+    const bundles = dequeueBatch(s, peerQuotaFraction(s, { bundles: s.queue.sent.size, cost }), 1);
     if (bundles.length === 0) return;
     sendBatch(s, [leader], bundles);
   }
 }
 
-function sendAgain(s: CrashState, bundle: SignedBundle): void {
+function requeueBundle(s: CrashState, bundle: SignedBundle): void {
   s.queue.sent.delete(hexOf(bundle.digest));
-  enqueue(s, bundle);
+  enqueueForSending(s, bundle);
 }
 
 /** [LINK-2] Queues the bundles again that have been undecided for T/2, oldest first, at a sixteenth of U. */
-function repeatOldest(s: CrashState): void {
+function requeueOverdueBundles(s: CrashState): void {
   const { heartbeatMs, viewTimeoutMs } = s.parameters;
   // A bundle in an open flight is still on its way.
   const [flight] = s.uplink.flights.values();
@@ -48,8 +48,8 @@ function repeatOldest(s: CrashState): void {
   for (const [digest, { bundle, at }] of s.queue.sent) {
     if (!s.mempool.has(bundle.digest)) s.queue.sent.delete(digest);
     else if (at < before && ms < heartbeatMs && !s.mempool.isPaused(bundle)) {
-      sendAgain(s, bundle);
-      ms += (16 * batchBytes([bundle])) / leastRate(s);
+      requeueBundle(s, bundle);
+      ms += (16 * batchBytes([bundle])) / minUplinkRate(s);
     }
   }
 
@@ -57,7 +57,8 @@ function repeatOldest(s: CrashState): void {
 }
 
 /** [LINK-2] Admits a peer's bundles to the mempool, within that peer's share. */
-export function mempoolForwarded(s: CrashState, peer: ReplicaId, bundles: readonly SignedBundle[]): void {
-  for (const bundle of bundles) if (partOfShare(s, s.mempool.usedBy(peer)) < 1) s.mempool.admit(bundle, s, peer);
+export function admitForwardedBundles(s: CrashState, peer: ReplicaId, bundles: readonly SignedBundle[]): void {
+  for (const bundle of bundles)
+    if (peerQuotaFraction(s, s.mempool.usageBySource(peer)) < 1) s.mempool.admit(bundle, s, peer);
   s.mayPropose = true;
 }

@@ -16,7 +16,7 @@ import { type Millis, plus, type ReplicaId } from '../base/types.ts';
 const ROUNDING_MS = 2;
 
 /** [PXS-R-2] Returns how long the holder relies on a lease, from the time of its request. */
-export const countedMs = (leaseMs: number): number => Math.max(0, Math.floor((leaseMs * 9) / 10) - ROUNDING_MS);
+export const usableLeaseMs = (leaseMs: number): number => Math.max(0, Math.floor((leaseMs * 9) / 10) - ROUNDING_MS);
 
 export class Lease {
   /** Null after a restart, when the holder is unknown. */
@@ -26,25 +26,25 @@ export class Lease {
   /** [PXS-R-3] Assumes that a whole lease was granted just before the start. */
   constructor(now: Millis, leaseMs: number) {
     this.#until = now;
-    this.restarted(now, leaseMs);
+    this.onRestart(now, leaseMs);
   }
 
-  restarted(now: Millis, leaseMs: number): void {
+  onRestart(now: Millis, leaseMs: number): void {
     this.#until = plus.millis(now, leaseMs);
   }
 
   /**
    * [PXS-R-2] Grants or renews the lease. Returns false, and grants nothing, if another proposer may still hold one.
    */
-  grant(to: ReplicaId, now: Millis, leaseMs: number): boolean {
-    if (this.binds(to, now)) return false;
+  tryGrant(to: ReplicaId, now: Millis, leaseMs: number): boolean {
+    if (this.forbidsPromiseTo(to, now)) return false;
     this.#holder = to;
     this.#until = plus.millis(now, leaseMs);
     return true;
   }
 
   /** [PXS-R-2] True if a promise to this proposer would break the lease. */
-  binds(proposer: ReplicaId, now: Millis): boolean {
+  forbidsPromiseTo(proposer: ReplicaId, now: Millis): boolean {
     return now < this.#until && this.#holder !== proposer;
   }
 

@@ -1,7 +1,7 @@
-// Picks the bundles for the next slot, in every crash-fault protocol. `bundlesFor` returns
+// Picks the bundles for the next slot, in every crash-fault protocol. `maybePickBundles` returns
 // null while a proposer must wait, for example for room in a window, or until a small block is due (engine/pacing.ts).
 //
-// Several slots are undecided at a time, and their bundles are still in the mempool. So `extendChain` predicts
+// Several slots are undecided at a time, and their bundles are still in the mempool. So `extendPredictedChain` predicts
 // the blocks of those slots, and the mempool picks on top of the prediction. A wrong prediction is harmless, because
 // value.ts leaves out every bundle that is invalid when its slot is decided.
 
@@ -10,10 +10,10 @@ import { asHeight, type Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
-import { isSmallBlockDue } from '../engine/pacing.ts';
-import { blockBytes, payloadBytes } from './feed.ts';
+import { isSmallBlockDueOrSchedule } from '../engine/pacing.ts';
+import { payloadBytes, targetBlockBytes } from './feed.ts';
 import type { CrashState } from './state.ts';
-import { chained } from './value.ts';
+import { buildBlockFromValue } from './value.ts';
 
 /** With this many blocks undecided, a small block waits until it is due (engine/pacing.ts). */
 const EAGER_DEPTH = 2;
@@ -23,7 +23,7 @@ const WORTHWHILE_BYTES = 48 << 10;
  * Returns the bundles for `slot`, which is above all of `s.chain`. Null if the proposer must wait, or has nothing to
  * propose.
  */
-export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[] | null {
+export function maybePickBundles(s: CrashState, slot: Height): readonly SignedBundle[] | null {
   const { window, checkpointInterval } = s.parameters;
   if (!s.mayPropose || s.chain.length >= window) return null;
 
@@ -41,10 +41,10 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
     return null;
   }
 
-  const isSmall = payloadBytes(bundles) < Math.min(WORTHWHILE_BYTES, blockBytes(s) / 2);
+  const isSmall = payloadBytes(bundles) < Math.min(WORTHWHILE_BYTES, targetBlockBytes(s) / 2);
   const { window: sent } = s.feed;
   const bareRoundMs = 2 * sent.bytes < sent.bytesMax ? (sent.baseMs ?? 0) : 0; // PACE-4
-  if (isSmall && !isSmallBlockDue(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
+  if (isSmall && !isSmallBlockDueOrSchedule(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
 
   s.pacing.proposedAt = s.now;
   return bundles;
@@ -52,15 +52,15 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
 
 /** [LINK-10] Returns the bundles for a block on top of `s.chain`, as many as suit the uplink. */
 export function pickBundles(s: CrashState): SignedBundle[] {
-  const picked = s.mempool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: blockBytes(s) });
-  return keepAuthorised(s, picked);
+  const picked = s.mempool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: targetBlockBytes(s) });
+  return filterAuthorised(s, picked);
 }
 
 /**
  * [BLK-12] Returns the bundles that have authority, as far as they fit into a block. A chosen value cannot be refused,
  * so this is the last check: a forged change in a value would stop every replica permanently (EPO-37).
  */
-function keepAuthorised({ chainState, chain, parameters }: CrashState, bundles: readonly SignedBundle[]) {
+function filterAuthorised({ chainState, chain, parameters }: CrashState, bundles: readonly SignedBundle[]) {
   const height = asHeight(chainState.height + chain.length + 1);
   const transactionsMax = blockTransactionsMax(parameters);
   const authorised: SignedBundle[] = [];
@@ -85,11 +85,11 @@ function keepAuthorised({ chainState, chain, parameters }: CrashState, bundles: 
  * Extends `s.chain` with the blocks that the proposed values would become.
  * [EPO-9] Stops at a block that ends the epoch.
  */
-export function extendChain(s: CrashState, valueAt: (slot: Height) => Block | undefined): void {
+export function extendPredictedChain(s: CrashState, valueAt: (slot: Height) => Block | undefined): void {
   while (!s.chainState.endsEpoch(s.chain)) {
     const value = valueAt(asHeight(s.chainState.height + s.chain.length + 1));
     if (value === undefined) return;
-    s.chain.push(chained(s.chainState, s.chain, value));
-    s.chainOf.push(value.hash);
+    s.chain.push(buildBlockFromValue(s.chainState, s.chain, value));
+    s.chainValueHashes.push(value.hash);
   }
 }

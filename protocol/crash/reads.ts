@@ -26,7 +26,7 @@ import { asReplicaId, type Height, type Millis, plus, type ReplicaId, type View 
 import type { Parameters } from '../chain/genesis.ts';
 import type { EngineState } from '../engine/state.ts';
 import type { ReadMessage, ReadQuery, ReadReply } from '../wire/replica-messages.ts';
-import { countedMs } from './lease.ts';
+import { usableLeaseMs } from './lease.ts';
 
 /** The protocol's current state, as reads need it. */
 export interface ReadContext {
@@ -39,12 +39,12 @@ export interface ReadContext {
   /** The highest height that may be decided with this replica's help but without the leader's knowledge. */
   readonly held: Height;
   /** True if nothing above this ballot was promised. In Multi-Paxos this also grants a lease. */
-  back(ballot: View): boolean;
+  tryConfirmLeader(ballot: View): boolean;
   /** True if the replies of these replicas, including this one, rule out a later leader. */
-  confirms(backers: ReadonlySet<ReplicaId>): boolean;
+  isReadQuorum(backers: ReadonlySet<ReplicaId>): boolean;
 }
 
-interface Waiting {
+interface PendingRead {
   readonly id: number;
   readonly since: Millis;
   /** The query that this read waits for; 0 if it is not sent yet. */
@@ -54,20 +54,20 @@ interface Waiting {
 }
 
 /** This replica's query. A leader asks all peers, and a follower asks its leader. */
-interface Asked {
+interface PendingQuery {
   /** The time of the query. There is at most one per millisecond. */
   readonly round: Millis;
   readonly ballot: View;
-  saidAt: Millis;
+  sentAt: Millis;
   readonly backers: Set<ReplicaId>;
   top: Height;
 }
 
 export class Reads {
-  #own: Waiting[] = [];
+  #localReads: PendingRead[] = [];
   /** At a leader: each follower's query (`theirs`), and the leader's own query that it waits for (`round`). */
-  #others = new Map<ReplicaId, { readonly theirs: number; readonly ballot: View; round: number }>();
-  #asked: Asked | null = null;
+  #followerQueries = new Map<ReplicaId, { readonly theirs: number; readonly ballot: View; round: number }>();
+  #query: PendingQuery | null = null;
   /** The ballot that this replica last led or followed. */
   #ballot: View | null = null;
   #lastRound = 0;
@@ -76,151 +76,151 @@ export class Reads {
 
   /** True if nothing waits and leases are off. */
   isIdle({ leaseMs }: Parameters): boolean {
-    return leaseMs === 0 && this.#own.length === 0 && this.#others.size === 0 && this.#asked === null;
+    return leaseMs === 0 && this.#localReads.length === 0 && this.#followerQueries.size === 0 && this.#query === null;
   }
 
   /**
    * [CFT-RP-4] Queues a local client's read. Refuses it at once if this replica serves no reads, or if too many wait.
    */
-  ask(s: EngineState, id: number, reading: ReadContext | null): void {
-    if (reading === null) s.out.reads.push({ id, refused: 'reads-unsupported' });
-    else if (this.#own.length >= READS_PENDING_MAX) s.out.reads.push({ id, refused: 'reads-full' });
-    else this.#own.push({ id, since: s.now, round: 0, height: null });
+  enqueue(s: EngineState, id: number, context: ReadContext | null): void {
+    if (context === null) s.out.reads.push({ id, refused: 'reads-unsupported' });
+    else if (this.#localReads.length >= READS_PENDING_MAX) s.out.reads.push({ id, refused: 'reads-full' });
+    else this.#localReads.push({ id, since: s.now, round: 0, height: null });
   }
 
-  onMessage(s: EngineState, message: ReadMessage, from: ReplicaId, reading: ReadContext | null): void {
-    if (reading === null) return;
-    if (message.kind === 'read-query') this.#onQuery(s, message, from, reading);
+  onMessage(s: EngineState, message: ReadMessage, from: ReplicaId, context: ReadContext | null): void {
+    if (context === null) return;
+    if (message.kind === 'read-query') this.#onQuery(s, message, from, context);
     else this.#onReply(s, message, from);
   }
 
   /** Confirms a leader's query, or queues a follower's query. The owner of the ballot is the leader. */
-  #onQuery(s: EngineState, { ballot, round }: ReadQuery, from: ReplicaId, reading: ReadContext): void {
+  #onQuery(s: EngineState, { ballot, round }: ReadQuery, from: ReplicaId, context: ReadContext): void {
     if (ballot % s.members.length === from) {
-      if (!reading.back(ballot)) return;
-      return s.out.say(from, { kind: 'read-reply', epoch: s.epoch, ballot, round, height: reading.held });
+      if (!context.tryConfirmLeader(ballot)) return;
+      return s.out.sendTo(from, { kind: 'read-reply', epoch: s.epoch, ballot, round, height: context.held });
     }
 
-    if (ballot !== reading.leads) return;
+    if (ballot !== context.leads) return;
     // Ignore a retransmission: the query is already pending.
-    const before = this.#others.get(from);
+    const before = this.#followerQueries.get(from);
     if (before?.theirs !== round || before.ballot !== ballot)
-      this.#others.set(from, { theirs: round, ballot, round: 0 });
+      this.#followerQueries.set(from, { theirs: round, ballot, round: 0 });
   }
 
   #onReply(s: EngineState, { ballot, round, height }: ReadReply, from: ReplicaId): void {
-    const asked = this.#asked;
-    if (asked === null || asked.round !== round || asked.ballot !== ballot) return;
+    const query = this.#query;
+    if (query === null || query.round !== round || query.ballot !== ballot) return;
 
     // A query in this replica's own ballot went to all peers.
     // No single reply settles it, even if its sender leads by now (GEN-3).
-    if (ballot % s.members.length === s.self) asked.backers.add(from);
-    else this.#settle(round, height);
-    if (height > asked.top) asked.top = height;
+    if (ballot % s.members.length === s.self) query.backers.add(from);
+    else this.#assignReadPoint(round, height);
+    if (height > query.top) query.top = height;
   }
 
   /** Gives the reads of this query their read point. */
-  #settle(round: number, height: Height): void {
-    for (const read of this.#own) if (read.round === round) read.height = height;
-    this.#asked = null;
+  #assignReadPoint(round: number, height: Height): void {
+    for (const read of this.#localReads) if (read.round === round) read.height = height;
+    this.#query = null;
   }
 
   /** Runs once per step, after all inputs. */
-  tick(s: EngineState, reading: ReadContext | null): void {
-    if (reading === null) return;
-    const ballot = reading.leads ?? reading.follows;
-    if (this.#ballot !== ballot) this.#begin(ballot);
+  tick(s: EngineState, context: ReadContext | null): void {
+    if (context === null) return;
+    const ballot = context.leads ?? context.follows;
+    if (this.#ballot !== ballot) this.#restartReads(ballot);
 
-    if (reading.leads === null) this.#others.clear();
-    else this.#lead(s, reading.leads, reading);
-    if (ballot !== null) this.#question(s, ballot, reading);
-    this.#answer(s);
+    if (context.leads === null) this.#followerQueries.clear();
+    else this.#serveConfirmedReads(s, context.leads, context);
+    if (ballot !== null) this.#maybeSendQuery(s, ballot, context);
+    this.#answerOrExpireReads(s);
   }
 
   /**
    * Restarts all reads after a change of leader. The old leader's read point may be a proposal that is never decided.
    */
-  #begin(ballot: View | null): void {
+  #restartReads(ballot: View | null): void {
     this.#ballot = ballot;
-    this.#asked = null;
-    for (const read of this.#own) {
+    this.#query = null;
+    for (const read of this.#localReads) {
       read.round = 0;
       read.height = null;
     }
-    for (const other of this.#others.values()) other.round = 0;
+    for (const other of this.#followerQueries.values()) other.round = 0;
   }
 
   /** [CFT-RP-2] [PXS-R-1] Gives out read points once replies or a lease confirm this leader. */
-  #lead(s: EngineState, ballot: View, reading: ReadContext): void {
-    const asked = this.#asked;
-    if (asked !== null && reading.confirms(new Set([s.self, ...asked.backers]))) {
-      this.#confirmed = { ballot, round: asked.round };
-      this.#settle(asked.round, asked.top);
-      this.#tell(s, asked.top, (round) => round === asked.round);
+  #serveConfirmedReads(s: EngineState, ballot: View, context: ReadContext): void {
+    const query = this.#query;
+    if (query !== null && context.isReadQuorum(new Set([s.self, ...query.backers]))) {
+      this.#confirmed = { ballot, round: query.round };
+      this.#assignReadPoint(query.round, query.top);
+      this.#replyToFollowers(s, query.top, (round) => round === query.round);
     }
 
     if (!this.#holdsLease(s, ballot)) return;
-    for (const read of this.#own) read.height ??= reading.top;
-    this.#tell(s, reading.top, () => true);
+    for (const read of this.#localReads) read.height ??= context.top;
+    this.#replyToFollowers(s, context.top, () => true);
   }
 
   /** [PXS-R-2] True if this leader's lease is still valid. The lease counts from the time of the request. */
   #holdsLease({ now, parameters }: EngineState, ballot: View): boolean {
     const { leaseMs } = parameters;
-    return this.#confirmed?.ballot === ballot && now - this.#confirmed.round < countedMs(leaseMs);
+    return this.#confirmed?.ballot === ballot && now - this.#confirmed.round < usableLeaseMs(leaseMs);
   }
 
-  #tell(s: EngineState, height: Height, of: (round: number) => boolean): void {
-    for (const [replica, { theirs, ballot, round }] of this.#others) {
-      if (!of(round)) continue;
-      s.out.say(replica, { kind: 'read-reply', epoch: s.epoch, ballot, round: theirs, height });
-      this.#others.delete(replica);
+  #replyToFollowers(s: EngineState, height: Height, matchesRound: (round: number) => boolean): void {
+    for (const [replica, { theirs, ballot, round }] of this.#followerQueries) {
+      if (!matchesRound(round)) continue;
+      s.out.sendTo(replica, { kind: 'read-reply', epoch: s.epoch, ballot, round: theirs, height });
+      this.#followerQueries.delete(replica);
     }
   }
 
   /** [CFT-RP-2] [CFT-RP-3] Sends one query at a time for all waiting reads, and retransmits it at each heartbeat. */
-  #question(s: EngineState, ballot: View, reading: ReadContext): void {
+  #maybeSendQuery(s: EngineState, ballot: View, context: ReadContext): void {
     const { now, parameters } = s;
-    if (this.#asked === null) {
-      if (!this.#isQuestionDue(s, reading) || now <= this.#lastRound) return;
+    if (this.#query === null) {
+      if (!this.#isQueryDue(s, context) || now <= this.#lastRound) return;
 
       this.#lastRound = now;
-      for (const read of this.#own) if (read.height === null) read.round = now;
-      for (const other of this.#others.values()) other.round = now;
-      this.#asked = { round: now, ballot, saidAt: now, backers: new Set(), top: reading.top };
+      for (const read of this.#localReads) if (read.height === null) read.round = now;
+      for (const other of this.#followerQueries.values()) other.round = now;
+      this.#query = { round: now, ballot, sentAt: now, backers: new Set(), top: context.top };
 
       // A leader that is a quorum by itself confirms its query at once, and sends nothing.
-      if (reading.leads !== null) this.#lead(s, ballot, reading);
-      if (this.#asked === null) return;
-    } else if (now - this.#asked.saidAt < parameters.heartbeatMs) return;
+      if (context.leads !== null) this.#serveConfirmedReads(s, ballot, context);
+      if (this.#query === null) return;
+    } else if (now - this.#query.sentAt < parameters.heartbeatMs) return;
 
-    this.#asked.saidAt = now;
-    const { round } = this.#asked;
-    const to = reading.leads === null ? asReplicaId(ballot % s.members.length) : 'all';
-    s.out.say(to, { kind: 'read-query', epoch: s.epoch, ballot, round });
+    this.#query.sentAt = now;
+    const { round } = this.#query;
+    const to = context.leads === null ? asReplicaId(ballot % s.members.length) : 'all';
+    s.out.sendTo(to, { kind: 'read-query', epoch: s.epoch, ballot, round });
   }
 
-  get #waits(): boolean {
-    return this.#others.size > 0 || this.#own.some(({ height }) => height === null);
+  get #hasWaitingReads(): boolean {
+    return this.#followerQueries.size > 0 || this.#localReads.some(({ height }) => height === null);
   }
 
   /** True if reads wait, or if the lease needs its renewal, which is due at each heartbeat. */
-  #isQuestionDue({ now, parameters }: EngineState, { leads }: ReadContext): boolean {
-    if (this.#waits) return true;
+  #isQueryDue({ now, parameters }: EngineState, { leads }: ReadContext): boolean {
+    if (this.#hasWaitingReads) return true;
     if (leads === null || parameters.leaseMs === 0) return false;
     return this.#confirmed?.ballot !== leads || now - this.#confirmed.round >= parameters.heartbeatMs;
   }
 
   /** Returns the deadline of a query that waits for the next millisecond. The heartbeat covers all other cases. */
   dueAt(now: Millis): number {
-    return this.#asked === null && now <= this.#lastRound && this.#waits ? now + 1 : Number.POSITIVE_INFINITY;
+    return this.#query === null && now <= this.#lastRound && this.#hasWaitingReads ? now + 1 : Number.POSITIVE_INFINITY;
   }
 
   /** [CFT-RP-1] Answers reads whose height is decided here. [CFT-RP-4] Refuses those that have waited too long. */
-  #answer({ now, chainState, out, parameters }: EngineState): void {
-    if (this.#own.length === 0) return;
+  #answerOrExpireReads({ now, chainState, out, parameters }: EngineState): void {
+    if (this.#localReads.length === 0) return;
     const tooLate = plus.millis(now, -READ_TIMEOUTS_MAX * parameters.viewTimeoutMs);
-    this.#own = this.#own.filter(({ id, since, height }) => {
+    this.#localReads = this.#localReads.filter(({ id, since, height }) => {
       const isDecided = height !== null && height <= chainState.height;
       if (isDecided) out.reads.push({ id, height });
       else if (since <= tooLate) out.reads.push({ id, refused: 'read-unconfirmed' });
@@ -229,15 +229,15 @@ export class Reads {
   }
 
   /** Drops the query from a peer's old connection, because the peer may have restarted. */
-  connected(peer: ReplicaId): void {
-    this.#others.delete(peer);
+  onPeerConnected(peer: ReplicaId): void {
+    this.#followerQueries.delete(peer);
   }
 
   dump() {
     return {
-      localReads: this.#own,
-      followerQueries: this.#others,
-      query: this.#asked,
+      localReads: this.#localReads,
+      followerQueries: this.#followerQueries,
+      query: this.#query,
       ballot: this.#ballot,
       lastRound: this.#lastRound,
       confirmed: this.#confirmed,
@@ -245,9 +245,9 @@ export class Reads {
   }
 
   load({ localReads, followerQueries, query, ballot, lastRound, confirmed }: ReturnType<Reads['dump']>): void {
-    this.#own = localReads;
-    this.#others = followerQueries;
-    this.#asked = query;
+    this.#localReads = localReads;
+    this.#followerQueries = followerQueries;
+    this.#query = query;
     this.#ballot = ballot;
     this.#lastRound = lastRound;
     this.#confirmed = confirmed;

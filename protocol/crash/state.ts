@@ -5,7 +5,7 @@
 // voted for. Here `chain` is only a prediction, which binds nobody and may be dropped at any time.
 
 import { horizonAbove } from '../base/bounds.ts';
-import { mainsOf } from '../base/modes.ts';
+import { mainMemberIds } from '../base/modes.ts';
 import { SendWindow } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Hex, type Millis, type ReplicaId } from '../base/types.ts';
 import type { CatchUp } from '../engine/catch-up.ts';
@@ -29,7 +29,7 @@ export interface CrashState extends EngineState {
    */
   chain: Extension[];
   /** The values that the blocks of `chain` are made of. */
-  chainOf: Hash[];
+  chainValueHashes: Hash[];
   /** Set during a leadership transfer. Nothing new is proposed meanwhile. */
   transfer: LeadershipTransfer | null;
   readonly feed: ProposerFeed;
@@ -74,7 +74,7 @@ export function newState(
   const shared = newSharedState(options, inherited, now, catchUp);
   return {
     ...shared,
-    chainOf: [],
+    chainValueHashes: [],
     transfer: null,
     feed: newFeed(shared.chainState.document, shared.self, now),
     forwarded: { to: null, repeatAt: 0 },
@@ -88,7 +88,7 @@ export function newState(
 function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): ProposerFeed {
   return {
     window: new SendWindow(),
-    followers: mainsOf(document).filter((id) => id !== self),
+    followers: mainMemberIds(document).filter((id) => id !== self),
     deliveredAt: now,
     busy: { bytes: 0, ms: 0 },
     marks: { at: now, last: asHeight(0), before: asHeight(0) },
@@ -96,7 +96,7 @@ function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): Propose
   };
 }
 
-export function peerOf({ peers }: CrashState, replica: ReplicaId): SharedPeer {
+export function getOrAddPeer({ peers }: CrashState, replica: ReplicaId): SharedPeer {
   let peer = peers.get(replica);
   if (peer === undefined) {
     peer = newPeer();
@@ -106,7 +106,7 @@ export function peerOf({ peers }: CrashState, replica: ReplicaId): SharedPeer {
 }
 
 /** Counts this replica and the peers from which a message arrived within `ms`. */
-export function heardWithin({ peers, now }: CrashState, ms: number): number {
+export function countActiveWithin({ peers, now }: CrashState, ms: number): number {
   let heard = 1;
   for (const { connected, heardAt } of peers.values())
     if (connected && heardAt !== null && now - heardAt <= ms) heard += 1;

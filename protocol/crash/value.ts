@@ -1,7 +1,7 @@
 // The value of a slot in crash-fault mode: a block that is not yet linked into the chain. A value has bundles, a
 // proposer and a time. It cannot name a parent, because Paxos may choose a slot before the lower ones.
 //
-// When all lower slots are decided, `chained` builds the block with the same code as PBFT, and leaves out the bundles
+// When all lower slots are decided, `buildBlockFromValue` builds the block with the same code as PBFT, and leaves out the bundles
 // that are invalid there. All replicas have the same lower blocks, so all build the same block.
 //
 // A value has the encoding and the limits of a block, so the wire format and the log need no special case. But its hash
@@ -20,7 +20,7 @@ export interface ValueContext {
   readonly chainState: ChainState;
 }
 
-const NOTHING = asHash(new Uint8Array(32));
+const ZERO_HASH = asHash(new Uint8Array(32));
 
 /**
  * [CFT-V-1] Votes name a value by its hash. A value without bundles is a no-op (Lamport, Paxos Made Simple, section 3).
@@ -39,13 +39,13 @@ export function makeValue(
     chainId: chainState.genesisBlock.header.chainId,
     epoch,
     height: slot,
-    parent: NOTHING,
+    parent: ZERO_HASH,
     time,
     proposer,
-    logRoot: NOTHING,
+    logRoot: ZERO_HASH,
     transactionTotal: marks.transactionCount,
     memberSetHash: chainState.memberSetHash,
-    handoverHash: NOTHING,
+    handoverHash: ZERO_HASH,
     ...marks,
   };
   const headerBytes = encodeHeader(header);
@@ -58,7 +58,11 @@ export function makeValue(
  * [CFT-V-3] The block may be empty, since every slot is a height.
  * [CFT-V-4] If nothing is dropped, the value's body hashes are reused.
  */
-export function chained(chainState: ChainState, chain: readonly Extension[], { header, bundles }: Block): Extension {
+export function buildBlockFromValue(
+  chainState: ChainState,
+  chain: readonly Extension[],
+  { header, bundles }: Block,
+): Extension {
   const { time, proposer } = header;
   // Never null here: in this mode a block may be empty, and nobody asks for one after the end of the epoch.
   return chainState.build(chain, { bundles, time, proposer, marks: header })!;

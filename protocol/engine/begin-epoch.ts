@@ -12,12 +12,12 @@ import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { verifyBundle } from '../verify/verify-message.ts';
-import { documentIn } from './chain-state.ts';
+import { epochInLogChunk } from './chain-state.ts';
 
 /** [EPO-12] Returns the epoch that continues the log. */
-export function epochOf(sha256: Sha256, genesis: Genesis, log: RecoveredLog | null): EpochDocument {
+export function epochOfLog(sha256: Sha256, genesis: Genesis, log: RecoveredLog | null): EpochDocument {
   const chunk = log?.checkpoint?.chunks.get(0);
-  return (chunk === undefined ? null : documentIn(sha256, chunk)) ?? genesisEpoch(sha256, genesis);
+  return (chunk === undefined ? null : epochInLogChunk(sha256, chunk)) ?? genesisEpoch(sha256, genesis);
 }
 
 /** The transition from one epoch to the next. */
@@ -31,6 +31,6 @@ export interface EpochTransition {
  * [CFT-W-2] True if a bundle may be offered to the next epoch's mempool, which checks that epoch's rules itself.
  * On a switch to Byzantine mode, checks the signatures that crash-fault mode skipped.
  */
-export function goesOn(bundle: SignedBundle, { from, to, crypto }: EpochTransition): boolean {
+export function survivesEpochChange(bundle: SignedBundle, { from, to, crypto }: EpochTransition): boolean {
   return isByzantine(from) || !isByzantine(to.protocol) || verifyBundle(bundle, { crypto, chainId: to.chainId });
 }

@@ -17,7 +17,7 @@
 import { QUEUE_MS } from '../base/send-window.ts';
 import type { ReplicaId } from '../base/types.ts';
 import type { FetchRequest, ReplicaMessage, Verified } from '../wire/replica-messages.ts';
-import { FRAME_BYTES, leastRate, showsQueue, wasFull } from './paths.ts';
+import { FRAME_BYTES, isUplinkQueueLong, minUplinkRate, wasUplinkFull } from './paths.ts';
 import type { SharedState } from './state.ts';
 import type { BudgetUse } from './traffic-state.ts';
 
@@ -34,22 +34,22 @@ const ANSWER_MS = 200;
 /** A peer may have this many requests waiting, each for this many T. */
 const REQUESTS = { max: 32, timeouts: 8 } as const;
 /** [BUDGET-2] The factors by which the rate rises and falls, and the T after a full uplink in which it does not rise. */
-const ADAPTION = { rise: 1.5, fall: 1 / 2, calmTimeouts: 4 } as const;
+const ADAPTATION = { rise: 1.5, fall: 1 / 2, calmTimeouts: 4 } as const;
 
-const rateOf = (s: SharedState): number => Math.max(leastRate(s) / 4, s.budget.bytesPerMs);
+const budgetRate = (s: SharedState): number => Math.max(minUplinkRate(s) / 4, s.budget.bytesPerMs);
 
 /** Returns the rate at which a peer's debts are paid now, for each unit of their weights. */
-const partOf = (s: SharedState, debts: ReadonlyMap<BudgetUse, number>): number =>
-  rateOf(s) / s.budget.debts.size / [...debts.keys()].reduce((sum, use) => sum + WEIGHTS[use], 0);
+const repaymentRatePerWeight = (s: SharedState, debts: ReadonlyMap<BudgetUse, number>): number =>
+  budgetRate(s) / s.budget.debts.size / [...debts.keys()].reduce((sum, use) => sum + WEIGHTS[use], 0);
 
 /** [BUDGET-1] Pays the debts with the time since the last step. */
-export function payDebts(s: SharedState): void {
+export function repayBudgetDebts(s: SharedState): void {
   const { budget, now } = s;
   const elapsedMs = now - budget.paidAt;
 
   if (elapsedMs > 0) {
     for (const debts of budget.debts.values()) {
-      const paidPerWeight = elapsedMs * partOf(s, debts);
+      const paidPerWeight = elapsedMs * repaymentRatePerWeight(s, debts);
       for (const [use, bytes] of debts) {
         const paid = paidPerWeight * WEIGHTS[use];
         if (bytes > paid) debts.set(use, bytes - paid);
@@ -63,39 +63,44 @@ export function payDebts(s: SharedState): void {
 }
 
 /** [BUDGET-1] True if a message of this use may leave for the peer. Otherwise asks for a step at the time when it may. */
-export function hasBudget(s: SharedState, peer: ReplicaId, use: BudgetUse, debtMax = BURST_MS * rateOf(s)): boolean {
+export function hasBudgetOrSchedule(
+  s: SharedState,
+  peer: ReplicaId,
+  use: BudgetUse,
+  debtMax = BURST_MS * budgetRate(s),
+): boolean {
   const debts = s.budget.debts.get(peer);
   const excess = (debts?.get(use) ?? 0) - debtMax;
 
   if (debts === undefined || excess <= 0) {
     // Large messages leave one after another, so that each blocks its connection only briefly.
     const isLarge = use === 'relay' || use === 'answer';
-    return s.out.hasCome(isLarge ? s.budget.freeAt - BURST_MS : 0, s.now);
+    return s.out.isDueOrSchedule(isLarge ? s.budget.freeAt - BURST_MS : 0, s.now);
   }
 
   // The message waits until the excess is paid. Retransmissions alone never raise the rate.
-  s.budget.isShort ||= use !== 'repeat';
-  return s.out.hasCome(s.now + excess / partOf(s, debts) / WEIGHTS[use], s.now);
+  s.budget.wasExhausted ||= use !== 'repeat';
+  return s.out.isDueOrSchedule(s.now + excess / repaymentRatePerWeight(s, debts) / WEIGHTS[use], s.now);
 }
 
 /** [BUDGET-1] Charges a message that leaves now. Returns when it will have left behind the send window, and be paid. */
-export function spend(s: SharedState, peer: ReplicaId, use: BudgetUse, bytes: number): number {
+export function chargeBudget(s: SharedState, peer: ReplicaId, use: BudgetUse, bytes: number): number {
   s.budget.isUsed = true;
   const debts = s.budget.debts.get(peer) ?? new Map<BudgetUse, number>();
   const debt = (debts.get(use) ?? 0) + bytes + FRAME_BYTES;
   s.budget.debts.set(peer, debts.set(use, debt));
 
   // Headers and votes take up to a quarter of the uplink, which leaves three times the rate.
-  const ms = use === 'repeat' ? 0 : bytes / rateOf(s) / 3;
+  const ms = use === 'repeat' ? 0 : bytes / budgetRate(s) / 3;
   s.budget.freeAt = Math.max(s.budget.freeAt, s.now) + ms;
 
   // Own batches pause for that time. If they overfill the send window, the pause waits until it is empty (BUDGET-4).
-  const isWindowOverfull = wasFull(s) && s.uplink.bytes > 2 * s.uplink.bytesMax;
+  const isWindowOverfull = wasUplinkFull(s) && s.uplink.bytes > 2 * s.uplink.bytesMax;
   if (isWindowOverfull) s.budget.yieldMs += ms;
   else s.budget.yieldsUntil = Math.max(s.budget.yieldsUntil, s.now - QUEUE_MS) + ms;
 
-  const windowMs = s.uplink.bytes / rateOf(s) / 3;
-  const repaymentMs = debt / partOf(s, debts) / WEIGHTS[use];
+  const windowMs = s.uplink.bytes / budgetRate(s) / 3;
+  const repaymentMs = debt / repaymentRatePerWeight(s, debts) / WEIGHTS[use];
   return s.now + windowMs + repaymentMs;
 }
 
@@ -103,67 +108,72 @@ export function spend(s: SharedState, peer: ReplicaId, use: BudgetUse, bytes: nu
  * [BUDGET-4] True while own batches leave the uplink to the budget. Batches that exceed the send window keep all
  * connections busy, and busy connections get equal shares. So one that also carries relays would fall ever further behind.
  */
-export function yieldsUplink({ budget, uplink, out, now }: SharedState): boolean {
+export function maybeYieldUplink({ budget, uplink, out, now }: SharedState): boolean {
   if (budget.yieldMs > QUEUE_MS) {
     if (uplink.bytes > 0) return true;
     budget.yieldsUntil = Math.max(budget.yieldsUntil, now) + budget.yieldMs;
     budget.yieldMs = 0;
   }
 
-  return !out.hasCome(budget.yieldsUntil, now);
+  return !out.isDueOrSchedule(budget.yieldsUntil, now);
 }
 
 /** Retransmits a signed message, and charges it. */
-export function repeat(
+export function resendAndCharge(
   s: SharedState,
   to: ReplicaId,
   signed: Verified<ReplicaMessage>,
   use: BudgetUse = 'repeat',
 ): void {
   s.out.resend.push({ to, signed });
-  spend(s, to, use, signed.payload.length);
+  chargeBudget(s, to, use, signed.payload.length);
 }
 
 /**
  * [BUDGET-2] Adapts the rate to the queue that the last probe has shown.
  * Returns true if the rate is in use beyond what is known to be safe, so that another probe must follow.
  */
-export function adaptBudget(s: SharedState): boolean {
+export function adaptBudgetRate(s: SharedState): boolean {
   const { budget, uplink } = s;
   const measuredRate = Math.min(uplink.bytesPerMs, Math.max(0, ...uplink.rates));
-  const safeRate = Math.max(leastRate(s), measuredRate) / 4;
+  const safeRate = Math.max(minUplinkRate(s), measuredRate) / 4;
 
-  let rate = rateOf(s);
-  if (showsQueue(s)) rate *= ADAPTION.fall;
-  else if (budget.isShort && !wasFull(s, ADAPTION.calmTimeouts)) rate *= ADAPTION.rise;
+  let rate = budgetRate(s);
+  if (isUplinkQueueLong(s)) rate *= ADAPTATION.fall;
+  else if (budget.wasExhausted && !wasUplinkFull(s, ADAPTATION.calmTimeouts)) rate *= ADAPTATION.rise;
 
   const isUsed = budget.isUsed || budget.debts.size > 0;
   budget.bytesPerMs = Math.max(safeRate, rate);
   budget.isUsed = false;
-  budget.isShort = false;
+  budget.wasExhausted = false;
   return rate > safeRate && isUsed;
 }
 
 /** [BUDGET-3] Queues a catch-up request, unless the same one waits. */
-export function onRequest({ budget, now }: SharedState, peer: ReplicaId, request: FetchRequest, key: string): void {
+export function enqueueFetchRequest(
+  { budget, now }: SharedState,
+  peer: ReplicaId,
+  request: FetchRequest,
+  key: string,
+): void {
   const waiting = budget.requests.get(peer) ?? new Map();
   if (waiting.size < REQUESTS.max) budget.requests.set(peer, waiting.set(key, { request, at: now }));
 }
 
 /** [BUDGET-3] Lets the caller answer each peer's oldest request, when the previous answer is paid. */
-export function serveRequests(s: SharedState, mustWait: (request: FetchRequest) => boolean): void {
-  const { requests, reading } = s.budget;
+export function serveFetchRequests(s: SharedState, mustWait: (request: FetchRequest) => boolean): void {
+  const { requests, peersBeingServed } = s.budget;
   for (const [to, waiting] of requests) {
     for (const [key, { request, at }] of waiting) {
       if (mustWait(request)) continue;
-      if (reading.has(to) || !hasBudget(s, to, 'answer')) break;
+      if (peersBeingServed.has(to) || !hasBudgetOrSchedule(s, to, 'answer')) break;
 
       waiting.delete(key);
       // An old request is dropped, because the peer has long since asked another member.
       if (s.now - at > REQUESTS.timeouts * s.parameters.viewTimeoutMs) continue;
 
-      reading.add(to);
-      s.out.serve.push({ to, request, bytesMax: Math.ceil((ANSWER_MS * rateOf(s)) / requests.size) });
+      peersBeingServed.add(to);
+      s.out.serve.push({ to, request, bytesMax: Math.ceil((ANSWER_MS * budgetRate(s)) / requests.size) });
     }
 
     if (waiting.size === 0) requests.delete(to);

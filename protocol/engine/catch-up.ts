@@ -11,7 +11,7 @@
 //
 // A replica that is only a little behind first waits for two heartbeats, because the votes are probably on their way.
 // Votes also often arrive before their block, so fetching at once would double the traffic of every loaded cluster
-// (attack A6). Apart from all this, the protocol can `want` one block by its hash, such as the base of a new view.
+// (attack A6). Apart from all this, the protocol can request one block by its hash, such as the base of a new view.
 //
 // Invariants:
 //   - A peer's claim can cause a request, but never a decision. A fetched block needs a certificate that covers it, and
@@ -42,13 +42,13 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
-import { RAISE_FACTOR_MAX, Requests, SLOW_FACTOR } from '../base/requests.ts';
+import { OpenRequests, RAISE_FACTOR_MAX, SLOW_FACTOR } from '../base/requests.ts';
 import { transferMs } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { type Block, type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
-import { unprovableIn } from '../chain/provable.ts';
+import { unprovableBlocksIn } from '../chain/provable.ts';
 import type { CoreEvent, Outgoing } from '../core.ts';
 import type { CatchUpView } from '../explanation.ts';
 import { certifiedBlockBytes, PAYLOAD_BYTES_MAX } from '../wire/codec.ts';
@@ -73,7 +73,7 @@ import { BUCKET_SESSIONS_MAX, SESSION_BYTES } from './client-sessions.ts';
 type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 
 /** The part of a core that catch-up needs to ask for blocks. It gives no write access to the chain. */
-interface AskingHost {
+interface RequestHost {
   readonly now: Millis;
   readonly decidedAt: Millis;
   readonly self: ReplicaId;
@@ -86,12 +86,12 @@ interface AskingHost {
 }
 
 /** The part of a core that catch-up uses. */
-export interface CatchUpHost extends AskingHost {
+export interface CatchUpHost extends RequestHost {
   readonly sha256: Sha256;
   readonly chainState: ChainState;
   readonly checkpoints: Checkpoints;
   readonly known: Map<Hex, { readonly block: Block; stored: boolean }>;
-  readonly out: AskingHost['out'] & {
+  readonly out: RequestHost['out'] & {
     readonly records: LogRecord[];
     readonly events: CoreEvent[];
     refuse(from: ReplicaId, kind: string, code: string): void;
@@ -100,11 +100,11 @@ export interface CatchUpHost extends AskingHost {
 
 export interface CatchUpActions {
   /** Reports a verified commit certificate. Its block may be missing. */
-  noteCertificate(certificate: Certificate): void;
+  onCertificate(certificate: Certificate): void;
   /** The block follows the head and a commit certificate covers it. */
   decideFetched(block: Block, certificate: Certificate | null): void;
   /** Installs the state of a stable checkpoint above the head. Every chunk has been verified. */
-  install(state: {
+  installState(state: {
     certificate: CheckpointCertificate;
     header: BlockHeader;
     headerBytes: Bytes;
@@ -112,7 +112,7 @@ export interface CatchUpActions {
   }): void;
 }
 
-interface Want {
+interface WantedBlock {
   readonly height: Height;
   readonly hash: Hash;
   readonly holders: readonly ReplicaId[];
@@ -123,7 +123,7 @@ interface Want {
   /** The number of requests that the holders have left unanswered. */
   misses: number;
   /** The last request for this block. */
-  asked: { readonly peer: ReplicaId; readonly at: Millis } | null;
+  lastRequest: { readonly peer: ReplicaId; readonly at: Millis } | null;
 }
 
 interface Transfer {
@@ -134,21 +134,21 @@ interface Transfer {
   /** The size of the largest chunk of sessions so far. Null before the first. */
   chunkBytes: number | null;
   /** The peers that left a request unanswered or sent a false chunk, and have sent no true chunk since. */
-  readonly silent: Set<ReplicaId>;
+  readonly silentPeers: Set<ReplicaId>;
 }
 
 /** Blocks that are requested, or that have arrived before lower ones. */
-interface Range {
+interface BlockRange {
   readonly to: Height;
   /** When the last request for these blocks has left, or their answer has arrived. */
   at: Millis;
-  answer: Answer | null;
+  answer: RangeAnswer | null;
 }
 
-interface Answer extends Pick<Blocks, 'blocks'> {
+interface RangeAnswer extends Pick<Blocks, 'blocks'> {
   readonly peer: ReplicaId;
   /** The certificate of the answer's tail, if it has one. */
-  readonly later: Certificate | null;
+  readonly tailCertificate: Certificate | null;
 }
 
 const WANTS_MAX = 64;
@@ -179,7 +179,7 @@ const DELIVERY_TIMEOUTS = 8;
 
 export class CatchUp {
   readonly #actions: CatchUpActions;
-  #wants: Map<Hex, Want> = new Map();
+  #wantedBlocks: Map<Hex, WantedBlock> = new Map();
   /** For each peer, the number of unanswered requests for single blocks since its last answer. */
   #unanswered: Map<ReplicaId, number> = new Map();
   /** Peers that withheld data or lied are skipped until this time. */
@@ -187,17 +187,17 @@ export class CatchUp {
   /** Since when this replica has lagged at height `at`. */
   #behind: { since: Millis; at: Height } | null = null;
   /** The time of the last progress. Null unless this replica is behind. */
-  #gainedAt: Millis | null = null;
+  #progressAt: Millis | null = null;
   /** The open request for a checkpoint. */
-  #request: { readonly peer: ReplicaId; readonly at: Millis } | null = null;
+  #checkpointRequest: { readonly peer: ReplicaId; readonly at: Millis } | null = null;
   /** [PBFT-CU-3] The peers that were asked for a checkpoint, each once, the most recently asked last. */
   #checkpointSources: readonly ReplicaId[] = [];
   /** By the first height. */
-  #ranges: Map<number, Range> = new Map();
+  #ranges: Map<number, BlockRange> = new Map();
   /** [LOG-22] The fetched blocks right above the head that wait for the end of their certified run. At most 64. */
-  #certifiedRun: (Pick<Answer, 'later'> & { readonly block: Block })[] = [];
-  #blockRequests = new Requests();
-  #chunkRequests = new Requests();
+  #certifiedRun: (Pick<RangeAnswer, 'tailCertificate'> & { readonly block: Block })[] = [];
+  #blockRequests = new OpenRequests();
+  #chunkRequests = new OpenRequests();
   /** The mean size of the blocks in the last answer. Null before the first answer, and after a doubled deadline. */
   #blockBytes: number | null = null;
   /** [LINK-21] The largest block that this catch-up has fetched. Any request may meet such a block. */
@@ -207,16 +207,16 @@ export class CatchUp {
   /** The peers that have missed a deadline since their last fast answer. */
   #latePeers: Set<ReplicaId> = new Set();
   /** The head of this replica and of the chain, after a transfer in this catch-up. */
-  #installed: { readonly height: Height; readonly believed: Height } | null = null;
+  #installed: { readonly height: Height; readonly trustedHeight: Height } | null = null;
   /** [PBFT-CU-6] The requests for pruned blocks that no answers have made up for. */
   #shortfall = 0;
   #shortfallAt: Millis | null = null;
   /** [PBFT-CU-7] Since when a checkpoint has proved that the block above height `at` exists. */
-  #owed: { readonly since: Millis; readonly at: Height } | null = null;
+  #nextBlockProved: { readonly since: Millis; readonly at: Height } | null = null;
   #transfer: Transfer | null = null;
   /** Since when peers have reported a stable checkpoint at or below our head whose certificate we lack. */
   #unstableSince: Millis | null = null;
-  #announced = false;
+  #isAnnounced = false;
   #rotation = 0;
 
   constructor(actions: CatchUpActions) {
@@ -225,20 +225,26 @@ export class CatchUp {
 
   /** True during a long catch-up or a state transfer. A brief lag does not count. */
   get active(): boolean {
-    return this.#announced || this.#transfer !== null;
+    return this.#isAnnounced || this.#transfer !== null;
   }
 
   /**
    * [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it.
    * [LINK-21] A proposal may be `inTransit`.
    */
-  want(host: AskingHost, height: Height, hash: Hash, holders: readonly ReplicaId[], inTransit = false): void {
+  requestBlockByHash(
+    host: RequestHost,
+    height: Height,
+    hash: Hash,
+    holders: readonly ReplicaId[],
+    inTransit = false,
+  ): void {
     const key = toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
-    const known = this.#wants.get(key);
+    const known = this.#wantedBlocks.get(key);
     if (known !== undefined) known.inTransit &&= inTransit;
-    if (known !== undefined || this.#wants.size >= WANTS_MAX) return;
+    if (known !== undefined || this.#wantedBlocks.size >= WANTS_MAX) return;
 
-    this.#wants.set(key, {
+    this.#wantedBlocks.set(key, {
       height,
       hash,
       holders: holders.filter((r) => r !== host.self),
@@ -246,22 +252,24 @@ export class CatchUp {
       inTransit,
       rotation: this.#rotation++,
       misses: 0,
-      asked: null,
+      lastRequest: null,
     });
-    this.#askForWants(host);
+    this.#requestWantedBlocks(host);
   }
 
   /** True if this answer was requested from this peer. */
-  awaits(kind: 'blocks' | 'checkpoint-proof', sender: ReplicaId): boolean {
-    return kind === 'blocks' ? this.#blockRequests.owed(sender).length > 0 : this.#request?.peer === sender;
+  awaitsAnswer(kind: 'blocks' | 'checkpoint-proof', sender: ReplicaId): boolean {
+    return kind === 'blocks'
+      ? this.#blockRequests.keysOwedBy(sender).length > 0
+      : this.#checkpointRequest?.peer === sender;
   }
 
   awaitsChunk(chunk: number, sender: ReplicaId): boolean {
-    return this.#transfer !== null && this.#chunkRequests.owed(sender).includes(chunk);
+    return this.#transfer !== null && this.#chunkRequests.keysOwedBy(sender).includes(chunk);
   }
 
   awaitsBlock(hash: Hash): boolean {
-    return this.#wants.has(toHex(hash) as Hex); // as above
+    return this.#wantedBlocks.has(toHex(hash) as Hex); // as above
   }
 
   /** [SHARE-1] True if the message ends an open request, and has blocks or state that this replica lacks. */
@@ -274,7 +282,7 @@ export class CatchUp {
       case 'blocks': {
         // A liar can claim to be ahead, and then answer with blocks that this replica has decided meanwhile.
         const from = message.blocks[0]?.block.header.height ?? 0;
-        return from > chainState.height && this.#blockRequests.owed(sender).includes(from);
+        return from > chainState.height && this.#blockRequests.keysOwedBy(sender).includes(from);
       }
       default:
         return false;
@@ -284,7 +292,7 @@ export class CatchUp {
   onBlockData(host: CatchUpHost, signed: Verified<BlockData>): void {
     const { block } = signed.message;
     const key = toHex(block.hash) as Hex; // as above
-    if (!this.#wants.delete(key)) return; // a duplicate, or never requested
+    if (!this.#wantedBlocks.delete(key)) return; // a duplicate, or never requested
 
     this.#unanswered.delete(signed.sender);
     if (block.header.height > host.chainState.height) host.known.set(key, { block, stored: false });
@@ -295,43 +303,43 @@ export class CatchUp {
    * @param awaitsBodies true if the next block lacks only batches
    */
   tick(host: CatchUpHost, awaitsBodies = false): void {
-    this.#askForWants(host);
-    if (this.#latePeers.size > 0 && this.believed(host) <= host.chainState.height) this.#endBackoff();
-    this.#expire(host, this.#blockRequests, this.#largestBytes);
+    this.#requestWantedBlocks(host);
+    if (this.#latePeers.size > 0 && this.trustedHeight(host) <= host.chainState.height) this.#endBackoff();
+    this.#expireRequests(host, this.#blockRequests, this.#largestBytes);
     if (this.#ranges.size + this.#certifiedRun.length > 0) this.#decideRanges(host);
 
     if (host.chainState.ended !== null) return;
-    if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
+    if (this.#transfer !== null) return this.#requestChunks(host, this.#transfer);
 
     const height = host.chainState.height;
-    const goal = this.#goal(host);
-    if (goal <= height) return this.#caughtUp(host);
+    const goal = this.#targetHeight(host);
+    if (goal <= height) return this.#finishCatchUp(host);
 
-    this.#gainedAt ??= host.now;
-    if (this.#awaitsCheckpoint(host)) return;
+    this.#progressAt ??= host.now;
+    if (this.#keepOrExpireCheckpointRequest(host)) return;
 
-    const startsNewLag = this.#behind !== null && this.#behind.at < height && !this.#announced;
+    const startsNewLag = this.#behind !== null && this.#behind.at < height && !this.#isAnnounced;
     if (this.#behind === null || startsNewLag) this.#behind = { since: host.now, at: height };
 
     // [LINK-21] Votes usually arrive shortly after the status, and large blocks some time later, so wait for them.
     const isNear = goal <= horizonAbove(height, host.parameters);
-    const graceMs = VOTES_HEARTBEATS * host.parameters.heartbeatMs + transitMs(host);
+    const graceMs = VOTES_HEARTBEATS * host.parameters.heartbeatMs + blockTransitMs(host);
     const awaitsVotes = isNear && host.now - this.#behind.since < graceMs;
-    if ((awaitsVotes || awaitsBodies) && !this.#announced) return;
+    if ((awaitsVotes || awaitsBodies) && !this.#isAnnounced) return;
 
-    this.#ask(host, goal);
+    this.#requestBlocksOrCheckpoint(host, goal);
   }
 
   /** [LINK-21] Skips the peers whose answers are overdue, and returns them. */
-  #expire(host: CatchUpHost, requests: Requests, bytesMin = 0): ReplicaId[] {
+  #expireRequests(host: CatchUpHost, requests: OpenRequests, bytesMin = 0): ReplicaId[] {
     const { now, parameters, quorums } = host;
-    const overdue = requests.expire(now, parameters.viewTimeoutMs, quorums.oneHonest, bytesMin, this.#backoff);
-    for (const peer of overdue) this.#noteMiss(host, peer);
+    const overdue = requests.expireOverdue(now, parameters.viewTimeoutMs, quorums.oneHonest, bytesMin, this.#backoff);
+    for (const peer of overdue) this.#recordMissedDeadline(host, peer);
     return overdue;
   }
 
   /** [LINK-21] Skips the peer. If an honest peer is among the late ones, also doubles the deadlines. */
-  #noteMiss(host: CatchUpHost, peer: ReplicaId): void {
+  #recordMissedDeadline(host: CatchUpHost, peer: ReplicaId): void {
     this.#skipPeer(host, peer);
     this.#latePeers.add(peer);
     if (this.#latePeers.size < host.quorums.oneHonest) return;
@@ -347,8 +355,8 @@ export class CatchUp {
   }
 
   /** [LINK-21] Notes an answer. A fast one excuses only its own peer, because a liar can always send nothing. */
-  #noteAnswer(host: CatchUpHost, requests: Requests, peer: ReplicaId, key: number, bytes: number): void {
-    const tookMs = requests.answered(peer, key, host.now);
+  #recordAnswer(host: CatchUpHost, requests: OpenRequests, peer: ReplicaId, key: number, bytes: number): void {
+    const tookMs = requests.recordAnswer(peer, key, host.now);
     if (tookMs > host.parameters.viewTimeoutMs + transferMs(bytes)) return;
 
     this.#latePeers.delete(peer);
@@ -356,12 +364,12 @@ export class CatchUp {
   }
 
   /** True while a request for a checkpoint is open. After its deadline, ends the request and skips its peer. */
-  #awaitsCheckpoint(host: CatchUpHost): boolean {
-    if (this.#request === null) return false;
-    if (host.now - this.#request.at < this.#backoff * host.parameters.viewTimeoutMs) return true;
+  #keepOrExpireCheckpointRequest(host: CatchUpHost): boolean {
+    if (this.#checkpointRequest === null) return false;
+    if (host.now - this.#checkpointRequest.at < this.#backoff * host.parameters.viewTimeoutMs) return true;
 
-    this.#noteMiss(host, this.#request.peer);
-    this.#request = null;
+    this.#recordMissedDeadline(host, this.#checkpointRequest.peer);
+    this.#checkpointRequest = null;
     return false;
   }
 
@@ -369,7 +377,7 @@ export class CatchUp {
    * The highest height that a certificate proves or a peer claims.
    * A liar's claim costs one unanswered request at a time.
    */
-  #goal(host: CatchUpHost): Height {
+  #targetHeight(host: CatchUpHost): Height {
     let goal = host.headCertificate?.height ?? asHeight(0);
     for (const [replica, { status, connected }] of host.peers) {
       const isAhead = connected && status !== null && status.height > goal;
@@ -379,37 +387,37 @@ export class CatchUp {
   }
 
   /** Returns the highest height that a certificate proves, or that at least one honest peer claims. */
-  believed(host: AskingHost): Height {
-    return asHeight(Math.max(host.headCertificate?.height ?? 0, honestClaim(host, 'height')));
+  trustedHeight(host: RequestHost): Height {
+    return asHeight(Math.max(host.headCertificate?.height ?? 0, highestHonestClaim(host, 'height')));
   }
 
   /** Ends the catch-up, because no usable peer is ahead. */
-  #caughtUp(host: CatchUpHost): void {
-    if (this.#announced) host.out.events.push({ type: 'caught-up', height: host.chainState.height });
-    this.#announced = false;
+  #finishCatchUp(host: CatchUpHost): void {
+    if (this.#isAnnounced) host.out.events.push({ type: 'caught-up', height: host.chainState.height });
+    this.#isAnnounced = false;
     this.#behind = null;
     this.#shortfall = 0;
 
     // A lagging replica also gets here while it skips all peers that are ahead.
-    if (this.#gainedAt !== null && this.believed(host) <= host.chainState.height) this.#gainedAt = null;
+    if (this.#progressAt !== null && this.trustedHeight(host) <= host.chainState.height) this.#progressAt = null;
     this.#installed = null;
 
     // The sizes of blocks and the state of the links may differ at the next catch-up.
     const hasMeasured = this.#blockBytes !== null || this.#largestBytes > 0;
-    if (this.#gainedAt === null && hasMeasured && this.#blockRequests.keys().length === 0) {
+    if (this.#progressAt === null && hasMeasured && this.#blockRequests.openKeys().length === 0) {
       this.#blockBytes = null;
       this.#largestBytes = 0;
-      this.#blockRequests = new Requests();
+      this.#blockRequests = new OpenRequests();
     }
 
-    this.#learnStable(host);
+    this.#maybeFetchStableCertificate(host);
   }
 
   /**
    * Fetches the certificate of a checkpoint that this replica passed during catch-up, because the window depends on it.
    */
-  #learnStable(host: CatchUpHost): void {
-    if (this.#awaitsCheckpoint(host)) return;
+  #maybeFetchStableCertificate(host: CatchUpHost): void {
+    if (this.#keepOrExpireCheckpointRequest(host)) return;
     for (const [replica, { status, connected }] of host.peers) {
       if (!connected || status === null || this.#isSkipped(host, replica)) continue;
       const isLearnable = status.stable > host.checkpoints.stableHeight && status.stable <= host.chainState.height;
@@ -420,44 +428,45 @@ export class CatchUp {
       if (host.now - this.#unstableSince < host.parameters.viewTimeoutMs) return;
 
       this.#unstableSince = null;
-      return this.#askForCheckpoint(host, replica);
+      return this.#requestCheckpoint(host, replica);
     }
   }
 
   /** Asks for the next blocks, or for a checkpoint if no peer serves those blocks fast enough. */
-  #ask(host: CatchUpHost, goal: Height): void {
-    const from = this.#next(host);
-    const ahead = this.#having(host, from);
+  #requestBlocksOrCheckpoint(host: CatchUpHost, goal: Height): void {
+    const from = this.#nextHeightToFetch(host);
+    const ahead = this.#peersThatDecided(host, from);
     if (ahead.length === 0) return;
 
     // One peer's claim justifies a request, but not a `catching-up` event.
-    const believed = this.believed(host);
+    const believed = this.trustedHeight(host);
     const isFarBehind = believed - host.chainState.height > 2 * host.parameters.window;
-    if (isFarBehind && !this.#announced) {
-      this.#announced = true;
+    if (isFarBehind && !this.#isAnnounced) {
+      this.#isAnnounced = true;
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
 
     // [PBFT-CU-6] The next block is scarce if an honest peer has pruned it, or if nothing has arrived for a long time.
-    const isScarce = honestClaim(host, 'lowest') > from || isOverdue(host, this.#gainedAt ?? host.now);
+    const isScarce =
+      highestHonestClaim(host, 'lowest') > from || isNextBlockOverdue(host, this.#progressAt ?? host.now);
     if (!isScarce) this.#shortfall = 0;
 
-    const isAsked = this.#rangeAt(from) !== undefined;
-    const isServed = isAsked || ahead.some((peer) => serves(host, peer, from));
+    const isAsked = this.#findRangeStart(from) !== undefined;
+    const isServed = isAsked || ahead.some((peer) => retainsBlock(host, peer, from));
     if (isServed && this.#shortfall < SHORTFALL_MAX) {
-      const hasAsked = this.#askForBlocks(host, goal);
-      this.#hedge(host);
-      if (hasAsked && isScarce) this.#noteShortfall(host, believed);
+      const hasAsked = this.#requestBlocks(host, goal);
+      this.#hedgeSlowRequests(host);
+      if (hasAsked && isScarce) this.#updateShortfall(host, believed);
     } else if (!isAsked) {
       // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
       this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#shortfallAt = null;
-      this.#announced ||= this.#mayTakeCheckpoint(host);
+      this.#isAnnounced ||= this.#mayTakeCheckpoint(host);
 
       // The peers take turns, because a liar can waste a transfer without ever being skipped.
       const lastTurn = (peer: ReplicaId): number => this.#checkpointSources.indexOf(peer);
       const candidates = rotated(ahead, this.#rotation++).sort((a, b) => lastTurn(a) - lastTurn(b));
-      this.#askForCheckpoint(host, candidates[0]!); // `ahead` is not empty
+      this.#requestCheckpoint(host, candidates[0]!); // `ahead` is not empty
     }
   }
 
@@ -465,7 +474,7 @@ export class CatchUp {
    * [PBFT-CU-3] From a doubling of the deadlines until the next blocks, puts the least recently skipped peer first.
    * The rotation alone could leave one peer out for ever, because each skip changes the list that rotates.
    */
-  #rankAfterMiss(peers: readonly ReplicaId[]): readonly ReplicaId[] {
+  #rankPeersAfterMiss(peers: readonly ReplicaId[]): readonly ReplicaId[] {
     if (this.#backoff === 1 || this.#blockBytes !== null) return peers;
 
     const skippedUntil = (peer: ReplicaId): number => this.#skippedUntil.get(peer) ?? 0;
@@ -473,17 +482,17 @@ export class CatchUp {
   }
 
   /** Returns the lowest height whose block is still to be fetched. */
-  #next(host: CatchUpHost): Height {
+  #nextHeightToFetch(host: CatchUpHost): Height {
     return asHeight(Math.max(host.chainState.height, this.#certifiedRun.at(-1)?.block.header.height ?? 0) + 1);
   }
 
   /** Returns the first height of a range that holds this height. */
-  #rangeAt(height: number): number | undefined {
+  #findRangeStart(height: number): number | undefined {
     return [...this.#ranges].find(([first, { to }]) => first <= height && height <= to)?.[0];
   }
 
   /** Returns the usable peers that have decided this height. */
-  #having(host: CatchUpHost, height: number): ReplicaId[] {
+  #peersThatDecided(host: CatchUpHost, height: number): ReplicaId[] {
     const { headCertificate: head } = host;
     const signers = head !== null && head.height >= height ? head.signatures.map(({ replica }) => replica) : [];
 
@@ -498,40 +507,41 @@ export class CatchUp {
    * [PBFT-CU-6] Adds 1 to the shortfall, at most once in a view timeout. Clears it instead if this replica has gained
    * on the chain since its last checkpoint.
    */
-  #noteShortfall(host: CatchUpHost, believed: Height): void {
+  #updateShortfall(host: CatchUpHost, believed: Height): void {
     if (this.#shortfallAt !== null && host.now - this.#shortfallAt < host.parameters.viewTimeoutMs) return;
     this.#shortfallAt = host.now;
 
     const installed = this.#installed;
     const isGaining =
-      installed !== null && host.chainState.height - installed.height > GAIN_FACTOR * (believed - installed.believed);
+      installed !== null &&
+      host.chainState.height - installed.height > GAIN_FACTOR * (believed - installed.trustedHeight);
     this.#shortfall = isGaining ? 0 : this.#shortfall + 1;
   }
 
   /**
    * [PBFT-CU-8] Requests the lowest missing ranges, as far as the peers' windows allow. Returns true if it has asked.
    */
-  #askForBlocks(host: CatchUpHost, goal: Height): boolean {
+  #requestBlocks(host: CatchUpHost, goal: Height): boolean {
     const blockBytes = this.#expectedBlockBytes(host);
-    const next: number = this.#next(host);
+    const next: number = this.#nextHeightToFetch(host);
     const rangesBefore = this.#ranges.size;
 
     // [LINK-21] A miss may mean large blocks on a thin link. So until the next answer, a request is for one block.
     const isProbing = this.#blockBytes === null && this.#latePeers.size > 0;
     const hasDoubled = this.#backoff > 1;
-    const isYoung = ({ at }: Range) => host.now - at < host.parameters.viewTimeoutMs;
+    const isRecent = ({ at }: BlockRange) => host.now - at < host.parameters.viewTimeoutMs;
 
     for (let from = next; from <= goal; from = this.#ranges.get(from)!.to + 1) {
-      from = this.#rangeAt(from) ?? from;
+      from = this.#findRangeStart(from) ?? from;
       if (this.#ranges.has(from)) continue;
 
       // The first answer tells the size of the blocks. Until then, one more peer is asked in each view timeout,
       // unless the deadline has doubled.
-      const awaitsFirst = this.#blockBytes === null && (hasDoubled || [...this.#ranges.values()].some(isYoung));
+      const awaitsFirst = this.#blockBytes === null && (hasDoubled || [...this.#ranges.values()].some(isRecent));
       if (from > next && (awaitsFirst || this.#ranges.size >= RANGES_MAX)) break;
 
-      const candidates = this.#rankAfterMiss(rotated(this.#serving(host, from), this.#rotation));
-      const source = this.#blockRequests.withRoom(candidates);
+      const candidates = this.#rankPeersAfterMiss(rotated(this.#peersServing(host, from), this.#rotation));
+      const source = this.#blockRequests.firstPeerWithRoom(candidates);
       if (source === undefined) break;
 
       const bytes = Math.min(source.bytesMax / 2, FRAME_PART * PAYLOAD_BYTES_MAX);
@@ -545,37 +555,37 @@ export class CatchUp {
       const laterStarts = [...this.#ranges.keys()].filter((first) => first > from);
       const to = asHeight(Math.min(from + count, ...laterStarts) - 1);
       this.#ranges.set(from, { to: asHeight(Math.min(to, goal)), at: host.now, answer: null });
-      this.#askForRange(host, source.peer, asHeight(from), to);
+      this.#requestRange(host, source.peer, asHeight(from), to);
     }
 
     return this.#ranges.size > rangesBefore;
   }
 
   /** [PBFT-CU-10] Repeats slow requests at peers that are idle, the lowest range first. */
-  #hedge(host: CatchUpHost): void {
-    const idle = this.#blockRequests.idle();
+  #hedgeSlowRequests(host: CatchUpHost): void {
+    const idle = this.#blockRequests.idlePeers();
     if (idle.length === 0) return;
 
     for (const [from, range] of this.#sortedRanges()) {
       const waitedMs = host.now - range.at;
       if (range.answer !== null || waitedMs < host.parameters.viewTimeoutMs) continue;
 
-      const serving = this.#serving(host, from);
+      const serving = this.#peersServing(host, from);
       const faster = idle.filter(({ peer, answerMs }) => serving.includes(peer) && waitedMs >= SLOW_FACTOR * answerMs);
-      const source = this.#blockRequests.withRoom(faster.map(({ peer }) => peer));
+      const source = this.#blockRequests.firstPeerWithRoom(faster.map(({ peer }) => peer));
       if (source === undefined) continue;
 
       range.at = host.now;
-      this.#askForRange(host, source.peer, asHeight(from), range.to);
+      this.#requestRange(host, source.peer, asHeight(from), range.to);
     }
   }
 
-  #sortedRanges(): [from: number, range: Range][] {
+  #sortedRanges(): [from: number, range: BlockRange][] {
     return [...this.#ranges].sort(([a], [b]) => a - b);
   }
 
-  #askForRange(host: CatchUpHost, peer: ReplicaId, from: Height, to: Height): void {
-    this.#blockRequests.sent(peer, from, (to - from + 1) * this.#expectedBlockBytes(host), host.now);
+  #requestRange(host: CatchUpHost, peer: ReplicaId, from: Height, to: Height): void {
+    this.#blockRequests.recordSent(peer, from, (to - from + 1) * this.#expectedBlockBytes(host), host.now);
     host.out.send.push({ to: peer, message: { kind: 'fetch-blocks', from, to } });
   }
 
@@ -584,8 +594,8 @@ export class CatchUp {
   }
 
   /** Returns the usable peers that have decided this height, and have not pruned it. */
-  #serving(host: CatchUpHost, height: number): ReplicaId[] {
-    return this.#having(host, height).filter((peer) => serves(host, peer, height));
+  #peersServing(host: CatchUpHost, height: number): ReplicaId[] {
+    return this.#peersThatDecided(host, height).filter((peer) => retainsBlock(host, peer, height));
   }
 
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
@@ -596,11 +606,11 @@ export class CatchUp {
     if (prunedPeers.length >= host.quorums.oneHonest) return true;
 
     // Otherwise a checkpoint must have proved that the block exists, and nobody has delivered the block in time.
-    return this.#owed?.at === height && isOverdue(host, this.#owed.since);
+    return this.#nextBlockProved?.at === height && isNextBlockOverdue(host, this.#nextBlockProved.since);
   }
 
-  #askForCheckpoint(host: CatchUpHost, peer: ReplicaId): void {
-    this.#request = { peer, at: host.now };
+  #requestCheckpoint(host: CatchUpHost, peer: ReplicaId): void {
+    this.#checkpointRequest = { peer, at: host.now };
     this.#checkpointSources = [...this.#checkpointSources.filter((other) => other !== peer), peer];
     host.out.send.push({ to: peer, message: { kind: 'fetch-checkpoint' } });
   }
@@ -611,17 +621,17 @@ export class CatchUp {
    */
   onBlocks(host: CatchUpHost, { sender: peer, message, payload }: Verified<Blocks>): void {
     const { blocks, tail } = message;
-    const owed = this.#blockRequests.owed(peer);
+    const owed = this.#blockRequests.keysOwedBy(peer);
     // [PBFT-CU-8] [PBFT-B-3] Other blocks may answer a request that has expired, or one from before a restart.
     // If they made this replica skip the peer, its open requests would bring more such answers, without an end.
     const from = blocks.length === 0 ? owed[0] : owed.find((first) => first === blocks[0]!.block.header.height);
     if (from === undefined) return;
 
-    this.#noteAnswer(host, this.#blockRequests, peer, from, payload.length);
-    if (tail !== null) this.#actions.noteCertificate(tail.certificate);
+    this.#recordAnswer(host, this.#blockRequests, peer, from, payload.length);
+    if (tail !== null) this.#actions.onCertificate(tail.certificate);
 
     // Only the blocks below the first unproved one are of use.
-    const firstUnproved = unprovableIn(message)[0]?.block.header.height ?? from + blocks.length;
+    const firstUnproved = unprovableBlocksIn(message)[0]?.block.header.height ?? from + blocks.length;
     const count = firstUnproved - from;
     if (count === 0) {
       this.#skipPeer(host, peer);
@@ -630,12 +640,13 @@ export class CatchUp {
       this.#largestBytes = Math.max(this.#largestBytes, ...blocks.map(({ block }) => block.header.payloadBytes));
 
       // An overdue answer has no range. It is kept all the same, because a second request may be just as slow.
-      const hasRoom = this.#ranges.has(from) || from <= this.#next(host) || this.#ranges.size < 2 * RANGES_MAX;
+      const hasRoom =
+        this.#ranges.has(from) || from <= this.#nextHeightToFetch(host) || this.#ranges.size < 2 * RANGES_MAX;
       if (hasRoom)
         this.#ranges.set(from, {
           to: asHeight(from + count - 1),
           at: host.now,
-          answer: { peer, blocks: blocks.slice(0, count), later: tail?.certificate ?? null },
+          answer: { peer, blocks: blocks.slice(0, count), tailCertificate: tail?.certificate ?? null },
         });
     }
 
@@ -644,13 +655,13 @@ export class CatchUp {
 
   /** Decides the answers that follow the head, and forgets the ranges that are decided or no longer requested. */
   #decideRanges(host: CatchUpHost): void {
-    const requested = this.#blockRequests.keys();
+    const requested = this.#blockRequests.openKeys();
     this.#certifiedRun = this.#certifiedRun.filter(({ block }) => block.header.height > host.chainState.height);
 
     for (const [from, { to, answer }] of this.#sortedRanges()) {
-      const next = this.#next(host);
+      const next = this.#nextHeightToFetch(host);
       if (answer !== null && from <= next) {
-        this.#decide(host, answer);
+        this.#decideFetchedBlocks(host, answer);
         this.#ranges.delete(from);
         continue;
       }
@@ -661,10 +672,10 @@ export class CatchUp {
   }
 
   /** Appends the answer's blocks to the certified run, and decides the run whenever a certificate completes it. */
-  #decide(host: CatchUpHost, { peer, blocks, later }: Answer): void {
+  #decideFetchedBlocks(host: CatchUpHost, { peer, blocks, tailCertificate }: RangeAnswer): void {
     for (const { block, certificate } of blocks) {
       const { height, parent } = block.header;
-      if (height < this.#next(host)) continue;
+      if (height < this.#nextHeightToFetch(host)) continue;
 
       const previous = this.#certifiedRun.at(-1)?.block ?? host.chainState.head;
       if (!equalBytes(parent, previous.hash)) {
@@ -678,12 +689,14 @@ export class CatchUp {
         this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
       }
 
-      this.#gainedAt = host.now;
-      this.#certifiedRun.push({ block, later });
+      this.#progressAt = host.now;
+      this.#certifiedRun.push({ block, tailCertificate });
 
       // The block's certificate may have come as the tail of an earlier answer.
       const proof =
-        certificate ?? this.#certifiedRun.find((each) => each.later && equalBytes(each.later.hash, block.hash))?.later;
+        certificate ??
+        this.#certifiedRun.find((each) => each.tailCertificate && equalBytes(each.tailCertificate.hash, block.hash))
+          ?.tailCertificate;
       if (!proof) continue;
 
       for (const each of this.#certifiedRun.splice(0))
@@ -696,8 +709,8 @@ export class CatchUp {
    * state.
    */
   onCheckpointProof(host: CatchUpHost, signed: Verified<CheckpointProof>): void {
-    if (this.#request?.peer !== signed.sender) return;
-    this.#request = null;
+    if (this.#checkpointRequest?.peer !== signed.sender) return;
+    this.#checkpointRequest = null;
 
     const { checkpoint, headerBytes } = signed.message;
     const header = decodeHeader(headerBytes);
@@ -712,17 +725,18 @@ export class CatchUp {
 
     // A checkpoint at or below the head may become stable here, but does not help a replica that is behind.
     if (checkpoint.height <= host.chainState.height) {
-      host.checkpoints.learn(host, checkpoint);
-      if (this.#goal(host) > host.chainState.height) this.#skipPeer(host, signed.sender);
+      host.checkpoints.learnStable(host, checkpoint);
+      if (this.#targetHeight(host) > host.chainState.height) this.#skipPeer(host, signed.sender);
       return;
     }
 
     // The checkpoint proves that the next block exists, so the deadline for that block begins (PBFT-CU-7).
-    if (this.#owed?.at !== host.chainState.height) this.#owed = { since: host.now, at: host.chainState.height };
+    if (this.#nextBlockProved?.at !== host.chainState.height)
+      this.#nextBlockProved = { since: host.now, at: host.chainState.height };
     if (!this.#mayTakeCheckpoint(host)) return this.#skipPeer(host, signed.sender);
 
     // [PBFT-CU-5] An old checkpoint is refused, because only the sender might still have its state.
-    const isOutdated = checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable');
+    const isOutdated = checkpoint.height + host.parameters.checkpointInterval < highestHonestClaim(host, 'stable');
     if (isOutdated) return this.#skipPeer(host, signed.sender);
 
     this.#transfer = {
@@ -731,22 +745,22 @@ export class CatchUp {
       headerBytes: Uint8Array.from(headerBytes),
       chunks: new Map(),
       chunkBytes: null,
-      silent: new Set(),
+      silentPeers: new Set(),
     };
 
-    this.#chunkRequests = new Requests();
-    this.#askForChunks(host, this.#transfer);
+    this.#chunkRequests = new OpenRequests();
+    this.#requestChunks(host, this.#transfer);
   }
 
   /** [PBFT-CU-3] Requests the missing chunks of the state, several at a time and spread over the peers. */
-  #askForChunks(host: CatchUpHost, transfer: Transfer): void {
-    for (const peer of this.#expire(host, this.#chunkRequests)) transfer.silent.add(peer);
+  #requestChunks(host: CatchUpHost, transfer: Transfer): void {
+    for (const peer of this.#expireRequests(host, this.#chunkRequests)) transfer.silentPeers.add(peer);
 
     const peers = [...host.peers]
       .filter(([replica, { connected }]) => connected && !this.#isSkipped(host, replica))
       .map(([replica]) => replica);
-    const asked = new Set(this.#chunkRequests.keys());
-    if (peers.every((peer) => transfer.silent.has(peer))) {
+    const asked = new Set(this.#chunkRequests.openKeys());
+    if (peers.every((peer) => transfer.silentPeers.has(peer))) {
       if (asked.size === 0) this.#dropTransfer(host);
       return;
     }
@@ -757,12 +771,12 @@ export class CatchUp {
       if (transfer.chunks.has(chunk) || asked.has(chunk)) continue;
 
       // A silent peer is tried with one chunk at a time.
-      const busy = this.#chunkRequests.peers();
-      const usable = peers.filter((peer) => !transfer.silent.has(peer) || !busy.includes(peer));
-      const source = this.#chunkRequests.withRoom(this.#rankChunkSources(transfer, rotated(usable, chunk)));
+      const busy = this.#chunkRequests.busyPeers();
+      const usable = peers.filter((peer) => !transfer.silentPeers.has(peer) || !busy.includes(peer));
+      const source = this.#chunkRequests.firstPeerWithRoom(this.#rankChunkSources(transfer, rotated(usable, chunk)));
       if (source === undefined) return;
 
-      this.#chunkRequests.sent(source.peer, chunk, bytes, host.now);
+      this.#chunkRequests.recordSent(source.peer, chunk, bytes, host.now);
       host.out.send.push({
         to: source.peer,
         message: { kind: 'fetch-state', height: transfer.certificate.height, chunk },
@@ -784,10 +798,11 @@ export class CatchUp {
    * [PBFT-CU-3] After a miss, puts the peers that deliver first, and the silent ones last.
    * A deadline can outlast a skip, so two silent peers could otherwise get the last chunk in turns for ever.
    */
-  #rankChunkSources({ silent }: Transfer, peers: readonly ReplicaId[]): readonly ReplicaId[] {
-    if (silent.size === 0) return peers;
+  #rankChunkSources({ silentPeers }: Transfer, peers: readonly ReplicaId[]): readonly ReplicaId[] {
+    if (silentPeers.size === 0) return peers;
 
-    const rank = (peer: ReplicaId): number => Number(silent.has(peer)) - Number(this.#chunkRequests.hasAnswered(peer));
+    const rank = (peer: ReplicaId): number =>
+      Number(silentPeers.has(peer)) - Number(this.#chunkRequests.hasAnswered(peer));
     return [...peers].sort((a, b) => rank(a) - rank(b));
   }
 
@@ -798,7 +813,7 @@ export class CatchUp {
     if (transfer === null || height !== transfer.certificate.height) return;
     if (!this.awaitsChunk(chunk, signed.sender)) return;
 
-    this.#noteAnswer(host, this.#chunkRequests, signed.sender, chunk, bytes.length);
+    this.#recordAnswer(host, this.#chunkRequests, signed.sender, chunk, bytes.length);
     const leaf = leafHash(host.sha256, bytes);
     const root = transfer.certificate.stateDigest;
     const isProved = verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root });
@@ -809,15 +824,15 @@ export class CatchUp {
       // Move this peer's other requests to other peers, so that a liar costs one chunk.
       // A peer that is only late may still deliver.
       this.#chunkRequests.cancel(signed.sender);
-      transfer.silent.add(signed.sender);
+      transfer.silentPeers.add(signed.sender);
     } else {
       transfer.chunks.set(chunk, Uint8Array.from(bytes));
       transfer.chunkBytes = Math.max(transfer.chunkBytes ?? 0, bytes.length);
-      transfer.silent.delete(signed.sender);
-      this.#gainedAt = host.now;
+      transfer.silentPeers.delete(signed.sender);
+      this.#progressAt = host.now;
     }
 
-    if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
+    if (transfer.chunks.size < STATE_CHUNKS) return this.#requestChunks(host, transfer);
     this.#finishTransfer(host, transfer);
   }
 
@@ -827,19 +842,22 @@ export class CatchUp {
     if (transfer.certificate.height <= host.chainState.height || !this.#mayTakeCheckpoint(host)) return;
 
     this.#shortfall = 0;
-    this.#actions.install(transfer);
-    this.#installed = { height: transfer.certificate.height, believed: this.believed(host) };
+    this.#actions.installState(transfer);
+    this.#installed = { height: transfer.certificate.height, trustedHeight: this.trustedHeight(host) };
     host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
   }
 
   /** Returns the open requests and the time of the last progress. Null unless this replica is behind. */
-  view(host: AskingHost): CatchUpView | null {
-    if (this.#gainedAt === null) return null;
+  explain(host: RequestHost): CatchUpView | null {
+    if (this.#progressAt === null) return null;
 
     const transfer = this.#transfer;
-    const asked = [this.#request?.peer, ...(transfer === null ? this.#blockRequests : this.#chunkRequests).peers()];
+    const asked = [
+      this.#checkpointRequest?.peer,
+      ...(transfer === null ? this.#blockRequests : this.#chunkRequests).busyPeers(),
+    ];
     return {
-      since: this.#gainedAt,
+      since: this.#progressAt,
       what: this.#fetching,
       asked: [...new Set(asked)].filter((peer) => peer !== undefined),
       skipped: [...this.#skippedUntil.keys()].filter((peer) => this.#isSkipped(host, peer)),
@@ -849,41 +867,41 @@ export class CatchUp {
 
   get #fetching(): CatchUpView['what'] {
     if (this.#transfer !== null) return 'state';
-    return this.#request === null ? 'blocks' : 'checkpoint';
+    return this.#checkpointRequest === null ? 'blocks' : 'checkpoint';
   }
 
   /** Returns the blocks that are requested by hash. */
-  wanted(): readonly Pick<Want, 'height' | 'hash' | 'holders' | 'since'>[] {
-    return [...this.#wants.values()];
+  wantedBlocks(): readonly Pick<WantedBlock, 'height' | 'hash' | 'holders' | 'since'>[] {
+    return [...this.#wantedBlocks.values()];
   }
 
   /** Requests each block that is wanted by hash, and asks another holder if the answer is late. */
-  #askForWants(host: AskingHost): void {
+  #requestWantedBlocks(host: RequestHost): void {
     // [LINK-21] Ranges will bring these blocks, or the lower ones that they need.
-    const isFetching = this.#ranges.size > 0 && honestClaim(host, 'height') > host.chainState.height;
+    const isFetching = this.#ranges.size > 0 && highestHonestClaim(host, 'height') > host.chainState.height;
 
-    for (const [key, want] of this.#wants) {
+    for (const [key, want] of this.#wantedBlocks) {
       if (want.height <= host.chainState.height || want.holders.length === 0) {
-        this.#wants.delete(key);
+        this.#wantedBlocks.delete(key);
         continue;
       }
 
       if (isFetching) continue;
-      const mayStillArrive = want.inTransit && host.now - Math.max(want.since, host.decidedAt) < transitMs(host);
+      const mayStillArrive = want.inTransit && host.now - Math.max(want.since, host.decidedAt) < blockTransitMs(host);
       if (mayStillArrive) continue;
 
-      if (want.asked !== null) {
-        const { peer, at } = want.asked;
+      if (want.lastRequest !== null) {
+        const { peer, at } = want.lastRequest;
         if (host.now - at < this.#wantTimeoutMs(host, peer)) continue;
         this.#unanswered.set(peer, (this.#unanswered.get(peer) ?? 0) + 1);
         want.misses += 1;
       }
 
-      const peer = this.#holderOf(want);
-      want.asked = { peer, at: host.now };
+      const peer = this.#pickHolder(want);
+      want.lastRequest = { peer, at: host.now };
       const message = { kind: 'fetch-block', height: want.height, hash: want.hash } as const;
       host.out.send.push({ to: peer, message });
-      if (want.misses >= want.holders.length) host.out.send.push({ to: otherSourceOf(host, want), message });
+      if (want.misses >= want.holders.length) host.out.send.push({ to: pickFallbackSource(host, want), message });
     }
   }
 
@@ -891,14 +909,14 @@ export class CatchUp {
    * [LINK-21] Returns how long the peer may take to send a wanted block.
    * The block is probably as large as the last one, and waits behind the others that this peer owes.
    */
-  #wantTimeoutMs({ chainState, parameters }: AskingHost, peer: ReplicaId): number {
-    const owedBlocks = [...this.#wants.values()].filter(({ asked }) => asked?.peer === peer).length;
+  #wantTimeoutMs({ chainState, parameters }: RequestHost, peer: ReplicaId): number {
+    const owedBlocks = [...this.#wantedBlocks.values()].filter(({ lastRequest }) => lastRequest?.peer === peer).length;
     const bytes = Math.min(PAYLOAD_BYTES_MAX, owedBlocks * chainState.head.header.payloadBytes);
     return parameters.viewTimeoutMs / 2 + Math.floor(transferMs(bytes));
   }
 
   /** [LIVE-1] Returns the holder with the fewest unanswered requests. Holders with equally many rotate. */
-  #holderOf(want: Want): ReplicaId {
+  #pickHolder(want: WantedBlock): ReplicaId {
     const holders = rotated(want.holders, want.rotation++);
     const unanswered = (peer: ReplicaId): number => this.#unanswered.get(peer) ?? 0;
     return holders.reduce((best, peer) => (unanswered(peer) < unanswered(best) ? peer : best));
@@ -908,18 +926,18 @@ export class CatchUp {
     this.#skippedUntil.set(peer, plus.millis(host.now, SKIP_TIMEOUTS * host.parameters.viewTimeoutMs));
   }
 
-  #isSkipped(host: AskingHost, peer: ReplicaId): boolean {
+  #isSkipped(host: RequestHost, peer: ReplicaId): boolean {
     return (this.#skippedUntil.get(peer) ?? 0) > host.now;
   }
 
   dump() {
     return {
-      wants: this.#wants,
+      wants: this.#wantedBlocks,
       unanswered: this.#unanswered,
       skippedUntil: this.#skippedUntil,
       behind: this.#behind,
-      gainedAt: this.#gainedAt,
-      request: this.#request,
+      gainedAt: this.#progressAt,
+      request: this.#checkpointRequest,
       checkpointSources: this.#checkpointSources,
       ranges: this.#ranges,
       certifiedRun: this.#certifiedRun,
@@ -932,21 +950,21 @@ export class CatchUp {
       installed: this.#installed,
       shortfallAt: this.#shortfallAt,
       shortfall: this.#shortfall,
-      owed: this.#owed,
+      owed: this.#nextBlockProved,
       transfer: this.#transfer,
       unstableSince: this.#unstableSince,
-      announced: this.#announced,
+      announced: this.#isAnnounced,
       rotation: this.#rotation,
     };
   }
 
   load(fields: ReturnType<CatchUp['dump']>): void {
-    this.#wants = fields.wants;
+    this.#wantedBlocks = fields.wants;
     this.#unanswered = fields.unanswered;
     this.#skippedUntil = fields.skippedUntil;
     this.#behind = fields.behind;
-    this.#gainedAt = fields.gainedAt;
-    this.#request = fields.request;
+    this.#progressAt = fields.gainedAt;
+    this.#checkpointRequest = fields.request;
     this.#checkpointSources = fields.checkpointSources;
     this.#ranges = fields.ranges;
     this.#certifiedRun = fields.certifiedRun;
@@ -959,10 +977,10 @@ export class CatchUp {
     this.#installed = fields.installed;
     this.#shortfallAt = fields.shortfallAt;
     this.#shortfall = fields.shortfall;
-    this.#owed = fields.owed;
+    this.#nextBlockProved = fields.owed;
     this.#transfer = fields.transfer;
     this.#unstableSince = fields.unstableSince;
-    this.#announced = fields.announced;
+    this.#isAnnounced = fields.announced;
     this.#rotation = fields.rotation;
   }
 }
@@ -971,7 +989,7 @@ export class CatchUp {
  * [LIVE-1] Returns a replica that is not a known holder, a different one after each miss, and this replica first.
  * A damaged disk can take a block from all honest voters, and a rebuilt log stores blocks that its core does not know.
  */
-function otherSourceOf({ self, peers }: AskingHost, { holders, misses }: Want): ReplicaId {
+function pickFallbackSource({ self, peers }: RequestHost, { holders, misses }: WantedBlock): ReplicaId {
   const others = [self, ...peers.keys()].filter((replica) => !holders.includes(replica));
   return others[(misses - holders.length) % others.length]!; // `holders` never has this replica
 }
@@ -982,22 +1000,22 @@ function rotated(peers: readonly ReplicaId[], rotation: number): ReplicaId[] {
 }
 
 /** True unless the peer has said that it has pruned this block. */
-const serves = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolean =>
+const retainsBlock = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolean =>
   (peers.get(peer)?.status?.lowest ?? 0) <= height;
 
 /**
  * [LINK-21] Returns how long the copies of a block like the last one take on the thinnest uplink, in ms.
  * At most half a view timeout.
  */
-const transitMs = ({ peers, chainState, parameters }: AskingHost): number =>
+const blockTransitMs = ({ peers, chainState, parameters }: RequestHost): number =>
   Math.floor(Math.min(parameters.viewTimeoutMs / 2, transferMs(peers.size * chainState.head.header.payloadBytes)));
 
 /** True if a peer that has the next block would have delivered it by now. */
-const isOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Millis): boolean =>
+const isNextBlockOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Millis): boolean =>
   now - since >= (DELIVERY_TIMEOUTS + quorums.f) * parameters.viewTimeoutMs;
 
 /** Returns the highest value that the status of at least one honest, connected peer reaches. */
-function honestClaim({ peers, quorums }: AskingHost, field: 'height' | 'stable' | 'lowest'): number {
+function highestHonestClaim({ peers, quorums }: RequestHost, field: 'height' | 'stable' | 'lowest'): number {
   const claims = [...peers.values()].map(({ status, connected }) => (connected && status !== null ? status[field] : 0));
   return claims.sort((a, b) => b - a)[quorums.oneHonest - 1] ?? 0;
 }

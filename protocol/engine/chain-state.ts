@@ -42,7 +42,7 @@ import { blockHash, encodeHeader, logLeafData, NO_HANDOVER } from '../chain/bloc
 import { hasExpired, isWithinLimits, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Genesis } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
-import { grantIn, isGrantValid } from '../chain/grant.ts';
+import { grantChangeIn, isGrantValid } from '../chain/grant.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import { type ControlFlaw, decodeControl, isControl } from '../epoch/control.ts';
 import type { ControlRefusal } from '../epoch/control-refusal.ts';
@@ -55,7 +55,7 @@ import type { BucketedSession, ClientSession, SessionKey } from './client-sessio
 import {
   BLOCK_OPENINGS_MAX,
   BUCKET_SESSIONS_MAX,
-  bucketOf,
+  homeBucketOf,
   SESSION_BUCKETS,
   SessionTable,
   sessionKey,
@@ -67,10 +67,10 @@ import {
   decodeGrants,
   encodeGrants,
   type Grants,
-  grantsAfter,
   grantsAtStart,
+  grantsForNextEpoch,
   isSelfAuthorised,
-  withChange,
+  withGrantChange,
 } from './grants.ts';
 
 export { genesisBlock } from '../chain/genesis-block.ts';
@@ -137,7 +137,7 @@ export type ReadonlyChainState = Pick<
 export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
 
 /** The session changes from the bundles of one block that have been executed so far. */
-class Execution {
+class BlockExecution {
   readonly sessions = new Map<SessionKey, BucketedSession>();
   readonly opened = new Map<number, number>();
   /** The sessions whose first bundle was ordered without an entry in the table. */
@@ -241,13 +241,13 @@ export class ChainState {
   }
 
   /** Returns the session after the undecided blocks in `chain`. Undefined if it is new, or has expired at `height`. */
-  session(chain: readonly Extension[], bundle: SignedBundle, height: Height): ClientSession | undefined {
-    const session = this.#entryOf(chain, sessionKey(bundle))?.session;
+  findLiveSession(chain: readonly Extension[], bundle: SignedBundle, height: Height): ClientSession | undefined {
+    const session = this.#findSessionEntry(chain, sessionKey(bundle))?.session;
     return session !== undefined && session.expires >= height ? session : undefined;
   }
 
   /** Returns the newest record of a session, even if it has expired. */
-  #entryOf(chain: readonly Extension[], key: SessionKey): BucketedSession | undefined {
+  #findSessionEntry(chain: readonly Extension[], key: SessionKey): BucketedSession | undefined {
     for (let i = chain.length - 1; i >= 0; i--) {
       const entry = chain[i]!.sessions.get(key);
       if (entry !== undefined) return entry;
@@ -257,19 +257,19 @@ export class ChainState {
 
   /** Returns the sequence number that this session's next bundle needs in a block at `height` on top of `chain`. */
   nextSequence(chain: readonly Extension[], bundle: SignedBundle, height: Height): number {
-    return (this.session(chain, bundle, height)?.lastSequence ?? 0) + 1;
+    return (this.findLiveSession(chain, bundle, height)?.lastSequence ?? 0) + 1;
   }
 
   /** [SES-5] True if the decided blocks leave no room for the session that this bundle would open at `height`. */
   isSessionTableFull(bundle: SignedBundle, height: Height): boolean {
-    return this.#sessions.isFull && !isSelfAuthorised(bundle) && !this.#isLastChance(bundle, height);
+    return this.#sessions.isFull && !isSelfAuthorised(bundle) && !this.#expiresWithBlock(bundle, height);
   }
 
   /**
    * [SES-10] True if the bundle expires with the block at `height`.
    * No later block can repeat it, so it needs no session.
    */
-  #isLastChance({ validUntil }: SignedBundle, height: Height): boolean {
+  #expiresWithBlock({ validUntil }: SignedBundle, height: Height): boolean {
     return validUntil === height;
   }
 
@@ -279,22 +279,27 @@ export class ChainState {
   }
 
   /** [SES-5] Reserves an entry for a new session, and returns its bucket. Null if every bucket is full. */
-  #reserve(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
+  #reserveSessionBucket(
+    chain: readonly Extension[],
+    bundle: SignedBundle,
+    height: Height,
+    execution: BlockExecution,
+  ): number | null {
     const interval = this.document.parameters.checkpointInterval;
     // The start of an epoch is a checkpoint, regardless of the interval (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
     const checkpoint = asHeight(Math.max(this.document.start.height, regular));
 
     // An expired session keeps its entry until a checkpoint forgets it, so a new session of that name reuses the entry.
-    const expired = this.#entryOf(chain, sessionKey(bundle));
+    const expired = this.#findSessionEntry(chain, sessionKey(bundle));
     if (expired !== undefined && expired.session.expires >= checkpoint) return expired.bucket;
 
     // Exact sizes are expensive, so they are computed only if an upper bound shows that the home bucket may be full.
-    const home = bucketOf(this.#sha256, bundle);
-    let bound = this.#sessions.sizeOf(home);
-    for (const { opened } of [...chain, running]) bound += opened.get(home) ?? 0;
-    if (bound >= BUCKET_SESSIONS_MAX) running.sizes ??= this.#sizes([...chain, running], checkpoint);
-    const { sizes } = running;
+    const home = homeBucketOf(this.#sha256, bundle);
+    let bound = this.#sessions.bucketSize(home);
+    for (const { opened } of [...chain, execution]) bound += opened.get(home) ?? 0;
+    if (bound >= BUCKET_SESSIONS_MAX) execution.sizes ??= this.#bucketSizes([...chain, execution], checkpoint);
+    const { sizes } = execution;
     if (sizes === null) return home;
 
     // A full bucket overflows into the emptiest one.
@@ -308,8 +313,8 @@ export class ChainState {
    * Returns the size of each bucket after these undecided blocks.
    * The result is the same whether or not `checkpoint` has been taken here.
    */
-  #sizes(blocks: readonly Pick<Extension, 'sessions'>[], checkpoint: Height): number[] {
-    const sizes = this.#sessions.sizesAt(checkpoint <= this.#forgottenAt ? asHeight(0) : checkpoint);
+  #bucketSizes(blocks: readonly Pick<Extension, 'sessions'>[], checkpoint: Height): number[] {
+    const sizes = this.#sessions.bucketSizesAt(checkpoint <= this.#forgottenAt ? asHeight(0) : checkpoint);
     for (const [key, entry] of new Map(blocks.flatMap(({ sessions }) => [...sessions]))) {
       const old = this.#sessions.get(key);
       if (old !== undefined && old.session.expires >= checkpoint) sizes[old.bucket]! -= 1;
@@ -340,14 +345,14 @@ export class ChainState {
     if (header.transactionTotal !== parent.header.transactionTotal + header.transactionCount)
       return refuse('block-totals-wrong');
 
-    const running = this.#beginBlock();
+    const execution = this.#beginBlock();
     for (const bundle of block.bundles) {
-      const problem = this.#execute(chain, bundle, header.height, running);
+      const problem = this.#executeBundle(chain, bundle, header.height, execution);
       if (problem !== null) return refuse(problem);
-      if (running.successor !== null && block.bundles.length > 1) return refuse('block-control'); // EPO-8
+      if (execution.successor !== null && block.bundles.length > 1) return refuse('block-control'); // EPO-8
     }
 
-    const { successor } = running;
+    const { successor } = execution;
     if (!equalBytes(header.handoverHash, this.#handoverHash(successor, header.height)))
       return refuse('block-wrong-members');
 
@@ -355,8 +360,8 @@ export class ChainState {
     frontier.append(leafHash(this.#sha256, logLeafData(header)));
     if (!equalBytes(frontier.root(), header.logRoot)) return refuse('block-log-root-wrong'); // BLK-3
 
-    const { sessions, opened, grants } = running;
-    return { block, frontier, sessions, opened, grants, next: this.#nextAfter(successor, block) };
+    const { sessions, opened, grants } = execution;
+    return { block, frontier, sessions, opened, grants, next: this.#nextEpochAfter(successor, block) };
   }
 
   /** [BLK-8] True if a block has more bundles, bytes or transactions than this epoch allows. */
@@ -379,7 +384,7 @@ export class ChainState {
    * is valid alone in a block.
    */
   controlProblem(bundle: Pick<SignedBundle, 'transactions'>, height: Height): ControlProblem | null {
-    const successor = this.#successorIn(bundle, height, this.#cachingCrypto);
+    const successor = this.#successorEpochIn(bundle, height, this.#cachingCrypto);
     return successor !== null && 'refused' in successor ? successor : null;
   }
 
@@ -394,7 +399,7 @@ export class ChainState {
   }
 
   /** [EPO-8] Returns the epoch that the bundle's control transaction begins. Null if the bundle has none. */
-  #successorIn(
+  #successorEpochIn(
     bundle: Pick<SignedBundle, 'transactions'>,
     height: Height,
     verifier: Crypto | null,
@@ -416,7 +421,7 @@ export class ChainState {
     return asHash(this.#sha256(encodeHandover(this.document, { next, height, isRecovery: false })));
   }
 
-  #nextAfter(successor: Successor | null, { header, hash }: Block): EpochDocument | null {
+  #nextEpochAfter(successor: Successor | null, { header, hash }: Block): EpochDocument | null {
     if (successor === null) return null;
     return nextEpoch(this.#sha256, this.document, successor, { header, hash });
   }
@@ -425,13 +430,18 @@ export class ChainState {
    * [BLK-12] Begins the execution of a block that may be decided. In crash-fault mode each replica builds the block
    * from the chosen value. A check that an earlier release lacks could make the two releases build different blocks.
    */
-  #beginBlock(): Execution {
-    return new Execution(isByzantine(this.document.protocol) ? this.#crypto : null);
+  #beginBlock(): BlockExecution {
+    return new BlockExecution(isByzantine(this.document.protocol) ? this.#crypto : null);
   }
 
-  /** [SES-1] [SES-2] [SES-5] [BLK-12] Adds one bundle to `running`, or returns the rule that the bundle would break. */
-  #execute(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): BlockProblem | null {
-    const { verifier } = running;
+  /** [SES-1] [SES-2] [SES-5] [BLK-12] Adds one bundle to `execution`, or returns the rule that the bundle would break. */
+  #executeBundle(
+    chain: readonly Extension[],
+    bundle: SignedBundle,
+    height: Height,
+    execution: BlockExecution,
+  ): BlockProblem | null {
+    const { verifier } = execution;
     const { chainId, parameters } = this.document;
     if (verifier !== null && !isWithinLimits(bundle, parameters)) return 'block-too-large';
 
@@ -440,43 +450,43 @@ export class ChainState {
     if (hasExpired(bundle, parent) || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
 
     const key = sessionKey(bundle);
-    const entry = running.sessions.get(key) ?? this.#entryOf(chain, key);
+    const entry = execution.sessions.get(key) ?? this.#findSessionEntry(chain, key);
     const live = entry !== undefined && entry.session.expires >= height ? entry : undefined;
     const before = live?.session;
     if (bundle.sequence !== (before?.lastSequence ?? 0) + 1) return 'block-bundle-out-of-sequence';
-    if (before === undefined && running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
+    if (before === undefined && execution.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
 
-    const change = grantIn(bundle);
+    const change = grantChangeIn(bundle);
     // [GRANT-3] Only grant transactions see the earlier changes of their own block.
-    const grants = (change === null ? null : running.grants) ?? this.grants(chain);
+    const grants = (change === null ? null : execution.grants) ?? this.grants(chain);
     const forbidden = accessProblem(grants, this.document, parent, bundle);
     if (forbidden !== null) return `block-${forbidden}`;
 
     // Signatures are the expensive checks, so they come last.
     if (change !== null && verifier !== null && !isGrantValid(bundle, verifier, chainId)) return 'block-grant-refused';
-    const successor = this.#successorIn(bundle, height, verifier);
+    const successor = this.#successorEpochIn(bundle, height, verifier);
     if (successor !== null && 'refused' in successor) return 'block-control';
 
-    const bucket = live?.bucket ?? this.#reserve(chain, bundle, height, running);
+    const bucket = live?.bucket ?? this.#reserveSessionBucket(chain, bundle, height, execution);
     // [SES-8] A control transaction runs at most once, so it needs no session.
     if (bucket === null && !isSelfAuthorised(bundle)) {
-      if (!this.#isLastChance(bundle, height)) return 'block-sessions-full';
-      if (running.sessionless.has(key)) return 'block-bundle-out-of-sequence';
-      running.sessionless.add(key);
+      if (!this.#expiresWithBlock(bundle, height)) return 'block-sessions-full';
+      if (execution.sessionless.has(key)) return 'block-bundle-out-of-sequence';
+      execution.sessionless.add(key);
     }
 
     // The bundle is valid, so its effects are recorded.
-    running.successor ??= successor;
-    if (change !== null) running.grants = withChange(grants, change, parent.time);
-    const firstTransaction = running.transactions;
-    running.transactions += bundle.transactions.length;
+    execution.successor ??= successor;
+    if (change !== null) execution.grants = withGrantChange(grants, change, parent.time);
+    const firstTransaction = execution.transactions;
+    execution.transactions += bundle.transactions.length;
     if (bucket === null) return null;
 
     if (before === undefined) {
-      running.openings += 1;
-      running.opened.set(bucket, (running.opened.get(bucket) ?? 0) + 1);
+      execution.openings += 1;
+      execution.opened.set(bucket, (execution.opened.get(bucket) ?? 0) + 1);
     }
-    running.sessions.set(key, {
+    execution.sessions.set(key, {
       bucket,
       session: {
         // The key is copied, because a view would keep the bundle's whole frame in memory.
@@ -500,10 +510,10 @@ export class ChainState {
    */
   draft(chain: readonly Extension[], { isOneBlock = true } = {}): (bundle: SignedBundle) => BlockProblem | null {
     const height = asHeight(this.height + chain.length + 1);
-    const running = new Execution(this.#cachingCrypto);
+    const execution = new BlockExecution(this.#cachingCrypto);
     return (bundle) => {
-      if (!isOneBlock) running.openings = 0;
-      return this.#execute(chain, bundle, height, running);
+      if (!isOneBlock) execution.openings = 0;
+      return this.#executeBundle(chain, bundle, height, execution);
     };
   }
 
@@ -531,7 +541,7 @@ export class ChainState {
 
     const parent = chain.at(-1)?.block ?? this.#head;
     const height = asHeight(parent.header.height + 1);
-    const { bundles: chosen, running } = this.#choose(chain, candidates, height);
+    const { bundles: chosen, running } = this.#selectValidBundles(chain, candidates, height);
     const { successor } = running;
     if (chosen.length === 0 && !this.#mayBeEmpty) return null;
 
@@ -565,21 +575,22 @@ export class ChainState {
     const block: Block = { header, headerBytes, hash: blockHash(this.#sha256, headerBytes), bundles };
 
     const { sessions, opened, grants } = running;
-    return { block, frontier, sessions, opened, grants, next: this.#nextAfter(successor, block) };
+    return { block, frontier, sessions, opened, grants, next: this.#nextEpochAfter(successor, block) };
   }
 
   /** [EPO-8] Returns the first valid control bundle alone, or else all valid ordinary bundles, with their execution. */
-  #choose(chain: readonly Extension[], candidates: readonly SignedBundle[], height: Height) {
+  #selectValidBundles(chain: readonly Extension[], candidates: readonly SignedBundle[], height: Height) {
     for (const bundle of candidates.filter(holdsControl)) {
-      const running = this.#beginBlock();
-      if (this.#execute(chain, bundle, height, running) === null) return { bundles: [bundle], running };
+      const execution = this.#beginBlock();
+      if (this.#executeBundle(chain, bundle, height, execution) === null)
+        return { bundles: [bundle], running: execution };
     }
 
-    const running = this.#beginBlock();
+    const execution = this.#beginBlock();
     const bundles = candidates.filter(
-      (bundle) => !holdsControl(bundle) && this.#execute(chain, bundle, height, running) === null,
+      (bundle) => !holdsControl(bundle) && this.#executeBundle(chain, bundle, height, execution) === null,
     );
-    return { bundles, running };
+    return { bundles, running: execution };
   }
 
   /**
@@ -589,7 +600,7 @@ export class ChainState {
   apply(extension: Extension): void {
     const { block, next } = extension;
     assert(equalBytes(block.header.parent, this.#head.hash), 'a decided block follows the head');
-    if (next !== null) this.#ended = { next, control: this.#verifiedControl(block, next) };
+    if (next !== null) this.#ended = { next, control: this.#verifyEpochEnd(block, next) };
 
     for (const [key, entry] of extension.sessions) this.#sessions.set(key, entry);
     this.#frontier = extension.frontier;
@@ -598,7 +609,7 @@ export class ChainState {
   }
 
   /** [EPO-37] Returns the control transaction of the epoch's last block, once it has proved `next` as to a client. */
-  #verifiedControl({ header, hash, bundles }: Block, next: EpochDocument): Bytes {
+  #verifyEpochEnd({ header, hash, bundles }: Block, next: EpochDocument): Bytes {
     const control = controlIn(bundles);
     assert(control !== null, 'only a control transaction ends an epoch');
 
@@ -613,7 +624,7 @@ export class ChainState {
    * Called once, when the block that ends the epoch is decided.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at the head
    */
-  succeed(recovered: EpochDocument | null = null): ChainState {
+  beginNextEpoch(recovered: EpochDocument | null = null): ChainState {
     const document = recovered ?? this.#ended?.next;
     assert(document !== undefined && equalBytes(document.start.hash, this.#head.hash), 'the epoch has ended here');
 
@@ -621,7 +632,7 @@ export class ChainState {
     chainState.#sessions = this.#sessions;
     chainState.#chunkLeaves = this.#chunkLeaves;
     chainState.#frontier = this.#frontier;
-    chainState.#grants = grantsAfter(this.document, this.#grants, document, recovered !== null);
+    chainState.#grants = grantsForNextEpoch(this.document, this.#grants, document, recovered !== null);
     chainState.#head = this.#head;
 
     this.#successor = chainState;
@@ -638,12 +649,12 @@ export class ChainState {
    * Also returns the chunks changed since the last call.
    */
   checkpoint(): { stateDigest: Hash; logRoot: Hash; changed: readonly { chunk: number; bytes: Bytes }[] } {
-    this.#sessions.forget(this.height);
+    this.#sessions.evictExpired(this.height);
     this.#forgottenAt = this.height;
 
     const changed = [
       { chunk: 0, bytes: encodeLogChunk(this.#frontier, this.#grants, this.document) },
-      ...this.#sessions.takeChanged().map(({ bucket, bytes }) => ({ chunk: 1 + bucket, bytes })),
+      ...this.#sessions.drainChangedBuckets().map(({ bucket, bytes }) => ({ chunk: 1 + bucket, bytes })),
     ];
 
     for (const { chunk, bytes } of changed) this.#chunkLeaves[chunk] = leafHash(this.#sha256, bytes);
@@ -666,7 +677,7 @@ export class ChainState {
     const emptyLeaf = leafHash(this.#sha256, nothing);
     for (let chunk = 0; chunk < STATE_CHUNKS; chunk++) {
       const bytes = chunks.get(chunk) ?? nothing;
-      if (chunk > 0) this.#sessions.restore(chunk - 1, bytes);
+      if (chunk > 0) this.#sessions.restoreBucket(chunk - 1, bytes);
       this.#chunkLeaves[chunk] = bytes.length === 0 ? emptyLeaf : leafHash(this.#sha256, bytes);
     }
     this.#stateDigest = null;
@@ -733,7 +744,7 @@ function encodeLogChunk(frontier: ReadonlyFrontier, grants: Grants, document: Ep
   return concat(...parts);
 }
 
-function partsOf(chunk: Bytes) {
+function splitLogChunk(chunk: Bytes) {
   const reader = new LayoutReader(chunk);
   const size = reader.u64();
   const hashes = Array.from({ length: reader.u32() }, () => reader.bytes(32));
@@ -746,11 +757,11 @@ function partsOf(chunk: Bytes) {
 /** Decodes the chunk of this epoch and height. The chunk must be certified or written by this replica. */
 function decodeLogChunk(sha256: Sha256, chunk: Bytes | undefined, epoch: EpochDocument, height: Height) {
   assert(chunk !== undefined && chunk.length >= FRONTIER_PREFIX_BYTES, 'a certified state has its log chunk');
-  const { size, hashes, grants } = partsOf(chunk);
+  const { size, hashes, grants } = splitLogChunk(chunk);
   const frontier = Frontier.restore(sha256, { size, hashes });
   assert(frontier !== undefined && size === height, 'a certified log chunk is well formed');
 
-  const document = documentIn(sha256, chunk);
+  const document = epochInLogChunk(sha256, chunk);
   assert(document === null ? epoch.epoch === 0 : equalBytes(document.hash, epoch.hash), 'the state is of this epoch');
   return { frontier, grants: decodeGrants(epoch, grants) };
 }
@@ -759,8 +770,8 @@ function decodeLogChunk(sha256: Sha256, chunk: Bytes | undefined, epoch: EpochDo
  * [EPO-10] Returns the epoch document in a log chunk, or null for epoch 0.
  * The chunk must be certified or written by this replica.
  */
-export function documentIn(sha256: Sha256, logChunk: Bytes): EpochDocument | null {
-  const bytes = partsOf(logChunk).document;
+export function epochInLogChunk(sha256: Sha256, logChunk: Bytes): EpochDocument | null {
+  const bytes = splitLogChunk(logChunk).document;
   if (bytes.length === 0) return null;
   const document = decodeEpoch(sha256, bytes);
   assert(!('refused' in document), 'the state holds a document of its epoch');

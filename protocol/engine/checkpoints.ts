@@ -48,7 +48,7 @@ interface StableHost {
 /** Votes for checkpoints are kept for this many intervals above the stable one. */
 const INTERVALS_MAX = 16;
 
-const keyOf = (content: CheckpointContent): string =>
+const checkpointKey = (content: CheckpointContent): string =>
   [
     content.epoch,
     content.height,
@@ -62,15 +62,15 @@ const keyOf = (content: CheckpointContent): string =>
  * Returns the records of an unsigned checkpoint at the head.
  * [EPO-10] At the start of an epoch, the new members sign it in their epoch.
  */
-export function checkpointOf(chainState: ChainState): LogRecord[] {
+export function takeUnsignedCheckpoint(chainState: ChainState): LogRecord[] {
   const { changed } = chainState.checkpoint();
-  return recordsOf(checkpointContentOf(chainState), changed);
+  return checkpointRecords(checkpointContentOf(chainState), changed);
 }
 
 /**
  * Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/inclusion.ts).
  */
-export function logTreeOf({ height, logFrontier }: ChainState): LogRecord {
+export function logTreeRecord({ height, logFrontier }: ChainState): LogRecord {
   return { type: 'log-tree', height, hashes: logFrontier };
 }
 
@@ -80,7 +80,10 @@ export function checkpointContentOf({ document, height, head, logRoot, stateDige
   return { epoch, height, hash: head.hash, logRoot, memberSetHash, stateDigest };
 }
 
-function recordsOf(content: CheckpointContent, changed: ReturnType<ChainState['checkpoint']>['changed']): LogRecord[] {
+function checkpointRecords(
+  content: CheckpointContent,
+  changed: ReturnType<ChainState['checkpoint']>['changed'],
+): LogRecord[] {
   const { height } = content;
   return [
     ...changed.map(({ chunk, bytes }) => ({ type: 'state-chunk', height, chunk, bytes }) as const),
@@ -95,10 +98,10 @@ export class Checkpoints {
   readonly #start: Height;
   #votes: Map<Height, Tally<Verified<CheckpointVote>>> = new Map();
   /** The checkpoints that this replica computed and that are not yet stable. */
-  #own: Map<Height, CheckpointContent> = new Map();
+  #ownUnstable: Map<Height, CheckpointContent> = new Map();
   #stable: CheckpointCertificate | null = null;
   /** The height of a vote that must still be cast after a restart or at the start of an epoch. */
-  #resumed: Height | null = null;
+  #scheduledVoteHeight: Height | null = null;
 
   constructor(quorums: Quorums, interval: number, start: Height = asHeight(0)) {
     this.#quorums = quorums;
@@ -126,31 +129,31 @@ export class Checkpoints {
    * [PBFT-CP-1] Takes a checkpoint at the block just decided:
    * hashes the state, writes the changes, and votes once they are durable.
    */
-  take(host: CheckpointHost, block: Block): void {
+  takeAndVote(host: CheckpointHost, block: Block): void {
     const { changed } = host.chainState.checkpoint();
     const { height } = block.header;
     const content = checkpointContentOf(host.chainState);
-    host.out.records.push(...recordsOf(content, changed));
+    host.out.records.push(...checkpointRecords(content, changed));
 
     if (height <= this.stableHeight) return;
-    this.#own.set(height, content);
+    this.#ownUnstable.set(height, content);
     host.out.pledge({ kind: 'checkpoint', ...content });
-    this.#settle(host, height);
+    this.#maybeBecomeStable(host, height);
   }
 
   /** Schedules the vote for a stored checkpoint that is not yet stable, after a restart or at the start of an epoch. */
-  resume(content: CheckpointContent): void {
-    this.#own.set(content.height, content);
-    this.#resumed = content.height;
+  scheduleVote(content: CheckpointContent): void {
+    this.#ownUnstable.set(content.height, content);
+    this.#scheduledVoteHeight = content.height;
   }
 
   /**
    * Casts the scheduled vote. Called at the first heartbeat, or after the first block,
    * so that the vote does not delay that block.
    */
-  sayResumed(host: CheckpointHost): void {
-    const content = this.#resumed === null ? undefined : this.#own.get(this.#resumed);
-    this.#resumed = null;
+  castScheduledVote(host: CheckpointHost): void {
+    const content = this.#scheduledVoteHeight === null ? undefined : this.#ownUnstable.get(this.#scheduledVoteHeight);
+    this.#scheduledVoteHeight = null;
     if (content !== undefined) host.out.pledge({ kind: 'checkpoint', ...content });
   }
 
@@ -173,30 +176,33 @@ export class Checkpoints {
 
     const before = tally.get(sender);
     if (before !== undefined) {
-      if (keyOf(before.message) === keyOf(message)) return;
+      if (checkpointKey(before.message) === checkpointKey(message)) return;
       host.out.evidence.push({ culprit: sender, first: before, second: signed }); // ACC-1
       host.out.refuse(sender, message.kind, 'equivocation');
       return;
     }
 
-    tally.set(sender, keyOf(message), signed);
-    this.#settle(host, message.height);
+    tally.set(sender, checkpointKey(message), signed);
+    this.#maybeBecomeStable(host, message.height);
   }
 
   /**
    * [PBFT-CP-2] Makes a checkpoint stable once a quorum's votes match ours.
    * If a quorum signs a different state, this replica is broken.
    */
-  #settle(host: CheckpointHost, height: Height): void {
-    const own = this.#own.get(height);
+  #maybeBecomeStable(host: CheckpointHost, height: Height): void {
+    const own = this.#ownUnstable.get(height);
     const tally = this.#votes.get(height);
     if (own === undefined || tally === undefined) return;
 
     for (const [, { message }] of tally.entries()) {
-      const equal = tally.withKey(keyOf(message));
+      const equal = tally.entriesWithKey(checkpointKey(message));
       if (equal.length < this.#quorums.quorum) continue;
 
-      assert(keyOf(message) === keyOf(own), () => `the state at height ${height} differs from what a quorum signed`);
+      assert(
+        checkpointKey(message) === checkpointKey(own),
+        () => `the state at height ${height} differs from what a quorum signed`,
+      );
       const signatures = equal
         .slice(0, this.#quorums.quorum)
         .map(([replica, vote]) => ({ replica, signature: Uint8Array.from(vote.signature) }));
@@ -206,7 +212,7 @@ export class Checkpoints {
   }
 
   #becomeStable(host: StableHost, certificate: CheckpointCertificate): void {
-    this.adopt(certificate);
+    this.adoptStable(certificate);
     host.out.records.push({
       type: 'checkpoint',
       height: certificate.height,
@@ -217,38 +223,38 @@ export class Checkpoints {
   }
 
   /** Adopts a verified stable checkpoint from the log or from a peer. Ignores older ones. */
-  adopt(certificate: CheckpointCertificate): void {
+  adoptStable(certificate: CheckpointCertificate): void {
     if (certificate.height <= this.stableHeight && this.#stable !== null) return;
 
     this.#stable = certificate;
-    for (const map of [this.#votes, this.#own])
+    for (const map of [this.#votes, this.#ownUnstable])
       for (const at of map.keys()) if (at <= certificate.height) map.delete(at);
   }
 
   /** Accepts a peer's verified stable checkpoint at or below the head. */
-  learn(host: StableHost & Pick<CheckpointHost, 'chainState'>, certificate: CheckpointCertificate): void {
+  learnStable(host: StableHost & Pick<CheckpointHost, 'chainState'>, certificate: CheckpointCertificate): void {
     if (certificate.height <= this.stableHeight || certificate.height > host.chainState.height) return;
 
     // Without its own checkpoint to compare with, this replica waits for a later one.
-    const own = this.#own.get(certificate.height);
+    const own = this.#ownUnstable.get(certificate.height);
     if (own === undefined) return;
 
     assert(
-      keyOf(own) === keyOf(certificate),
+      checkpointKey(own) === checkpointKey(certificate),
       () => `the state at height ${certificate.height} differs from what a quorum signed`,
     );
     this.#becomeStable(host, certificate);
   }
 
-  wants(vote: CheckpointVote): boolean {
+  needsVote(vote: CheckpointVote): boolean {
     return vote.height > this.stableHeight;
   }
 
   /** Returns this replica's lowest unstable checkpoint and the replicas whose votes match it. Null if there is none. */
-  awaited(): { readonly height: Height; readonly voters: readonly ReplicaId[] } | null {
-    const [height, own] = [...this.#own].sort(([a], [b]) => a - b)[0] ?? [];
+  lowestUnstable(): { readonly height: Height; readonly voters: readonly ReplicaId[] } | null {
+    const [height, own] = [...this.#ownUnstable].sort(([a], [b]) => a - b)[0] ?? [];
     if (height === undefined || own === undefined) return null;
-    const equal = this.#votes.get(height)?.withKey(keyOf(own)) ?? [];
+    const equal = this.#votes.get(height)?.entriesWithKey(checkpointKey(own)) ?? [];
     return { height, voters: equal.map(([replica]) => replica) };
   }
 
@@ -259,7 +265,7 @@ export class Checkpoints {
 
   dump() {
     const votes = [...this.#votes].map(([height, tally]) => [height, tally.dump()] as const);
-    return { votes, own: this.#own, stable: this.#stable, resumed: this.#resumed };
+    return { votes, own: this.#ownUnstable, stable: this.#stable, resumed: this.#scheduledVoteHeight };
   }
 
   load({ votes, own, stable, resumed }: ReturnType<Checkpoints['dump']>): void {
@@ -269,8 +275,8 @@ export class Checkpoints {
       tally.load(dumped);
       this.#votes.set(height, tally);
     }
-    this.#own = own;
+    this.#ownUnstable = own;
     this.#stable = stable;
-    this.#resumed = resumed;
+    this.#scheduledVoteHeight = resumed;
   }
 }

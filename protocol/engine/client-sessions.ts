@@ -76,7 +76,7 @@ export const validBlocksMax = (
 ): number => Math.min(validUntilHorizon, FIRST_VALID_BLOCKS * Math.ceil(sequence / EARNING_BUNDLES));
 
 /** Returns the bucket that a new session tries first: hashed, so that a client's many sessions spread. */
-export function bucketOf(sha256: Sha256, bundle: Pick<Bundle, 'client' | 'session'>): number {
+export function homeBucketOf(sha256: Sha256, bundle: Pick<Bundle, 'client' | 'session'>): number {
   return sha256(concat(bundle.client, new LayoutWriter(8).u64(bundle.session).done()))[0]!;
 }
 
@@ -97,7 +97,7 @@ const NO_BYTES = new Uint8Array(0);
  * A checkpoint encodes only those that have changed, and copies the bytes of their neighbours.
  */
 export class SessionTable {
-  readonly #all = new Map<SessionKey, BucketedSession>();
+  readonly #sessionsByKey = new Map<SessionKey, BucketedSession>();
   readonly #buckets: Map<SessionKey, ClientSession>[] = Array.from({ length: SESSION_BUCKETS }, () => new Map());
   /** Each bucket as it was last encoded. */
   readonly #chunks: Bytes[] = Array.from({ length: SESSION_BUCKETS }, () => NO_BYTES);
@@ -107,56 +107,56 @@ export class SessionTable {
   readonly #expiring = new Map<number, Set<SessionKey>>();
 
   get size(): number {
-    return this.#all.size;
+    return this.#sessionsByKey.size;
   }
 
   get(key: SessionKey): BucketedSession | undefined {
-    return this.#all.get(key);
+    return this.#sessionsByKey.get(key);
   }
 
   set(key: SessionKey, entry: BucketedSession): void {
-    const old = this.#all.get(key);
-    if (old === undefined) this.#watch(key, entry.session);
-    else if (old.bucket !== entry.bucket) this.#remove(key, old);
+    const old = this.#sessionsByKey.get(key);
+    if (old === undefined) this.#trackExpiry(key, entry.session);
+    else if (old.bucket !== entry.bucket) this.#removeSession(key, old);
 
-    this.#all.set(key, entry);
+    this.#sessionsByKey.set(key, entry);
     this.#buckets[entry.bucket]!.set(key, entry.session);
-    this.#changed(key, entry);
+    this.#markDirty(key, entry);
   }
 
-  #remove(key: SessionKey, entry: BucketedSession): void {
+  #removeSession(key: SessionKey, entry: BucketedSession): void {
     this.#buckets[entry.bucket]!.delete(key);
-    this.#all.delete(key);
-    this.#changed(key, entry);
+    this.#sessionsByKey.delete(key);
+    this.#markDirty(key, entry);
   }
 
-  #changed(key: SessionKey, { bucket, session }: BucketedSession): void {
+  #markDirty(key: SessionKey, { bucket, session }: BucketedSession): void {
     this.#dirty.set(bucket, (this.#dirty.get(bucket) ?? new Map()).set(key, session));
   }
 
-  #watch(key: SessionKey, { expires }: ClientSession): void {
+  #trackExpiry(key: SessionKey, { expires }: ClientSession): void {
     const span = expires - (expires % EXPIRY_SPAN);
     this.#expiring.set(span, (this.#expiring.get(span) ?? new Set<SessionKey>()).add(key));
   }
 
   /** Returns the size of each bucket, without the sessions that a checkpoint at `height` would forget. */
-  sizesAt(height: Height): number[] {
-    const sizes = this.#buckets.map((_, bucket) => this.sizeOf(bucket));
+  bucketSizesAt(height: Height): number[] {
+    const sizes = this.#buckets.map((_, bucket) => this.bucketSize(bucket));
 
     // After a restore, two spans may name one session.
     const due = new Set([...this.#expiring].flatMap(([span, keys]) => (span < height ? [...keys] : [])));
     for (const key of due) {
-      const entry = this.#all.get(key);
+      const entry = this.#sessionsByKey.get(key);
       if (entry !== undefined && entry.session.expires < height) sizes[entry.bucket]! -= 1;
     }
     return sizes;
   }
 
   get isFull(): boolean {
-    return this.#buckets.every((_, bucket) => this.sizeOf(bucket) >= BUCKET_SESSIONS_MAX);
+    return this.#buckets.every((_, bucket) => this.bucketSize(bucket) >= BUCKET_SESSIONS_MAX);
   }
 
-  sizeOf(bucket: number): number {
+  bucketSize(bucket: number): number {
     return this.#buckets[bucket]!.size;
   }
 
@@ -164,25 +164,25 @@ export class SessionTable {
    * [SES-3] Forgets sessions that expired below `height`.
    * Called only at checkpoint heights, so that all replicas agree.
    */
-  forget(height: Height): void {
+  evictExpired(height: Height): void {
     const due = [...this.#expiring].filter(([span]) => span < height);
     for (const [span] of due) this.#expiring.delete(span);
 
     for (const key of due.flatMap(([, keys]) => [...keys])) {
-      const entry = this.#all.get(key);
+      const entry = this.#sessionsByKey.get(key);
       if (entry === undefined) continue;
 
       // A session that was renewed meanwhile moves to the span of its new expiry.
-      if (entry.session.expires >= height) this.#watch(key, entry.session);
-      else this.#remove(key, entry);
+      if (entry.session.expires >= height) this.#trackExpiry(key, entry.session);
+      else this.#removeSession(key, entry);
     }
   }
 
   /** Returns the encodings of the buckets that changed since the last call. */
-  takeChanged(): { bucket: number; bytes: Bytes }[] {
+  drainChangedBuckets(): { bucket: number; bytes: Bytes }[] {
     const changed = [...this.#dirty.keys()]
       .sort((a, b) => a - b)
-      .map((bucket) => ({ bucket, bytes: this.#encode(bucket) }));
+      .map((bucket) => ({ bucket, bytes: this.#encodeBucket(bucket) }));
 
     for (const { bucket, bytes } of changed) this.#chunks[bucket] = bytes;
     this.#dirty.clear();
@@ -190,9 +190,12 @@ export class SessionTable {
   }
 
   /** Merges the changes of a bucket into its last encoding. */
-  #encode(bucket: number): Bytes {
+  #encodeBucket(bucket: number): Bytes {
     const old = this.#chunks[bucket]!;
-    const changes = [...(this.#dirty.get(bucket) ?? [])].map(([key, session]) => ({ key, row: rowOf(session) }));
+    const changes = [...(this.#dirty.get(bucket) ?? [])].map(([key, session]) => ({
+      key,
+      row: encodeSessionRow(session),
+    }));
     if (changes.length === 0) return old;
 
     // Unchanged rows are copied. A changed row replaces its old one, and the row of a forgotten session is left out.
@@ -207,12 +210,12 @@ export class SessionTable {
   }
 
   /** Fills a bucket from a chunk whose bytes a quorum has signed for, or that this replica wrote itself. */
-  restore(bucket: number, bytes: Bytes): void {
+  restoreBucket(bucket: number, bytes: Bytes): void {
     assert(bytes.length % SESSION_BYTES === 0, 'a certified session chunk is whole');
 
     const into = this.#buckets[bucket]!;
     // A chunk that was restored just before may hold a newer session of the same name.
-    for (const key of into.keys()) if (this.#all.get(key)?.bucket === bucket) this.#all.delete(key);
+    for (const key of into.keys()) if (this.#sessionsByKey.get(key)?.bucket === bucket) this.#sessionsByKey.delete(key);
     into.clear();
     this.#dirty.delete(bucket);
 
@@ -233,8 +236,8 @@ export class SessionTable {
 
       const key = sessionKey(session);
       into.set(key, session);
-      this.#watch(key, session);
-      this.#all.set(key, { bucket, session });
+      this.#trackExpiry(key, session);
+      this.#sessionsByKey.set(key, { bucket, session });
     }
   }
 
@@ -242,22 +245,22 @@ export class SessionTable {
   dump() {
     const buckets: [bucket: number, bytes: Bytes][] = [];
     for (const [index, bucket] of this.#buckets.entries())
-      if (bucket.size > 0) buckets.push([index, this.#encode(index)]);
+      if (bucket.size > 0) buckets.push([index, this.#encodeBucket(index)]);
     return { buckets, dirty: [...this.#dirty.keys()].sort((a, b) => a - b) };
   }
 
   load({ buckets, dirty }: ReturnType<SessionTable['dump']>): void {
     for (const bucket of this.#buckets) bucket.clear();
-    this.#all.clear();
+    this.#sessionsByKey.clear();
     this.#chunks.fill(NO_BYTES);
 
-    for (const [index, bytes] of buckets) this.restore(index, bytes);
+    for (const [index, bytes] of buckets) this.restoreBucket(index, bytes);
     this.#dirty.clear();
     for (const index of dirty) this.#dirty.set(index, new Map());
   }
 }
 
-function rowOf(s: ClientSession): Bytes {
+function encodeSessionRow(s: ClientSession): Bytes {
   const layout = new LayoutWriter(SESSION_BYTES).bytes(s.client, 32).u64(s.session);
   return layout.u64(s.lastSequence).u64(s.expires).u64(s.height).u32(s.firstTransaction).u32(s.transactionCount).done();
 }

@@ -2,7 +2,7 @@
 // proof is this replica's signed statement that a majority has decided the block. It convinces only a client that
 // trusts the members.
 //
-// A core has no key, so daemon/loop/loop.ts passes every Ready through `withProofs` before any other duty. The
+// A core has no key, so daemon/loop/loop.ts passes every Ready through `withBlockProofs` before any other duty. The
 // signature needs no write before it, because a decided block never changes. The type `Proven` keeps a block without a
 // proof from reaching a client.
 
@@ -25,16 +25,16 @@ export type Proven = Decided & { readonly [proven]: true };
 type ProvenReady = Omit<Ready, 'deliver'> & { readonly deliver: readonly Proven[] };
 
 /** Returns the Ready with proven blocks. PBFT needs no signer: its core delivers the commit certificates. */
-export function withProofs(ready: Ready, blockSigner: BlockSigner | undefined): ProvenReady {
-  // The cast is safe, because either the core or `attested` has given every block its proof.
-  return (blockSigner === undefined ? ready : attested(ready, blockSigner)) as ProvenReady;
+export function withBlockProofs(ready: Ready, blockSigner: BlockSigner | undefined): ProvenReady {
+  // The cast is safe, because either the core or `attestDecidedBlocks` has given every block its proof.
+  return (blockSigner === undefined ? ready : attestDecidedBlocks(ready, blockSigner)) as ProvenReady;
 }
 
 /**
  * Returns the Ready with a proof for every decided block:
  * in the deliveries, in the log records, and in the epoch proof.
  */
-export function attested(ready: Ready, { self, epoch, sign }: BlockSigner): Ready {
+export function attestDecidedBlocks(ready: Ready, { self, epoch, sign }: BlockSigner): Ready {
   if (ready.deliver.length === 0) return ready;
 
   const proofs = new Map<Height, Certificate>();

@@ -17,8 +17,8 @@ import type { Admission, Decided, EpochEnd } from '../core.ts';
 import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointContent } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import type { ChainState, Extension } from './chain-state.ts';
-import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
-import { endsBetween } from './grants.ts';
+import { type Checkpoints, logTreeRecord, takeUnsignedCheckpoint } from './checkpoints.ts';
+import { anyGrantEndsBetween } from './grants.ts';
 import type { Mempool, MempoolHost } from './mempool.ts';
 import type { SendQueue } from './traffic-state.ts';
 
@@ -40,7 +40,7 @@ export interface DeliveryHost {
  */
 export function deliver(s: DeliveryHost, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
-  const endsGrant = endsBetween(s.chainState.grants(), s.chainState.head.header.time, block.header.time);
+  const endsGrant = anyGrantEndsBetween(s.chainState.grants(), s.chainState.head.header.time, block.header.time);
   s.chainState.apply(extension);
 
   s.out.records.push({
@@ -50,14 +50,14 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
     certificate: certificate === null ? null : encodeCertificate(certificate),
     bundles: block.bundles.map((bundle) => bundle.digest),
   });
-  if (isFrontierKept(s.chainState.height)) s.out.records.push(logTreeOf(s.chainState));
+  if (isFrontierKept(s.chainState.height)) s.out.records.push(logTreeRecord(s.chainState));
 
   if (s.queue?.sent.size) for (const { digest } of block.bundles) s.queue.sent.delete(hexOf(digest));
   s.out.deliver.push({ block, certificate });
-  s.out.admissions.push(...s.mempool.settle(block.bundles, s.now));
+  s.out.admissions.push(...s.mempool.removeDecided(block.bundles, s.now));
 
   // [GRANT-7] If a grant has ended or changed, sweep now, so that its client learns of the refusal at once.
-  if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.mempool.sweep(s.chainState, s.chain));
+  if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.mempool.evictInvalid(s.chainState, s.chain));
 }
 
 interface SweepHost {
@@ -67,10 +67,10 @@ interface SweepHost {
 }
 
 /** [REQ-3] Periodically drops and reports the bundles that can no longer be ordered. */
-export function sweep(s: MempoolHost & SweepHost): void {
+export function maybeSweepMempool(s: MempoolHost & SweepHost): void {
   if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
   s.sweptAt = s.now;
-  s.out.admissions.push(...s.mempool.sweep(s.chainState, s.chain), ...s.mempool.sweepEarly(s));
+  s.out.admissions.push(...s.mempool.evictInvalid(s.chainState, s.chain), ...s.mempool.sweepEarlyBundles(s));
 }
 
 interface EndingHost {
@@ -91,12 +91,12 @@ export function endEpoch(
 ): void {
   assert(s.chainState.ended !== null, 'the block ends the epoch');
   const { next, control } = s.chainState.ended;
-  s.out.records.push(...checkpointOf(s.chainState.succeed()));
+  s.out.records.push(...takeUnsignedCheckpoint(s.chainState.beginNextEpoch()));
 
   s.out.ended = {
     next,
     proof: { headerBytes, certificate, control },
-    waiting: [...s.mempool.waiting()],
+    waiting: [...s.mempool.pooledBundles()],
     ...(endsQuarantine && { endsQuarantine }),
   };
 }
@@ -118,7 +118,7 @@ export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, 
 
   for (const [chunk, bytes] of chunks)
     if (bytes.length > 0) s.out.records.push({ type: 'state-chunk', height, chunk, bytes });
-  s.out.records.push(logTreeOf(s.chainState), {
+  s.out.records.push(logTreeRecord(s.chainState), {
     type: 'reset-to-checkpoint',
     height,
     header: headerBytes,
@@ -126,5 +126,5 @@ export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, 
     certificate: encodeCheckpointCertificate(certificate),
   });
 
-  s.checkpoints.adopt(certificate);
+  s.checkpoints.adoptStable(certificate);
 }

@@ -1,5 +1,5 @@
 // Stops new load while too many disks are nearly full. Each status says whether its sender's disk is low, and every
-// core calls `heedDisks` in each step.
+// core calls `updateDiskPressure` in each step.
 //
 // Up to f members may fail without stopping the chain, so the limit is f+1 low disks. That also keeps f liars from
 // stopping the load. Control and grant transactions still pass, so that operators and issuers can act. Every replica
@@ -20,18 +20,18 @@ interface DiskHost {
 }
 
 /** [DISK-2] While f+1 members report low disks, the mempool admits and offers only control and grant transactions. */
-export function heedDisks(s: DiskHost): void {
-  const areTooManyLow = lowDisks(s).length > s.quorums.f;
+export function updateDiskPressure(s: DiskHost): void {
+  const areTooManyLow = membersLowOnDisk(s).length > s.quorums.f;
   if (s.mempool.controlOnly === areTooManyLow) return;
   s.mempool.controlOnly = areTooManyLow;
   s.mayPropose = true;
 }
 
 export function explainDisks(s: DiskHost): Explanation['disks'] {
-  return { low: lowDisks(s).sort((a, b) => a - b), lowMax: s.quorums.f };
+  return { low: membersLowOnDisk(s).sort((a, b) => a - b), lowMax: s.quorums.f };
 }
 
-function lowDisks(s: DiskHost): ReplicaId[] {
+function membersLowOnDisk(s: DiskHost): ReplicaId[] {
   const low = s.diskLow ? [s.self] : [];
   for (const [id, { connected, status }] of s.peers) if (connected && status?.diskLow === true) low.push(id);
   return low;

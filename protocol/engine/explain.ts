@@ -11,11 +11,11 @@ import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { BundleExplanation, Explanation } from '../explanation.ts';
 import { explainDisks } from './disk-low.ts';
-import { costOf } from './mempool-limits.ts';
+import { memoryCostOf } from './mempool-limits.ts';
 import { forwardedAt } from './send-queue.ts';
 import type { SharedState } from './state.ts';
 
-/** The most `costOf` that one search hashes: 2,700 small transactions, which take a few milliseconds. */
+/** The most `memoryCostOf` that one search hashes: 2,700 small transactions, which take a few milliseconds. */
 export const SEARCHED_COST_MAX = 1 << 20;
 
 /**
@@ -29,7 +29,7 @@ export function findTransaction(
 ): { readonly bundle: SignedBundle; readonly transaction: number } | undefined {
   let cost = 0;
   for (const bundle of bundles) {
-    cost += costOf(bundle);
+    cost += memoryCostOf(bundle);
     if (cost > SEARCHED_COST_MAX) return undefined;
 
     const transaction = bundle.transactions.findIndex((each: Bytes) => equalBytes(sha256(each), digest));
@@ -52,12 +52,12 @@ export function explainBundle(
   const named = s.mempool.get(digest) ?? proposed.find((each) => equalBytes(each.digest, digest));
   const holder = named
     ? undefined
-    : findTransaction(s.sha256, [...proposed, ...s.mempool.waiting(), ...others], digest);
+    : findTransaction(s.sha256, [...proposed, ...s.mempool.pooledBundles(), ...others], digest);
   const bundle = named ?? holder?.bundle;
   if (bundle === undefined) return { digest: null, transaction: null, height: null, mempool: null };
 
   const block = blocks.find(({ bundles }) => bundles.some((each) => equalBytes(each.digest, bundle.digest)));
-  const position = s.mempool.position(bundle.digest);
+  const position = s.mempool.queuePosition(bundle.digest);
   const { session, sequence, validUntil } = bundle;
   const nextSequence = s.chainState.nextSequence(s.chain, bundle, plus.height(s.chainState.height, 1));
 
@@ -72,13 +72,13 @@ export function explainBundle(
 }
 
 /** Returns the latest time. The cast restores the brand that `Math.max` drops. */
-export const latest = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis;
+export const latestTime = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis;
 
 type VotesOf = (peer: ReplicaId) => Explanation['peers'][number]['votes'];
 
 /** Returns the fields of an explanation that do not depend on the protocol. */
-export function explainShared(s: SharedState, view: View, votesOf: VotesOf = () => null) {
-  const catchUp = s.catchUp.view(s);
+export function explainSharedState(s: SharedState, view: View, votesOf: VotesOf = () => null) {
+  const catchUp = s.catchUp.explain(s);
   return {
     at: s.now,
     epoch: s.epoch,
@@ -87,13 +87,13 @@ export function explainShared(s: SharedState, view: View, votesOf: VotesOf = () 
     height: s.chainState.height,
     hash: s.chainState.head.hash,
     stable: s.checkpoints.stableHeight,
-    highestSeen: asHeight(Math.max(s.chainState.height, s.catchUp.believed(s))),
+    highestSeen: asHeight(Math.max(s.chainState.height, s.catchUp.trustedHeight(s))),
     mempool: { bundles: s.mempool.bundles, bytes: s.mempool.bytes },
     baseTimeoutMs: s.parameters.viewTimeoutMs,
     quorum: s.quorums.quorum,
     window: s.parameters.window,
     // A block that is decided by votes also counts as progress.
-    catchUp: catchUp === null ? null : { ...catchUp, since: latest(catchUp.since, s.decidedAt) },
+    catchUp: catchUp === null ? null : { ...catchUp, since: latestTime(catchUp.since, s.decidedAt) },
     stalls: s.stalls,
     disks: explainDisks(s),
     peers: [...s.peers]

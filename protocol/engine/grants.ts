@@ -29,7 +29,15 @@ import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import type { BlockHeader } from '../chain/block.ts';
 import type { Bundle } from '../chain/bundle.ts';
-import { type Grant, type GrantChange, grantIn, isGrant, ROW_BYTES, readRow, writeRow } from '../chain/grant.ts';
+import {
+  type Grant,
+  type GrantChange,
+  grantChangeIn,
+  isGrant,
+  ROW_BYTES,
+  readGrantRow,
+  writeGrantRow,
+} from '../chain/grant.ts';
 import { isControl } from '../epoch/control.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { isMemberNoOp } from './no-op.ts';
@@ -57,9 +65,14 @@ export const grantsAtStart = ({ issuers = [], epoch }: EpochDocument): Grants =>
   issuers.map((issuer) => ({ issuer, since: epoch, serial: 0, grants: new Map() }));
 
 /** [GRANT-8] Returns the grants with which the epoch `next` begins. */
-export const grantsAfter = (ended: EpochDocument, lists: Grants, next: EpochDocument, isRecovery: boolean): Grants =>
+export const grantsForNextEpoch = (
+  ended: EpochDocument,
+  lists: Grants,
+  next: EpochDocument,
+  isRecovery: boolean,
+): Grants =>
   grantsAtStart(next).map((empty) => {
-    const list = listOf(lists, empty.issuer) ?? empty;
+    const list = findIssuerList(lists, empty.issuer) ?? empty;
     const grants = new Map(list.grants);
     // A member that joined later has caught up under a grant, which must not outlast its membership.
     for (const { publicKey } of ended.members) grants.delete(toHex(publicKey));
@@ -67,12 +80,12 @@ export const grantsAfter = (ended: EpochDocument, lists: Grants, next: EpochDocu
     return { ...(isRecovery ? empty : list), grants };
   });
 
-const listOf = (lists: Grants, key: Bytes) => lists.find(({ issuer }) => equalBytes(issuer, key));
+const findIssuerList = (lists: Grants, key: Bytes) => lists.find(({ issuer }) => equalBytes(issuer, key));
 
 /**
  * Returns the client's grant with the largest share, among those that have not ended at `time`. Null if there is none.
  */
-export function grantAt(lists: Grants, client: Bytes, time: number): Grant | null {
+export function activeGrantAt(lists: Grants, client: Bytes, time: number): Grant | null {
   if (lists.length === 0) return null;
 
   const name = toHex(client);
@@ -85,7 +98,7 @@ export function grantAt(lists: Grants, client: Bytes, time: number): Grant | nul
 }
 
 /** True if a grant ends after `from`, and no later than `to`. */
-export function endsBetween(lists: Grants, from: number, to: number): boolean {
+export function anyGrantEndsBetween(lists: Grants, from: number, to: number): boolean {
   for (const { grants } of lists) for (const { end } of grants.values()) if (end > from && end <= to) return true;
   return false;
 }
@@ -108,12 +121,13 @@ export function accessProblem(
   bundle: Bundle,
 ): AccessProblem | null {
   if (bundle.transactions.some(isGrant)) {
-    const change = grantIn(bundle);
-    const isValid = change !== null && change.epoch <= document.epoch && mayChange(lists, change, parent.time);
+    const change = grantChangeIn(bundle);
+    const isValid =
+      change !== null && change.epoch <= document.epoch && isGrantChangeAllowed(lists, change, parent.time);
     return isValid ? null : 'grant-refused';
   }
 
-  const isGranted = grantAt(lists, bundle.client, parent.time) !== null;
+  const isGranted = activeGrantAt(lists, bundle.client, parent.time) !== null;
   return mayWrite(document, bundle, isGranted) || isMemberNoOp(bundle, document, parent.height) ? null : 'not-granted';
 }
 
@@ -130,18 +144,22 @@ export function mayWrite(
 }
 
 /** True if the issuer exists, the serial is new, and the issuer's list has room for the change. */
-function mayChange(lists: Grants, { issuer, epoch, serial, client, share }: GrantChange, time: number): boolean {
-  const list = listOf(lists, issuer);
+function isGrantChangeAllowed(
+  lists: Grants,
+  { issuer, epoch, serial, client, share }: GrantChange,
+  time: number,
+): boolean {
+  const list = findIssuerList(lists, issuer);
   if (list === undefined || epoch < list.since || serial <= list.serial) return false;
 
   const { grants } = list;
   const needsRoom = share !== 0 && grants.size >= ISSUER_GRANTS_MAX && !grants.has(toHex(client));
   // A full list has room if one of its grants has ended, because the change removes ended grants.
-  return !needsRoom || endsBetween([list], -1, time);
+  return !needsRoom || anyGrantEndsBetween([list], -1, time);
 }
 
 /** [GRANT-4] Returns the grants after a valid change. */
-export function withChange(lists: Grants, { epoch: _, serial, ...changed }: GrantChange, time: number): Grants {
+export function withGrantChange(lists: Grants, { epoch: _, serial, ...changed }: GrantChange, time: number): Grants {
   const name = toHex(changed.client);
   return lists.map((list) => {
     if (!equalBytes(list.issuer, changed.issuer)) return list;
@@ -156,7 +174,7 @@ export function withChange(lists: Grants, { epoch: _, serial, ...changed }: Gran
 export function encodeGrants(lists: Grants): Bytes {
   const parts = lists.map(({ since, serial, grants }) => {
     const layout = new LayoutWriter(8 + 8 + 4 + ROW_BYTES * grants.size).u64(since).u64(serial).u32(grants.size);
-    for (const grant of grants.values()) writeRow(layout, grant);
+    for (const grant of grants.values()) writeGrantRow(layout, grant);
     return layout.done();
   });
   return concat(...parts);
@@ -168,7 +186,7 @@ export function decodeGrants({ issuers = [] }: EpochDocument, bytes: Bytes): Gra
   return issuers.map((issuer) => {
     const since = reader.u64();
     const serial = reader.u64();
-    const rows = Array.from({ length: reader.u32() }, () => ({ issuer, ...readRow(reader) }));
+    const rows = Array.from({ length: reader.u32() }, () => ({ issuer, ...readGrantRow(reader) }));
     return { issuer, since, serial, grants: new Map(rows.map((grant) => [toHex(grant.client), grant])) };
   });
 }

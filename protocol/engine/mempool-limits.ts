@@ -7,7 +7,7 @@ import type { SignedBundle } from '../chain/bundle.ts';
 
 export const MEMPOOL_LIMITS = {
   mempoolBundlesMax: 16_384,
-  /** In bytes of memory (`costOf`). */
+  /** In bytes of memory (`memoryCostOf`). */
   mempoolCostMax: 160 << 20,
   /** How far a session's sequence number may run ahead of its last decided one. */
   sessionWindowMax: 4_096,
@@ -24,5 +24,5 @@ const TRANSACTION_COST = 384;
  * Returns a bundle's memory use in bytes.
  * A thousand one-byte transactions take 3 KiB on the wire, but a hundred times that in memory.
  */
-export const costOf = ({ payload, transactions }: SignedBundle): number =>
+export const memoryCostOf = ({ payload, transactions }: SignedBundle): number =>
   payload.length + TRANSACTION_COST * transactions.length;

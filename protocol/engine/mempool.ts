@@ -2,7 +2,7 @@
 // of transactions. The mempool holds the bundles of this member's own clients, and at a crash-fault leader those of its
 // peers. It is in memory only, and the mempools of two members differ.
 //
-//   admit ──▶ pooled ──▶ decided (`settle`), or dropped with a code (`settle`, `sweep`, `sweepEarly`)
+//   admit ──▶ pooled ──▶ decided (`removeDecided`), or dropped with a code (`removeDecided`, `evictInvalid`, `sweepEarlyBundles`)
 //     └─────▶ refused with a code
 //
 // A bundle stays pooled while it is sent and proposed, so a failed primary or a view change loses nothing. New bundles
@@ -26,18 +26,18 @@ import { assert } from '../base/assert.ts';
 import { type Hash, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { type AdmissionCode, hasExpired, isWithinLimits, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
-import { grantIn } from '../chain/grant.ts';
+import { grantChangeIn } from '../chain/grant.ts';
 import { type MempoolExplanation, POOLED_CONTROLS_MAX } from '../explanation.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import type { Extension, ReadonlyChainState } from './chain-state.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
 import { isSelfAuthorised } from './grants.ts';
-import { costOf, MEMPOOL_LIMITS } from './mempool-limits.ts';
+import { MEMPOOL_LIMITS, memoryCostOf } from './mempool-limits.ts';
 
 export interface MempoolEntry {
   readonly bundle: SignedBundle;
   readonly client: MempoolClient;
-  readonly session: Queue;
+  readonly session: MempoolSession;
   readonly arrivedAt: Millis;
   /** The peer that sent the bundle. Null for a client of this replica. */
   readonly source: ReplicaId | null;
@@ -48,7 +48,7 @@ export interface MempoolEntry {
   isEarly: boolean;
 }
 
-export interface Queue {
+export interface MempoolSession {
   readonly key: SessionKey;
   readonly bySequence: Map<number, MempoolEntry>;
   /** When the session last advanced. Its next bundle could not be ordered earlier. */
@@ -57,26 +57,26 @@ export interface Queue {
 
 export interface MempoolClient {
   readonly name: Hex;
-  readonly sessions: Map<SessionKey, Queue>;
+  readonly sessions: Map<SessionKey, MempoolSession>;
   bundles: number;
   cost: number;
 }
 
-const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is what Hex means
+const digestKey = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is what Hex means
 
 /**
  * [GRANT-7] Returns why the grants forbid the bundle, if they do so both at the head and after the accepted blocks. A
  * backup may decide a grant before the primary does, so the primary must not refuse a client that its accepted blocks
  * allow.
  */
-const forbidden = (chainState: ReadonlyChainState, chain: readonly Extension[], bundle: SignedBundle) =>
+const grantProblem = (chainState: ReadonlyChainState, chain: readonly Extension[], bundle: SignedBundle) =>
   chainState.accessProblem([], bundle) && chainState.accessProblem(chain, bundle);
 
 /** [LINK-40] True if a bundle is missing between the session's `next` sequence and this one. */
-const followsGap = (session: Queue, { sequence }: SignedBundle, next: number) =>
+const followsGap = (session: MempoolSession, { sequence }: SignedBundle, next: number) =>
   sequence > next && (session.bySequence.get(sequence - 1)?.isEarly ?? true);
 
-type Dropped = { readonly digest: Hash; readonly code: AdmissionCode };
+type DroppedBundle = { readonly digest: Hash; readonly code: AdmissionCode };
 
 export interface MempoolHost {
   readonly now: Millis;
@@ -94,8 +94,8 @@ export class Mempool {
   readonly #entries = new Map<Hex, MempoolEntry>();
   /** In round-robin order: a client that was served moves to the end. */
   readonly #clients = new Map<Hex, MempoolClient>();
-  /** Admitted since takeFresh was last called. */
-  #fresh: MempoolEntry[] = [];
+  /** Admitted since drainNewBundles was last called. */
+  #newEntries: MempoolEntry[] = [];
   readonly #sources = new Map<ReplicaId | null, { bundles: number; cost: number }>();
   #bytes = 0;
   #cost = 0;
@@ -122,24 +122,24 @@ export class Mempool {
   /** Takes linear time. */
   explain(chainState: ReadonlyChainState, now: Millis): MempoolExplanation {
     const controls = [];
-    for (const bundle of this.waiting()) {
+    for (const bundle of this.pooledBundles()) {
       const control = controlIn([bundle]);
       if (control !== null && controls.push(control) === POOLED_CONTROLS_MAX) break;
     }
 
-    const oldest = this.#oldest(chainState);
+    const oldest = this.#oldestOrderable(chainState);
     const oldestMs = oldest ? now - Math.max(oldest.arrivedAt, oldest.session.advancedAt ?? 0) : null;
     return { oldestMs, oldest: oldest?.bundle.digest ?? null, controls };
   }
 
   /** [REQ-2] Returns the oldest bundle that the next block could hold. */
-  #oldest(chainState: ReadonlyChainState): MempoolEntry | undefined {
+  #oldestOrderable(chainState: ReadonlyChainState): MempoolEntry | undefined {
     for (const entry of this.#entries.values())
       if (!entry.isEarly && !this.isPaused(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;
     return undefined;
   }
 
-  *waiting(): Generator<SignedBundle> {
+  *pooledBundles(): Generator<SignedBundle> {
     for (const { bundle } of this.#entries.values()) yield bundle;
   }
 
@@ -147,8 +147,8 @@ export class Mempool {
    * Returns a bundle's arrival time and the number of bundles ahead of it. Undefined if it is not pooled.
    * Takes linear time.
    */
-  position(digest: Hash): { readonly since: Millis; readonly ahead: number } | undefined {
-    const entry = this.#entries.get(hex(digest));
+  queuePosition(digest: Hash): { readonly since: Millis; readonly ahead: number } | undefined {
+    const entry = this.#entries.get(digestKey(digest));
     if (entry === undefined) return undefined;
 
     let ahead = 0;
@@ -160,7 +160,7 @@ export class Mempool {
   }
 
   /** Returns the part of the mempool that came from this peer, or from clients. */
-  usedBy(source: ReplicaId | null): { bundles: number; cost: number } {
+  usageBySource(source: ReplicaId | null): { bundles: number; cost: number } {
     const used = this.#sources.get(source) ?? { bundles: 0, cost: 0 };
     this.#sources.set(source, used);
     return used;
@@ -168,15 +168,15 @@ export class Mempool {
 
   /** [LINK-40] True if the bundle waits behind a gap in its session. */
   isEarly(digest: Hash): boolean {
-    return this.#entries.get(hex(digest))?.isEarly === true;
+    return this.#entries.get(digestKey(digest))?.isEarly === true;
   }
 
   has(digest: Hash): boolean {
-    return this.#entries.has(hex(digest));
+    return this.#entries.has(digestKey(digest));
   }
 
   get(digest: Hash): SignedBundle | undefined {
-    return this.#entries.get(hex(digest))?.bundle;
+    return this.#entries.get(digestKey(digest))?.bundle;
   }
 
   /**
@@ -195,7 +195,7 @@ export class Mempool {
     const nextSequence = chainState.nextSequence([], bundle, nextHeight);
     if (bundle.sequence < nextSequence) return 'sequence-passed';
 
-    const problem = forbidden(chainState, chain, bundle);
+    const problem = grantProblem(chainState, chain, bundle);
     if (problem !== null) return problem;
     return bundle.sequence >= nextSequence + this.#limits.sessionWindowMax ? 'sequence-gap' : null;
   }
@@ -228,26 +228,26 @@ export class Mempool {
     if (chainState.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
     if (this.isPaused(bundle)) return 'disk-low';
 
-    const cost = costOf(bundle);
+    const cost = memoryCostOf(bundle);
     const { mempoolBundlesMax, mempoolCostMax, earlyShare } = this.#limits;
-    const exceeds = (used: { bundles: number; cost: number }, part: number) =>
+    const exceedsShare = (used: { bundles: number; cost: number }, part: number) =>
       used.bundles >= mempoolBundlesMax * part || used.cost + cost > mempoolCostMax * part;
-    if (exceeds(this, 1)) return 'mempool-full';
+    if (exceedsShare(this, 1)) return 'mempool-full';
 
     // [REQ-4] A client that floods the mempool must leave room for the others.
     const share = parameters.clientMempoolPercent / 100;
     // [LINK-40] Early bundles may never be ordered.
     // They must leave room for all others, and for the bundle that closes their gap.
-    if (isEarly && (exceeds(this, earlyShare) || exceeds(client, share * earlyShare))) return 'sequence-gap';
+    if (isEarly && (exceedsShare(this, earlyShare) || exceedsShare(client, share * earlyShare))) return 'sequence-gap';
 
     // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
-    if (exceeds(client, share) && client.bundles > 0) return 'client-quota';
+    if (exceedsShare(client, share) && client.bundles > 0) return 'client-quota';
 
     const entry: MempoolEntry = { bundle, client, session, arrivedAt: now, source, isEarly };
     this.#clients.set(name, client);
     client.sessions.set(key, session);
-    this.#put(entry);
-    this.#fresh.push(entry);
+    this.#addEntry(entry);
+    this.#newEntries.push(entry);
     return 'pooled';
   }
 
@@ -271,13 +271,13 @@ export class Mempool {
      */
     const serials = new Map<string, number>();
 
-    const mayStand = ({ bundle, client }: MempoolEntry): boolean => {
+    const isEligible = ({ bundle, client }: MempoolEntry): boolean => {
       if (hasExpired(bundle, (chain.at(-1)?.block ?? chainState.head).header) || this.isPaused(bundle)) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
       // A change may have expired since its admission. Until the next sweep, it must not take the room of others.
       if (chainState.controlProblem(bundle, height) !== null) return false;
 
-      const change = grantIn(bundle);
+      const change = grantChangeIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
 
       if (bundle.sequence > 1) return true;
@@ -291,11 +291,11 @@ export class Mempool {
     while (round.length > 0) {
       const nextRound: MempoolClient[] = [];
       for (const client of round) {
-        const entry = this.#nextOf(
+        const entry = this.#nextEligibleEntry(
           client,
           nextSequences,
           (bundle) => chainState.nextSequence(chain, bundle, height),
-          mayStand,
+          isEligible,
         );
         if (entry === undefined) continue;
 
@@ -306,7 +306,7 @@ export class Mempool {
           transactions + bundle.transactions.length > transactionsMax;
         if (isBlockFull) {
           // The client that was left out comes first next time.
-          this.#rotateTo(client);
+          this.#rotateClientsTo(client);
           return picked;
         }
 
@@ -315,7 +315,7 @@ export class Mempool {
         transactions += bundle.transactions.length;
         nextSequences.set(session.key, bundle.sequence + 1);
         if (bundle.sequence === 1) openings += 1;
-        const change = grantIn(bundle);
+        const change = grantChangeIn(bundle);
         if (change !== null) serials.set(toHex(change.issuer), change.serial);
 
         // Sessions rotate too, so that one session of a client never starves another.
@@ -326,16 +326,16 @@ export class Mempool {
       round = nextRound;
     }
 
-    if (postponed !== undefined) this.#rotateTo(postponed);
+    if (postponed !== undefined) this.#rotateClientsTo(postponed);
     return picked;
   }
 
   /** Returns the client's next bundle that the block may take, from the first of its sessions that has one. */
-  #nextOf(
+  #nextEligibleEntry(
     client: MempoolClient,
     nextSequences: Map<SessionKey, number>,
     nextSequenceOnChain: (bundle: SignedBundle) => number,
-    mayStand: (entry: MempoolEntry) => boolean,
+    isEligible: (entry: MempoolEntry) => boolean,
   ): MempoolEntry | undefined {
     for (const session of client.sessions.values()) {
       let sequence = nextSequences.get(session.key);
@@ -347,7 +347,7 @@ export class Mempool {
       }
 
       const entry = session.bySequence.get(sequence);
-      if (entry !== undefined && mayStand(entry)) return entry;
+      if (entry !== undefined && isEligible(entry)) return entry;
     }
     return undefined;
   }
@@ -357,7 +357,7 @@ export class Mempool {
     return this.controlOnly && !isSelfAuthorised(bundle);
   }
 
-  #rotateTo(first: MempoolClient): void {
+  #rotateClientsTo(first: MempoolClient): void {
     for (const client of [...this.#clients.values()]) {
       if (client === first) return;
       this.#clients.delete(client.name);
@@ -367,16 +367,16 @@ export class Mempool {
 
   /** [RLY-4] Removes a bundle that an observer gives up. The caller tells the client. */
   drop(digest: Hash): void {
-    const entry = this.#entries.get(hex(digest));
-    if (entry !== undefined) this.#remove(entry);
+    const entry = this.#entries.get(digestKey(digest));
+    if (entry !== undefined) this.#removeEntry(entry);
   }
 
   /** Removes a decided block's bundles. Also drops and returns the bundles that conflict with them (REQ-3). */
-  settle(bundles: readonly SignedBundle[], now: Millis): Dropped[] {
-    const dropped: Dropped[] = [];
+  removeDecided(bundles: readonly SignedBundle[], now: Millis): DroppedBundle[] {
+    const dropped: DroppedBundle[] = [];
     for (const bundle of bundles) {
-      const own = this.#entries.get(hex(bundle.digest));
-      if (own !== undefined) this.#remove(own);
+      const own = this.#entries.get(digestKey(bundle.digest));
+      if (own !== undefined) this.#removeEntry(own);
 
       const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
       const session = client?.sessions.get(sessionKey(bundle));
@@ -385,7 +385,7 @@ export class Mempool {
 
       const rival = session.bySequence.get(bundle.sequence);
       if (rival === undefined) continue;
-      this.#remove(rival);
+      this.#removeEntry(rival);
       dropped.push({ digest: rival.bundle.digest, code: 'sequence-passed' });
     }
     return dropped;
@@ -395,20 +395,20 @@ export class Mempool {
    * Drops bundles that have expired or whose sequence number is used.
    * Takes linear time, so it runs periodically and not for each block.
    */
-  sweep(chainState: ReadonlyChainState, chain: readonly Extension[] = []): Dropped[] {
+  evictInvalid(chainState: ReadonlyChainState, chain: readonly Extension[] = []): DroppedBundle[] {
     const nextHeight = plus.height(chainState.height, 1);
-    const dropped: Dropped[] = [];
+    const dropped: DroppedBundle[] = [];
     const drop = (entry: MempoolEntry, code: AdmissionCode) => {
-      this.#remove(entry);
+      this.#removeEntry(entry);
       dropped.push({ digest: entry.bundle.digest, code });
     };
 
     for (const entry of [...this.#entries.values()]) {
       // The entry may have been dropped together with an earlier bundle of its session.
       const { bundle, session } = entry;
-      if (!this.#entries.has(hex(bundle.digest))) continue;
+      if (!this.#entries.has(digestKey(bundle.digest))) continue;
 
-      const problem = hasExpired(bundle, chainState.head.header) ? 'expired' : forbidden(chainState, chain, bundle);
+      const problem = hasExpired(bundle, chainState.head.header) ? 'expired' : grantProblem(chainState, chain, bundle);
       if (bundle.sequence < chainState.nextSequence([], bundle, nextHeight)) {
         drop(entry, 'sequence-passed');
         continue;
@@ -432,10 +432,10 @@ export class Mempool {
    * [LINK-40] Ends the wait of early bundles:
    * sends them again if their gap is closed, or drops them if their session stands still.
    */
-  sweepEarly({ now, chainState, chain, parameters }: MempoolHost): Dropped[] {
+  sweepEarlyBundles({ now, chainState, chain, parameters }: MempoolHost): DroppedBundle[] {
     const nextHeight = plus.height(chainState.height, 1);
     const early = [...this.#entries.values()].filter(({ isEarly }) => isEarly);
-    const dropped: Dropped[] = [];
+    const dropped: DroppedBundle[] = [];
 
     for (const entry of early.sort((a, b) => a.bundle.sequence - b.bundle.sequence)) {
       const { bundle, session } = entry;
@@ -444,9 +444,9 @@ export class Mempool {
 
       if (!entry.isEarly) {
         session.advancedAt = now;
-        this.#fresh.push(entry);
+        this.#newEntries.push(entry);
       } else if (waitedMs > this.#limits.earlyTimeoutsMax * parameters.viewTimeoutMs) {
-        this.#remove(entry);
+        this.#removeEntry(entry);
         dropped.push({ digest: bundle.digest, code: 'sequence-gap' });
       }
     }
@@ -454,9 +454,9 @@ export class Mempool {
   }
 
   /** Returns the bundles that were admitted since the last call and are still pooled. */
-  takeFresh(): SignedBundle[] {
-    const fresh = this.#fresh.filter((entry) => this.#entries.get(hex(entry.bundle.digest)) === entry);
-    this.#fresh = [];
+  drainNewBundles(): SignedBundle[] {
+    const fresh = this.#newEntries.filter((entry) => this.#entries.get(digestKey(entry.bundle.digest)) === entry);
+    this.#newEntries = [];
     return fresh.map(({ bundle }) => bundle);
   }
 
@@ -472,8 +472,8 @@ export class Mempool {
       sessions: [...sessions.values()].map(({ key, advancedAt }) => ({ key, advancedAt })),
     }));
 
-    // Skip the entries that takeFresh would skip: their bundles were removed, or readmitted as later entries.
-    const fresh = this.#fresh.flatMap((entry) => positions.get(entry) ?? []);
+    // Skip the entries that drainNewBundles would skip: their bundles were removed, or readmitted as later entries.
+    const fresh = this.#newEntries.flatMap((entry) => positions.get(entry) ?? []);
     return {
       // Entries share their clients and sessions, so those are listed separately.
       entries: entries.map(({ client: _client, session: _session, ...fields }) => fields),
@@ -491,7 +491,7 @@ export class Mempool {
     this.#cost = 0;
 
     for (const { name, sessions } of clients) {
-      const queues = sessions.map(({ key, advancedAt }): [SessionKey, Queue] => [
+      const queues = sessions.map(({ key, advancedAt }): [SessionKey, MempoolSession] => [
         key,
         { key, advancedAt, bySequence: new Map() },
       ]);
@@ -504,7 +504,7 @@ export class Mempool {
       const session = client?.sessions.get(sessionKey(bundle));
       assert(client !== undefined && session !== undefined, 'a pooled bundle has its client and its session');
       const entry = { ...fields, client, session };
-      this.#put(entry);
+      this.#addEntry(entry);
       return entry;
     });
 
@@ -513,32 +513,32 @@ export class Mempool {
       assert(entry !== undefined, 'what is fresh is in the mempool');
       return entry;
     };
-    this.#fresh = fresh.map(entryAt);
+    this.#newEntries = fresh.map(entryAt);
     this.controlOnly = controlOnly;
   }
 
-  #put(entry: MempoolEntry): void {
+  #addEntry(entry: MempoolEntry): void {
     const { bundle, client, session } = entry;
     session.bySequence.set(bundle.sequence, entry);
 
-    const cost = costOf(bundle);
-    for (const used of [client, this.usedBy(entry.source)]) {
+    const cost = memoryCostOf(bundle);
+    for (const used of [client, this.usageBySource(entry.source)]) {
       used.bundles += 1;
       used.cost += cost;
     }
     this.#cost += cost;
     this.#bytes += bundle.payload.length;
-    this.#entries.set(hex(bundle.digest), entry);
+    this.#entries.set(digestKey(bundle.digest), entry);
   }
 
-  #remove(entry: MempoolEntry): void {
-    const key = hex(entry.bundle.digest);
+  #removeEntry(entry: MempoolEntry): void {
+    const key = digestKey(entry.bundle.digest);
     this.#entries.delete(key);
 
-    const cost = costOf(entry.bundle);
+    const cost = memoryCostOf(entry.bundle);
     this.#bytes -= entry.bundle.payload.length;
     this.#cost -= cost;
-    for (const used of [entry.client, this.usedBy(entry.source)]) {
+    for (const used of [entry.client, this.usageBySource(entry.source)]) {
       used.bundles -= 1;
       used.cost -= cost;
     }

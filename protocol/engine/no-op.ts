@@ -55,42 +55,42 @@ export const isMemberNoOp = (bundle: Bundle, document: EpochDocument, head: Heig
   bundle.transactions.every(isNoOp) &&
   bundle.sequence === 1 &&
   bundle.session <= head + 1 &&
-  (isValidFor(bundle, 'quarantine') || isValidFor(bundle, 'full-table')) &&
+  (hasNoOpLifetime(bundle, 'quarantine') || hasNoOpLifetime(bundle, 'full-table')) &&
   document.members.some(({ publicKey }) => equalBytes(publicKey, bundle.client));
 
-const isValidFor = ({ session, validUntil }: Bundle, cause: NoOpCause): boolean =>
+const hasNoOpLifetime = ({ session, validUntil }: Bundle, cause: NoOpCause): boolean =>
   validUntil === session - 1 + VALID_BLOCKS[cause];
 
 /** The chain is quiet if no block from another source was decided for this many heartbeats. */
-const QUIET_LOOKS = 10;
+const QUIET_HEARTBEATS = 10;
 
 /** Detects a quiet chain for a replica in quarantine. */
-export class QuietChain {
+export class QuietChainDetector {
   #height = 0;
   /** Heartbeats since the last no-op or the last block from another source. */
-  #looks = 0;
+  #quietHeartbeats = 0;
   /** True if a no-op was submitted and nothing has been decided since. */
-  #isOurs = false;
+  #isNoOpPending = false;
 
   /**
    * [REC-13] True if a no-op should be submitted now: the replica waits for blocks, and the chain is quiet. Call once
    * per heartbeat. The next no-op waits until this one is decided, so there are no more no-ops than needed.
    */
-  isDue({ height, waits }: Pick<Explanation, 'height' | 'waits'>): boolean {
+  pollNoOpDue({ height, waits }: Pick<Explanation, 'height' | 'waits'>): boolean {
     const rise = height - this.#height;
     this.#height = height;
 
     // If the only new block is this replica's no-op, the chain is still quiet, and the next no-op is due at once.
-    if (rise === 0) this.#looks += 1;
-    else this.#looks = this.#isOurs && rise === 1 ? QUIET_LOOKS : 0;
-    if (rise > 0) this.#isOurs = false;
+    if (rise === 0) this.#quietHeartbeats += 1;
+    else this.#quietHeartbeats = this.#isNoOpPending && rise === 1 ? QUIET_HEARTBEATS : 0;
+    if (rise > 0) this.#isNoOpPending = false;
 
-    if (this.#looks < QUIET_LOOKS) return false;
+    if (this.#quietHeartbeats < QUIET_HEARTBEATS) return false;
     const awaitsReadmission = waits.some(({ what }) => what === 'readmission');
     if (!awaitsReadmission) return false;
 
-    this.#looks = 0;
-    this.#isOurs = true;
+    this.#quietHeartbeats = 0;
+    this.#isNoOpPending = true;
     return true;
   }
 }

@@ -18,17 +18,17 @@ import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import type { EpochChain } from '../verify/epoch-chain.ts';
 import type { TrustedHead } from '../verify/verify-chain.ts';
 import {
-  bodyOf,
   decodeStoredBlock,
   encodeCertificate,
   encodeCheckpointCertificate,
   encodeCheckpointContent,
   isRefusal,
+  reuseOrEncodeBody,
 } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
-import { epochOf } from './begin-epoch.ts';
-import { ChainState, documentIn } from './chain-state.ts';
-import { checkpointOf, logTreeOf } from './checkpoints.ts';
+import { epochOfLog } from './begin-epoch.ts';
+import { ChainState, epochInLogChunk } from './chain-state.ts';
+import { logTreeRecord, takeUnsignedCheckpoint } from './checkpoints.ts';
 import type { Grants } from './grants.ts';
 
 /**
@@ -51,9 +51,9 @@ export class Observer {
   constructor({ crypto, genesis }: { crypto: Crypto; genesis: Genesis }, log: RecoveredLog | null) {
     this.#crypto = crypto;
     this.#genesis = genesis;
-    const document = epochOf(crypto.sha256, genesis, log);
+    const document = epochOfLog(crypto.sha256, genesis, log);
     this.#chainState = new ChainState({ crypto, genesis, document });
-    if (log !== null) this.#restore(log);
+    if (log !== null) this.#restoreFromLog(log);
   }
 
   /** The height of the last applied block. */
@@ -85,7 +85,7 @@ export class Observer {
     return this.#chainState.grants();
   }
 
-  #restore({ checkpoint, decided }: RecoveredLog): void {
+  #restoreFromLog({ checkpoint, decided }: RecoveredLog): void {
     if (checkpoint !== null) {
       const header = decodeHeader(checkpoint.header);
       assert(header !== undefined, 'a stored header is well formed');
@@ -96,7 +96,7 @@ export class Observer {
     for (const { bytes } of decided) {
       const block = decodeStoredBlock(bytes, context);
       assert(!isRefusal(block), 'a stored block decodes');
-      this.#apply(block);
+      this.#applyBlock(block);
     }
   }
 
@@ -109,10 +109,10 @@ export class Observer {
   take(block: Block, certificate: Certificate | null, recovered: EpochDocument | null = null): LogRecord[] {
     const { hash } = block;
     const { height } = block.header;
-    this.#apply(block);
+    this.#applyBlock(block);
 
     const records: LogRecord[] = [
-      { type: 'block', height, hash, bytes: { header: block.headerBytes, body: bodyOf(block.bundles) } },
+      { type: 'block', height, hash, bytes: { header: block.headerBytes, body: reuseOrEncodeBody(block.bundles) } },
       {
         type: 'decided',
         height,
@@ -121,25 +121,25 @@ export class Observer {
         bundles: block.bundles.map(({ digest }) => digest),
       },
     ];
-    if (isFrontierKept(height)) records.push(logTreeOf(this.#chainState));
+    if (isFrontierKept(height)) records.push(logTreeRecord(this.#chainState));
 
     const next = recovered ?? this.#chainState.ended?.next ?? null;
     if (next !== null) {
       assert(certificate !== null, 'nothing extends the block that ends an epoch, so its certificate is its own');
-      this.#chainState = this.#chainState.succeed(recovered);
+      this.#chainState = this.#chainState.beginNextEpoch(recovered);
     }
 
     const isCheckpoint = height % this.#chainState.document.parameters.checkpointInterval === 0;
-    return next !== null || isCheckpoint ? [...records, ...checkpointOf(this.#chainState)] : records;
+    return next !== null || isCheckpoint ? [...records, ...takeUnsignedCheckpoint(this.#chainState)] : records;
   }
 
   /** [REC-24] [REC-31] Passes every recovery whose base is the last applied block. Returns the records to write. */
-  recover(epochs: Pick<EpochChain, 'recoveredAt'>): LogRecord[] {
+  applyRecoveries(epochs: Pick<EpochChain, 'recoveredAt'>): LogRecord[] {
     const next = epochs.recoveredAt(this.document.epoch, this);
     if (next === null) return [];
 
-    this.#chainState = this.#chainState.succeed(next);
-    return [...checkpointOf(this.#chainState), ...this.recover(epochs)];
+    this.#chainState = this.#chainState.beginNextEpoch(next);
+    return [...takeUnsignedCheckpoint(this.#chainState), ...this.applyRecoveries(epochs)];
   }
 
   /**
@@ -152,7 +152,7 @@ export class Observer {
     const header = decodeHeader(headerBytes);
     const log = chunks.get(0);
     assert(header !== undefined && log !== undefined, 'a certified checkpoint has its header and its log chunk');
-    const document = documentIn(this.#crypto.sha256, log) ?? genesisEpoch(this.#crypto.sha256, this.#genesis);
+    const document = epochInLogChunk(this.#crypto.sha256, log) ?? genesisEpoch(this.#crypto.sha256, this.#genesis);
     assert(document.epoch === certificate.epoch, 'a state is of the epoch whose members have signed for it');
 
     this.#chainState = new ChainState({ crypto: this.#crypto, genesis: this.#genesis, document });
@@ -165,7 +165,7 @@ export class Observer {
     const records: LogRecord[] = [];
     for (const [chunk, bytes] of chunks)
       if (bytes.length > 0) records.push({ type: 'state-chunk', height, chunk, bytes });
-    records.push(logTreeOf(this.#chainState), {
+    records.push(logTreeRecord(this.#chainState), {
       type: 'reset-to-checkpoint',
       height,
       header: headerBytes,
@@ -175,7 +175,7 @@ export class Observer {
     return records;
   }
 
-  #apply(block: Block): void {
+  #applyBlock(block: Block): void {
     const extension = this.#chainState.extend([], block);
     assert(!('refused' in extension), () => `a certified block is valid: ${JSON.stringify(extension)}`);
     this.#chainState.apply(extension);

@@ -1,7 +1,7 @@
 // Collects the outputs of one step, in order, and builds the step's Ready (protocol/core.ts). The rules write to
 // `s.out`, and shell.ts replaces the output after each step.
 //
-// `say` is for messages that may leave at once. `pledge` is for messages that bind this replica, which leave only after
+// `sendTo` is for messages that may leave at once. `pledge` is for messages that bind this replica, which leave only after
 // a durable write. The types keep the two apart. In quarantine the output drops every pledge, so
 // no rule can vote by mistake.
 
@@ -16,11 +16,11 @@ import type {
   EpochEnd,
   Evidence,
   Outgoing,
+  OutgoingPledge,
   PeerRefusal,
-  Pledged,
   ReadAnswer,
   Ready,
-  Serving,
+  ServeRequest,
 } from '../core.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 
@@ -34,18 +34,18 @@ type NonBindingMessage = Exclude<
 export interface NonVotingOutput
   extends Pick<
     CoreOutput,
-    'resend' | 'serve' | 'admissions' | 'reads' | 'evidence' | 'events' | 'awaitedAt' | 'hasCome' | 'refuse'
+    'resend' | 'serve' | 'admissions' | 'reads' | 'evidence' | 'events' | 'awaitedAt' | 'isDueOrSchedule' | 'refuse'
   > {
   readonly send: { push(outgoing: Outgoing<NonBindingMessage>): unknown };
-  say(to: Audience, message: NonBindingMessage): void;
+  sendTo(to: Audience, message: NonBindingMessage): void;
 }
 
 export class CoreOutput {
   readonly records: LogRecord[] = [];
-  readonly pledges: Pledged[] = [];
+  readonly pledges: OutgoingPledge[] = [];
   readonly send: Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[] = [];
   readonly resend: { to: Audience; signed: Verified<ReplicaMessage> }[] = [];
-  readonly serve: Serving[] = [];
+  readonly serve: ServeRequest[] = [];
   readonly deliver: Decided[] = [];
   readonly admissions: Admission[] = [];
   readonly reads: ReadAnswer[] = [];
@@ -62,7 +62,7 @@ export class CoreOutput {
   awaitedAt = Number.POSITIVE_INFINITY;
 
   /** True if the time `at` has come. Otherwise asks for a step at that time. */
-  hasCome(at: number, now: Millis): boolean {
+  isDueOrSchedule(at: number, now: Millis): boolean {
     if (at > now) this.awaitedAt = Math.min(this.awaitedAt, Math.ceil(at));
     return at <= now;
   }
@@ -72,7 +72,7 @@ export class CoreOutput {
     this.pledges.push(to === undefined ? { pledge, broadcast } : { pledge, broadcast, to });
   }
 
-  say(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
+  sendTo(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
     this.send.push({ to, message });
   }
 
@@ -80,7 +80,7 @@ export class CoreOutput {
     this.refusals.push({ from, kind, code });
   }
 
-  ready(wakeAt: Millis): Ready {
+  toReady(wakeAt: Millis): Ready {
     // Copy each field: spreading the instance cost a fortieth of a simulator run (measured).
     const { records, pledges, send, resend, deliver, admissions, reads, refusals, evidence, events } = this;
     const { lock, lead, readmit, serve, ended } = this;

@@ -42,7 +42,7 @@ export interface Pace {
 }
 
 /** [PACE-3] [PACE-4] Returns when a small block may be proposed. Infinity if it must wait for a decision. */
-function smallBlockAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): number {
+function smallBlockDueAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): number {
   const { chain, pacing, parameters, members } = s;
   if (chain.length === 0) return s.now;
 
@@ -59,21 +59,21 @@ function smallBlockAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): number
 }
 
 /** Returns true if a small block may be proposed now. Otherwise notes when to look again. */
-export function isSmallBlockDue(s: SharedState, pace: Pace): boolean {
-  const at = Math.max(smallBlockAt(s, pace), pace.notBefore ?? 0);
+export function isSmallBlockDueOrSchedule(s: SharedState, pace: Pace): boolean {
+  const at = Math.max(smallBlockDueAt(s, pace), pace.notBefore ?? 0);
   s.pacing.proposeAt = at > s.now ? at : Number.POSITIVE_INFINITY;
   return at <= s.now;
 }
 
 /** Lets the proposer look at its bundles again, if a small block has waited until now. */
-export function resumeProposing(s: SharedState): void {
+export function maybeResumeProposing(s: SharedState): void {
   if (s.now < s.pacing.proposeAt) return;
   s.pacing.proposeAt = Number.POSITIVE_INFINITY;
   s.mayPropose = true;
 }
 
 /** [PACE-1] [PACE-4] Notes how long a block took from its acceptance here to its decision. */
-export function noteVotingTime({ pacing }: SharedState, ms: number): void {
+export function recordVotingTime({ pacing }: SharedState, ms: number): void {
   pacing.votingMs += (ms - pacing.votingMs) / VOTING_SMOOTHING;
 }
 

@@ -16,7 +16,7 @@ import { QUEUE_MS, transferMs } from '../base/send-window.ts';
 import type { ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { SharedState } from './state.ts';
-import type { Path } from './traffic-state.ts';
+import type { PeerPath } from './traffic-state.ts';
 
 /** The longest round trip between honest members that the bounds of progress assume. */
 export const ROUND_TRIP_MS_MAX = 350;
@@ -34,7 +34,7 @@ const TURNS_PER_ROUND_TRIP = 4;
 /** [LINK-5] A full uplink is remembered for this many T. */
 const FULL_TIMEOUTS = 20;
 
-export function pathTo({ paths }: SharedState, peer: ReplicaId): Path {
+export function pathTo({ paths }: SharedState, peer: ReplicaId): PeerPath {
   const known = paths.byPeer.get(peer);
   if (known !== undefined) return known;
 
@@ -44,17 +44,17 @@ export function pathTo({ paths }: SharedState, peer: ReplicaId): Path {
 }
 
 /** Returns U, the least uplink of an honest member, in bytes per ms. */
-export const leastRate = ({ parameters }: SharedState): number => 125 * parameters.uplinkMbit;
+export const minUplinkRate = ({ parameters }: SharedState): number => 125 * parameters.uplinkMbit;
 
 /** Returns the bytes that one copy of a batch takes on the uplink. */
 export const batchBytes = (bundles: readonly SignedBundle[]): number =>
   bundles.reduce((sum, { payload }) => sum + payload.length + SIGNATURE_BYTES, FRAME_BYTES);
 
 /** [LINK-4] Returns the time that busy event loops add to a round trip, in ms. */
-export const busyMs = ({ paths }: SharedState): number => TURNS_PER_ROUND_TRIP * paths.lagMs;
+export const eventLoopDelayMs = ({ paths }: SharedState): number => TURNS_PER_ROUND_TRIP * paths.lagMs;
 
 /** [LINK-5] True if the uplink was full within this many T. */
-export const wasFull = ({ paths, now, parameters }: SharedState, timeouts = FULL_TIMEOUTS): boolean =>
+export const wasUplinkFull = ({ paths, now, parameters }: SharedState, timeouts = FULL_TIMEOUTS): boolean =>
   now - paths.fullAt < timeouts * parameters.viewTimeoutMs;
 
 export const connectedPeers = (s: SharedState): ReplicaId[] =>
@@ -68,14 +68,14 @@ export const livePeers = (s: SharedState): ReplicaId[] =>
 export function resetPath(s: SharedState, peer: ReplicaId): void {
   onAck(s, peer, Number.POSITIVE_INFINITY);
   s.paths.byPeer.delete(peer);
-  s.paths.acks.delete(peer);
+  s.paths.pendingAcks.delete(peer);
 }
 
 /**
  * [LINK-3] Resets each peer's shortest round trip to its latest one. A route can grow longer while its
  * connection stays open, and the old value would make the new route look like a queue.
  */
-export function forgetShortestTrips({ paths }: SharedState): void {
+export function resetBaseRoundTrips({ paths }: SharedState): void {
   for (const path of paths.byPeer.values()) path.baseMs = path.delays.at(-1) ?? path.baseMs;
 }
 
@@ -89,9 +89,9 @@ export function roundTrips(s: SharedState, except?: ReplicaId): { quorumMs: numb
 
   // Any member can make queues, by asking for blocks.
   // So a queue counts only as far as the send windows of two members make one.
-  const msTo = (peer: ReplicaId) => Math.min(pathTo(s, peer).baseMs + 2 * QUEUE_MS, ...pathTo(s, peer).delays);
-  const others = peers.filter((peer) => peer !== except).map(msTo);
-  const sorted = peers.map(msTo).sort((a, b) => a - b);
+  const roundTripMsTo = (peer: ReplicaId) => Math.min(pathTo(s, peer).baseMs + 2 * QUEUE_MS, ...pathTo(s, peer).delays);
+  const others = peers.filter((peer) => peer !== except).map(roundTripMsTo);
+  const sorted = peers.map(roundTripMsTo).sort((a, b) => a - b);
 
   // This replica is one member of the quorum, and the list counts from 0.
   const quorumMs = sorted[s.quorums.quorum - 2];
@@ -103,13 +103,13 @@ export function roundTrips(s: SharedState, except?: ReplicaId): { quorumMs: numb
 }
 
 /** [LINK-3] Returns the round trip to the nearest quorum without any queue, in ms. 0 until a quorum is measured. */
-export function bareTripMs(s: SharedState): number {
+export function baseQuorumRoundTripMs(s: SharedState): number {
   const trips = livePeers(s).map((peer) => pathTo(s, peer).baseMs);
   return trips.filter(Number.isFinite).sort((a, b) => a - b)[s.quorums.quorum - 2] ?? 0;
 }
 
 /** Returns the bytes that a peer has not acknowledged within its round trip. A long path alone holds many more. */
-function overdueBytes({ now }: SharedState, { unacknowledged, baseMs }: Path): number {
+function overdueBytes({ now }: SharedState, { unacknowledged, baseMs }: PeerPath): number {
   const dueAt = now - Math.min(baseMs, ROUND_TRIP_MS_MAX);
   return unacknowledged.reduce((sum, { bytes, sentAt }) => (sentAt <= dueAt ? sum + bytes : sum), 0);
 }
@@ -126,19 +126,19 @@ export function sendBatch(
   const to = peers.filter((peer) => overdueBytes(s, pathTo(s, peer)) < bytesMax);
 
   // Bytes without a flight count as gone at a quarter of U. If the rest fills a quarter of the window, a flight begins.
-  const drainedBytes = ((now - paths.unasked.at) * leastRate(s)) / 4;
-  const earlierBytes = Math.max(0, paths.unasked.bytes - drainedBytes);
+  const drainedBytes = ((now - paths.sinceLastFlight.at) * minUplinkRate(s)) / 4;
+  const earlierBytes = Math.max(0, paths.sinceLastFlight.bytes - drainedBytes);
   const bytes = Math.ceil(earlierBytes) + batchBytes(bundles) * to.length;
   const flight = bytes > uplink.bytesMax / 4 ? beginFlight(s, to, bytes) : 0;
-  paths.unasked = { bytes: flight === 0 ? bytes : 0, at: now };
+  paths.sinceLastFlight = { bytes: flight === 0 ? bytes : 0, at: now };
 
-  s.out.say(to, { kind: 'batch', epoch: s.epoch, number, flight, bundles });
+  s.out.sendTo(to, { kind: 'batch', epoch: s.epoch, number, flight, bundles });
   return flight;
 }
 
 /** [LINK-3] Measures the round trips to these peers. */
-export function probe(s: SharedState, to: readonly ReplicaId[]): void {
-  s.out.say(to, { kind: 'batch', epoch: s.epoch, number: 0, flight: beginFlight(s, to, 0), bundles: [] });
+export function sendProbe(s: SharedState, to: readonly ReplicaId[]): void {
+  s.out.sendTo(to, { kind: 'batch', epoch: s.epoch, number: 0, flight: beginFlight(s, to, 0), bundles: [] });
 }
 
 function beginFlight(s: SharedState, to: readonly ReplicaId[], bytes: number): number {
@@ -147,30 +147,30 @@ function beginFlight(s: SharedState, to: readonly ReplicaId[], bytes: number): n
   if (bytes === 0) return flight;
 
   // The flight stays in the send window until a quorum has it. This replica is one member of that quorum.
-  s.paths.awaited.set(flight, Math.max(1, Math.min(to.length, s.quorums.quorum - 1)));
-  s.uplink.sent(flight, bytes, s.now);
+  s.paths.missingAcks.set(flight, Math.max(1, Math.min(to.length, s.quorums.quorum - 1)));
+  s.uplink.recordSent(flight, bytes, s.now);
   return flight;
 }
 
 /** Acknowledges the peers' flights, and gives up lost flights. A peer gets one acknowledgement in n ms at most. */
-export function tendPaths(s: SharedState): void {
+export function ackAndExpireFlights(s: SharedState): void {
   const { paths, uplink, now } = s;
   const { viewTimeoutMs } = s.parameters;
-  uplink.slackMs = Math.min(viewTimeoutMs, wasFull(s, 1) ? paths.lagMs : busyMs(s));
+  uplink.slackMs = Math.min(viewTimeoutMs, wasUplinkFull(s, 1) ? paths.lagMs : eventLoopDelayMs(s));
 
-  for (const [peer, flight] of paths.acks) {
-    if (!s.out.hasCome(pathTo(s, peer).ackAt, now)) continue;
-    s.out.say(peer, { kind: 'ack', epoch: s.epoch, flight });
+  for (const [peer, flight] of paths.pendingAcks) {
+    if (!s.out.isDueOrSchedule(pathTo(s, peer).ackAt, now)) continue;
+    s.out.sendTo(peer, { kind: 'ack', epoch: s.epoch, flight });
     pathTo(s, peer).ackAt = now + s.members.length;
-    paths.acks.delete(peer);
+    paths.pendingAcks.delete(peer);
   }
 
   // [LINK-1] A long queue must not look like a loss, or the window would feed it.
   const lostMs = LOST_TIMEOUTS[isByzantine(s.chainState.document.protocol) ? 'pbft' : 'crash'] * viewTimeoutMs;
   for (const [flight, { sentAt, load }] of uplink.flights) {
     if (now - sentAt <= lostMs + transferMs(load)) break;
-    uplink.forget(flight);
-    paths.awaited.delete(flight);
+    uplink.removeFlight(flight);
+    paths.missingAcks.delete(flight);
   }
 
   for (const { unacknowledged } of paths.byPeer.values())
@@ -179,28 +179,28 @@ export function tendPaths(s: SharedState): void {
 
 /** [LINK-1] Notes that the peer has every flight up to `seen`. A flight leaves the window when a quorum has it. */
 export function onAck(s: SharedState, peer: ReplicaId, seen: number): void {
-  const { awaited } = s.paths;
+  const { missingAcks } = s.paths;
   const path = pathTo(s, peer);
   const arrived = path.unacknowledged.filter(({ flight }) => flight <= seen);
   path.unacknowledged = path.unacknowledged.slice(arrived.length);
 
   for (const { flight, sentAt } of arrived) {
-    if (flight === seen) measure(s, path, s.now - sentAt);
+    if (flight === seen) recordRoundTrip(s, path, s.now - sentAt);
 
-    const missing = awaited.get(flight) ?? 0;
-    if (missing > 1) awaited.set(flight, missing - 1);
+    const missing = missingAcks.get(flight) ?? 0;
+    if (missing > 1) missingAcks.set(flight, missing - 1);
     if (missing !== 1) continue;
 
     // This acknowledgement completes the quorum. It measures the delay of the newest flight only.
-    awaited.delete(flight);
+    missingAcks.delete(flight);
 
-    if (flight === seen) s.uplink.delivered(flight, s.now, queueMs(s));
-    else s.uplink.forget(flight);
+    if (flight === seen) s.uplink.recordAck(flight, s.now, uplinkQueueMs(s));
+    else s.uplink.removeFlight(flight);
   }
 }
 
 /** [LINK-3] Notes the time from a flight to its acknowledgement by one peer. */
-function measure(s: SharedState, path: Path, ms: number): void {
+function recordRoundTrip(s: SharedState, path: PeerPath, ms: number): void {
   const { uplink } = s;
   path.delays = [...path.delays, ms].slice(-DELAY_SAMPLES);
   path.baseMs = Math.min(ms, path.baseMs);
@@ -210,23 +210,23 @@ function measure(s: SharedState, path: Path, ms: number): void {
 
   // [LINK-5] Votes and answers are outside the window, and can fill the uplink alone.
   const isWindowMostlyEmpty = 2 * uplink.bytes < uplink.bytesMax;
-  if (isWindowMostlyEmpty && showsQueue(s)) s.paths.fullAt = s.now;
+  if (isWindowMostlyEmpty && isUplinkQueueLong(s)) s.paths.fullAt = s.now;
 }
 
 /** True if the queue on the uplink is longer than the send window aims at. */
-export const showsQueue = (s: SharedState): boolean => queueMs(s) > QUEUE_MS + s.uplink.slackMs;
+export const isUplinkQueueLong = (s: SharedState): boolean => uplinkQueueMs(s) > QUEUE_MS + s.uplink.slackMs;
 
 /**
  * [LINK-1] Returns the queue on the uplink, in ms.
  * Each peer shows one, and f peers can make the (f+1)th shortest neither short nor long.
  */
-function queueMs(s: SharedState): number {
+function uplinkQueueMs(s: SharedState): number {
   const measured = [...s.paths.byPeer.values()].filter(({ delays }) => delays.length > 0);
-  const queueOf = ({ delays, baseMs, unacknowledged }: Path) => {
+  const queueMsOf = ({ delays, baseMs, unacknowledged }: PeerPath) => {
     const waitingMs = s.now - (unacknowledged[0]?.sentAt ?? s.now);
     return Math.max(delays.at(-1)!, waitingMs) - baseMs; // a measured peer has a delay
   };
 
-  const queues = measured.map(queueOf).sort((a, b) => a - b);
+  const queues = measured.map(queueMsOf).sort((a, b) => a - b);
   return queues[s.quorums.oneHonest - 1] ?? 0;
 }

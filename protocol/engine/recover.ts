@@ -2,7 +2,7 @@
 // own undecided part, as pbft/recover.ts does.
 //
 // `recoverChainState` loads the log's last checkpoint, checks its digest, and replays the decided blocks above it
-// through the usual validation. If the same process has just ended the previous epoch, `inherit` takes that state from
+// through the usual validation. If the same process has just ended the previous epoch, `inheritChainState` takes that state from
 // memory instead. The log holds only what this replica has written, so invalid data is a bug or damage, and the start
 // throws.
 
@@ -48,26 +48,26 @@ export interface Inheritance {
  * [EPO-12] Gives the same state as reading the log, without any read.
  * The simulator compares the two at the end of each epoch.
  */
-export function inherit(s: RestartHost, { chainState, lowest }: Inheritance): void {
+export function inheritChainState(s: RestartHost, { chainState, lowest }: Inheritance): void {
   assert(s.chainState === chainState, 'the chain state of this epoch');
-  s.checkpoints.resume(checkpointContentOf(chainState));
+  s.checkpoints.scheduleVote(checkpointContentOf(chainState));
   s.lowest = lowest;
 }
 
 /**
  * Restores the last checkpoint, then validates and replays the decided blocks above it.
- * Calls `certified` for each certificate.
+ * Calls `onCertificate` for each certificate.
  */
 export function recoverChainState(
   s: RestartHost,
   log: RecoveredLog,
-  certified: (certificate: Certificate) => void,
+  onCertificate: (certificate: Certificate) => void,
 ): void {
   if (log.stable !== null) {
     assert(log.stable.certificate !== null, 'a stable checkpoint has its certificate');
-    const stable = known(decodeCheckpointCertificate(log.stable.certificate));
+    const stable = assertDecoded(decodeCheckpointCertificate(log.stable.certificate));
     // Skip a certificate of another epoch, because no member of this epoch could check it.
-    if (stable.epoch === s.epoch) s.checkpoints.adopt(stable);
+    if (stable.epoch === s.epoch) s.checkpoints.adoptStable(stable);
   }
 
   if (log.checkpoint !== null) {
@@ -75,19 +75,19 @@ export function recoverChainState(
     assert(header !== undefined, 'a stored header is well formed');
     s.chainState.restore(header, blockHash(s.sha256, log.checkpoint.header), log.checkpoint.chunks);
 
-    const content = known(decodeCheckpointContent(log.checkpoint.content));
+    const content = assertDecoded(decodeCheckpointContent(log.checkpoint.content));
     assert(
       equalBytes(content.stateDigest, s.chainState.stateDigest),
       'the stored state has the digest of its checkpoint',
     );
-    if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.resume(content);
+    if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.scheduleVote(content);
   }
 
   for (const stored of log.decided) {
-    const extension = s.chainState.extend([], decoded(stored.bytes, s));
+    const extension = s.chainState.extend([], decodeOwnBlock(stored.bytes, s));
     assert(!('refused' in extension), () => `a decided block is valid: ${JSON.stringify(extension)}`);
     s.chainState.apply(extension);
-    if (stored.certificate !== null) certified(known(decodeCertificate(stored.certificate)));
+    if (stored.certificate !== null) onCertificate(assertDecoded(decodeCertificate(stored.certificate)));
   }
 
   s.lowest = log.lowest;
@@ -97,7 +97,7 @@ export function recoverChainState(
  * [EPO-12] Returns the hard state if it belongs to this epoch, otherwise null. Every protocol's format starts with a
  * version, which identifies the protocol, and then the epoch.
  */
-export function hardStateIn({ hardState }: Pick<RecoveredLog, 'hardState'>, epoch: Epoch): Bytes | null {
+export function hardStateOfEpoch({ hardState }: Pick<RecoveredLog, 'hardState'>, epoch: Epoch): Bytes | null {
   if (hardState === null) return null;
   return new LayoutReader(hardState.subarray(1)).u64() === epoch ? hardState : null;
 }
@@ -110,15 +110,15 @@ export function isOfOtherEpoch(s: Pick<RestartHost, 'epoch'>, { header }: BlockB
   return decodeHeader(header)?.epoch !== s.epoch;
 }
 
-export function decoded(bytes: BlockBytes, context: WireContext): Block {
-  return known(decodeStoredBlock(bytes, context));
+export function decodeOwnBlock(bytes: BlockBytes, context: WireContext): Block {
+  return assertDecoded(decodeStoredBlock(bytes, context));
 }
 
 /**
  * Asserts that a value that this replica wrote, and the log checked, has decoded.
  * A failure means a bug or a newer format.
  */
-export function known<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
+export function assertDecoded<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
   assert(!isRefusal(value), () => `a stored value decodes: ${JSON.stringify(value)}`);
   return value as Exclude<T, { readonly refused: string }>; // not a refusal, as just asserted
 }

@@ -16,7 +16,7 @@ import { blockTransactionsMax } from '../chain/genesis.ts';
 import type { UplinkLoad } from '../explanation.ts';
 import { BLOCK_OPENINGS_MAX } from './client-sessions.ts';
 import { isSelfAuthorised } from './grants.ts';
-import { wasFull } from './paths.ts';
+import { wasUplinkFull } from './paths.ts';
 import type { SharedState } from './state.ts';
 import type { SendQueue } from './traffic-state.ts';
 
@@ -32,8 +32,10 @@ const STORE = { bundles: 6144, cost: 96 << 20 } as const;
 const SHARE_PART = { early: 1 / 4, usual: 1 / 2, urgent: 3 / 4 } as const;
 
 /** [LANE-2] Returns the part of one peer's share of the room that so many bundles and bytes of memory take. */
-export const partOfShare = ({ members }: SharedState, { bundles, cost }: { bundles: number; cost: number }): number =>
-  (members.length - 1) * Math.max(bundles / STORE.bundles, cost / STORE.cost);
+export const peerQuotaFraction = (
+  { members }: SharedState,
+  { bundles, cost }: { bundles: number; cost: number },
+): number => (members.length - 1) * Math.max(bundles / STORE.bundles, cost / STORE.cost);
 
 /** Returns the share of a block that the bundle takes, by the limit that it comes nearest to. */
 export function blockShareOf({ parameters }: SharedState, { payload, transactions, sequence }: SignedBundle): number {
@@ -46,7 +48,7 @@ export function blockShareOf({ parameters }: SharedState, { payload, transaction
 }
 
 /** Queues a pooled bundle for sending, unless it already waits or has left. */
-export function enqueue({ queue }: SharedState, bundle: SignedBundle): void {
+export function enqueueForSending({ queue }: SharedState, bundle: SignedBundle): void {
   const digest = hexOf(bundle.digest);
   if (queue.sent.has(digest) || queue.waiting.has(digest)) return;
   if (isSelfAuthorised(bundle) && bundle.sequence === 1) return void queue.urgent.push(bundle);
@@ -61,44 +63,44 @@ export function enqueue({ queue }: SharedState, bundle: SignedBundle): void {
 }
 
 /** [REQ-4] Returns the next bundle to leave, and drops those before it that have left the mempool. */
-export function nextToLeave({ queue, mempool }: SharedState): SignedBundle | undefined {
+export function advanceToNextBundle({ queue, mempool }: SharedState): SignedBundle | undefined {
   const { urgent, waiting, clients } = queue;
   while (urgent.length + waiting.size > 0) {
     // The assertions hold: without an urgent bundle `waiting` is not empty, and no client's list is ever empty.
     const [digest] = queue.isOldestNext ? waiting.keys() : (clients.values().next().value ?? []);
     const bundle = urgent[0] ?? waiting.get(digest!)!;
     if (mempool.has(bundle.digest)) return bundle;
-    take(queue, bundle);
+    dequeueBundle(queue, bundle);
   }
   return undefined;
 }
 
 /** Removes the next bundle to leave. It is the first one of its client. */
-function take(queue: SendQueue, bundle: SignedBundle): void {
+function dequeueBundle(queue: SendQueue, bundle: SignedBundle): void {
   if (queue.urgent.shift() !== undefined) return;
 
   const client = toHex(bundle.client);
-  const rest = queue.clients.get(client)!; // the bundle waits
-  queue.waiting.delete(rest.shift()!); // as above
+  const digests = queue.clients.get(client)!; // the bundle waits
+  queue.waiting.delete(digests.shift()!); // as above
   queue.waitingBytes -= bundle.payload.length;
 
   // The client moves to the end of the fair queue.
   queue.isOldestNext = !queue.isOldestNext;
   queue.clients.delete(client);
-  if (rest.length > 0) queue.clients.set(client, rest);
+  if (digests.length > 0) queue.clients.set(client, digests);
 }
 
 /**
  * [REQ-1] Takes the bundles of the next batch: one bundle, or several that fill at most `blocksMax` blocks.
  * Takes none if the send window is full, or if this member has `filled` too large a part of its share at a peer.
  */
-export function takeBatch(s: SharedState, filled: number, blocksMax: number): SignedBundle[] {
+export function dequeueBatch(s: SharedState, filled: number, blocksMax: number): SignedBundle[] {
   const { queue, uplink, paths } = s;
   const bundles: SignedBundle[] = [];
   if (filled >= SHARE_PART[queue.urgent.length > 0 ? 'urgent' : 'usual']) return bundles;
 
   // A full window still allows a minimum of flights, unless the budget's traffic needs the uplink too (LINK-1).
-  const mayExceedWindow = paths.awaited.size < FLIGHTS_MIN && s.budget.debts.size === 0;
+  const mayExceedWindow = paths.missingAcks.size < FLIGHTS_MIN && s.budget.debts.size === 0;
   if (uplink.room <= 0 && !mayExceedWindow) {
     paths.fullAt = s.now;
     return bundles;
@@ -106,12 +108,12 @@ export function takeBatch(s: SharedState, filled: number, blocksMax: number): Si
 
   let bytes = 0;
   let blocks = 0;
-  for (let bundle = nextToLeave(s); bundle !== undefined; bundle = nextToLeave(s)) {
+  for (let bundle = advanceToNextBundle(s); bundle !== undefined; bundle = advanceToNextBundle(s)) {
     bytes += bundle.payload.length;
     blocks += blockShareOf(s, bundle);
     const isBatchFull = bundles.length > 0 && (bytes > batchBytesMax(s) || blocks > blocksMax);
     if (isBatchFull) break;
-    take(queue, bundle);
+    dequeueBundle(queue, bundle);
 
     // [LINK-40] Early bundles may never be ordered, so they leave room for the others. The mempool reports them again.
     if (filled >= SHARE_PART.early && s.mempool.isEarly(bundle.digest)) continue;
@@ -123,19 +125,20 @@ export function takeBatch(s: SharedState, filled: number, blocksMax: number): Si
 }
 
 /** Returns how often a batch must be sent: to every other member under PBFT, and otherwise only to the leader. */
-const copiesOf = (s: SharedState): number => (isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1);
+const copiesPerBatch = (s: SharedState): number =>
+  isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1;
 
 /** Returns the payload bytes of one batch: its copies take half of the queue that the send window aims at. */
 const batchBytesMax = (s: SharedState): number =>
-  Math.max(WORTHWHILE_BYTES, Math.floor((s.uplink.bytesPerMs * QUEUE_MS) / 2 / copiesOf(s)));
+  Math.max(WORTHWHILE_BYTES, Math.floor((s.uplink.bytesPerMs * QUEUE_MS) / 2 / copiesPerBatch(s)));
 
 /** [LINK-5] Returns the load of this member's uplink, by which the APIs size and delay new bundles. */
 export function uplinkLoad(s: SharedState): UplinkLoad {
   return {
-    isFull: wasFull(s, 1),
-    wasFull: copiesOf(s) > 1 && wasFull(s),
+    isFull: wasUplinkFull(s, 1),
+    wasFull: copiesPerBatch(s) > 1 && wasUplinkFull(s),
     waitingBytes: s.queue.waitingBytes,
-    bytesPerSecond: Math.ceil((1_000 * s.uplink.bytesPerMs) / copiesOf(s)),
+    bytesPerSecond: Math.ceil((1_000 * s.uplink.bytesPerMs) / copiesPerBatch(s)),
     bundleBytes: Math.min(s.parameters.bundleBytesMax, batchBytesMax(s)),
     lagMs: s.paths.lagMs,
   };

@@ -63,7 +63,7 @@ export interface QuarantineStart {
 }
 
 /** Returns the chain state that a core starts with. */
-export function startOf(options: CoreOptions, inherited: ChainState | null): ChainState {
+export function initialChainState(options: CoreOptions, inherited: ChainState | null): ChainState {
   const chainState = inherited ?? new ChainState(options);
   assert(chainState.document.epoch === (options.document?.epoch ?? 0), 'a chain state of this epoch');
   return chainState;

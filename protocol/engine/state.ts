@@ -31,9 +31,9 @@ import { Checkpoints } from './checkpoints.ts';
 import { Mempool } from './mempool.ts';
 import { CoreOutput, type NonVotingOutput } from './output.ts';
 import { noStalls } from './stalls.ts';
-import { type CoreOptions, startOf } from './start.ts';
+import { type CoreOptions, initialChainState } from './start.ts';
 import { Pacing, Paths, SendQueue, UplinkBudget } from './traffic-state.ts';
-import { ownWall } from './wall-clock.ts';
+import { ownWallTime } from './wall-clock.ts';
 
 export interface SharedPeer {
   connected: boolean;
@@ -61,8 +61,8 @@ export interface SharedState {
   stalls: StallsView;
   readonly out: NonVotingOutput;
   readonly chainState: ReadonlyChainState;
-  readonly checkpoints: Pick<Checkpoints, 'stable' | 'stableHeight' | 'anchorHeight' | 'awaited' | 'ownVotes'>;
-  readonly catchUp: Pick<CatchUp, 'active' | 'believed' | 'view' | 'want' | 'wanted'>;
+  readonly checkpoints: Pick<Checkpoints, 'stable' | 'stableHeight' | 'anchorHeight' | 'lowestUnstable' | 'ownVotes'>;
+  readonly catchUp: Pick<CatchUp, 'active' | 'trustedHeight' | 'explain' | 'requestBlockByHash' | 'wantedBlocks'>;
   /** The lowest height that the log still serves. */
   lowest: Height;
   /** True if this replica's disk is nearly full. */
@@ -103,7 +103,7 @@ export const newPeer = (): SharedPeer => ({
 
 /** Returns the state at the start of an epoch, before anything is recovered from the log. It has no peers yet. */
 export function newSharedState(options: CoreOptions, inherited: ChainState | null, now: Millis, catchUp: CatchUp) {
-  const chainState = startOf(options, inherited);
+  const chainState = initialChainState(options, inherited);
   const { epoch, members, parameters, start } = chainState.document;
   const quorums = quorumsOf(chainState.document);
   const votes = { ...quorums, quorum: checkpointQuorum(chainState.document, quorums.quorum) };
@@ -142,9 +142,9 @@ export function newSharedState(options: CoreOptions, inherited: ChainState | nul
 }
 
 /** Returns the heartbeat message, with the fields that only the protocol knows. */
-export function statusWith(s: SharedState, own: Pick<Status, 'view' | 'active' | 'voting' | 'suspects'>): Status {
+export function buildStatus(s: SharedState, own: Pick<Status, 'view' | 'active' | 'voting' | 'suspects'>): Status {
   const { epoch, lowest, diskLow } = s;
   const { height, head } = s.chainState;
   const stable = s.checkpoints.stableHeight;
-  return { kind: 'status', epoch, height, hash: head.hash, stable, lowest, time: ownWall(s), diskLow, ...own };
+  return { kind: 'status', epoch, height, hash: head.hash, stable, lowest, time: ownWallTime(s), diskLow, ...own };
 }

@@ -26,7 +26,7 @@ export class SendQueue {
   submitted = 0;
 }
 
-export interface Path {
+export interface PeerPath {
   /** The flights that the peer has not acknowledged, oldest first, with the bytes of one copy. */
   unacknowledged: { readonly flight: number; readonly bytes: number; readonly sentAt: Millis }[];
   /** The times from the last three flights to their acknowledgements, and the shortest such time on this connection. */
@@ -37,15 +37,15 @@ export interface Path {
 }
 
 export class Paths {
-  byPeer = new Map<ReplicaId, Path>();
+  byPeer = new Map<ReplicaId, PeerPath>();
   /** The number of the last flight, which is its key in the send window. */
   flight = 0;
   /** By flight in the send window: the acknowledgements that are still missing. */
-  awaited = new Map<number, number>();
+  missingAcks = new Map<number, number>();
   /** The bytes that have left since the last flight, less a quarter of U. */
-  unasked = { bytes: 0, at: 0 };
+  sinceLastFlight = { bytes: 0, at: 0 };
   /** By peer: the flight that this replica still has to acknowledge. */
-  acks = new Map<ReplicaId, number>();
+  pendingAcks = new Map<ReplicaId, number>();
   /** [LINK-5] When the uplink was last full. */
   fullAt = Number.NEGATIVE_INFINITY;
   /** [LINK-4] How late this replica's event loop usually is. */
@@ -68,11 +68,11 @@ export class UplinkBudget {
   yieldsUntil = 0;
   /** True if a message has left, and if one has had to wait, since the rate was last adapted. */
   isUsed = false;
-  isShort = false;
+  wasExhausted = false;
   /** Each peer's waiting catch-up requests by their content, oldest first. */
   requests = new Map<ReplicaId, Map<string, { readonly request: FetchRequest; readonly at: Millis }>>();
   /** The peers for which the caller reads an answer now. */
-  reading = new Set<ReplicaId>();
+  peersBeingServed = new Set<ReplicaId>();
 }
 
 export class Pacing {

@@ -41,8 +41,8 @@ interface HeightTurnout {
 /**
  * From a connected member's statuses: whether it can vote, since when, and this replica's height at the last status.
  */
-interface Member {
-  readonly able: boolean;
+interface VoterStatus {
+  readonly canVote: boolean;
   readonly since: Millis;
   readonly height: Height;
 }
@@ -58,45 +58,45 @@ interface OwnProgress {
 export class Turnout {
   /** By rising height. Only the last one may be undecided. */
   samples: HeightTurnout[] = [];
-  readonly members = new Map<ReplicaId, Member>();
+  readonly members = new Map<ReplicaId, VoterStatus>();
 
   /**
    * True if the count needs this vote:
    * its height is sampled, and no such vote has been received from the sender.
    */
-  wants(kind: Vote['kind'], height: Height, sender: ReplicaId): boolean {
-    const sample = this.#at(height);
+  needsVote(kind: Vote['kind'], height: Height, sender: ReplicaId): boolean {
+    const sample = this.#sampleAt(height);
     return sample !== undefined && !sample[kind].has(sender);
   }
 
   /** Records a verified vote of the current view. */
-  heard({ kind, height, hash }: Vote, sender: ReplicaId, now: Millis): void {
-    const sample = this.#at(height);
+  recordVote({ kind, height, hash }: Vote, sender: ReplicaId, now: Millis): void {
+    const sample = this.#sampleAt(height);
     if (sample === undefined || sample[kind].has(sender)) return;
 
     sample.begunAt ??= now;
     sample[kind].set(sender, hexOf(hash));
   }
 
-  #at(height: Height): HeightTurnout | undefined {
+  #sampleAt(height: Height): HeightTurnout | undefined {
     const last = this.samples.at(-1);
     if (last === undefined || height > last.height) return undefined;
     return this.samples.findLast((sample) => sample.height === height);
   }
 
   /** Records whether a member could vote. On a quiet chain there are no votes, so only statuses show this. */
-  status(sender: ReplicaId, status: Status, ownView: View, { now, height, window }: OwnProgress): void {
+  recordStatus(sender: ReplicaId, status: Status, ownView: View, { now, height, window }: OwnProgress): void {
     const before = this.members.get(sender);
     const keepsUp = status.height + window >= (before?.height ?? height);
     const able = status.voting && status.active && status.view === ownView && keepsUp;
-    this.members.set(sender, { able, since: before?.able === able ? before.since : now, height });
+    this.members.set(sender, { canVote: able, since: before?.canVote === able ? before.since : now, height });
   }
 
   /**
    * Marks a sample as decided. Discards the sample if no quorum of commits was received,
    * because then this replica missed the votes.
    */
-  decided(height: Height, now: Millis, { quorum, primary }: { quorum: number; primary: ReplicaId }): void {
+  recordDecision(height: Height, now: Millis, { quorum, primary }: { quorum: number; primary: ReplicaId }): void {
     const last = this.samples.at(-1);
     if (last === undefined || last.decidedAt !== null || last.height > height) return;
 
@@ -115,21 +115,21 @@ export class Turnout {
   }
 
   /** True if it is time for another sample. */
-  isDue(now: Millis, viewTimeoutMs: number): boolean {
+  isSampleDue(now: Millis, viewTimeoutMs: number): boolean {
     const last = this.samples.at(-1);
     if (last === undefined) return true;
     return last.decidedAt !== null && now - (last.begunAt ?? last.decidedAt) >= SPACING * viewTimeoutMs;
   }
 
   /** Starts a sample. `height` must be above every vote so far, or some of its votes may already have been dropped. */
-  begin(height: Height): void {
+  beginSample(height: Height): void {
     this.samples.push({ height, begunAt: null, decidedAt: null, hash: null, prepare: new Map(), commit: new Map() });
     if (this.samples.length > SAMPLES_MAX) this.samples.shift();
   }
 
   /** Discards unfinished samples, because late votes of the previous view are no longer accepted. */
   beginView(now: Millis, viewTimeoutMs: number): void {
-    this.samples = this.samples.filter((sample) => isOver(sample, now, viewTimeoutMs));
+    this.samples = this.samples.filter((sample) => isSampleClosed(sample, now, viewTimeoutMs));
   }
 
   /** Discards the sample of the epoch's last block, because the core has ended before its late votes came. */
@@ -137,22 +137,22 @@ export class Turnout {
     this.samples = this.samples.filter(({ height, decidedAt }) => decidedAt !== null && height < start);
   }
 
-  of(member: ReplicaId, now: Millis, viewTimeoutMs: number): TurnoutView {
+  ofMember(member: ReplicaId, now: Millis, viewTimeoutMs: number): TurnoutView {
     const status = this.members.get(member);
     if (status === undefined) return { heard: 0, of: 0, silentSince: null };
 
-    const { able, since } = status;
+    const { canVote, since } = status;
     const samples = this.samples.filter(
-      (sample) => isOver(sample, now, viewTimeoutMs) && (sample.begunAt ?? since) >= since && able,
+      (sample) => isSampleClosed(sample, now, viewTimeoutMs) && (sample.begunAt ?? since) >= since && canVote,
     );
 
     const hasVoted = ({ hash, prepare, commit }: HeightTurnout) =>
       prepare.get(member) === hash && commit.get(member) === hash;
     const missed = samples.slice(samples.findLastIndex(hasVoted) + 1);
     const silentSince = missed.length >= MISSED_MIN ? (missed[0]?.begunAt ?? since) : null;
-    return { heard: samples.filter(hasVoted).length, of: samples.length, silentSince: able ? silentSince : since };
+    return { heard: samples.filter(hasVoted).length, of: samples.length, silentSince: canVote ? silentSince : since };
   }
 }
 
-const isOver = ({ decidedAt }: HeightTurnout, now: Millis, viewTimeoutMs: number): boolean =>
+const isSampleClosed = ({ decidedAt }: HeightTurnout, now: Millis, viewTimeoutMs: number): boolean =>
   decidedAt !== null && now > plus.millis(decidedAt, LATE * viewTimeoutMs);

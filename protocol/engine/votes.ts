@@ -10,14 +10,14 @@ import type { Certificate, VotePhase } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import type { Epoch, Hash, Height, ReplicaId, View } from '../base/types.ts';
 
-interface Cast {
+interface CastVote {
   readonly hash: Hash;
   readonly signature: Bytes;
 }
 
-interface Slot {
-  readonly prepare: Map<ReplicaId, Cast>;
-  readonly commit: Map<ReplicaId, Cast>;
+interface HeightVotes {
+  readonly prepare: Map<ReplicaId, CastVote>;
+  readonly commit: Map<ReplicaId, CastVote>;
 }
 
 /**
@@ -27,7 +27,7 @@ interface Slot {
 export class VoteBox {
   readonly #epoch: Epoch;
   readonly #quorums: Quorums;
-  #slots: Map<Height, Slot> = new Map();
+  #slots: Map<Height, HeightVotes> = new Map();
 
   constructor(epoch: Epoch, quorums: Quorums) {
     this.#epoch = epoch;
@@ -59,7 +59,7 @@ export class VoteBox {
     return 'counted';
   }
 
-  of(phase: VotePhase, height: Height, replica: ReplicaId): Cast | undefined {
+  voteOf(phase: VotePhase, height: Height, replica: ReplicaId): CastVote | undefined {
     return this.#slots.get(height)?.[phase].get(replica);
   }
 
@@ -95,7 +95,7 @@ export class VoteBox {
   }
 
   /** Returns the hashes with votes at this height, in order of arrival. */
-  hashes(height: Height): Hash[] {
+  votedHashes(height: Height): Hash[] {
     const slot = this.#slots.get(height);
     const found = new Map<string, Hash>();
     for (const { hash } of [...(slot?.prepare.values() ?? []), ...(slot?.commit.values() ?? [])])
@@ -123,7 +123,7 @@ export class VoteBox {
   /**
    * [PBFT-P-2] [PBFT-C-2] Returns exactly a quorum of signatures, sorted by replica. Undefined if there is no quorum.
    */
-  certificate(phase: VotePhase, view: View, height: Height, hash: Hash): Certificate | undefined {
+  tryBuildCertificate(phase: VotePhase, view: View, height: Height, hash: Hash): Certificate | undefined {
     if ((this.#slots.get(height)?.[phase].size ?? 0) < this.#quorums.quorum) return undefined;
     const voters = this.voters(phase, height, hash);
     if (voters.length < this.#quorums.quorum) return undefined;
@@ -131,7 +131,7 @@ export class VoteBox {
     const signatures = voters
       .sort((a, b) => a - b)
       .slice(0, this.#quorums.quorum)
-      .map((replica) => ({ replica, signature: this.of(phase, height, replica)!.signature })); // a voter has a vote
+      .map((replica) => ({ replica, signature: this.voteOf(phase, height, replica)!.signature })); // a voter has a vote
     return { phase, epoch: this.#epoch, view, height, hash, signatures };
   }
 
@@ -160,7 +160,7 @@ export class VoteBox {
 export type ReadonlyVoteBox = Omit<VoteBox, 'add' | 'forgetUpTo' | 'dump' | 'load'>;
 
 /** The methods that leave a tally unchanged. */
-export type ReadonlyTally<Value> = Pick<Tally<Value>, 'get' | 'entries' | 'withKey'>;
+export type ReadonlyTally<Value> = Pick<Tally<Value>, 'get' | 'entries' | 'entriesWithKey'>;
 
 /** One value per replica, counted by equality of a key: checkpoint votes, view-changes. */
 export class Tally<Value> {
@@ -185,7 +185,7 @@ export class Tally<Value> {
   }
 
   /** Returns the values with this key, sorted by replica. */
-  withKey(key: string): [ReplicaId, Value][] {
+  entriesWithKey(key: string): [ReplicaId, Value][] {
     return [...this.#byReplica]
       .filter(([, entry]) => entry.key === key)
       .map(([replica, { value }]): [ReplicaId, Value] => [replica, value])

@@ -39,7 +39,7 @@ export interface Clocks {
 }
 
 /** Returns this replica's own wall time. Used only for its status. */
-export const ownWall = ({ now, wallAheadMs }: Clocks): WallTime => asWallTime(now + wallAheadMs);
+export const ownWallTime = ({ now, wallAheadMs }: Clocks): WallTime => asWallTime(now + wallAheadMs);
 
 /**
  * [BLK-9] Returns the time for blocks: this replica's wall clock, or the quorum's clock if they differ by over a
@@ -48,20 +48,21 @@ export const ownWall = ({ now, wallAheadMs }: Clocks): WallTime => asWallTime(no
  */
 export function blockClock(clocks: Clocks): WallTime {
   const { now, wallAheadMs, parameters } = clocks;
-  const reached = quorumClock(clocks) ?? wallAheadMs;
+  const reached = quorumClockOffset(clocks) ?? wallAheadMs;
   const isOff = Math.abs(wallAheadMs - reached) > parameters.timeDriftMsMax / 4;
   return asWallTime(now + (isOff ? reached : wallAheadMs));
 }
 
 /** Returns the highest offset that the clocks of a quorum have reached. Null without a quorum of clocks. */
-export const quorumClock = (clocks: Clocks): number | null => knownClocks(clocks)?.at(-clocks.quorums.quorum) ?? null;
+export const quorumClockOffset = (clocks: Clocks): number | null =>
+  knownClockOffsets(clocks)?.at(-clocks.quorums.quorum) ?? null;
 
 /**
  * Returns how far this replica's wall clock is ahead of the others, in ms, or a negative number if behind. Returns 0
  * between the two medians, because either half may be right. Null if fewer than a quorum of clocks are known.
  */
 export function clockOffset(clocks: Clocks): number | null {
-  const middle = medians(clocks);
+  const middle = medianClockOffsets(clocks);
   if (middle === null) return null;
 
   const [low, high] = middle;
@@ -73,8 +74,8 @@ export function clockOffset(clocks: Clocks): number | null {
  * Returns the lower and upper median of the known clock offsets, which are equal for an odd count.
  * Null without a quorum of clocks.
  */
-function medians(clocks: Clocks): readonly [number, number] | null {
-  const known = knownClocks(clocks);
+function medianClockOffsets(clocks: Clocks): readonly [number, number] | null {
+  const known = knownClockOffsets(clocks);
   // The list has at least this replica's clock.
   return known === null ? null : [known[(known.length - 1) >> 1]!, known[known.length >> 1]!];
 }
@@ -84,9 +85,9 @@ function medians(clocks: Clocks): readonly [number, number] | null {
  * time ahead of its own clock only from a quorum.
  * A quorum's clock that is behind is trusted too, so that blocks go on at the old time.
  */
-function believed(clocks: Clocks): readonly [WallTime, WallTime] {
+function trustedTimeRange(clocks: Clocks): readonly [WallTime, WallTime] {
   const own = blockClock(clocks);
-  const known = knownClocks(clocks);
+  const known = knownClockOffsets(clocks);
   if (known === null) return [own, own];
 
   const { now, quorums, wallAheadMs } = clocks;
@@ -97,7 +98,7 @@ function believed(clocks: Clocks): readonly [WallTime, WallTime] {
 }
 
 /** Returns the sorted offsets of all known wall clocks from `now`. Null if fewer than a quorum are known. */
-function knownClocks({ wallAheadMs, peers, quorums }: Clocks): readonly number[] | null {
+function knownClockOffsets({ wallAheadMs, peers, quorums }: Clocks): readonly number[] | null {
   const known = [wallAheadMs];
   for (const peer of peers.values()) if (peer.connected && peer.wallAheadMs !== null) known.push(peer.wallAheadMs);
   return known.length < quorums.quorum ? null : known.sort((a, b) => a - b);
@@ -108,13 +109,13 @@ function knownClocks({ wallAheadMs, peers, quorums }: Clocks): readonly number[]
  * too old. A chain that is ahead keeps its own time until the clocks catch up.
  * Otherwise a block's time must keep up with the clocks.
  */
-export function timeProblem(
+export function blockTimeSkewMs(
   clocks: Clocks,
   time: WallTime,
   { parent, heldUpMs }: { readonly parent: WallTime; readonly heldUpMs: number },
 ): number {
   const drift = clocks.parameters.timeDriftMsMax;
-  const [earliest, latest] = believed(clocks);
+  const [earliest, latest] = trustedTimeRange(clocks);
 
   // The chain state refuses a time before the parent's, regardless of the clocks.
   if (time < parent) return 0;

@@ -9,24 +9,24 @@ import type { EpochDocument } from './document.ts';
 export interface GivenAddress {
   readonly url: string;
   /** The member's address in the epoch document when `url` was given. Undefined if there was none. */
-  readonly said: string | undefined;
+  readonly documentAddress: string | undefined;
 }
 
 /**
  * [EPO-25] Returns the newer address.
  * The current epoch's `address` wins if it has changed since the other one was given.
  */
-export function addressOf(address: string | undefined, given: GivenAddress | undefined): string | undefined {
-  return given === undefined || (address !== undefined && address !== given.said) ? address : given.url;
+export function chooseDialAddress(address: string | undefined, given: GivenAddress | undefined): string | undefined {
+  return given === undefined || (address !== undefined && address !== given.documentAddress) ? address : given.url;
 }
 
 /** [EPO-25] Wraps an address from a config. Its age is unknown, so it counts as given when the member joined. */
-export function givenByConfig(
+export function configuredAddress(
   { documents }: { readonly documents: readonly EpochDocument[] },
   name: string,
   url: string | undefined,
 ): GivenAddress | undefined {
   if (url === undefined) return undefined;
   const first = documents.flatMap(({ members }) => members).find((member) => member.name === name);
-  return { url, said: first?.address };
+  return { url, documentAddress: first?.address };
 }

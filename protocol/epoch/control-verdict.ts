@@ -11,7 +11,7 @@
 // has begun, so the chain state checks the transaction again when a block holds it (BLK-12).
 
 import type { Crypto } from '../../crypto/provider.ts';
-import { SeenSignatures, verifyOnce } from '../base/seen.ts';
+import { SeenSignatures, verifyCached } from '../base/seen.ts';
 import type { Height } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { decodeControl, isControl, newKeyFlaw, operatorFlaw } from './control.ts';
@@ -53,18 +53,18 @@ export function controlVerdict(
 }
 
 /** More than the signatures of one control transaction: 128 of operators, and 32 joins or 128 rules statements. */
-const MEMORY_ENTRIES = 512;
+const CACHE_ENTRIES = 512;
 
-const memories = new WeakMap<EpochDocument, SeenSignatures>();
+const signatureCaches = new WeakMap<EpochDocument, SeenSignatures>();
 
 /**
  * [EPO-4] Returns a Crypto that caches the valid signatures of this epoch's changes and grants. Until such a
  * transaction is decided, anybody can replay it many times, in new bundles or with a new flaw at its end.
  */
 export function withSignatureCache(crypto: Crypto, epoch: EpochDocument): Crypto {
-  const seen = memories.get(epoch) ?? new SeenSignatures(MEMORY_ENTRIES);
-  memories.set(epoch, seen);
-  return { ...crypto, verify: (key, message, signature) => verifyOnce(crypto, seen, key, message, signature) };
+  const seen = signatureCaches.get(epoch) ?? new SeenSignatures(CACHE_ENTRIES);
+  signatureCaches.set(epoch, seen);
+  return { ...crypto, verify: (key, message, signature) => verifyCached(crypto, seen, key, message, signature) };
 }
 
 /** True if `controlVerdict` is `valid`, so that a client's bundle is worth passing to the core. Never throws. */

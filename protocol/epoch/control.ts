@@ -19,7 +19,7 @@ import { asHash, type Epoch, type Hash, type Height, type Policy } from '../base
 import { type AppVersion, appValues, type Skip, skipValues } from '../chain/app.ts';
 import { HEADER_BYTES } from '../chain/block.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
-import { own } from '../wire/bytes.ts';
+import { copyBytes } from '../wire/bytes.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
 import { type Fields, MEMBERS_MAX } from '../wire/fields.ts';
 import { frameSigningBytes } from '../wire/frame.ts';
@@ -74,7 +74,7 @@ export type Change =
 export type Recovery = Extract<Change, { readonly change: 'recover' }>;
 
 /** [APP-32] Returns the first block of a patch, or null for any other change. */
-export const patchFrom = (change: Change): number | null => ('from' in change ? change.from : null);
+export const patchStartHeight = (change: Change): number | null => ('from' in change ? change.from : null);
 
 /** The part that operators sign. Valid until the next agreed epoch (EPO-34), and up to a given height. */
 export interface ControlBody {
@@ -146,12 +146,12 @@ export function joinSigningBytes(chainId: Hash, digest: Hash, height: Height): B
  */
 export function encodeControlBody(body: ControlBody): Bytes {
   const { chainId, epoch, epochHash, validUntil, changes } = body;
-  const payload = encodeMsgpack([VERSION, chainId, epoch, epochHash, validUntil, changes.map(changeValue)]);
+  const payload = encodeMsgpack([VERSION, chainId, epoch, epochHash, validUntil, changes.map(changeToWire)]);
   assert(!('refused' in decodeControlBody(payload)), 'a control body within its bounds');
   return payload;
 }
 
-function changeValue(change: Change): readonly WireValue[] {
+function changeToWire(change: Change): readonly WireValue[] {
   switch (change.change) {
     case 'add-member':
       return [change.change, change.name, change.publicKey, change.operatorKey, change.address];
@@ -224,43 +224,43 @@ const changeNames = [
 ] as const satisfies readonly Change['change'][];
 
 function readChange(fields: Fields): Change {
-  const change = fields.word('change', changeNames);
-  const name = () => fields.text('name', NAME_PATTERN);
-  const key = (field: string) => (item: Fields) => item.owned(field, 32);
-  const address = () => fields.nullable((item) => item.text('address', ADDRESS_PATTERN));
+  const change = fields.oneOf('change', changeNames);
+  const readName = () => fields.text('name', NAME_PATTERN);
+  const keyReader = (field: string) => (item: Fields) => item.copiedBytes(field, 32);
+  const readAddress = () => fields.nullable((item) => item.text('address', ADDRESS_PATTERN));
   switch (change) {
     case 'add-member':
       return {
         change,
-        name: name(),
-        publicKey: key('publicKey')(fields),
-        operatorKey: fields.nullable(key('operatorKey')),
-        address: address(),
+        name: readName(),
+        publicKey: keyReader('publicKey')(fields),
+        operatorKey: fields.nullable(keyReader('operatorKey')),
+        address: readAddress(),
       };
     case 'set-rules':
       return {
         change,
         rules: fields.uint('rules'),
         statements: fields.tuples('statements', { max: MEMBERS_MAX }, 3, (item) => ({
-          publicKey: item.owned('publicKey', 32),
+          publicKey: item.copiedBytes('publicKey', 32),
           known: item.uint('known'),
-          signature: item.owned('signature', 64),
+          signature: item.copiedBytes('signature', 64),
         })),
         behind: fields.values('behind', { max: MEMBERS_MAX }, (item) => item.text('behind', NAME_PATTERN)),
       };
     case 'suspend-member':
     case 'resume-member':
     case 'remove-member':
-      return { change, name: name() };
+      return { change, name: readName() };
     case 'replace-replica-key':
-      return { change, name: name(), publicKey: key('publicKey')(fields) };
+      return { change, name: readName(), publicKey: keyReader('publicKey')(fields) };
     case 'replace-operator-key':
-      return { change, name: name(), operatorKey: fields.nullable(key('operatorKey')) };
+      return { change, name: readName(), operatorKey: fields.nullable(keyReader('operatorKey')) };
     case 'change-address':
-      return { change, name: name(), address: address() };
+      return { change, name: readName(), address: readAddress() };
     case 'set-issuers': {
-      const keys = own(fields.bytes('issuers', 0, 32 * ISSUERS_MAX));
-      if (keys.length % 32 !== 0) fields.problem.note('field-out-of-range', 'changes.issuers');
+      const keys = copyBytes(fields.bytes('issuers', 0, 32 * ISSUERS_MAX));
+      if (keys.length % 32 !== 0) fields.problem.record('field-out-of-range', 'changes.issuers');
       return { change, issuers: Array.from({ length: keys.length >> 5 }, (_, i) => keys.slice(32 * i, 32 * i + 32)) };
     }
     case 'set-app':
@@ -270,7 +270,7 @@ function readChange(fields: Fields): Change {
     case 'set-parameter': {
       const [first, ...rest] = parameterNames;
       assert(first !== undefined, 'there are parameters');
-      return { change, parameter: fields.word('parameter', [first, ...rest]), value: fields.uint('value') };
+      return { change, parameter: fields.oneOf('parameter', [first, ...rest]), value: fields.uint('value') };
     }
     case 'set-policy': {
       const signatures = fields.uint('policy', MEMBERS_MAX);
@@ -279,13 +279,13 @@ function readChange(fields: Fields): Change {
     case 'set-protocol':
       return { change, protocol: fields.text('protocol', NAME_PATTERN) };
     case 'recover': {
-      const header = fields.owned('header', HEADER_BYTES);
+      const header = fields.copiedBytes('header', HEADER_BYTES);
       const handoverHash = fields.hash('handoverHash');
       return {
         change,
         header,
         handoverHash,
-        certificate: own(fields.bytes('certificate', 1, certificateBytesMax(MEMBERS_MAX))),
+        certificate: copyBytes(fields.bytes('certificate', 1, certificateBytesMax(MEMBERS_MAX))),
       };
     }
   }
@@ -338,25 +338,26 @@ export function decodeControl(sha256: Sha256, transaction: Bytes): Control | Wir
 }
 
 function readControlParts(fields: Fields): Pick<Control, 'payload' | 'signatures' | 'joins'> {
-  const payload = own(fields.bytes('payload', 1, CONTROL_PAYLOAD_BYTES_MAX));
+  const payload = copyBytes(fields.bytes('payload', 1, CONTROL_PAYLOAD_BYTES_MAX));
   const signatures = fields.tuples('signatures', { max: MEMBERS_MAX }, 2, (item) => ({
-    operatorKey: item.owned('operatorKey', 32),
-    signature: item.owned('signature', 64),
+    operatorKey: item.copiedBytes('operatorKey', 32),
+    signature: item.copiedBytes('signature', 64),
   }));
   const joins = fields.tuples('joins', { max: CHANGES_MAX }, 3, (item) => ({
-    publicKey: item.owned('publicKey', 32),
+    publicKey: item.copiedBytes('publicKey', 32),
     height: item.height('height'),
-    signature: item.owned('signature', 64),
+    signature: item.copiedBytes('signature', 64),
   }));
 
-  if (!isRising(signatures.map(({ operatorKey }) => operatorKey)))
-    fields.problem.note('field-out-of-range', 'signatures.operatorKey');
-  if (!isRising(joins.map(({ publicKey }) => publicKey))) fields.problem.note('field-out-of-range', 'joins.publicKey');
+  if (!isStrictlyAscending(signatures.map(({ operatorKey }) => operatorKey)))
+    fields.problem.record('field-out-of-range', 'signatures.operatorKey');
+  if (!isStrictlyAscending(joins.map(({ publicKey }) => publicKey)))
+    fields.problem.record('field-out-of-range', 'joins.publicKey');
   return { payload, signatures, joins };
 }
 
 /** Strict order ensures that no key counts twice, and that a set has only one encoding. */
-function isRising(keys: readonly Bytes[]): boolean {
+function isStrictlyAscending(keys: readonly Bytes[]): boolean {
   return keys.every((key, i) => i === 0 || compareBytes(keys[i - 1]!, key) < 0);
 }
 
@@ -393,7 +394,8 @@ export function newKeyFlaw(crypto: Crypto, chainId: Hash, { body, digest, joins 
 
   for (const [index, change] of body.changes.entries()) {
     const hasForgedStatement =
-      change.change === 'set-rules' && !change.statements.every((each) => isStated(crypto, chainId, body.epoch, each));
+      change.change === 'set-rules' &&
+      !change.statements.every((each) => isRulesStatementValid(crypto, chainId, body.epoch, each));
     if (hasForgedStatement) return { refused: 'control-signature', field: `changes.${index}.statements` };
 
     const keys = ['publicKey' in change ? change.publicKey : null, 'operatorKey' in change ? change.operatorKey : null];
@@ -404,7 +406,7 @@ export function newKeyFlaw(crypto: Crypto, chainId: Hash, { body, digest, joins 
 }
 
 /** [VER-6] True if the key made this statement for this epoch. */
-export const isStated = (
+export const isRulesStatementValid = (
   crypto: Crypto,
   chainId: Hash,
   epoch: Epoch,

@@ -69,17 +69,18 @@ export interface OwnChanges {
  * [PBFT-PP-1] Returns the member that leads a view of this epoch, or owns a ballot.
  * The members take turns in their order.
  */
-export const primaryIn = (
+export const primaryOfView = (
   { firstPrimary, members }: Pick<EpochDocument, 'firstPrimary' | 'members'>,
   view: number,
 ): ReplicaId => asReplicaId((firstPrimary + view) % members.length);
 
 /** [EPO-33] Returns the last agreed epoch: the latest one, up to this one, that no own change began. */
-export const agreedOf = (document: EpochDocument): OwnChanges['agreed'] => document.ownChanges?.agreed ?? document;
+export const lastAgreedEpoch = (document: EpochDocument): OwnChanges['agreed'] =>
+  document.ownChanges?.agreed ?? document;
 
 /** [EPO-34] True if signatures that were made for the epoch `signedFor` still count in this one. */
-export const stillCounts = (document: EpochDocument, signedFor: number): boolean =>
-  signedFor >= agreedOf(document).epoch && signedFor <= document.epoch;
+export const acceptsSignaturesOfEpoch = (document: EpochDocument, signedFor: number): boolean =>
+  signedFor >= lastAgreedEpoch(document).epoch && signedFor <= document.epoch;
 
 const tag = domainTag('synod-v1:epoch');
 const DOCUMENT_FIELDS = 10;
@@ -161,7 +162,7 @@ function encodeOwnChanges({ agreed, changedIn }: OwnChanges): Bytes {
 }
 
 function readOwnChanges(fields: Fields, members: readonly Member[]): OwnChanges {
-  const reader = new LayoutReader(fields.owned('ownChanges', ownChangesBytes(members.length)));
+  const reader = new LayoutReader(fields.copiedBytes('ownChanges', ownChangesBytes(members.length)));
   const agreed = { hash: asHash(reader.bytes(32)), epoch: asEpoch(reader.u64()) };
   return { agreed, changedIn: members.map(() => asEpoch(reader.u64())) };
 }
@@ -182,9 +183,9 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const optional = Array.isArray(decoded.value) ? decoded.value.slice(DOCUMENT_FIELDS) : [];
   const hasApp = optional.some((field) => Array.isArray(field) && typeof field[0] === 'string');
   const hasSkips = optional.some((field) => Array.isArray(field) && Array.isArray(field[0]));
-  const isClosed = Array.isArray(optional[Number(hasApp) + Number(hasSkips)]);
+  const hasIssuers = Array.isArray(optional[Number(hasApp) + Number(hasSkips)]);
   const hasOwnChanges = optional.at(-1) instanceof Uint8Array;
-  const count = DOCUMENT_FIELDS + Number(isClosed) + Number(hasApp) + Number(hasSkips) + Number(hasOwnChanges);
+  const count = DOCUMENT_FIELDS + Number(hasIssuers) + Number(hasApp) + Number(hasSkips) + Number(hasOwnChanges);
 
   const problem = new FirstError();
   const fields = Fields.of(decoded.value, count, '', problem);
@@ -192,22 +193,22 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const chainId = fields.hash('chainId');
   const epoch = asEpoch(fields.uint('epoch', Number.MAX_SAFE_INTEGER, 1));
   const start = { height: fields.height('start.height', 1), hash: fields.hash('start.hash') };
-  const protocol = fields.word('protocol', protocols);
+  const protocol = fields.oneOf('protocol', protocols);
   const members = fields.lists('members', { min: MEMBERS_MIN, max: MEMBERS_MAX }, readMember);
   const range = { min: parameterNames.length, max: parameterNames.length };
   const values = fields.values('parameters', range, (item) => item.uint('parameters'));
   const policy = fields.uint('policy', MEMBERS_MAX);
   const firstPrimary = asReplicaId(fields.uint('firstPrimary', Math.max(0, members.length - 1)));
 
-  const issuers = isClosed
-    ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.owned('issuers', 32))
+  const issuers = hasIssuers
+    ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.copiedBytes('issuers', 32))
     : [];
   const named = hasApp ? fields.tuple('app', 5) : undefined;
   const app = named && { ...readApp(named), from: named.height('from', 1) };
   const skips = hasSkips ? { skips: fields.tuples('skips', { min: 1, max: CHANGES_MAX }, 3, readSkip) } : {};
   const ownChanges =
-    hasOwnChanges && problem.found === undefined ? { ownChanges: readOwnChanges(fields, members) } : {};
-  if (problem.found !== undefined) return refuse(problem.found.code, 'epoch', problem.found.field);
+    hasOwnChanges && problem.first === undefined ? { ownChanges: readOwnChanges(fields, members) } : {};
+  if (problem.first !== undefined) return refuse(problem.first.code, 'epoch', problem.first.field);
 
   // The cast is safe: every name has a value.
   const parameters = Object.fromEntries(parameterNames.map((name, i) => [name, values[i]])) as unknown as Parameters;
@@ -245,8 +246,8 @@ export const readSkip = (fields: Fields): Skip => ({
 
 function readMember(fields: Fields, index: number): Member {
   const name = fields.text('name', NAME_PATTERN);
-  const publicKey = fields.owned('publicKey', 32);
-  const operatorKey = fields.nullable((item) => item.owned('operatorKey', 32));
+  const publicKey = fields.copiedBytes('publicKey', 32);
+  const operatorKey = fields.nullable((item) => item.copiedBytes('operatorKey', 32));
   const address = fields.nullable((item) => item.text('address', ADDRESS_PATTERN));
 
   return {
@@ -255,7 +256,7 @@ function readMember(fields: Fields, index: number): Member {
     publicKey,
     ...(operatorKey === null ? {} : { operatorKey }),
     ...(address === null ? {} : { address }),
-    ...(fields.mark() && { isSuspended: true }),
+    ...(fields.optionalFlag() && { isSuspended: true }),
   };
 }
 

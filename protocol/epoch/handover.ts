@@ -7,7 +7,7 @@
 //   - A recovery has no such block. Its signed payload holds the hash, so the accepted hash of the recovery covers it.
 // An epoch proof carries the handover itself (verify/epoch-chain.ts).
 //
-// A handover also says how far earlier statements about the application's state remain true. That is `revokedFrom`:
+// A handover also says how far earlier statements about the application's state remain true. That is `revokedFromHeight`:
 //   ordinary end  the next epoch's first block, about which no earlier epoch may speak
 //   patch        the first block that the application executes anew (APP-28), or from which it skips (APP-47)
 //   recovery      the ended epoch's first block. The base may be a prepared block, from another branch than a decided
@@ -34,7 +34,7 @@ const tag = domainTag('synod-v1:next');
 export const HANDOVER_PREFIX_BYTES = 16 + 8 + 8 + 8 + 1 + 1 + 1 + 1;
 
 /** [PRF-4] Returns the first block for which the statements of this and all earlier epochs no longer count. */
-export function revokedFrom(epoch: EpochDocument, { next, height, isRecovery }: Succession): number {
+export function revokedFromHeight(epoch: EpochDocument, { next, height, isRecovery }: Succession): number {
   const { app, skips = [] } = next;
   const rewritten = app === undefined || isSameApp(epoch.app, app) ? Number.POSITIVE_INFINITY : app.from;
   return Math.min(rewritten, ...skips.map(({ from }) => from), (isRecovery ? epoch.start.height : height) + 1);
@@ -47,7 +47,7 @@ export function encodeHandover(epoch: EpochDocument, succession: Succession): By
     .bytes(tag, 16)
     .u64(epoch.epoch + 1)
     .u64(next.rules)
-    .u64(revokedFrom(epoch, succession))
+    .u64(revokedFromHeight(epoch, succession))
     .u8(Number(isRecovery))
     .u8(Number(isByzantine(next.protocol)))
     .u8(quorumsOf(next).quorum)

@@ -20,7 +20,7 @@
 import type { Height, Member } from '../base/types.ts';
 import type { ControlBody } from './control.ts';
 import type { ControlRefusal } from './control-refusal.ts';
-import { agreedOf, type EpochDocument, signaturesNeeded } from './document.ts';
+import { type EpochDocument, lastAgreedEpoch, signaturesNeeded } from './document.ts';
 
 /** The first rules that limit the number and the size of lone changes. */
 export const LONE_LIMITS_RULES = 6;
@@ -30,11 +30,11 @@ export const OWN_EPOCHS_MAX = 16;
 export const LONE_ENTRIES_MAX = 2;
 
 /** Returns the number of epochs that own changes have begun since the last agreed epoch. */
-export const countOwnEpochs = (epoch: EpochDocument): number => epoch.epoch - agreedOf(epoch).epoch;
+export const countOwnEpochs = (epoch: EpochDocument): number => epoch.epoch - lastAgreedEpoch(epoch).epoch;
 
 /** True if this member has had an own change since the last agreed epoch. */
 export const hasOwnChange = (epoch: EpochDocument, { id }: Member): boolean =>
-  (epoch.ownChanges?.changedIn[id] ?? 0) > agreedOf(epoch).epoch;
+  (epoch.ownChanges?.changedIn[id] ?? 0) > lastAgreedEpoch(epoch).epoch;
 
 /** [EPO-39] True if this member's operator can make no further lone change before the next agreed epoch. */
 export const hasReachedLoneLimit = (epoch: EpochDocument, member: Member): boolean =>

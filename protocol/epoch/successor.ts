@@ -46,19 +46,19 @@ import {
   type ControlBody,
   type ControlFlaw,
   controlFlaw,
-  patchFrom,
+  patchStartHeight,
   type Recovery,
   recoveryIn,
 } from './control.ts';
 import type { ControlCode, ControlRefusal } from './control-refusal.ts';
 import {
-  agreedOf,
+  acceptsSignaturesOfEpoch,
   type EpochDocument,
   epochDocument,
+  lastAgreedEpoch,
   memberValues,
   type OwnChanges,
   signaturesNeeded,
-  stillCounts,
 } from './document.ts';
 import { encodeHandover } from './handover.ts';
 import { checkLoneChange } from './lone-changes.ts';
@@ -93,7 +93,7 @@ export function judgeControl(
   control: Control,
   height: Height | null,
 ): Successor | ControlRefusal {
-  return judgeAuthority(epoch, control, height) ?? successorOf(epoch, control, height);
+  return judgeAuthority(epoch, control, height) ?? computeSuccessor(epoch, control, height);
 }
 
 /**
@@ -141,19 +141,19 @@ export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Con
   const mismatch = epochMismatch(epoch, control, base.height);
   if (mismatch !== null) return mismatch;
 
-  const signers = signersOf(epoch, control);
+  const signers = signingMembers(epoch, control);
   if ('refused' in signers) return signers;
   const { quorum } = quorumsOf(epoch);
   if (signers.length < quorum)
     return refuse('control-unauthorised', 'signatures', `${signers.length} of ${quorum}, for a recovery`);
 
-  const next = successorOf(epoch, control, null);
-  if ('refused' in next || equalBytes(recovery.handoverHash, recoveredHash(sha256, epoch, next))) return next;
+  const next = computeSuccessor(epoch, control, null);
+  if ('refused' in next || equalBytes(recovery.handoverHash, recoveryHandoverHash(sha256, epoch, next))) return next;
   return refuse('control-recovery', 'changes.0.handoverHash', 'not the members that the changes lead to');
 }
 
 /** [PRF-2] The height of the base has no effect on the handover of a recovery. */
-const recoveredHash = (sha256: Sha256, epoch: EpochDocument, next: Successor): Hash =>
+const recoveryHandoverHash = (sha256: Sha256, epoch: EpochDocument, next: Successor): Hash =>
   asHash(sha256(encodeHandover(epoch, { next, height: epoch.start.height, isRecovery: true })));
 
 /**
@@ -167,8 +167,8 @@ export function recoveryChanges(
   changes: readonly Change[],
 ): Change[] {
   const recovery: Recovery = { change: 'recover', header, handoverHash: NO_HANDOVER, certificate };
-  const next = draftOf(epoch, { epoch: epoch.epoch, changes: [recovery, ...changes] });
-  const handoverHash = 'refused' in next ? NO_HANDOVER : recoveredHash(sha256, epoch, next);
+  const next = draftNextEpoch(epoch, { epoch: epoch.epoch, changes: [recovery, ...changes] });
+  const handoverHash = 'refused' in next ? NO_HANDOVER : recoveryHandoverHash(sha256, epoch, next);
   return [{ ...recovery, handoverHash }, ...changes];
 }
 
@@ -177,7 +177,7 @@ export function recoveryChanges(
  * Returns null if the transaction is for this epoch and names operators who may end it.
  */
 export function judgeAuthority(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
-  return epochMismatch(epoch, control, height) ?? unauthorised(epoch, control, height);
+  return epochMismatch(epoch, control, height) ?? checkAuthorisation(epoch, control, height);
 }
 
 /**
@@ -223,11 +223,11 @@ export function epochMismatch(
   height: Height | null,
 ): ControlRefusal | null {
   if (!equalBytes(body.chainId, epoch.chainId)) return refuse('control-chain', 'chainId', 'of another chain');
-  if (!isOpen(epoch, body))
+  if (!isChangeStillOpen(epoch, body))
     return refuse('control-epoch', 'epoch', `it ends epoch ${body.epoch}, and this is epoch ${epoch.epoch}`);
 
   // The epochs between these two have the same operators, and the document does not keep their hashes.
-  const named = [epoch, agreedOf(epoch)].find((each) => each.epoch === body.epoch);
+  const named = [epoch, lastAgreedEpoch(epoch)].find((each) => each.epoch === body.epoch);
   if (named !== undefined && !equalBytes(body.epochHash, named.hash))
     return refuse('control-epoch', 'epochHash', `not the epoch ${body.epoch} of this chain`);
 
@@ -237,10 +237,12 @@ export function epochMismatch(
 }
 
 /** [EPO-34] True if the body names this epoch, or if no epoch since the named one has voided the change. */
-function isOpen(epoch: EpochDocument, body: ControlBody): boolean {
+function isChangeStillOpen(epoch: EpochDocument, body: ControlBody): boolean {
   if (recoveryIn(body) !== null) return body.epoch === epoch.epoch;
-  const owner = epoch.members.find(({ name }) => name === ownerOf(body.changes));
-  return stillCounts(epoch, body.epoch) && (owner === undefined || !hasChangedSince(epoch, owner, body.epoch));
+  const owner = epoch.members.find(({ name }) => name === soleChangedMember(body.changes));
+  return (
+    acceptsSignaturesOfEpoch(epoch, body.epoch) && (owner === undefined || !hasChangedSince(epoch, owner, body.epoch))
+  );
 }
 
 const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: Epoch): boolean =>
@@ -251,10 +253,10 @@ const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: E
  * counts, because anybody can remove signatures from a transaction.
  */
 function ownChangesAfter(epoch: EpochDocument, { changes }: Pick<ControlBody, 'changes'>): OwnChanges | null {
-  const owner = ownerOf(changes);
+  const owner = soleChangedMember(changes);
   if (owner === null) return null;
 
-  const { epoch: agreed, hash } = agreedOf(epoch);
+  const { epoch: agreed, hash } = lastAgreedEpoch(epoch);
   const changedIn = epoch.members.map(({ id, name }) =>
     name === owner ? asEpoch(epoch.epoch + 1) : (epoch.ownChanges?.changedIn[id] ?? agreed),
   );
@@ -265,26 +267,26 @@ function ownChangesAfter(epoch: EpochDocument, { changes }: Pick<ControlBody, 'c
  * [EPO-3] Requires as many operators as the policy demands.
  * A member's own operator is enough to change its replica key or address, within the limits of lone-changes.ts.
  */
-function unauthorised(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
+function checkAuthorisation(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   const { body } = control;
   // [REC-21] A recovery names the epoch's last block, so no block may hold it.
   if (recoveryIn(body) !== null)
     return refuse('control-recovery', 'changes.0', 'a recovery is not ordered: each operator applies it locally');
 
-  const signers = signersOf(epoch, control);
+  const signers = signingMembers(epoch, control);
   if ('refused' in signers) return signers;
 
   const { need, operators } = signaturesNeeded(epoch);
   if (signers.length >= need) return null;
 
-  const own = signers.find(({ name }) => name === ownerOf(body.changes));
+  const own = signers.find(({ name }) => name === soleChangedMember(body.changes));
   if (own === undefined)
     return refuse('control-unauthorised', 'signatures', `${signers.length} of ${need} (${operators} operators)`);
   return checkLoneChange(epoch, own, body, height);
 }
 
 /** The members whose operators have signed. */
-function signersOf(epoch: EpochDocument, { signatures }: Control): Member[] | ControlRefusal {
+function signingMembers(epoch: EpochDocument, { signatures }: Control): Member[] | ControlRefusal {
   const signers: Member[] = [];
   for (const [index, { operatorKey }] of signatures.entries()) {
     const member = epoch.members.find(
@@ -298,7 +300,7 @@ function signersOf(epoch: EpochDocument, { signatures }: Control): Member[] | Co
 }
 
 /** Returns a member's name if the changes affect only its replica key or address. Otherwise null. */
-export function ownerOf(changes: readonly Change[]): string | null {
+export function soleChangedMember(changes: readonly Change[]): string | null {
   let owner: string | null = null;
   for (const change of changes) {
     if (change.change !== 'replace-replica-key' && change.change !== 'change-address') return null;
@@ -310,13 +312,13 @@ export function ownerOf(changes: readonly Change[]): string | null {
 
 type Draft = { -readonly [K in keyof Successor]: Successor[K] };
 
-function successorOf(epoch: EpochDocument, control: Control, height: Height | null): Successor | ControlRefusal {
-  const draft = draftOf(epoch, control.body);
-  return 'refused' in draft ? draft : (discontinuous(epoch, draft, control, height) ?? draft);
+function computeSuccessor(epoch: EpochDocument, control: Control, height: Height | null): Successor | ControlRefusal {
+  const draft = draftNextEpoch(epoch, control.body);
+  return 'refused' in draft ? draft : (checkContinuity(epoch, draft, control, height) ?? draft);
 }
 
 /** Returns the epoch's settings after the changes, if each change applies and the result is well formed. */
-function draftOf(epoch: EpochDocument, body: Pick<ControlBody, 'epoch' | 'changes'>): Draft | ControlRefusal {
+function draftNextEpoch(epoch: EpochDocument, body: Pick<ControlBody, 'epoch' | 'changes'>): Draft | ControlRefusal {
   const draft: Draft = {
     rules: epoch.rules,
     protocol: epoch.protocol,
@@ -334,22 +336,26 @@ function draftOf(epoch: EpochDocument, body: Pick<ControlBody, 'epoch' | 'change
   for (const [index, change] of body.changes.entries()) {
     if (isRecovery && index === 0) continue;
     // [PRF-4] An epoch without blocks could otherwise sign a patched state that no later handover revokes.
-    if (isRecovery && patchFrom(change) !== null)
+    if (isRecovery && patchStartHeight(change) !== null)
       return refuse('control-recovery', `changes.${index}`, 'a patch must be ordered after the recovery');
     if (change.change === 'set-rules' && body.changes.length > 1)
       return refuse('control-rules', `changes.${index}`, 'a change of the rules must be the only change');
 
     const at = `changes.${index}`;
     const refused =
-      change.change === 'set-rules' ? raiseRules(draft, change, at, hasChanged) : apply(draft, change, at);
+      change.change === 'set-rules' ? raiseRules(draft, change, at, hasChanged) : applyChange(draft, change, at);
     if (refused !== null) return refused;
   }
 
   draft.members = draft.members.map((member, id) => ({ ...member, id: asReplicaId(id) }));
-  return illFormed(draft) ?? draft;
+  return checkWellFormed(draft) ?? draft;
 }
 
-function apply(draft: Draft, change: Exclude<Change, { change: 'set-rules' }>, at: string): ControlRefusal | null {
+function applyChange(
+  draft: Draft,
+  change: Exclude<Change, { change: 'set-rules' }>,
+  at: string,
+): ControlRefusal | null {
   switch (change.change) {
     case 'add-member': {
       const { name, publicKey, operatorKey, address } = change;
@@ -366,21 +372,21 @@ function apply(draft: Draft, change: Exclude<Change, { change: 'set-rules' }>, a
       return null;
     }
     case 'remove-member':
-      return replace(draft, change.name, at, () => []);
+      return replaceMember(draft, change.name, at, () => []);
     case 'replace-replica-key':
-      return replace(draft, change.name, at, (member) => [{ ...member, publicKey: change.publicKey }]);
+      return replaceMember(draft, change.name, at, (member) => [{ ...member, publicKey: change.publicKey }]);
     case 'replace-operator-key':
-      return replace(draft, change.name, at, ({ operatorKey: _, ...member }) => [
+      return replaceMember(draft, change.name, at, ({ operatorKey: _, ...member }) => [
         change.operatorKey === null ? member : { ...member, operatorKey: change.operatorKey },
       ]);
     case 'change-address':
-      return replace(draft, change.name, at, ({ address: _, ...member }) => [
+      return replaceMember(draft, change.name, at, ({ address: _, ...member }) => [
         change.address === null ? member : { ...member, address: change.address },
       ]);
     case 'suspend-member':
-      return replace(draft, change.name, at, (member) => [{ ...member, isSuspended: true }]);
+      return replaceMember(draft, change.name, at, (member) => [{ ...member, isSuspended: true }]);
     case 'resume-member':
-      return replace(draft, change.name, at, ({ isSuspended: _, ...member }) => [member]);
+      return replaceMember(draft, change.name, at, ({ isSuspended: _, ...member }) => [member]);
     case 'set-issuers':
       if (new Set(change.issuers.map(toHex)).size < change.issuers.length)
         return refuse('control-key-taken', `${at}.issuers`, 'an issuer appears twice');
@@ -454,16 +460,21 @@ function raiseRules(
   return null;
 }
 
-function replace(draft: Draft, name: string, at: string, by: (member: Member) => Member[]): ControlRefusal | null {
+function replaceMember(
+  draft: Draft,
+  name: string,
+  at: string,
+  replacementOf: (member: Member) => Member[],
+): ControlRefusal | null {
   if (!draft.members.some((member) => member.name === name))
     return refuse('control-name-unknown', `${at}.name`, `${name} is not a member`);
-  draft.members = draft.members.flatMap((member) => (member.name === name ? by(member) : [member]));
+  draft.members = draft.members.flatMap((member) => (member.name === name ? replacementOf(member) : [member]));
   return null;
 }
 
 /** Returns a problem if a genesis document breaks a rule that every later epoch must meet. Otherwise null. */
 export function foundingProblem({ initial }: Genesis): GenesisProblem | null {
-  const refusal = illFormed(initial);
+  const refusal = checkWellFormed(initial);
   if (refusal === null) return null;
   const field = refusal.refused === 'control-parameter' ? `parameters.${refusal.field}` : 'members';
   return { refused: 'genesis-invalid', field, problem: refusal.problem };
@@ -474,7 +485,7 @@ const CONTROL_BASE_BYTES = 1024;
 const CONTROL_SIGNATURE_BYTES = 128;
 
 /** [EPO-5] Checks the members and parameters of an epoch, and that its operators will be able to end it. */
-function illFormed(draft: Draft): ControlRefusal | null {
+function checkWellFormed(draft: Draft): ControlRefusal | null {
   const { members, parameters, policy, protocol } = draft;
   const least = membersMin(protocol);
   if (members.length < least || members.length > MEMBERS_MAX)
@@ -514,7 +525,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
  * Returns a refusal if the next epoch might be unable to continue the chain, or if nothing changes. [EPO-6] At most f
  * members may leave or change keys. [EPO-4] Every new replica key must have signed, at a height close to the head.
  */
-function discontinuous(
+function checkContinuity(
   epoch: EpochDocument,
   draft: Draft,
   { joins, body }: Control,
@@ -541,11 +552,13 @@ function discontinuous(
       return refuse('control-join-far', 'joins', `${key} is ${height - join.height} blocks behind; limit: ${farthest}`);
   }
 
-  return !isRecovery && same(epoch, draft) ? refuse('control-nothing', 'changes', 'they change nothing') : null;
+  return !isRecovery && hasSameSettings(epoch, draft)
+    ? refuse('control-nothing', 'changes', 'they change nothing')
+    : null;
 }
 
-function same(epoch: EpochDocument, draft: Draft): boolean {
-  const shape = ({ protocol, members, issuers, app, parameters, policy }: Successor) =>
+function hasSameSettings(epoch: EpochDocument, draft: Draft): boolean {
+  const fingerprint = ({ protocol, members, issuers, app, parameters, policy }: Successor) =>
     JSON.stringify([
       protocol,
       toHex(encodeMsgpack(members.map(memberValues))),
@@ -555,5 +568,5 @@ function same(epoch: EpochDocument, draft: Draft): boolean {
       policy.signatures,
     ]);
 
-  return draft.skips === undefined && epoch.rules === draft.rules && shape(epoch) === shape(draft);
+  return draft.skips === undefined && epoch.rules === draft.rules && fingerprint(epoch) === fingerprint(draft);
 }

@@ -18,7 +18,7 @@
 // Example: an acceptor has accepted A for slot 7 in ballot 3. It answers a prepare for ballot 5 with a promise that
 // reports A and ballot 3. A late proposal of ballot 4 is then refused.
 //
-// Fast Paxos adds a fast round to each ballot (`Numbering`), and Cheap Paxos adds the working set (`configure`).
+// Fast Paxos adds a fast round to each ballot (`Numbering`), and Cheap Paxos adds the working set (`recordWorkingSet`).
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -49,7 +49,7 @@ export interface AcceptorHost {
 }
 
 /** The highest-numbered proposal accepted in one slot. */
-interface Held {
+interface AcceptedProposal {
   /** Its number; in Fast Paxos the round. */
   readonly ballot: View;
   readonly value: Block;
@@ -66,22 +66,22 @@ interface Promised {
   fresh: { readonly slot: Height; readonly hash: Hash; readonly fast: boolean }[];
 }
 
-type Said = Verified<AcceptedMessage> | Verified<FastAccepted>;
+type SignedAcceptance = Verified<AcceptedMessage> | Verified<FastAccepted>;
 /** Returns the proposal number for a ballot. In Fast Paxos a ballot has two rounds. */
 export type Numbering = (ballot: View, fast: boolean) => View;
 
 export class Acceptor {
-  readonly #numberOf: Numbering;
+  readonly #proposalNumberOf: Numbering;
   #promised: Promised = { ballot: asView(0), fresh: [] };
   #working: WorkingSet | null = null;
-  #accepted = new Map<Height, Held>();
+  #accepted = new Map<Height, AcceptedProposal>();
   /** Signed acceptances of open slots, for retransmission. */
-  #said: Said[] = [];
+  #sentAcceptances: SignedAcceptance[] = [];
   /** Open slots with an acceptance from before the restart that has not been sent since. */
-  #untold = new Set<Height>();
+  #unsentSlots = new Set<Height>();
 
   constructor(numberOf: Numbering = (ballot) => ballot) {
-    this.#numberOf = numberOf;
+    this.#proposalNumberOf = numberOf;
   }
 
   get promised(): View {
@@ -94,16 +94,16 @@ export class Acceptor {
   }
 
   /** The number of undecided slots with an accepted value. */
-  get open(): number {
+  get openSlotCount(): number {
     return this.#accepted.size;
   }
 
-  acceptedIn(slot: Height): Held | undefined {
+  acceptedIn(slot: Height): AcceptedProposal | undefined {
     return this.#accepted.get(slot);
   }
 
   /** Returns the highest slot with an accepted value, or 0. If `number` is given, only that proposal number counts. */
-  topOf(number: View | null = null): Height {
+  highestAcceptedSlot(number: View | null = null): Height {
     let top = 0;
     for (const [slot, { ballot }] of this.#accepted)
       if (slot > top && (number === null || ballot === number)) top = slot;
@@ -122,13 +122,13 @@ export class Acceptor {
   ): void {
     this.#promised = { ballot: hard?.promised ?? asView(0), fresh: [] };
     this.#working = hard?.working ?? null;
-    if (marked > this.promised) this.#raise(host, marked);
+    if (marked > this.promised) this.#raisePromise(host, marked);
 
-    const highest = this.#numberOf(this.promised, false);
+    const highest = this.#proposalNumberOf(this.promised, false);
     for (const { height, ballot, value } of accepted) {
       assert(ballot <= highest, 'nothing is accepted above what was promised');
       this.#accepted.set(height, { ballot, value });
-      this.#untold.add(height);
+      this.#unsentSlots.add(height);
     }
   }
 
@@ -138,7 +138,7 @@ export class Acceptor {
    */
   prepare(host: AcceptorHost, ballot: View, proposer: ReplicaId): boolean {
     if (ballot < this.promised) return false;
-    this.#raise(host, ballot);
+    this.#raisePromise(host, ballot);
 
     const working = this.#working;
     const decided = asHeight(Math.max(host.chainState.height, working?.cutoff ?? 0));
@@ -174,19 +174,19 @@ export class Acceptor {
 
     const slot = value.header.height;
     const held = this.#accepted.get(slot);
-    const number = this.#numberOf(ballot, fast);
+    const number = this.#proposalNumberOf(ballot, fast);
     // In a fast round the first of many proposals wins. It never replaces the value of the classic round.
     const isTaken = held !== undefined && (fast ? held.ballot >= number : held.ballot > number);
     if (isTaken) {
       if (held.ballot !== number || !equalBytes(held.value.hash, value.hash)) return 'passed';
-      return this.#again(value, fast);
+      return this.#pledgeAgainIfUnsent(value, fast);
     }
     if (held?.ballot === number) {
       assert(equalBytes(held.value.hash, value.hash), 'a proposer proposes one value in a slot of its ballot');
-      return this.#again(value, fast);
+      return this.#pledgeAgainIfUnsent(value, fast);
     }
 
-    this.#raise(host, ballot);
+    this.#raisePromise(host, ballot);
     const { hash } = value;
     if (held === undefined || !equalBytes(held.value.hash, hash)) {
       const bytes = { header: value.headerBytes, body: encodeBody(value.bundles) };
@@ -195,35 +195,35 @@ export class Acceptor {
     host.out.records.push({ type: 'accepted', height: slot, hash, view: number });
 
     this.#accepted.set(slot, { ballot: number, value });
-    this.#untold.delete(slot);
+    this.#unsentSlots.delete(slot);
     this.#promised.fresh.push({ slot, hash, fast });
     return 'accepted';
   }
 
   /**
    * [PXS-A-4] Pledges an acceptance from before the restart again, since it may never have been sent.
-   * Later ones are in `#said`.
+   * Later ones are in `#sentAcceptances`.
    */
-  #again({ header, hash }: Block, fast: boolean): 'again' {
-    if (this.#untold.delete(header.height)) this.#promised.fresh.push({ slot: header.height, hash, fast });
+  #pledgeAgainIfUnsent({ header, hash }: Block, fast: boolean): 'again' {
+    if (this.#unsentSlots.delete(header.height)) this.#promised.fresh.push({ slot: header.height, hash, fast });
     return 'again';
   }
 
   /** True if a different value was accepted for this slot and ballot, so the proposer sent two. */
-  contradicts(ballot: View, { header, hash }: Block): boolean {
+  hasAcceptedOtherValue(ballot: View, { header, hash }: Block): boolean {
     const held = this.#accepted.get(header.height);
-    return held?.ballot === this.#numberOf(ballot, false) && !equalBytes(held.value.hash, hash);
+    return held?.ballot === this.#proposalNumberOf(ballot, false) && !equalBytes(held.value.hash, hash);
   }
 
   /** [PXS-A-5] Raises the promise, after pledging the pending acceptances under their old ballot. */
-  #raise(host: AcceptorHost, ballot: View): void {
+  #raisePromise(host: AcceptorHost, ballot: View): void {
     if (ballot === this.promised) return;
     this.flush(host);
     this.#promised = { ballot, fresh: [] };
-    this.#write(host);
+    this.#writeHardState(host);
   }
 
-  #write(host: AcceptorHost): void {
+  #writeHardState(host: AcceptorHost): void {
     const bytes = encodeHardState({ epoch: host.epoch, promised: this.promised, working: this.#working });
     host.out.records.push({ type: 'hard-state', bytes });
   }
@@ -231,13 +231,13 @@ export class Acceptor {
   /**
    * [CHP-3] Records a working set, and confirms it once it is durable. Returns false if a higher ballot was promised.
    */
-  configure(host: AcceptorHost, { ballot, cutoff, members }: WorkingSet, leader: ReplicaId): boolean {
+  recordWorkingSet(host: AcceptorHost, { ballot, cutoff, members }: WorkingSet, leader: ReplicaId): boolean {
     if (ballot < this.promised) return false;
-    this.#raise(host, ballot);
+    this.#raisePromise(host, ballot);
 
     if (this.#working?.ballot !== ballot) {
       this.#working = { ballot, cutoff, members };
-      this.#write(host);
+      this.#writeHardState(host);
     }
 
     const to = leader === host.self ? { broadcast: false } : { to: leader };
@@ -262,27 +262,27 @@ export class Acceptor {
   }
 
   /** Keeps a signed acceptance for retransmission, unless all its slots are decided. */
-  said(signed: Said, decided: Height): void {
-    if ((signed.message.positions.at(-1)?.slot ?? 0) > decided) this.#said.push(signed);
+  keepForRetransmission(signed: SignedAcceptance, decided: Height): void {
+    if ((signed.message.positions.at(-1)?.slot ?? 0) > decided) this.#sentAcceptances.push(signed);
   }
 
   /** Retransmits the acceptances of open slots. */
-  repeat(host: AcceptorHost, to: ReplicaId | 'all'): void {
-    for (const signed of this.#said) host.out.resend.push({ to, signed });
+  retransmitAcceptances(host: AcceptorHost, to: ReplicaId | 'all'): void {
+    for (const signed of this.#sentAcceptances) host.out.resend.push({ to, signed });
   }
 
   /** [CHP-6] Drops an auxiliary's values and unsent acceptances up to a height that the mains hold. */
-  forsake(host: AcceptorHost, upTo: Height): void {
+  deleteAcceptedUpTo(host: AcceptorHost, upTo: Height): void {
     if (![...this.#accepted.keys()].some((slot) => slot <= upTo)) return;
-    this.forget(upTo);
+    this.discardUpTo(upTo);
     this.#promised.fresh = this.#promised.fresh.filter(({ slot }) => slot > upTo);
     host.out.records.push({ type: 'forget-accepted', height: upTo });
   }
 
-  forget(upTo: Height): void {
+  discardUpTo(upTo: Height): void {
     for (const slot of this.#accepted.keys()) if (slot <= upTo) this.#accepted.delete(slot);
-    for (const slot of this.#untold) if (slot <= upTo) this.#untold.delete(slot);
-    this.#said = this.#said.filter(({ message }) => (message.positions.at(-1)?.slot ?? 0) > upTo);
+    for (const slot of this.#unsentSlots) if (slot <= upTo) this.#unsentSlots.delete(slot);
+    this.#sentAcceptances = this.#sentAcceptances.filter(({ message }) => (message.positions.at(-1)?.slot ?? 0) > upTo);
   }
 
   dump() {
@@ -290,8 +290,8 @@ export class Acceptor {
       promised: this.#promised,
       working: this.#working,
       accepted: this.#accepted,
-      sentAcceptances: this.#said,
-      unsentSlots: this.#untold,
+      sentAcceptances: this.#sentAcceptances,
+      unsentSlots: this.#unsentSlots,
     };
   }
 
@@ -299,7 +299,7 @@ export class Acceptor {
     this.#promised = promised;
     this.#working = working;
     this.#accepted = accepted;
-    this.#said = sentAcceptances;
-    this.#untold = unsentSlots;
+    this.#sentAcceptances = sentAcceptances;
+    this.#unsentSlots = unsentSlots;
   }
 }

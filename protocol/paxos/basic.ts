@@ -51,9 +51,9 @@ import { LayoutWriter } from '../base/layout.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asMillis, asView, plus } from '../base/types.ts';
 import { CrashCore } from '../crash/core.ts';
-import { patienceMs } from '../crash/election.ts';
-import { waitOf } from '../crash/explain.ts';
-import { flightMs } from '../crash/feed.ts';
+import { ballotTimeoutMs } from '../crash/election.ts';
+import { describeWait } from '../crash/explain.ts';
+import { inFlightAllowanceMs } from '../crash/feed.ts';
 import { pickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
@@ -61,11 +61,11 @@ import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type { Accept, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
-import { waitForAcceptance } from './explain.ts';
+import { describeAcceptanceWait } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { Learner } from './learner.ts';
 import { ownBallotAbove, Proposer } from './proposer.ts';
-import { proposalIn, proposeAgain, sayProposal, supply } from './retransmit.ts';
+import { resolveOrRequestProposal, retransmitProposals, sendMissingValue, sendProposal } from './retransmit.ts';
 
 /** [PXS-B-3] A proposer backs off for up to this many heartbeats, doubled with each failure at most so many times. */
 const BACK_OFF = { heartbeats: 4, doublingsMax: 6 } as const;
@@ -75,15 +75,15 @@ export class BasicPaxos extends CrashCore {
   readonly #proposer = new Proposer();
   readonly #learner = new Learner();
   /** The highest ballot seen in any message. */
-  #seen: View;
+  #highestBallot: View;
   #begunAt: Millis;
   /** When this replica last sent its prepare. */
   #preparedAt: Millis;
   /** [PXS-B-3] No ballot starts before this time. */
-  #restsUntil: Millis;
+  #backoffUntil: Millis;
   /** This replica's superseded or unanswered ballots since the last decision. */
-  #failed = 0;
-  #begun = 0;
+  #failureCount = 0;
+  #ballotCount = 0;
 
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
@@ -92,10 +92,10 @@ export class BasicPaxos extends CrashCore {
     assert(hard !== undefined, 'the hard state is of a version and a protocol that this program knows');
     this.#acceptor.restore(this.s, hard, recovery.guard.view, accepted);
 
-    this.#seen = this.#acceptor.promised;
+    this.#highestBallot = this.#acceptor.promised;
     this.#begunAt = now;
     this.#preparedAt = now;
-    this.#restsUntil = now;
+    this.#backoffUntil = now;
   }
 
   // ---- nobody leads -------------------------------------------------------------------------------------------------
@@ -106,7 +106,7 @@ export class BasicPaxos extends CrashCore {
   }
 
   protected get active(): boolean {
-    return this.heardWithin(2 * this.s.parameters.viewTimeoutMs) >= this.s.quorums.quorum;
+    return this.countActiveWithin(2 * this.s.parameters.viewTimeoutMs) >= this.s.quorums.quorum;
   }
 
   protected get forwardTo(): ReplicaId | null {
@@ -118,43 +118,43 @@ export class BasicPaxos extends CrashCore {
    * Each replica sends its own queries, under a fixed number.
    * In any majority, one member has accepted or decided the highest chosen slot.
    */
-  protected get reading(): ReadContext {
+  protected get readContext(): ReadContext {
     const { s } = this;
-    const held = asHeight(Math.max(s.chainState.height, this.#acceptor.topOf()));
+    const held = asHeight(Math.max(s.chainState.height, this.#acceptor.highestAcceptedSlot()));
     return {
-      leads: asView(this.members + s.self),
+      leads: asView(this.memberCount + s.self),
       follows: null,
       top: held,
       held,
-      back: () => true,
-      confirms: ({ size }) => size >= s.quorums.quorum,
+      tryConfirmLeader: () => true,
+      isReadQuorum: ({ size }) => size >= s.quorums.quorum,
     };
   }
 
   protected get elections(): number {
-    return this.#begun;
+    return this.#ballotCount;
   }
 
   // ---- the proposer -------------------------------------------------------------------------------------------------
 
-  get #slot(): Height {
+  get #nextSlot(): Height {
     return plus.height(this.s.chainState.height, 1);
   }
 
   /** [PXS-B-1] Starts a ballot for the next slot, to order pooled bundles or to finish an abandoned instance. */
   protected propose(): void {
     const { s } = this;
-    if (this.#proposer.phase !== 'idle' || s.now < this.#restsUntil || !this.active) return;
-    if (this.#slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
+    if (this.#proposer.phase !== 'idle' || s.now < this.#backoffUntil || !this.active) return;
+    if (this.#nextSlot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
 
-    const isAbandoned = this.#acceptor.open > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
+    const isAbandoned = this.#acceptor.openSlotCount > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
     if (!isAbandoned && s.mempool.pick([], s.chainState, s.parameters).length === 0) return;
 
-    const ballot = ownBallotAbove(Math.max(this.#seen, this.#acceptor.promised), s.self, this.members); // PXS-P-1
-    this.#seen = ballot;
+    const ballot = ownBallotAbove(Math.max(this.#highestBallot, this.#acceptor.promised), s.self, this.memberCount); // PXS-P-1
+    this.#highestBallot = ballot;
     this.#begunAt = s.now;
-    this.#begun += 1;
-    this.#proposer.begin(ballot);
+    this.#ballotCount += 1;
+    this.#proposer.beginBallot(ballot);
     assert(this.#acceptor.prepare(s, ballot, s.self), 'a number above all that were promised');
   }
 
@@ -164,51 +164,52 @@ export class BasicPaxos extends CrashCore {
     const { bounds } = this.#proposer;
     if (bounds === null) return;
     // A peer has decided the slot, so catch-up will fetch it.
-    if (bounds.decided >= this.#slot) return this.#rest();
+    if (bounds.decided >= this.#nextSlot) return this.#resignAndBackOff();
 
-    const slot = this.#slot;
+    const slot = this.#nextSlot;
     const bound = bounds.slots.get(slot);
     const bundles = bound === undefined ? pickBundles(s) : [];
     // The bundles were ordered in the meantime.
-    if (bound === undefined && bundles.length === 0) return this.#rest();
+    if (bound === undefined && bundles.length === 0) return this.#resignAndBackOff();
 
     const value = bound === undefined ? this.makeValue(slot, bundles) : this.findValue(bound.hash);
     // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
-    if (value === undefined) return s.catchUp.want(s, slot, bound!.hash, bound!.holders);
+    if (value === undefined) return s.catchUp.requestBlockByHash(s, slot, bound!.hash, bound!.holders);
 
     this.#proposer.bounds = null;
     this.#proposer.proposals.set(slot, value);
-    this.hold(value);
-    sayProposal(s, { kind: 'accept', epoch: s.epoch, ballot: this.#proposer.ballot, value });
+    this.cacheValue(value);
+    sendProposal(s, { kind: 'accept', epoch: s.epoch, ballot: this.#proposer.ballot, value });
     // Repeat the prepare now, because a later one would wait in the queue that the value fills. [LINK-15]
-    if (flightMs(s) > 0) this.#sayPrepare();
-    if (this.#acceptor.accept(s, this.#proposer.ballot, value) === 'passed') this.#rest();
+    if (inFlightAllowanceMs(s) > 0) this.#sendPrepare();
+    if (this.#acceptor.accept(s, this.#proposer.ballot, value) === 'passed') this.#resignAndBackOff();
   }
 
   /**
    * [PXS-B-3] Backs off for up to four heartbeats, doubled with each failure.
    * A hash of the id and the ballot gives the jitter.
    */
-  #rest(): void {
+  #resignAndBackOff(): void {
     const { s } = this;
     const { ballot } = this.#proposer;
     this.#proposer.resign();
-    this.#failed += 1;
+    this.#failureCount += 1;
 
     const drawn = s.sha256(new LayoutWriter(16).u64(ballot).u64(s.self).done());
     const share = ((drawn[0]! << 8) | drawn[1]!) / 0x1_0000; // from 0 to just below 1
-    const longest = BACK_OFF.heartbeats * s.parameters.heartbeatMs * 2 ** Math.min(this.#failed, BACK_OFF.doublingsMax);
-    this.#restsUntil = plus.millis(s.now, Math.ceil(share * longest));
+    const longest =
+      BACK_OFF.heartbeats * s.parameters.heartbeatMs * 2 ** Math.min(this.#failureCount, BACK_OFF.doublingsMax);
+    this.#backoffUntil = plus.millis(s.now, Math.ceil(share * longest));
   }
 
-  #saw(ballot: View): void {
-    if (ballot > this.#seen) this.#seen = ballot;
-    if (this.#proposer.phase !== 'idle' && ballot > this.#proposer.ballot) this.#rest();
+  #onBallotSeen(ballot: View): void {
+    if (ballot > this.#highestBallot) this.#highestBallot = ballot;
+    if (this.#proposer.phase !== 'idle' && ballot > this.#proposer.ballot) this.#resignAndBackOff();
   }
 
   // ---- incoming messages --------------------------------------------------------------------------------------------
 
-  protected wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
+  protected isConsensusMessageUseful(message: ReplicaMessage, sender: ReplicaId): boolean {
     const { height } = this.s.chainState;
     switch (message.kind) {
       case 'paxos-prepare':
@@ -222,25 +223,25 @@ export class BasicPaxos extends CrashCore {
       case 'promise':
         return this.#proposer.phase === 'preparing' && message.ballot === this.#proposer.ballot;
       case 'accepted':
-        return message.positions.some(({ slot }) => slot > height && this.#learner.chosen(slot) === undefined);
+        return message.positions.some(({ slot }) => slot > height && this.#learner.chosenAt(slot) === undefined);
       case 'reject':
-        return message.ballot > this.#seen || this.#proposer.phase !== 'idle';
+        return message.ballot > this.#highestBallot || this.#proposer.phase !== 'idle';
       default:
         return false;
     }
   }
 
-  protected onOwnKind(signed: Verified<ReplicaMessage>): void {
+  protected onConsensusMessage(signed: Verified<ReplicaMessage>): void {
     const { kind, message, sender } = signed;
     switch (kind) {
       case 'paxos-prepare': {
         const isRepeated = message.ballot === this.#acceptor.promised;
-        this.#saw(message.ballot);
-        if (!this.#acceptor.prepare(this.s, message.ballot, sender)) return this.#reject(sender);
+        this.#onBallotSeen(message.ballot);
+        if (!this.#acceptor.prepare(this.s, message.ballot, sender)) return this.#sendReject(sender);
 
         // [PXS-B-2] Give the other proposer time to finish.
         const pause = plus.millis(this.s.now, (isRepeated ? 2 : 1) * this.s.parameters.heartbeatMs);
-        if (this.#restsUntil < pause) this.#restsUntil = pause;
+        if (this.#backoffUntil < pause) this.#backoffUntil = pause;
         return;
       }
       case 'promise':
@@ -248,34 +249,34 @@ export class BasicPaxos extends CrashCore {
       case 'accept':
         return this.#onAccept(message, sender);
       case 'accept-again': {
-        const proposal = proposalIn(this.s, message, sender);
+        const proposal = resolveOrRequestProposal(this.s, message, sender);
         if (proposal?.kind === 'accept') this.#onAccept(proposal, sender);
         return;
       }
       case 'value-missing':
-        return supply(this.s, message, sender, this.#proposer.accepts(this.s.epoch));
+        return sendMissingValue(this.s, message, sender, this.#proposer.acceptMessages(this.s.epoch));
       case 'accepted':
-        this.#saw(message.ballot);
-        for (const { slot, hash } of message.positions) this.#learn(slot, message.ballot, hash, sender);
+        this.#onBallotSeen(message.ballot);
+        for (const { slot, hash } of message.positions) this.#countAcceptance(slot, message.ballot, hash, sender);
         return;
       case 'reject':
-        return this.#saw(message.ballot);
+        return this.#onBallotSeen(message.ballot);
       default:
         return;
     }
   }
 
-  protected onPledge(signed: Verified<ReplicaPledge>): void {
+  protected onOwnPledge(signed: Verified<ReplicaPledge>): void {
     const { kind, message, sender } = signed;
     switch (kind) {
       case 'promise':
         if (this.#proposer.phase !== 'preparing' || message.ballot !== this.#proposer.ballot) return;
         // The prepare leaves only now, when this replica's own promise is durable (PXS-P-3).
-        this.#sayPrepare();
+        this.#sendPrepare();
         return this.#onPromise(message, sender);
       case 'accepted':
-        this.#acceptor.said(signed, this.s.chainState.height);
-        for (const { slot, hash } of message.positions) this.#learn(slot, message.ballot, hash, sender);
+        this.#acceptor.keepForRetransmission(signed, this.s.chainState.height);
+        for (const { slot, hash } of message.positions) this.#countAcceptance(slot, message.ballot, hash, sender);
         return;
       default:
         return;
@@ -288,28 +289,28 @@ export class BasicPaxos extends CrashCore {
   }
 
   #onAccept({ ballot, value }: Accept, sender: ReplicaId): void {
-    if (value.header.height !== this.#slot) return;
+    if (value.header.height !== this.#nextSlot) return;
     if (!isValue(value)) return this.s.out.refuse(sender, 'accept', 'not-a-value');
 
-    this.#saw(ballot);
-    if (this.#acceptor.contradicts(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
+    this.#onBallotSeen(ballot);
+    if (this.#acceptor.hasAcceptedOtherValue(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
 
     const result = this.#acceptor.accept(this.s, ballot, value);
-    if (result === 'passed') return this.#reject(sender);
-    this.hold(value);
-    if (result === 'again') this.#acceptor.repeat(this.s, sender);
+    if (result === 'passed') return this.#sendReject(sender);
+    this.cacheValue(value);
+    if (result === 'again') this.#acceptor.retransmitAcceptances(this.s, sender);
   }
 
-  #sayPrepare(): void {
+  #sendPrepare(): void {
     this.#preparedAt = this.s.now;
-    this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: this.#proposer.ballot });
+    this.s.out.sendTo('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: this.#proposer.ballot });
   }
 
-  #reject(to: ReplicaId): void {
-    this.s.out.say(to, { kind: 'reject', epoch: this.s.epoch, ballot: this.#acceptor.promised });
+  #sendReject(to: ReplicaId): void {
+    this.s.out.sendTo(to, { kind: 'reject', epoch: this.s.epoch, ballot: this.#acceptor.promised });
   }
 
-  #learn(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
+  #countAcceptance(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
     if (slot <= this.s.chainState.height || slot > this.horizon) return;
     const { quorum } = this.s.quorums;
     this.#learner.onAccepted(slot, { ballot, hash }, from, ({ length }) => length >= quorum);
@@ -317,13 +318,14 @@ export class BasicPaxos extends CrashCore {
 
   // ---- deciding and proposing ---------------------------------------------------------------------------------------
 
-  protected advance(): void {
+  protected decideReadySlots(): void {
     this.#proposeValue();
-    while (!this.isOver) {
-      const chosen = this.#learner.chosen(this.#slot);
+    while (!this.hasEpochEnded) {
+      const chosen = this.#learner.chosenAt(this.#nextSlot);
       if (chosen === undefined) return;
       const value = this.findValue(chosen.hash);
-      if (value === undefined) return this.s.catchUp.want(this.s, this.#slot, chosen.hash, chosen.holders);
+      if (value === undefined)
+        return this.s.catchUp.requestBlockByHash(this.s, this.#nextSlot, chosen.hash, chosen.holders);
       this.decideValue(value);
     }
   }
@@ -333,74 +335,76 @@ export class BasicPaxos extends CrashCore {
   }
 
   /** The ballot ends when its slot is decided. */
-  protected forget(height: Height): void {
-    this.#acceptor.forget(height);
-    this.#learner.forget(height);
+  protected discardUpTo(height: Height): void {
+    this.#acceptor.discardUpTo(height);
+    this.#learner.discardUpTo(height);
     this.#proposer.resign();
-    this.#failed = 0;
+    this.#failureCount = 0;
   }
 
   // ---- timers -------------------------------------------------------------------------------------------------------
 
-  protected onTime(): void {
+  protected checkTimers(): void {
     if (this.#proposer.phase === 'idle') return;
-    if (this.s.now >= this.#givesUpAt) this.#rest();
-    else if (this.s.now >= this.#remindsAt) this.#sayPrepare();
+    if (this.s.now >= this.#ballotDeadline) this.#resignAndBackOff();
+    else if (this.s.now >= this.#resendPrepareAt) this.#sendPrepare();
   }
 
   /** [LINK-13] When the ballot is abandoned. Each of its two phases takes a round trip. */
-  get #givesUpAt(): number {
+  get #ballotDeadline(): number {
     const { s } = this;
-    return this.#begunAt + patienceMs(s, this.#failed) + flightMs(s) + 1;
+    return this.#begunAt + ballotTimeoutMs(s, this.#failureCount) + inFlightAllowanceMs(s) + 1;
   }
 
   /** [LINK-15] When the prepare is repeated, so that the other proposers keep waiting. */
-  get #remindsAt(): number {
+  get #resendPrepareAt(): number {
     const isAnnounced = this.#proposer.promisers.includes(this.s.self); // PXS-P-3
     return isAnnounced
       ? this.#preparedAt + Math.ceil((3 * this.s.parameters.heartbeatMs) / 4)
       : Number.POSITIVE_INFINITY;
   }
 
-  protected deadline(): Millis {
+  protected nextDeadline(): Millis {
     const { s } = this;
     const at =
-      this.#proposer.phase === 'idle' ? this.#restsUntil : asMillis(Math.min(this.#givesUpAt, this.#remindsAt));
+      this.#proposer.phase === 'idle'
+        ? this.#backoffUntil
+        : asMillis(Math.min(this.#ballotDeadline, this.#resendPrepareAt));
     return at > s.now ? at : plus.millis(s.now, s.parameters.heartbeatMs);
   }
 
-  protected forgive(lateMs: number): void {
-    this.#begunAt = this.later(this.#begunAt, lateMs);
+  protected extendTimers(lateMs: number): void {
+    this.#begunAt = this.shiftByStall(this.#begunAt, lateMs);
   }
 
-  protected get stuck(): boolean {
-    return this.#proposer.phase !== 'idle' || this.#acceptor.open > 0;
+  protected get hasPendingWork(): boolean {
+    return this.#proposer.phase !== 'idle' || this.#acceptor.openSlotCount > 0;
   }
 
   protected retransmit(to: ReplicaId | 'all'): void {
-    proposeAgain(this.s, to, this.#proposer.accepts(this.s.epoch));
-    this.#acceptor.repeat(this.s, to);
+    retransmitProposals(this.s, to, this.#proposer.acceptMessages(this.s.epoch));
+    this.#acceptor.retransmitAcceptances(this.s, to);
   }
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
 
-  protected waits(): Wait[] {
+  protected explainWaits(): Wait[] {
     const { s } = this;
     const { phase, promisers } = this.#proposer;
-    const slot = this.#slot;
+    const slot = this.#nextSlot;
     const since = this.#begunAt;
     if (phase === 'idle') return [];
 
     if (phase === 'preparing')
-      return [waitOf(s, this.ballot, { what: 'phase-1', height: slot, have: promisers, since })];
+      return [describeWait(s, this.ballot, { what: 'phase-1', height: slot, have: promisers, since })];
 
     const among = s.members.map(({ id }) => id);
     const { quorum: need } = s.quorums;
-    return [waitForAcceptance(s, this.ballot, this.acceptedBy(slot), { slot, need, among, since })];
+    return [describeAcceptanceWait(s, this.ballot, this.acceptancesAt(slot), { slot, need, among, since })];
   }
 
-  protected acceptedBy(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
-    return this.#learner.casts(height);
+  protected acceptancesAt(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
+    return this.#learner.acceptorsByValue(height);
   }
 
   dump() {
@@ -408,12 +412,12 @@ export class BasicPaxos extends CrashCore {
       acceptor: this.#acceptor.dump(),
       proposer: this.#proposer.dump(),
       learner: this.#learner.dump(),
-      highestBallot: this.#seen,
+      highestBallot: this.#highestBallot,
       begunAt: this.#begunAt,
       preparedAt: this.#preparedAt,
-      backoffUntil: this.#restsUntil,
-      failureCount: this.#failed,
-      ballotCount: this.#begun,
+      backoffUntil: this.#backoffUntil,
+      failureCount: this.#failureCount,
+      ballotCount: this.#ballotCount,
     };
   }
 
@@ -421,11 +425,11 @@ export class BasicPaxos extends CrashCore {
     this.#acceptor.load(fields.acceptor);
     this.#proposer.load(fields.proposer);
     this.#learner.load(fields.learner);
-    this.#seen = fields.highestBallot;
+    this.#highestBallot = fields.highestBallot;
     this.#begunAt = fields.begunAt;
     this.#preparedAt = fields.preparedAt;
-    this.#restsUntil = fields.backoffUntil;
-    this.#failed = fields.failureCount;
-    this.#begun = fields.ballotCount;
+    this.#backoffUntil = fields.backoffUntil;
+    this.#failureCount = fields.failureCount;
+    this.#ballotCount = fields.ballotCount;
   }
 }

@@ -28,19 +28,19 @@
 // a new ballot, and completes slot 7 with node-2. Both record a working set of node-0 alone, with the cutoff 7. node-2
 // forgets slot 7, and node-0 goes on alone.
 
-import { mainsOf } from '../base/modes.ts';
+import { mainMemberIds } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Audience, Input, Ready } from '../core.ts';
-import { nextOf, waitOf } from '../crash/explain.ts';
-import { flightMs } from '../crash/feed.ts';
-import { isWell } from '../crash/leadership-transfer.ts';
+import { describeWait, nextHeightOf } from '../crash/explain.ts';
+import { inFlightAllowanceMs } from '../crash/feed.ts';
+import { isPeerHealthy } from '../crash/leadership-transfer.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Explanation, Wait } from '../explanation.ts';
 import { PROMISED_SLOTS_MAX } from '../wire/limits.ts';
 import type { Configure, ReplicaMessage, ReplicaPledge, Verified, WorkingSet } from '../wire/replica-messages.ts';
-import { waitForAcceptance } from './explain.ts';
-import type { Cast } from './learner.ts';
+import { describeAcceptanceWait } from './explain.ts';
+import type { Acceptance } from './learner.ts';
 import { MultiPaxos } from './multi.ts';
 import type { Promises } from './proposer.ts';
 
@@ -59,9 +59,9 @@ const FOR_ALL: ReadonlySet<string> = new Set([
 /** A dropped main is used again after a pause: T, doubled with each drop, at most this many times. */
 const DOUBLINGS_MAX = 4;
 
-/** [GEN-3] The working set that a leader has asked the others to note. It counts in its ballot only: see `#asked`. */
-interface Asked extends WorkingSet {
-  readonly noted: Set<ReplicaId>;
+/** [GEN-3] The working set that a leader has asked the others to note. It counts in its ballot only: see `#requestedSet`. */
+interface RequestedWorkingSet extends WorkingSet {
+  readonly confirmedBy: Set<ReplicaId>;
   /** The leader proposes new values only if this is true. */
   inForce: boolean;
 }
@@ -69,22 +69,22 @@ interface Asked extends WorkingSet {
 export class CheapPaxos extends MultiPaxos {
   readonly #mains: readonly ReplicaId[];
   readonly #isAuxiliary: boolean;
-  #lastAsked: Asked | null = null;
+  #lastRequestedSet: RequestedWorkingSet | null = null;
   /** When the working set was last requested. */
-  #askedAt: Millis;
+  #requestedAt: Millis;
   /** Since when proposals have been pending. */
   #openSince: Millis;
   /**
    * The latest working set in the promises, if none of its members has promised (CHP-2). Cleared when a leader appears.
    */
-  #lacks: { readonly members: readonly ReplicaId[]; readonly since: Millis } | null = null;
-  #dropped = new Map<ReplicaId, { readonly until: Millis; readonly times: number }>();
+  #unreachableSet: { readonly members: readonly ReplicaId[]; readonly since: Millis } | null = null;
+  #suspendedMains = new Map<ReplicaId, { readonly until: Millis; readonly times: number }>();
 
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
-    this.#mains = mainsOf(this.s.chainState.document);
+    this.#mains = mainMemberIds(this.s.chainState.document);
     this.#isAuxiliary = !this.#mains.includes(options.self);
-    this.#askedAt = now;
+    this.#requestedAt = now;
     this.#openSince = now;
   }
 
@@ -92,7 +92,7 @@ export class CheapPaxos extends MultiPaxos {
 
   /** [CHP-1] True for a main that is not excluded at the moment. An auxiliary has no log, so it never leads. */
   protected override mayLead(replica: ReplicaId): boolean {
-    return this.#mains.includes(replica) && this.s.now >= (this.#dropped.get(replica)?.until ?? 0);
+    return this.#mains.includes(replica) && this.s.now >= (this.#suspendedMains.get(replica)?.until ?? 0);
   }
 
   protected override get keepsLog(): boolean {
@@ -103,19 +103,22 @@ export class CheapPaxos extends MultiPaxos {
    * [CHP-6] An auxiliary's head does not advance,
    * so it takes a bounded number of slots above its head and the working set's cutoff.
    */
-  protected override takes(slot: Height): boolean {
-    if (!this.#isAuxiliary) return super.takes(slot);
+  protected override isSlotInRange(slot: Height): boolean {
+    if (!this.#isAuxiliary) return super.isSlotInRange(slot);
     const { working } = this.acceptor;
-    return slot > Math.max(working?.cutoff ?? 0, this.s.chainState.height) && this.acceptor.open < PROMISED_SLOTS_MAX;
+    return (
+      slot > Math.max(working?.cutoff ?? 0, this.s.chainState.height) &&
+      this.acceptor.openSlotCount < PROMISED_SLOTS_MAX
+    );
   }
 
   /** An auxiliary decides nothing, so it has no read points. */
-  protected override get reading(): ReadContext | null {
-    return this.#isAuxiliary ? null : super.reading;
+  protected override get readContext(): ReadContext | null {
+    return this.#isAuxiliary ? null : super.readContext;
   }
 
-  protected override learn(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
-    if (!this.#isAuxiliary) super.learn(slot, ballot, hash, from);
+  protected override countAcceptance(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
+    if (!this.#isAuxiliary) super.countAcceptance(slot, ballot, hash, from);
   }
 
   // ---- quorums ------------------------------------------------------------------------------------------------------
@@ -132,23 +135,23 @@ export class CheapPaxos extends MultiPaxos {
       if (working !== null && (latest === null || working.ballot > latest.ballot)) latest = working;
 
     if (latest === null || latest.members.some((member) => promises.has(member))) return true;
-    this.#lacks = { members: latest.members, since: this.#lacks?.since ?? this.s.now };
+    this.#unreachableSet = { members: latest.members, since: this.#unreachableSet?.since ?? this.s.now };
     return false;
   }
 
-  protected override heardLeader(ballot: View): void {
-    super.heardLeader(ballot);
-    this.#lacks = null;
+  protected override onLeaderMessage(ballot: View): void {
+    super.onLeaderMessage(ballot);
+    this.#unreachableSet = null;
   }
 
   /** [CHP-8] Requires a majority, or the whole working set in force: a new leader needs one of its members (CHP-2). */
-  protected override confirms(backers: ReadonlySet<ReplicaId>): boolean {
-    if (super.confirms(backers)) return true;
-    return this.#inForce && (this.#asked?.members.every((member) => backers.has(member)) ?? false);
+  protected override isReadQuorum(backers: ReadonlySet<ReplicaId>): boolean {
+    if (super.isReadQuorum(backers)) return true;
+    return this.#inForce && (this.#requestedSet?.members.every((member) => backers.has(member)) ?? false);
   }
 
   /** [CHP-4] Requires a majority, or the ballot's whole working set if the slot is above its cutoff. */
-  protected override isAcceptQuorum(voters: readonly ReplicaId[], slot: Height, cast: Cast): boolean {
+  protected override isAcceptQuorum(voters: readonly ReplicaId[], slot: Height, cast: Acceptance): boolean {
     if (super.isAcceptQuorum(voters, slot, cast)) return true;
     const { working } = this.acceptor;
     if (working === null || working.ballot !== cast.ballot || slot <= working.cutoff) return false;
@@ -158,58 +161,58 @@ export class CheapPaxos extends MultiPaxos {
   // ---- the working set ----------------------------------------------------------------------------------------------
 
   /** The working set requested in the current ballot, or null. */
-  get #asked(): Asked | null {
-    return this.#lastAsked?.ballot === this.proposer.ballot ? this.#lastAsked : null;
+  get #requestedSet(): RequestedWorkingSet | null {
+    return this.#lastRequestedSet?.ballot === this.proposer.ballot ? this.#lastRequestedSet : null;
   }
 
   get #inForce(): boolean {
-    return this.#asked?.inForce ?? false;
+    return this.#requestedSet?.inForce ?? false;
   }
 
-  protected override campaign(reason: string): void {
-    this.#askedAt = this.s.now;
-    super.campaign(reason);
+  protected override startElection(reason: string): void {
+    this.#requestedAt = this.s.now;
+    super.startElection(reason);
   }
 
   /**
    * [CHP-3] Once all open slots are decided, requests a working set of the healthy mains. Its members are asked first.
    */
-  #ask(): void {
+  #maybeRequestWorkingSet(): void {
     const { s } = this;
-    if (!this.isFree || this.proposer.proposals.size > 0) return;
+    if (!this.canProposeNewValues || this.proposer.proposals.size > 0) return;
 
-    const members = this.#mains.filter((main) => main === s.self || this.#isWell(main));
+    const members = this.#mains.filter((main) => main === s.self || this.#isUsableMain(main));
     const { ballot } = this.proposer;
-    this.#lastAsked = { ballot, cutoff: s.chainState.height, members, noted: new Set(), inForce: false };
-    this.#askedAt = s.now;
-    this.acceptor.configure(s, this.#lastAsked, s.self);
-    this.#sayAsked();
+    this.#lastRequestedSet = { ballot, cutoff: s.chainState.height, members, confirmedBy: new Set(), inForce: false };
+    this.#requestedAt = s.now;
+    this.acceptor.recordWorkingSet(s, this.#lastRequestedSet, s.self);
+    this.#sendConfigure();
   }
 
-  #sayAsked(): void {
+  #sendConfigure(): void {
     const { s } = this;
-    if (this.#asked === null || this.#inForce) return;
-    const { ballot, cutoff, members, noted } = this.#asked;
-    const membersNoted = members.every((member) => noted.has(member));
+    if (this.#requestedSet === null || this.#inForce) return;
+    const { ballot, cutoff, members, confirmedBy } = this.#requestedSet;
+    const membersNoted = members.every((member) => confirmedBy.has(member));
 
     // An auxiliary forgets its values when it records the set, so ask it only after all members have confirmed.
-    const missing = s.members.map(({ id }) => id).filter((id) => id !== s.self && !noted.has(id));
+    const missing = s.members.map(({ id }) => id).filter((id) => id !== s.self && !confirmedBy.has(id));
     const to = missing.filter((id) => membersNoted || members.includes(id));
-    for (const id of to) s.out.say(id, { kind: 'configure', epoch: s.epoch, ballot, cutoff, members });
+    for (const id of to) s.out.sendTo(id, { kind: 'configure', epoch: s.epoch, ballot, cutoff, members });
   }
 
   /** [CHP-3] Counts a confirmation of the working set. The set is in force with all its members and a majority. */
-  #onNoted(ballot: View, from: ReplicaId): void {
-    const asked = this.#asked;
-    if (asked?.ballot !== ballot || asked.noted.has(from)) return;
+  #onConfigured(ballot: View, from: ReplicaId): void {
+    const asked = this.#requestedSet;
+    if (asked?.ballot !== ballot || asked.confirmedBy.has(from)) return;
 
-    const isNoted = () => asked.members.every((member) => asked.noted.has(member));
-    const before = isNoted();
-    asked.noted.add(from);
-    if (!isNoted()) return;
-    if (!before) this.#sayAsked();
+    const haveAllConfirmed = () => asked.members.every((member) => asked.confirmedBy.has(member));
+    const before = haveAllConfirmed();
+    asked.confirmedBy.add(from);
+    if (!haveAllConfirmed()) return;
+    if (!before) this.#sendConfigure();
 
-    if (asked.inForce || asked.noted.size < this.s.quorums.quorum) return;
+    if (asked.inForce || asked.confirmedBy.size < this.s.quorums.quorum) return;
     asked.inForce = true;
     this.#openSince = this.s.now;
     this.s.mayPropose = true;
@@ -218,137 +221,147 @@ export class CheapPaxos extends MultiPaxos {
   /** [CHP-3] Records the leader's working set. An auxiliary then forgets its values up to the cutoff. */
   #onConfigure(message: Configure, sender: ReplicaId): void {
     const { s, acceptor } = this;
-    this.sawBallot(message.ballot);
+    this.onBallotSeen(message.ballot);
     // A member records the set only when it has decided up to the cutoff. Until then the leader retransmits.
     if (message.members.includes(s.self) && s.chainState.height < message.cutoff) return;
-    if (!acceptor.configure(s, message, sender)) return this.reject(sender);
+    if (!acceptor.recordWorkingSet(s, message, sender)) return this.sendReject(sender);
 
-    this.heardLeader(message.ballot);
+    this.onLeaderMessage(message.ballot);
     this.learner.recount(this.isChosen);
 
     if (!this.#isAuxiliary) return;
-    acceptor.forsake(s, message.cutoff);
+    acceptor.deleteAcceptedUpTo(s, message.cutoff);
     for (const [key, { block }] of s.known) if (block.header.height <= message.cutoff) s.known.delete(key);
   }
 
-  #isWell(main: ReplicaId): boolean {
-    return isWell(this.s, main) && this.mayLead(main);
+  #isUsableMain(main: ReplicaId): boolean {
+    return isPeerHealthy(this.s, main) && this.mayLead(main);
   }
 
-  #isGone(main: ReplicaId): boolean {
-    return main !== this.s.self && !this.peer(main).connected;
+  #isDisconnected(main: ReplicaId): boolean {
+    return main !== this.s.self && !this.peerState(main).connected;
   }
 
-  #drop(main: ReplicaId): void {
-    const times = (this.#dropped.get(main)?.times ?? 0) + 1;
+  #suspendMain(main: ReplicaId): void {
+    const times = (this.#suspendedMains.get(main)?.times ?? 0) + 1;
     const pause = this.s.parameters.viewTimeoutMs * 2 ** Math.min(times, DOUBLINGS_MAX);
-    this.#dropped.set(main, { until: plus.millis(this.s.now, pause), times });
+    this.#suspendedMains.set(main, { until: plus.millis(this.s.now, pause), times });
   }
 
   /** [CHP-5] Starts a new ballot if a member is missing or a main is back. */
-  #watch(): void {
+  #maintainWorkingSet(): void {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
-    if (this.#asked === null) return this.#ask();
+    if (this.#requestedSet === null) return this.#maybeRequestWorkingSet();
 
-    const { members, noted } = this.#asked;
+    const { members, confirmedBy } = this.#requestedSet;
     if (this.proposer.proposals.size === 0) this.#openSince = s.now;
-    const isLate = s.now - Math.max(this.#openSince, s.decidedAt) > timeout + flightMs(s);
+    const isLate = s.now - Math.max(this.#openSince, s.decidedAt) > timeout + inFlightAllowanceMs(s);
     const isSilent = (main: ReplicaId) => {
-      const { heardAt } = this.peer(main);
-      return this.#isGone(main) || heardAt === null || s.now - heardAt > timeout;
+      const { heardAt } = this.peerState(main);
+      return this.#isDisconnected(main) || heardAt === null || s.now - heardAt > timeout;
     };
-    const isUnanswered = s.now - this.#askedAt > timeout + flightMs(s);
-    const accepted = () => this.acceptedBy(plus.height(s.chainState.height, 1)).flatMap(({ by }) => by);
+    const isUnanswered = s.now - this.#requestedAt > timeout + inFlightAllowanceMs(s);
+    const nextSlotAcceptors = () => this.acceptancesAt(plus.height(s.chainState.height, 1)).flatMap(({ by }) => by);
 
     const missing = !this.#inForce
-      ? members.filter((member) => !noted.has(member) && (isUnanswered || this.#isGone(member)))
-      : members.filter((member) => member !== s.self && (isSilent(member) || (isLate && !accepted().includes(member))));
+      ? members.filter((member) => !confirmedBy.has(member) && (isUnanswered || this.#isDisconnected(member)))
+      : members.filter(
+          (member) => member !== s.self && (isSilent(member) || (isLate && !nextSlotAcceptors().includes(member))),
+        );
 
     // A leader cannot leave itself out of the working set, so it steps down instead.
-    const isSelfLate = missing.includes(s.self) || (isLate && this.#inForce && !accepted().includes(s.self));
-    if (isSelfLate) return this.giveUp();
+    const isSelfLate = missing.includes(s.self) || (isLate && this.#inForce && !nextSlotAcceptors().includes(s.self));
+    if (isSelfLate) return this.abandonBallot();
 
-    for (const member of missing) this.#drop(member);
-    if (missing.length > 0) return this.campaign('a main of the working set is missing');
+    for (const member of missing) this.#suspendMain(member);
+    if (missing.length > 0) return this.startElection('a main of the working set is missing');
 
-    const isMainBack = this.#inForce && this.#mains.some((main) => !members.includes(main) && this.#isWell(main));
-    if (isMainBack) this.campaign('a main is back');
+    const isMainBack = this.#inForce && this.#mains.some((main) => !members.includes(main) && this.#isUsableMain(main));
+    if (isMainBack) this.startElection('a main is back');
   }
 
   // ---- other overrides of Multi-Paxos -------------------------------------------------------------------------------
 
-  protected override wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
+  protected override isConsensusMessageUseful(message: ReplicaMessage, sender: ReplicaId): boolean {
     switch (message.kind) {
       case 'configure':
         return this.ownerOf(message.ballot) === sender;
       case 'configured':
-        return this.#asked?.ballot === message.ballot;
+        return this.#requestedSet?.ballot === message.ballot;
       case 'accepted':
-        return !this.#isAuxiliary && super.wantsOwn(message, sender);
+        return !this.#isAuxiliary && super.isConsensusMessageUseful(message, sender);
       default:
-        return super.wantsOwn(message, sender);
+        return super.isConsensusMessageUseful(message, sender);
     }
   }
 
-  protected override onOwnKind(signed: Verified<ReplicaMessage>): void {
+  protected override onConsensusMessage(signed: Verified<ReplicaMessage>): void {
     const { message, sender } = signed;
     if (message.kind === 'configure') return this.#onConfigure(message, sender);
-    if (message.kind === 'configured') return this.#onNoted(message.ballot, sender);
-    super.onOwnKind(signed);
+    if (message.kind === 'configured') return this.#onConfigured(message.ballot, sender);
+    super.onConsensusMessage(signed);
   }
 
-  protected override onPledge(signed: Verified<ReplicaPledge>): void {
-    if (signed.message.kind === 'configured') return this.#onNoted(signed.message.ballot, signed.sender);
-    super.onPledge(signed);
+  protected override onOwnPledge(signed: Verified<ReplicaPledge>): void {
+    if (signed.message.kind === 'configured') return this.#onConfigured(signed.message.ballot, signed.sender);
+    super.onOwnPledge(signed);
   }
 
-  protected override onTime(): void {
-    super.onTime();
-    if (this.leads) this.#watch();
+  protected override checkTimers(): void {
+    super.checkTimers();
+    if (this.isLeader) this.#maintainWorkingSet();
   }
 
   protected override propose(): void {
-    if (this.leads && this.#inForce) super.propose();
+    if (this.isLeader && this.#inForce) super.propose();
   }
 
-  protected override forgive(lateMs: number): void {
-    super.forgive(lateMs);
-    this.#askedAt = this.later(this.#askedAt, lateMs);
-    this.#openSince = this.later(this.#openSince, lateMs);
-    if (this.#lacks !== null) this.#lacks = { ...this.#lacks, since: this.later(this.#lacks.since, lateMs) };
+  protected override extendTimers(lateMs: number): void {
+    super.extendTimers(lateMs);
+    this.#requestedAt = this.shiftByStall(this.#requestedAt, lateMs);
+    this.#openSince = this.shiftByStall(this.#openSince, lateMs);
+    if (this.#unreachableSet !== null)
+      this.#unreachableSet = { ...this.#unreachableSet, since: this.shiftByStall(this.#unreachableSet.since, lateMs) };
   }
 
-  protected override get stuck(): boolean {
-    return super.stuck || (this.leads && !this.#inForce);
+  protected override get hasPendingWork(): boolean {
+    return super.hasPendingWork || (this.isLeader && !this.#inForce);
   }
 
   protected override retransmit(to: ReplicaId | 'all'): void {
     super.retransmit(to);
-    if (this.leads) this.#sayAsked();
+    if (this.isLeader) this.#sendConfigure();
   }
 
-  protected override waits(): Wait[] {
-    const waits = super.waits();
-    if (!this.active && this.#lacks !== null) {
-      const { members: missing, since } = this.#lacks;
-      waits.push(waitOf(this.s, this.ballot, { what: 'working-set', height: nextOf(this.s), missing, since }));
+  protected override explainWaits(): Wait[] {
+    const waits = super.explainWaits();
+    if (!this.active && this.#unreachableSet !== null) {
+      const { members: missing, since } = this.#unreachableSet;
+      waits.push(
+        describeWait(this.s, this.ballot, { what: 'working-set', height: nextHeightOf(this.s), missing, since }),
+      );
     }
 
-    if (!this.leads || this.#asked === null || this.#inForce) return waits;
-    const { members, noted } = this.#asked;
-    const have = [...noted].sort((a, b) => a - b);
-    const short = members.filter((member) => !noted.has(member));
-    const asked = { what: 'noted', height: nextOf(this.s), have, since: this.#askedAt } as const;
+    if (!this.isLeader || this.#requestedSet === null || this.#inForce) return waits;
+    const { members, confirmedBy } = this.#requestedSet;
+    const have = [...confirmedBy].sort((a, b) => a - b);
+    const short = members.filter((member) => !confirmedBy.has(member));
+    const asked = { what: 'noted', height: nextHeightOf(this.s), have, since: this.#requestedAt } as const;
     // The other replicas record the set after its members.
-    return [...waits, waitOf(this.s, this.ballot, short.length > 0 ? { ...asked, missing: short } : asked)];
+    return [...waits, describeWait(this.s, this.ballot, short.length > 0 ? { ...asked, missing: short } : asked)];
   }
 
   /** While a working set is in force all of it must accept, and nobody else is asked. */
-  protected override acceptance(slot: Height, since: Millis): Wait {
-    if (this.#asked === null || !this.#inForce) return super.acceptance(slot, since);
-    const { members: among } = this.#asked;
-    return waitForAcceptance(this.s, this.ballot, this.acceptedBy(slot), { slot, need: among.length, among, since });
+  protected override explainAcceptanceWait(slot: Height, since: Millis): Wait {
+    if (this.#requestedSet === null || !this.#inForce) return super.explainAcceptanceWait(slot, since);
+    const { members: among } = this.#requestedSet;
+    return describeAcceptanceWait(this.s, this.ballot, this.acceptancesAt(slot), {
+      slot,
+      need: among.length,
+      among,
+      since,
+    });
   }
 
   override explain(): Explanation {
@@ -364,14 +377,14 @@ export class CheapPaxos extends MultiPaxos {
     return {
       ...ready,
       pledges: pledges.map((each) =>
-        each.broadcast ? { ...each, to: this.#audience(each.pledge, each.to ?? 'all') } : each,
+        each.broadcast ? { ...each, to: this.#filterRecipients(each.pledge, each.to ?? 'all') } : each,
       ),
       send: send
-        .map((each) => ({ ...each, to: this.#audience(each.message, each.to) }))
-        .filter(({ to }) => isSomebody(to)),
+        .map((each) => ({ ...each, to: this.#filterRecipients(each.message, each.to) }))
+        .filter(({ to }) => hasRecipients(to)),
       resend: resend
-        .map((each) => ({ ...each, to: this.#audience(each.signed.message, each.to) }))
-        .filter(({ to }) => isSomebody(to)),
+        .map((each) => ({ ...each, to: this.#filterRecipients(each.signed.message, each.to) }))
+        .filter(({ to }) => hasRecipients(to)),
     };
   }
 
@@ -379,8 +392,8 @@ export class CheapPaxos extends MultiPaxos {
    * [CHP-1] While a working set is in force, auxiliaries receive only FOR_ALL.
    * A proposal is judged by the set of its own ballot (GEN-3).
    */
-  #audience(message: ReplicaMessage, to: Audience): Audience {
-    const last = this.#lastAsked;
+  #filterRecipients(message: ReplicaMessage, to: Audience): Audience {
+    const last = this.#lastRequestedSet;
     const isInForce = (ballot: View) => last?.ballot === ballot && last.inForce;
     const isProposal = message.kind === 'accept' || message.kind === 'accept-again';
     if (FOR_ALL.has(message.kind) || (isProposal && !isInForce(message.ballot))) return to;
@@ -393,22 +406,22 @@ export class CheapPaxos extends MultiPaxos {
   override dump() {
     return {
       ...super.dump(),
-      lastRequestedSet: this.#lastAsked,
-      requestedAt: this.#askedAt,
+      lastRequestedSet: this.#lastRequestedSet,
+      requestedAt: this.#requestedAt,
       openSince: this.#openSince,
-      unreachableSet: this.#lacks,
-      suspendedMains: this.#dropped,
+      unreachableSet: this.#unreachableSet,
+      suspendedMains: this.#suspendedMains,
     };
   }
 
   override load(fields: ReturnType<CheapPaxos['dump']>): void {
     super.load(fields);
-    this.#lastAsked = fields.lastRequestedSet;
-    this.#askedAt = fields.requestedAt;
+    this.#lastRequestedSet = fields.lastRequestedSet;
+    this.#requestedAt = fields.requestedAt;
     this.#openSince = fields.openSince;
-    this.#lacks = fields.unreachableSet;
-    this.#dropped = fields.suspendedMains;
+    this.#unreachableSet = fields.unreachableSet;
+    this.#suspendedMains = fields.suspendedMains;
   }
 }
 
-const isSomebody = (to: Audience): boolean => to === 'all' || typeof to === 'number' || to.length > 0;
+const hasRecipients = (to: Audience): boolean => to === 'all' || typeof to === 'number' || to.length > 0;

@@ -7,9 +7,15 @@
 
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
-import { nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
+import {
+  describeLeaderWait,
+  describeProposalWait,
+  describeWait,
+  nextHeightOf,
+  pendingSince,
+} from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';
-import { latest } from '../engine/explain.ts';
+import { latestTime } from '../engine/explain.ts';
 import type { Wait } from '../explanation.ts';
 import type { Proposer } from './proposer.ts';
 
@@ -24,29 +30,31 @@ export interface PaxosStatus {
   readonly acceptance: (slot: Height, since: Millis) => Wait;
 }
 
-export function waitsOf(
+export function describePaxosWaits(
   s: CrashState,
   { ballot, active, leader, proposer, election, acceptance }: PaxosStatus,
 ): Wait[] {
   const waits: Wait[] = [];
-  for (const { height, holders, since } of s.catchUp.wanted())
-    waits.push(waitOf(s, ballot, { what: 'block', height, missing: holders, since }));
+  for (const { height, holders, since } of s.catchUp.wantedBlocks())
+    waits.push(describeWait(s, ballot, { what: 'block', height, missing: holders, since }));
   const { phase, promisers: have } = proposer;
   if (phase === 'preparing')
-    waits.push(waitOf(s, ballot, { what: 'promise', height: nextOf(s), have, since: election.since }));
-  if (!active) waits.push(waitForLeader(s, ballot, election.leaderlessSince));
-  else if (phase === 'idle') waits.push(...waitForProposal(s, ballot, leader, election.since));
-  else for (const slot of proposer.proposals.keys()) waits.push(acceptance(slot, latest(openSince(s), election.since)));
+    waits.push(describeWait(s, ballot, { what: 'promise', height: nextHeightOf(s), have, since: election.since }));
+  if (!active) waits.push(describeLeaderWait(s, ballot, election.leaderlessSince));
+  else if (phase === 'idle') waits.push(...describeProposalWait(s, ballot, leader, election.since));
+  else
+    for (const slot of proposer.proposals.keys())
+      waits.push(acceptance(slot, latestTime(pendingSince(s), election.since)));
   return waits;
 }
 
-export type Casts = readonly { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
+export type AcceptancesByValue = readonly { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
 
 /** Returns a wait for `need` acceptances of one value. An acceptor of a different value does not count as missing. */
-export function waitForAcceptance(
+export function describeAcceptanceWait(
   s: CrashState,
   view: View,
-  casts: Casts,
+  casts: AcceptancesByValue,
   {
     slot: height,
     need,
@@ -63,5 +71,5 @@ export function waitForAcceptance(
   const most = [...casts].sort((a, b) => b.by.length - a.by.length)[0]?.by ?? [];
   const have = most.filter((id) => among.includes(id));
   const missing = among.filter((id) => !voted.includes(id));
-  return waitOf(s, view, { what: 'commit', height, have, need, missing, since });
+  return describeWait(s, view, { what: 'commit', height, have, need, missing, since });
 }

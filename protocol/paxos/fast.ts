@@ -31,20 +31,20 @@ import { assert } from '../base/assert.ts';
 import { fastQuorum } from '../base/quorum.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asMillis, asView, plus } from '../base/types.ts';
-import { openSince } from '../crash/explain.ts';
-import { flightMs } from '../crash/feed.ts';
-import { bundlesFor } from '../crash/propose.ts';
+import { pendingSince } from '../crash/explain.ts';
+import { inFlightAllowanceMs } from '../crash/feed.ts';
+import { maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
-import { chained, isValue } from '../crash/value.ts';
+import { buildBlockFromValue, isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type { FastAccepted, OpenRound, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
-import { waitForAcceptance } from './explain.ts';
-import type { Cast } from './learner.ts';
+import { describeAcceptanceWait } from './explain.ts';
+import type { Acceptance } from './learner.ts';
 import { MultiPaxos } from './multi.ts';
-import { type Bound, highest, type PromisedValue } from './proposer.ts';
-import { type PaxosProposal, sayProposal } from './retransmit.ts';
+import { type PromisedValue, pickHighestBallot, type RequiredValue } from './proposer.ts';
+import { type PaxosProposal, sendProposal } from './retransmit.ts';
 
 /** A ballot has two rounds: an even number for the fast one, and the next one for the classic. */
 const roundOf = (ballot: View, fast: boolean): View => asView(2 * ballot + (fast ? 0 : 1));
@@ -60,11 +60,11 @@ const CALM_TIMEOUTS = 16;
 const COLLISION_DECAY = 1 / 4;
 
 export class FastPaxos extends MultiPaxos {
-  readonly #quorum: number;
+  readonly #fastQuorum: number;
   /** The latest known open ballot and its first slot. Obsolete once a higher ballot is promised. */
-  #open: { readonly ballot: View; readonly from: Height } | null = null;
+  #openBallot: { readonly ballot: View; readonly from: Height } | null = null;
   /** At the leader: since when each slot could have been settled in the classic round. */
-  #patience = new Map<Height, Millis>();
+  #recoverableSince = new Map<Height, Millis>();
   #collisions = 0;
   #closings = 0;
   /** No ballot is opened before this time. */
@@ -72,15 +72,15 @@ export class FastPaxos extends MultiPaxos {
   #openedAt: Millis;
   /** Since when an accepted value has been undecided; the current time if there is none. */
   #busySince: Millis;
-  #saidOpenAt: Millis;
+  #openSentAt: Millis;
 
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
-    this.#quorum = fastQuorum(this.members);
+    this.#fastQuorum = fastQuorum(this.memberCount);
     this.#closedUntil = now;
     this.#openedAt = now;
     this.#busySince = now;
-    this.#saidOpenAt = now;
+    this.#openSentAt = now;
   }
 
   protected override makeAcceptor(): Acceptor {
@@ -90,8 +90,8 @@ export class FastPaxos extends MultiPaxos {
   // ---- quorums ------------------------------------------------------------------------------------------------------
 
   /** [FST-Q-1] A majority in a classic round, in a fast one a fast quorum. */
-  protected override isAcceptQuorum(voters: readonly ReplicaId[], _slot: Height, { ballot }: Cast): boolean {
-    return voters.length >= (isFast(ballot) ? this.#quorum : this.s.quorums.quorum);
+  protected override isAcceptQuorum(voters: readonly ReplicaId[], _slot: Height, { ballot }: Acceptance): boolean {
+    return voters.length >= (isFast(ballot) ? this.#fastQuorum : this.s.quorums.quorum);
   }
 
   /**
@@ -99,48 +99,50 @@ export class FastPaxos extends MultiPaxos {
    * classic round has only one value. After a fast round, picks the value that a fast quorum may have accepted. If
    * there is none, nothing was chosen and any value is safe.
    */
-  protected override pickRequiredValue(reports: readonly PromisedValue[], asked: number): Bound {
-    const last = highest(reports, asked);
+  protected override pickRequiredValue(reports: readonly PromisedValue[], asked: number): RequiredValue {
+    const last = pickHighestBallot(reports, asked);
     if (!isFast(last.ballot)) return last;
 
-    const found = new Map<string, PromisedValue[]>();
+    const reportsByHash = new Map<string, PromisedValue[]>();
     for (const report of reports) {
       if (report.ballot !== last.ballot) continue;
       const name = toHex(report.hash);
-      found.set(name, [...(found.get(name) ?? []), report]);
+      reportsByHash.set(name, [...(reportsByHash.get(name) ?? []), report]);
     }
 
     // Most votes first. The hash breaks a tie, so that the order of the reports does not matter.
-    const byVotes = [...found].sort(([a, x], [b, y]) => y.length - x.length || (a < b ? -1 : 1));
+    const byVotes = [...reportsByHash].sort(([a, x], [b, y]) => y.length - x.length || (a < b ? -1 : 1));
     const votes = byVotes[0]![1];
 
     // The votes that a value needs among these acceptors to have a fast quorum with all the others.
-    const mayBeChosen = asked + this.#quorum - this.members;
+    const mayBeChosen = asked + this.#fastQuorum - this.memberCount;
     assert((byVotes[1]?.[1].length ?? 0) < mayBeChosen, 'of one slot and fast round one value at most may be chosen');
     return { ballot: last.ballot, hash: votes[0]!.hash, holders: votes.map(({ by }) => by) };
   }
 
-  protected override learn(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
-    super.learn(slot, roundOf(ballot, false), hash, from);
+  protected override countAcceptance(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
+    super.countAcceptance(slot, roundOf(ballot, false), hash, from);
   }
 
   // ---- an open ballot -----------------------------------------------------------------------------------------------
 
   /** The first slot whose values go directly to the acceptors. Null if bundles go to the leader. */
   get #openFrom(): Height | null {
-    if (this.#open === null || this.#open.ballot !== this.acceptor.promised) return null;
-    if (!this.leads) return this.election.hears(this.s) ? this.#open.from : null;
-    return this.#open.ballot === this.proposer.ballot ? this.#open.from : null;
+    if (this.#openBallot === null || this.#openBallot.ballot !== this.acceptor.promised) return null;
+    if (!this.isLeader) return this.election.hasLiveLeader(this.s) ? this.#openBallot.from : null;
+    return this.#openBallot.ballot === this.proposer.ballot ? this.#openBallot.from : null;
   }
 
   /**
    * [FST-R-1] The leader may not know of a value chosen in a fast round.
    * But one member of any majority has accepted it, and reports its slot.
    */
-  protected override get reading(): ReadContext | null {
-    const reading = super.reading;
+  protected override get readContext(): ReadContext | null {
+    const reading = super.readContext;
     if (reading === null) return null;
-    const held = asHeight(Math.max(reading.held, this.acceptor.topOf(roundOf(this.acceptor.promised, true))));
+    const held = asHeight(
+      Math.max(reading.held, this.acceptor.highestAcceptedSlot(roundOf(this.acceptor.promised, true))),
+    );
     return { ...reading, held, top: asHeight(Math.max(reading.top, held)) };
   }
 
@@ -154,46 +156,47 @@ export class FastPaxos extends MultiPaxos {
     if (from === null) return super.propose();
 
     const { s } = this;
-    this.#followAccepted();
+    this.#predictChainFromAccepted();
     for (;;) {
       const slot = asHeight(s.chainState.height + s.chain.length + 1);
-      const bundles = slot < from ? null : bundlesFor(s, slot);
+      const bundles = slot < from ? null : maybePickBundles(s, slot);
       if (bundles === null) return;
 
       const value = this.makeValue(slot, bundles);
       const { promised: ballot } = this.acceptor;
-      sayProposal(s, { kind: 'fast-accept', epoch: s.epoch, ballot, value });
+      sendProposal(s, { kind: 'fast-accept', epoch: s.epoch, ballot, value });
 
-      this.hold(value);
+      this.cacheValue(value);
       const result = this.acceptor.accept(s, ballot, value, { fast: true });
       assert(result === 'accepted', 'nothing was accepted in this slot');
-      this.#followAccepted();
+      this.#predictChainFromAccepted();
     }
   }
 
   /**
    * Updates `s.chain` to the blocks that the accepted values would become. The mempool picks bundles on top of these.
    */
-  #followAccepted(): void {
+  #predictChainFromAccepted(): void {
     const { s } = this;
     const at = (index: number) => this.acceptor.acceptedIn(asHeight(s.chainState.height + 1 + index))?.value;
-    if (s.chainOf.some((hash, index) => toHex(hash) !== toHex(at(index)?.hash ?? NOTHING))) this.dropChain();
+    if (s.chainValueHashes.some((hash, index) => toHex(hash) !== toHex(at(index)?.hash ?? ZERO_HASH)))
+      this.dropPredictedChain();
 
     while (!s.chainState.endsEpoch(s.chain)) {
       const value = at(s.chain.length);
       if (value === undefined) return;
-      s.chain.push(chained(s.chainState, s.chain, value));
-      s.chainOf.push(value.hash);
+      s.chain.push(buildBlockFromValue(s.chainState, s.chain, value));
+      s.chainValueHashes.push(value.hash);
     }
   }
 
   #onOpenRound({ ballot, from }: OpenRound, sender: ReplicaId): void {
-    if (ballot < this.acceptor.promised) return this.reject(sender);
-    this.sawBallot(ballot);
-    this.heardLeader(ballot);
+    if (ballot < this.acceptor.promised) return this.sendReject(sender);
+    this.onBallotSeen(ballot);
+    this.onLeaderMessage(ballot);
 
-    if (this.#open?.ballot === ballot) return;
-    this.#open = { ballot, from };
+    if (this.#openBallot?.ballot === ballot) return;
+    this.#openBallot = { ballot, from };
     this.s.mayPropose = true;
   }
 
@@ -202,132 +205,135 @@ export class FastPaxos extends MultiPaxos {
     if (message.kind === 'accept') return super.onProposal(message, sender);
     const { ballot, value } = message;
     const slot = value.header.height;
-    if (!this.takes(slot)) return;
+    if (!this.isSlotInRange(slot)) return;
     if (!isValue(value)) return this.s.out.refuse(sender, message.kind, 'not-a-value');
-    if (ballot < this.acceptor.promised) return this.reject(sender);
-    if (this.#open?.ballot !== ballot || slot < this.#open.from) return; // the proposer will retransmit
+    if (ballot < this.acceptor.promised) return this.sendReject(sender);
+    if (this.#openBallot?.ballot !== ballot || slot < this.#openBallot.from) return; // the proposer will retransmit
 
-    this.hold(value);
-    if (this.acceptor.accept(this.s, ballot, value, { fast: true }) === 'again') this.acceptor.repeat(this.s, sender);
+    this.cacheValue(value);
+    if (this.acceptor.accept(this.s, ballot, value, { fast: true }) === 'again')
+      this.acceptor.retransmitAcceptances(this.s, sender);
   }
 
   #onFastAccepted({ ballot, positions }: FastAccepted, from: ReplicaId): void {
-    this.sawBallot(ballot);
-    for (const { slot, hash } of positions) super.learn(slot, roundOf(ballot, true), hash, from);
+    this.onBallotSeen(ballot);
+    for (const { slot, hash } of positions) super.countAcceptance(slot, roundOf(ballot, true), hash, from);
   }
 
   // ---- the leader of an open ballot ---------------------------------------------------------------------------------
 
-  protected override advance(): void {
-    super.advance();
-    if (!this.isOver && this.leads && this.#openFrom !== null) this.#settle();
+  protected override decideReadySlots(): void {
+    super.decideReadySlots();
+    if (!this.hasEpochEnded && this.isLeader && this.#openFrom !== null) this.#recoverUnchosenSlots();
   }
 
   /**
    * [FST-C-1] Coordinated recovery. No round lies between a ballot's fast and classic rounds, so fast acceptances serve
    * as promises for the classic round. A classic quorum of them tells the leader what to propose.
    */
-  #settle(): void {
+  #recoverUnchosenSlots(): void {
     const { s } = this;
     const { ballot } = this.proposer;
     const round = roundOf(ballot, true);
     for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const slot = asHeight(at);
-      if (this.proposer.proposals.has(slot) || this.learner.chosen(slot) !== undefined) continue;
+      if (this.proposer.proposals.has(slot) || this.learner.chosenAt(slot) !== undefined) continue;
 
       const reports = this.learner
-        .votes(slot)
+        .votesAt(slot)
         .flatMap(([by, cast]): PromisedValue[] => (cast.ballot === round ? [{ slot, ...cast, by }] : []));
       if (reports.length < s.quorums.quorum) continue;
 
-      const since = this.#patience.get(slot) ?? s.now;
-      this.#patience.set(slot, since);
+      const since = this.#recoverableSince.get(slot) ?? s.now;
+      this.#recoverableSince.set(slot, since);
       const bound = this.pickRequiredValue(reports, reports.length);
       // No value can reach a fast quorum any more, even with all acceptors that have not answered.
-      const collided = bound.holders.length + this.members - reports.length < this.#quorum;
+      const collided = bound.holders.length + this.memberCount - reports.length < this.#fastQuorum;
       if (!collided && s.now - since <= s.parameters.viewTimeoutMs / 4) continue;
 
       const value = this.findValue(bound.hash);
-      if (value === undefined) s.catchUp.want(s, slot, bound.hash, bound.holders);
+      if (value === undefined) s.catchUp.requestBlockByHash(s, slot, bound.hash, bound.holders);
       else {
         if (collided) this.#collisions += 1;
-        this.put(value);
+        this.proposeValue(value);
       }
     }
   }
 
-  protected override onTime(): void {
-    super.onTime();
-    if (!this.leads) return;
+  protected override checkTimers(): void {
+    super.checkTimers();
+    if (!this.isLeader) return;
 
     const { s } = this;
     const { viewTimeoutMs: timeout, heartbeatMs } = s.parameters;
-    const enough = this.heardWithin(timeout) >= this.#quorum;
+    const hasFastQuorum = this.countActiveWithin(timeout) >= this.#fastQuorum;
     if (this.#openFrom === null) {
       // The ballot stays closed while the uplink is full, because values would collide at once. [LINK-14]
-      if (this.uplink().isFull) this.#closedUntil = asMillis(Math.max(this.#closedUntil, s.now + 2 * timeout));
-      if (enough && this.isFree && s.now >= this.#closedUntil) this.#openRound();
+      if (this.uplinkLoad().isFull) this.#closedUntil = asMillis(Math.max(this.#closedUntil, s.now + 2 * timeout));
+      if (hasFastQuorum && this.canProposeNewValues && s.now >= this.#closedUntil) this.#openFastRound();
       return;
     }
 
     if (s.now - this.#openedAt > CALM_TIMEOUTS * timeout) this.#closings = 0;
-    if (this.acceptor.open === 0) this.#busySince = s.now;
+    if (this.acceptor.openSlotCount === 0) this.#busySince = s.now;
 
-    const why = this.#reasonToClose(enough);
+    const why = this.#reasonToClose(hasFastQuorum);
     if (why !== null) {
       this.#closings += 1;
       this.#closedUntil = plus.millis(s.now, timeout * 2 ** Math.min(this.#closings, DOUBLINGS_MAX));
-      return this.campaign(why);
+      return this.startElection(why);
     }
 
-    if (s.now - this.#saidOpenAt >= heartbeatMs) this.#sayOpen('all');
+    if (s.now - this.#openSentAt >= heartbeatMs) this.#sendOpenRound('all');
   }
 
-  /** [FST-C-2] Returns why the leader must close its open ballot, or null. `enough`: a fast quorum is alive. */
-  #reasonToClose(enough: boolean): string | null {
+  /** [FST-C-2] Returns why the leader must close its open ballot, or null. `hasFastQuorum`: a fast quorum is alive. */
+  #reasonToClose(hasFastQuorum: boolean): string | null {
     const { s } = this;
-    if (!enough) return 'too few answer for a fast quorum';
+    if (!hasFastQuorum) return 'too few answer for a fast quorum';
     const waitedMs = s.now - Math.max(s.decidedAt, this.#busySince);
-    if (waitedMs > s.parameters.viewTimeoutMs + flightMs(s)) return 'nothing is chosen in the fast round';
+    if (waitedMs > s.parameters.viewTimeoutMs + inFlightAllowanceMs(s)) return 'nothing is chosen in the fast round';
     return this.#collisions >= COLLISIONS_MAX ? 'values collide too often' : null;
   }
 
   /** [FST-A-1] Sends the "any" message for all slots above the leader's proposals. */
-  #openRound(): void {
+  #openFastRound(): void {
     const { s, proposer } = this;
     const top = Math.max(s.chainState.height, proposer.bounds?.decided ?? 0, ...proposer.proposals.keys());
-    this.#open = { ballot: proposer.ballot, from: asHeight(top + 1) };
+    this.#openBallot = { ballot: proposer.ballot, from: asHeight(top + 1) };
 
     this.#openedAt = s.now;
     this.#busySince = s.now;
     this.#collisions = 0;
-    this.#patience.clear();
+    this.#recoverableSince.clear();
 
     s.mayPropose = true;
-    this.#sayOpen('all');
+    this.#sendOpenRound('all');
   }
 
-  #sayOpen(to: ReplicaId | 'all'): void {
-    if (this.#open === null || this.#open.ballot !== this.proposer.ballot) return;
-    if (to === 'all') this.#saidOpenAt = this.s.now;
-    this.s.out.say(to, { kind: 'open-round', epoch: this.s.epoch, ...this.#open });
+  #sendOpenRound(to: ReplicaId | 'all'): void {
+    if (this.#openBallot === null || this.#openBallot.ballot !== this.proposer.ballot) return;
+    if (to === 'all') this.#openSentAt = this.s.now;
+    this.s.out.sendTo(to, { kind: 'open-round', epoch: this.s.epoch, ...this.#openBallot });
   }
 
   /** In an open ballot each slot waits for a fast quorum, not for the leader. */
-  protected override waits(): Wait[] {
+  protected override explainWaits(): Wait[] {
     const { s, ballot, acceptor, proposer } = this;
-    const waits = super.waits();
+    const waits = super.explainWaits();
     if (this.#openFrom === null || !this.active) return waits;
 
     const all = s.members.map(({ id }) => id);
     const fast: Wait[] = [];
     for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const slot = asHeight(at);
-      const casts = this.acceptedBy(slot);
+      const casts = this.acceptancesAt(slot);
       const held = acceptor.acceptedIn(slot) !== undefined;
       if (proposer.proposals.has(slot) || (!held && casts.length === 0)) continue;
       const among = all.filter((id) => held || id !== s.self); // the value may not have arrived here
-      fast.push(waitForAcceptance(s, ballot, casts, { slot, need: this.#quorum, among, since: openSince(s) }));
+      fast.push(
+        describeAcceptanceWait(s, ballot, casts, { slot, need: this.#fastQuorum, among, since: pendingSince(s) }),
+      );
     }
 
     return [...waits.filter(({ what }) => what !== 'pre-prepare'), ...fast];
@@ -335,50 +341,53 @@ export class FastPaxos extends MultiPaxos {
 
   // ---- other overrides of Multi-Paxos -------------------------------------------------------------------------------
 
-  protected override wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
+  protected override isConsensusMessageUseful(message: ReplicaMessage, sender: ReplicaId): boolean {
     switch (message.kind) {
       case 'open-round':
         return this.ownerOf(message.ballot) === sender;
       case 'fast-accept':
-        return this.takes(message.value.header.height);
+        return this.isSlotInRange(message.value.header.height);
       case 'fast-accepted':
-        return message.positions.some(({ slot }) => this.takes(slot) && this.learner.chosen(slot) === undefined);
+        return message.positions.some(
+          ({ slot }) => this.isSlotInRange(slot) && this.learner.chosenAt(slot) === undefined,
+        );
       default:
-        return super.wantsOwn(message, sender);
+        return super.isConsensusMessageUseful(message, sender);
     }
   }
 
-  protected override onOwnKind(signed: Verified<ReplicaMessage>): void {
+  protected override onConsensusMessage(signed: Verified<ReplicaMessage>): void {
     const { kind, message, sender } = signed;
     if (kind === 'open-round') return this.#onOpenRound(message, sender);
     if (kind === 'fast-accept') return this.onProposal(message, sender);
     if (kind === 'fast-accepted') return this.#onFastAccepted(message, sender);
-    super.onOwnKind(signed);
+    super.onConsensusMessage(signed);
   }
 
-  protected override onPledge(signed: Verified<ReplicaPledge>): void {
+  protected override onOwnPledge(signed: Verified<ReplicaPledge>): void {
     const { kind, message, sender } = signed;
-    if (kind !== 'fast-accepted') return super.onPledge(signed);
-    this.acceptor.said(signed, this.s.chainState.height);
+    if (kind !== 'fast-accepted') return super.onOwnPledge(signed);
+    this.acceptor.keepForRetransmission(signed, this.s.chainState.height);
     this.#onFastAccepted(message, sender);
   }
 
-  protected override forget(height: Height): void {
+  protected override discardUpTo(height: Height): void {
     if (!this.proposer.proposals.has(height)) this.#collisions = Math.max(0, this.#collisions - COLLISION_DECAY);
-    super.forget(height);
-    for (const slot of this.#patience.keys()) if (slot <= height) this.#patience.delete(slot);
+    super.discardUpTo(height);
+    for (const slot of this.#recoverableSince.keys()) if (slot <= height) this.#recoverableSince.delete(slot);
   }
 
-  protected override forgive(lateMs: number): void {
-    super.forgive(lateMs);
-    this.#openedAt = this.later(this.#openedAt, lateMs);
-    this.#busySince = this.later(this.#busySince, lateMs);
-    for (const [slot, since] of this.#patience) this.#patience.set(slot, this.later(since, lateMs));
+  protected override extendTimers(lateMs: number): void {
+    super.extendTimers(lateMs);
+    this.#openedAt = this.shiftByStall(this.#openedAt, lateMs);
+    this.#busySince = this.shiftByStall(this.#busySince, lateMs);
+    for (const [slot, since] of this.#recoverableSince)
+      this.#recoverableSince.set(slot, this.shiftByStall(since, lateMs));
   }
 
   protected override retransmit(to: ReplicaId | 'all'): void {
     super.retransmit(to);
-    if (this.leads) this.#sayOpen(to);
+    if (this.isLeader) this.#sendOpenRound(to);
   }
 
   protected override get proposals(): PaxosProposal[] {
@@ -396,28 +405,28 @@ export class FastPaxos extends MultiPaxos {
   override dump() {
     return {
       ...super.dump(),
-      openBallot: this.#open,
-      recoverableSince: this.#patience,
+      openBallot: this.#openBallot,
+      recoverableSince: this.#recoverableSince,
       collisions: this.#collisions,
       closings: this.#closings,
       closedUntil: this.#closedUntil,
       openedAt: this.#openedAt,
       busySince: this.#busySince,
-      openSentAt: this.#saidOpenAt,
+      openSentAt: this.#openSentAt,
     };
   }
 
   override load(fields: ReturnType<FastPaxos['dump']>): void {
     super.load(fields);
-    this.#open = fields.openBallot;
-    this.#patience = fields.recoverableSince;
+    this.#openBallot = fields.openBallot;
+    this.#recoverableSince = fields.recoverableSince;
     this.#collisions = fields.collisions;
     this.#closings = fields.closings;
     this.#closedUntil = fields.closedUntil;
     this.#openedAt = fields.openedAt;
     this.#busySince = fields.busySince;
-    this.#saidOpenAt = fields.openSentAt;
+    this.#openSentAt = fields.openSentAt;
   }
 }
 
-const NOTHING = new Uint8Array(32);
+const ZERO_HASH = new Uint8Array(32);

@@ -14,28 +14,28 @@ import { assert } from '../base/assert.ts';
 import type { Hash, Height, ReplicaId, View } from '../base/types.ts';
 import { Tally } from '../engine/votes.ts';
 
-export interface Cast {
+export interface Acceptance {
   readonly ballot: View;
   readonly hash: Hash;
 }
 
-export interface Chosen extends Cast {
+export interface Chosen extends Acceptance {
   /** The acceptors of the value, which therefore hold it. */
   readonly holders: readonly ReplicaId[];
 }
 
 /** True if these acceptors of one proposal are enough to choose it. */
-export type IsQuorum = (voters: readonly ReplicaId[], slot: Height, cast: Cast) => boolean;
+export type IsQuorum = (voters: readonly ReplicaId[], slot: Height, cast: Acceptance) => boolean;
 
 export class Learner {
-  #slots = new Map<Height, Tally<Cast>>();
+  #slots = new Map<Height, Tally<Acceptance>>();
   #chosen = new Map<Height, Chosen>();
 
   /**
    * [PXS-L-1] A value is chosen when a quorum accepts it under one number.
    * Only each acceptor's highest-numbered acceptance counts.
    */
-  onAccepted(slot: Height, cast: Cast, replica: ReplicaId, isQuorum: IsQuorum): void {
+  onAccepted(slot: Height, cast: Acceptance, replica: ReplicaId, isQuorum: IsQuorum): void {
     let tally = this.#slots.get(slot);
     if (tally === undefined) {
       tally = new Tally();
@@ -45,48 +45,48 @@ export class Learner {
     const before = tally.get(replica);
     if (before !== undefined && before.ballot >= cast.ballot) return;
     tally.set(replica, keyOf(cast), cast);
-    this.#settle(slot, cast, tally, isQuorum);
+    this.#maybeMarkChosen(slot, cast, tally, isQuorum);
   }
 
-  #settle(slot: Height, cast: Cast, tally: Tally<Cast>, isQuorum: IsQuorum): void {
-    const equal = tally.withKey(keyOf(cast)).map(([id]) => id);
-    if (!isQuorum(equal, slot, cast)) return;
+  #maybeMarkChosen(slot: Height, cast: Acceptance, tally: Tally<Acceptance>, isQuorum: IsQuorum): void {
+    const voters = tally.entriesWithKey(keyOf(cast)).map(([id]) => id);
+    if (!isQuorum(voters, slot, cast)) return;
 
     const chosen = this.#chosen.get(slot);
     assert(
       chosen === undefined || equalBytes(chosen.hash, cast.hash),
       () => `two values were chosen for slot ${slot}: crashes alone cannot cause this`,
     );
-    this.#chosen.set(slot, { ...cast, holders: equal });
+    this.#chosen.set(slot, { ...cast, holders: voters });
   }
 
   /** Counts all acceptances again, after the definition of a quorum has changed. */
   recount(isQuorum: IsQuorum): void {
     for (const [slot, tally] of this.#slots)
-      for (const [, cast] of [...tally.entries()]) this.#settle(slot, cast, tally, isQuorum);
+      for (const [, cast] of [...tally.entries()]) this.#maybeMarkChosen(slot, cast, tally, isQuorum);
   }
 
   /** Returns each acceptor's latest acceptance in the slot. */
-  votes(slot: Height): readonly (readonly [ReplicaId, Cast])[] {
+  votesAt(slot: Height): readonly (readonly [ReplicaId, Acceptance])[] {
     return [...(this.#slots.get(slot)?.entries() ?? [])];
   }
 
-  chosen(slot: Height): Chosen | undefined {
+  chosenAt(slot: Height): Chosen | undefined {
     return this.#chosen.get(slot);
   }
 
   /** Returns the slot's acceptors, grouped by value. */
-  casts(slot: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
-    const found = new Map<string, { hash: Hash; by: ReplicaId[] }>();
+  acceptorsByValue(slot: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
+    const byHash = new Map<string, { hash: Hash; by: ReplicaId[] }>();
     for (const [replica, { hash }] of this.#slots.get(slot)?.entries() ?? []) {
-      const entry = found.get(toHex(hash)) ?? { hash, by: [] };
+      const entry = byHash.get(toHex(hash)) ?? { hash, by: [] };
       entry.by.push(replica);
-      found.set(toHex(hash), entry);
+      byHash.set(toHex(hash), entry);
     }
-    return [...found.values()].map(({ hash, by }) => ({ hash, by: by.sort((a, b) => a - b) }));
+    return [...byHash.values()].map(({ hash, by }) => ({ hash, by: by.sort((a, b) => a - b) }));
   }
 
-  forget(upTo: Height): void {
+  discardUpTo(upTo: Height): void {
     for (const map of [this.#slots, this.#chosen]) for (const slot of map.keys()) if (slot <= upTo) map.delete(slot);
   }
 
@@ -98,7 +98,7 @@ export class Learner {
   load({ slots, chosen }: ReturnType<Learner['dump']>): void {
     this.#slots = new Map();
     for (const [slot, dumped] of slots) {
-      const tally = new Tally<Cast>();
+      const tally = new Tally<Acceptance>();
       tally.load(dumped);
       this.#slots.set(slot, tally);
     }
@@ -106,4 +106,4 @@ export class Learner {
   }
 }
 
-const keyOf = ({ ballot, hash }: Cast): string => `${ballot} ${toHex(hash)}`;
+const keyOf = ({ ballot, hash }: Acceptance): string => `${ballot} ${toHex(hash)}`;

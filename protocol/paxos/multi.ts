@@ -40,22 +40,35 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { CrashCore } from '../crash/core.ts';
-import { Election, isLeaderless } from '../crash/election.ts';
-import { flightMs } from '../crash/feed.ts';
-import type { Lead } from '../crash/leadership-transfer.ts';
+import { Election, isMajorityLeaderless } from '../crash/election.ts';
+import { inFlightAllowanceMs } from '../crash/feed.ts';
+import type { TransferHooks } from '../crash/leadership-transfer.ts';
 import { Lease } from '../crash/lease.ts';
-import { bundlesFor, extendChain } from '../crash/propose.ts';
+import { extendPredictedChain, maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type { PaxosPrepare, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
-import { waitForAcceptance, waitsOf } from './explain.ts';
+import { describeAcceptanceWait, describePaxosWaits } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
-import { type Cast, type IsQuorum, Learner } from './learner.ts';
-import { type Bound, highest, ownBallotAbove, type PromisedValue, type Promises, Proposer } from './proposer.ts';
-import { type PaxosProposal, proposalIn, proposeAgain, sayProposal, supply } from './retransmit.ts';
+import { type Acceptance, type IsQuorum, Learner } from './learner.ts';
+import {
+  ownBallotAbove,
+  type PromisedValue,
+  type Promises,
+  Proposer,
+  pickHighestBallot,
+  type RequiredValue,
+} from './proposer.ts';
+import {
+  type PaxosProposal,
+  resolveOrRequestProposal,
+  retransmitProposals,
+  sendMissingValue,
+  sendProposal,
+} from './retransmit.ts';
 
 /** [PXS-M-7] A new leader has this many view timeouts to fetch the values and blocks that the promises report. */
 const FETCH_TIMEOUTS = 4;
@@ -65,7 +78,7 @@ export class MultiPaxos extends CrashCore {
   protected readonly proposer = new Proposer();
   protected readonly learner = new Learner();
   /** The highest ballot seen in any message. */
-  #seen: View = asView(0);
+  #highestBallot: View = asView(0);
   protected readonly election: Election;
   readonly #lease: Lease;
 
@@ -76,7 +89,7 @@ export class MultiPaxos extends CrashCore {
     assert(hard !== undefined, 'the hard state is of a version and a protocol that this program knows');
     this.acceptor.restore(this.s, hard, recovery.guard.view, accepted);
 
-    this.#seen = this.acceptor.promised;
+    this.#highestBallot = this.acceptor.promised;
     this.election = new Election(now);
     this.#lease = new Lease(now, this.s.parameters.leaseMs);
   }
@@ -97,17 +110,17 @@ export class MultiPaxos extends CrashCore {
   }
 
   /** Returns the value that these reports require for a slot. */
-  protected pickRequiredValue(reports: readonly PromisedValue[], asked: number): Bound {
-    return highest(reports, asked);
+  protected pickRequiredValue(reports: readonly PromisedValue[], asked: number): RequiredValue {
+    return pickHighestBallot(reports, asked);
   }
 
   /** True if the acceptances of these voters choose the value. */
-  protected isAcceptQuorum(voters: readonly ReplicaId[], _slot: Height, _cast: Cast): boolean {
+  protected isAcceptQuorum(voters: readonly ReplicaId[], _slot: Height, _cast: Acceptance): boolean {
     return voters.length >= this.s.quorums.quorum;
   }
 
   /** True if this acceptor handles the slot. */
-  protected takes(slot: Height): boolean {
+  protected isSlotInRange(slot: Height): boolean {
     return slot > this.s.chainState.height && slot <= this.horizon;
   }
 
@@ -117,67 +130,67 @@ export class MultiPaxos extends CrashCore {
     return asView(Math.max(this.acceptor.promised, this.election.followed));
   }
 
-  protected get leads(): boolean {
+  protected get isLeader(): boolean {
     return this.proposer.phase === 'proposing';
   }
 
   protected get active(): boolean {
-    return this.leads || this.election.hears(this.s);
+    return this.isLeader || this.election.hasLiveLeader(this.s);
   }
 
   protected get forwardTo(): ReplicaId | null {
-    return !this.leads && this.election.hears(this.s) ? this.ownerOf(this.election.leader) : null;
+    return !this.isLeader && this.election.hasLiveLeader(this.s) ? this.ownerOf(this.election.leader) : null;
   }
 
   /**
    * [PXS-R-1] The read point covers all reported and proposed slots,
    * because a follower may learn of a choice before the leader does.
    */
-  protected get reading(): ReadContext | null {
-    const { s, acceptor, election, leads } = this;
+  protected get readContext(): ReadContext | null {
+    const { s, acceptor, election, isLeader } = this;
     return {
-      leads: leads ? this.proposer.ballot : null,
-      follows: election.hears(s) ? election.leader : null,
-      top: this.top,
+      leads: isLeader ? this.proposer.ballot : null,
+      follows: election.hasLiveLeader(s) ? election.leader : null,
+      top: this.highestSlot,
       held: s.chainState.height,
-      back: (ballot) => {
+      tryConfirmLeader: (ballot) => {
         const proposer = this.ownerOf(ballot);
-        return ballot >= acceptor.promised && this.#lease.grant(proposer, s.now, s.parameters.leaseMs);
+        return ballot >= acceptor.promised && this.#lease.tryGrant(proposer, s.now, s.parameters.leaseMs);
       },
-      confirms: (backers) => this.confirms(backers),
+      isReadQuorum: (backers) => this.isReadQuorum(backers),
     };
   }
 
-  protected confirms(backers: ReadonlySet<ReplicaId>): boolean {
+  protected isReadQuorum(backers: ReadonlySet<ReplicaId>): boolean {
     return backers.size >= this.s.quorums.quorum;
   }
 
   /** At a leader: the highest slot that is decided, bound or proposed. */
-  protected get top(): Height {
+  protected get highestSlot(): Height {
     const { s, proposer } = this;
     return asHeight(Math.max(s.chainState.height, proposer.bounds?.top ?? 0, ...proposer.proposals.keys()));
   }
 
   protected get elections(): number {
-    return this.election.begun;
+    return this.election.startedCount;
   }
 
   /** [PXS-M-3] Notes a message from a leader, unless this replica has promised a higher ballot. */
-  protected heardLeader(ballot: View): void {
-    if (ballot >= this.acceptor.promised) this.election.heard(this.s, ballot);
+  protected onLeaderMessage(ballot: View): void {
+    if (ballot >= this.acceptor.promised) this.election.onLeaderMessage(this.s, ballot);
   }
 
-  protected sawBallot(ballot: View): void {
-    if (ballot > this.#seen) this.#seen = ballot;
+  protected onBallotSeen(ballot: View): void {
+    if (ballot > this.#highestBallot) this.#highestBallot = ballot;
     // [PXS-M-4] A higher ballot exists: step down, and wait like any follower.
     if (this.proposer.phase !== 'idle' && ballot > this.proposer.ballot) this.#resign();
   }
 
   #resign(): void {
     this.proposer.resign();
-    this.dropChain();
-    this.election.lost(this.s);
-    this.sayStatusSoon();
+    this.dropPredictedChain();
+    this.election.onLeaderLost(this.s);
+    this.scheduleStatusNow();
   }
 
   /**
@@ -185,14 +198,14 @@ export class MultiPaxos extends CrashCore {
    * replica disrupts no leader.
    * The delay depends on the position after the last leader, so two elections seldom overlap.
    */
-  #runForLeader(): void {
-    if (this.election.hears(this.s) || this.s.now < this.#electionAt()) return;
-    if (this.mayLead(this.s.self) && isLeaderless(this.s)) this.campaign('no leader is heard');
+  #maybeStartElection(): void {
+    if (this.election.hasLiveLeader(this.s) || this.s.now < this.#electionDueAt()) return;
+    if (this.mayLead(this.s.self) && isMajorityLeaderless(this.s)) this.startElection('no leader is heard');
   }
 
-  #electionAt(): Millis {
+  #electionDueAt(): Millis {
     const { promised } = this.acceptor;
-    const n = this.members;
+    const n = this.memberCount;
     const first = promised === 0;
     const rank = first ? this.s.self : (this.s.self - this.ownerOf(promised) - 1 + n) % n;
     return this.election.dueAt(this.s, { rank, round: Math.floor(promised / n), first });
@@ -202,34 +215,34 @@ export class MultiPaxos extends CrashCore {
    * [PXS-P-1] Starts this replica's next ballot above all that it has seen.
    * [PXS-P-3] The prepare is sent once its own promise is durable.
    */
-  protected campaign(reason: string): void {
+  protected startElection(reason: string): void {
     // Another proposer's lease also forbids this replica's promise to itself (PXS-R-2).
-    if (this.#lease.binds(this.s.self, this.s.now)) return;
+    if (this.#lease.forbidsPromiseTo(this.s.self, this.s.now)) return;
 
-    const ballot = ownBallotAbove(Math.max(this.#seen, this.acceptor.promised), this.s.self, this.members);
-    this.#seen = ballot;
+    const ballot = ownBallotAbove(Math.max(this.#highestBallot, this.acceptor.promised), this.s.self, this.memberCount);
+    this.#highestBallot = ballot;
     this.election.begin(this.s);
-    this.dropChain();
-    this.proposer.begin(ballot);
+    this.dropPredictedChain();
+    this.proposer.beginBallot(ballot);
 
     this.s.out.events.push({ type: 'view-change-started', view: ballot, reason });
     const promised = this.acceptor.prepare(this.s, ballot, this.s.self);
     assert(promised, 'a number above all that were promised');
   }
 
-  protected giveUp(): void {
+  protected abandonBallot(): void {
     this.#resign();
-    this.election.failed(this.s);
+    this.election.onFailed(this.s);
   }
 
   /** [PXS-M-6] A transfer waits until all proposals are decided, so that the successor need not fetch any value. */
-  protected override get transferHooks(): Lead | null {
-    if (!this.leads) return null;
+  protected override get transferHooks(): TransferHooks | null {
+    if (!this.isLeader) return null;
     return {
       mayLead: (replica) => this.mayLead(replica),
-      holdsAll: () => this.isFree && this.proposer.proposals.size === 0,
-      yieldTo: (replica) => {
-        this.s.out.say(replica, { kind: 'take-over', epoch: this.s.epoch, ballot: this.proposer.ballot });
+      isCaughtUp: () => this.canProposeNewValues && this.proposer.proposals.size === 0,
+      transferTo: (replica) => {
+        this.s.out.sendTo(replica, { kind: 'take-over', epoch: this.s.epoch, ballot: this.proposer.ballot });
         this.#resign();
       },
     };
@@ -238,12 +251,13 @@ export class MultiPaxos extends CrashCore {
   /** [CFT-H-3] Starts an election without a pre-vote, at the request of the latest leader. */
   #onTakeOver(ballot: View): void {
     if (this.proposer.phase !== 'idle' || !this.mayLead(this.s.self)) return;
-    if (ballot === this.election.followed && ballot === this.ballot) this.campaign('the leader transfers leadership');
+    if (ballot === this.election.followed && ballot === this.ballot)
+      this.startElection('the leader transfers leadership');
   }
 
   // ---- incoming messages --------------------------------------------------------------------------------------------
 
-  protected wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
+  protected isConsensusMessageUseful(message: ReplicaMessage, sender: ReplicaId): boolean {
     const { height } = this.s.chainState;
     switch (message.kind) {
       case 'paxos-prepare':
@@ -252,34 +266,35 @@ export class MultiPaxos extends CrashCore {
       case 'promise':
         return this.proposer.phase === 'preparing' && message.ballot === this.proposer.ballot;
       case 'accept': {
-        return this.ownerOf(message.ballot) === sender && this.takes(message.value.header.height);
+        return this.ownerOf(message.ballot) === sender && this.isSlotInRange(message.value.header.height);
       }
       case 'accept-again':
-        return (message.fast || this.ownerOf(message.ballot) === sender) && this.takes(message.slot);
+        return (message.fast || this.ownerOf(message.ballot) === sender) && this.isSlotInRange(message.slot);
       case 'value-missing':
         return true;
       case 'accepted':
-        return message.positions.some(({ slot }) => slot > height && this.learner.chosen(slot) === undefined);
+        return message.positions.some(({ slot }) => slot > height && this.learner.chosenAt(slot) === undefined);
       case 'reject':
-        return message.ballot > this.#seen || this.proposer.phase !== 'idle';
+        return message.ballot > this.#highestBallot || this.proposer.phase !== 'idle';
       default:
         return false;
     }
   }
 
-  protected onOwnKind(signed: Verified<ReplicaMessage>): void {
+  protected onConsensusMessage(signed: Verified<ReplicaMessage>): void {
     const { kind, message, sender } = signed;
     switch (kind) {
       case 'status': {
         const isOwner = this.ownerOf(message.view) === sender;
         if (isOwner && message.active) {
-          this.sawBallot(message.view);
-          this.heardLeader(message.view);
+          this.onBallotSeen(message.view);
+          this.onLeaderMessage(message.view);
         }
         // The leader reports that it has stepped down.
-        else if (isOwner && this.election.leader === message.view && message.view !== 0) this.election.lost(this.s);
+        else if (isOwner && this.election.leader === message.view && message.view !== 0)
+          this.election.onLeaderLost(this.s);
 
-        if (message.view > this.#seen) this.#seen = message.view;
+        if (message.view > this.#highestBallot) this.#highestBallot = message.view;
         return;
       }
       case 'paxos-prepare':
@@ -289,18 +304,18 @@ export class MultiPaxos extends CrashCore {
       case 'accept':
         return this.onProposal(message, sender);
       case 'accept-again': {
-        const proposal = proposalIn(this.s, message, sender);
+        const proposal = resolveOrRequestProposal(this.s, message, sender);
         if (proposal !== null) this.onProposal(proposal, sender);
         return;
       }
       case 'value-missing':
-        return supply(this.s, message, sender, this.proposals);
+        return sendMissingValue(this.s, message, sender, this.proposals);
       case 'accepted':
-        this.sawBallot(message.ballot);
-        for (const { slot, hash } of message.positions) this.learn(slot, message.ballot, hash, sender);
+        this.onBallotSeen(message.ballot);
+        for (const { slot, hash } of message.positions) this.countAcceptance(slot, message.ballot, hash, sender);
         return;
       case 'reject':
-        return this.sawBallot(message.ballot);
+        return this.onBallotSeen(message.ballot);
       case 'take-over':
         return this.#onTakeOver(message.ballot);
       default:
@@ -308,16 +323,16 @@ export class MultiPaxos extends CrashCore {
     }
   }
 
-  protected onPledge(signed: Verified<ReplicaPledge>): void {
+  protected onOwnPledge(signed: Verified<ReplicaPledge>): void {
     const { kind, message, sender } = signed;
     switch (kind) {
       case 'promise':
         if (this.proposer.phase !== 'preparing' || message.ballot !== this.proposer.ballot) return;
-        this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: message.ballot });
+        this.s.out.sendTo('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: message.ballot });
         return this.#onPromise(message, sender);
       case 'accepted':
-        this.acceptor.said(signed, this.s.chainState.height);
-        for (const { slot, hash } of message.positions) this.learn(slot, message.ballot, hash, sender);
+        this.acceptor.keepForRetransmission(signed, this.s.chainState.height);
+        for (const { slot, hash } of message.positions) this.countAcceptance(slot, message.ballot, hash, sender);
         return;
       default:
         return;
@@ -327,15 +342,15 @@ export class MultiPaxos extends CrashCore {
   /** [PXS-A-1] [PXS-M-3] While the leader is alive, other proposers get no promise, which would only disrupt it. */
   #onPrepare({ message, sender }: Verified<PaxosPrepare>): void {
     const { ballot } = message;
-    if (ballot > this.#seen) this.#seen = ballot;
+    if (ballot > this.#highestBallot) this.#highestBallot = ballot;
 
-    if (this.election.hears(this.s) && this.ownerOf(this.election.leader) !== sender) return;
-    if (this.#lease.binds(sender, this.s.now)) return; // PXS-R-2
-    if (this.leads && this.proposer.ballot >= ballot) return this.reject(sender);
+    if (this.election.hasLiveLeader(this.s) && this.ownerOf(this.election.leader) !== sender) return;
+    if (this.#lease.forbidsPromiseTo(sender, this.s.now)) return; // PXS-R-2
+    if (this.isLeader && this.proposer.ballot >= ballot) return this.sendReject(sender);
 
-    this.sawBallot(ballot);
-    if (!this.acceptor.prepare(this.s, ballot, sender)) return this.reject(sender);
-    this.election.wait(this.s);
+    this.onBallotSeen(ballot);
+    if (!this.acceptor.prepare(this.s, ballot, sender)) return this.sendReject(sender);
+    this.election.postpone(this.s);
   }
 
   #onPromise(promise: PaxosPromise, from: ReplicaId): void {
@@ -346,57 +361,57 @@ export class MultiPaxos extends CrashCore {
     if (bounds === null) return;
 
     this.proposer.bounds = bounds;
-    this.election.won(this.s, promise.ballot);
+    this.election.onWon(this.s, promise.ballot);
     this.s.out.events.push({ type: 'view-entered', view: promise.ballot, primary: this.s.self });
-    this.sayStatusSoon();
+    this.scheduleStatusNow();
   }
 
   /** [PXS-A-2] Phase 2b: has the acceptor accept the value, or tells the proposer of the higher promise. */
   protected onProposal({ kind, ballot, value }: PaxosProposal, sender: ReplicaId): void {
     const slot = value.header.height;
-    if (kind !== 'accept' || !this.takes(slot)) return;
+    if (kind !== 'accept' || !this.isSlotInRange(slot)) return;
     if (!isValue(value)) return this.s.out.refuse(sender, 'accept', 'not-a-value');
 
-    this.sawBallot(ballot);
-    if (this.acceptor.contradicts(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
+    this.onBallotSeen(ballot);
+    if (this.acceptor.hasAcceptedOtherValue(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
 
     const entered = ballot > this.election.leader;
     const result = this.acceptor.accept(this.s, ballot, value);
-    if (result === 'passed') return this.reject(sender);
+    if (result === 'passed') return this.sendReject(sender);
 
     if (entered) this.s.out.events.push({ type: 'view-entered', view: ballot, primary: sender });
-    this.hold(value);
-    this.heardLeader(ballot);
-    if (result === 'again') this.acceptor.repeat(this.s, sender);
+    this.cacheValue(value);
+    this.onLeaderMessage(ballot);
+    if (result === 'again') this.acceptor.retransmitAcceptances(this.s, sender);
   }
 
-  protected reject(to: ReplicaId): void {
-    this.s.out.say(to, { kind: 'reject', epoch: this.s.epoch, ballot: this.acceptor.promised });
+  protected sendReject(to: ReplicaId): void {
+    this.s.out.sendTo(to, { kind: 'reject', epoch: this.s.epoch, ballot: this.acceptor.promised });
   }
 
   protected readonly isChosen: IsQuorum = (voters, slot, cast) => this.isAcceptQuorum(voters, slot, cast);
 
-  protected learn(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
+  protected countAcceptance(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
     if (slot <= this.s.chainState.height || slot > this.horizon) return;
     this.learner.onAccepted(slot, { ballot, hash }, from, this.isChosen);
   }
 
   // ---- deciding and proposing ---------------------------------------------------------------------------------------
 
-  protected advance(): void {
-    this.#proposeBound();
-    while (!this.isOver) {
+  protected decideReadySlots(): void {
+    this.#proposeRequiredValues();
+    while (!this.hasEpochEnded) {
       const slot = plus.height(this.s.chainState.height, 1);
-      const chosen = this.learner.chosen(slot);
+      const chosen = this.learner.chosenAt(slot);
       if (chosen === undefined) return;
       const value = this.findValue(chosen.hash);
-      if (value === undefined) return this.s.catchUp.want(this.s, slot, chosen.hash, chosen.holders);
+      if (value === undefined) return this.s.catchUp.requestBlockByHash(this.s, slot, chosen.hash, chosen.holders);
       this.decideValue(value);
     }
   }
 
   /** [PXS-P-2] [PXS-M-1] Proposes the values that the promises require, and fills the gaps below them with no-ops. */
-  #proposeBound(): void {
+  #proposeRequiredValues(): void {
     const { bounds } = this.proposer;
     if (bounds === null) return;
 
@@ -406,53 +421,53 @@ export class MultiPaxos extends CrashCore {
       if (this.proposer.proposals.has(slot)) continue;
 
       const bound = bounds.slots.get(slot);
-      const value = bound === undefined ? this.#noOp(slot) : this.findValue(bound.hash);
-      if (value !== undefined) this.put(value);
+      const value = bound === undefined ? this.#makeNoOp(slot) : this.findValue(bound.hash);
+      if (value !== undefined) this.proposeValue(value);
       else {
         complete = false;
         // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
-        this.s.catchUp.want(this.s, slot, bound!.hash, bound!.holders);
+        this.s.catchUp.requestBlockByHash(this.s, slot, bound!.hash, bound!.holders);
       }
-      if (!this.leads) return;
+      if (!this.isLeader) return;
     }
 
     if (complete) this.proposer.bounds = { ...bounds, top: bounds.decided, slots: new Map() };
   }
 
-  #noOp(slot: Height): Block {
+  #makeNoOp(slot: Height): Block {
     return this.makeValue(slot, []);
   }
 
   /**
    * True if this leader has proposed all required values, and has caught up with the decided height in the promises.
    */
-  protected get isFree(): boolean {
+  protected get canProposeNewValues(): boolean {
     const { bounds } = this.proposer;
     return bounds !== null && bounds.top === bounds.decided && this.s.chainState.height >= bounds.decided;
   }
 
   /** [PXS-M-5] Sends the value to all acceptors, including the local one. */
-  protected put(value: Block): void {
+  protected proposeValue(value: Block): void {
     const { ballot } = this.proposer;
     this.proposer.proposals.set(value.header.height, value);
-    this.hold(value);
-    sayProposal(this.s, { kind: 'accept', epoch: this.s.epoch, ballot, value });
+    this.cacheValue(value);
+    sendProposal(this.s, { kind: 'accept', epoch: this.s.epoch, ballot, value });
     if (this.acceptor.accept(this.s, ballot, value) === 'passed') this.#resign();
   }
 
   /** [PXS-M-5] Proposes bundles from the mempool in as many slots as the window allows. */
   protected propose(): void {
     const { s } = this;
-    if (!this.isFree) return;
+    if (!this.canProposeNewValues) return;
 
     const valueAt = (slot: Height) => this.proposer.proposals.get(slot);
-    extendChain(s, valueAt);
-    while (this.leads) {
+    extendPredictedChain(s, valueAt);
+    while (this.isLeader) {
       const slot = asHeight(s.chainState.height + s.chain.length + 1);
-      const bundles = bundlesFor(s, slot);
+      const bundles = maybePickBundles(s, slot);
       if (bundles === null) return;
-      this.put(this.makeValue(slot, bundles));
-      extendChain(s, valueAt);
+      this.proposeValue(this.makeValue(slot, bundles));
+      extendPredictedChain(s, valueAt);
     }
   }
 
@@ -460,75 +475,76 @@ export class MultiPaxos extends CrashCore {
     this.acceptor.flush(this.s);
   }
 
-  protected forget(height: Height): void {
-    this.acceptor.forget(height);
-    this.proposer.forget(height);
-    this.learner.forget(height);
+  protected discardUpTo(height: Height): void {
+    this.acceptor.discardUpTo(height);
+    this.proposer.discardUpTo(height);
+    this.learner.discardUpTo(height);
   }
 
   // ---- timers -------------------------------------------------------------------------------------------------------
 
-  protected onTime(): void {
+  protected checkTimers(): void {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
-    if (this.proposer.phase === 'idle') return this.#runForLeader();
+    if (this.proposer.phase === 'idle') return this.#maybeStartElection();
 
     // [PXS-M-4] Step down if no majority is reachable, or if the promises do not arrive.
-    const isCutOff = this.heardWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
+    const isCutOff = this.countActiveWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
     const isUnanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
     // [PXS-M-7] A required value or a decided block cannot be fetched. The next ballot's acceptors may have it.
     const isFetchOverdue =
       this.proposer.bounds !== null &&
-      !this.isFree &&
-      s.now - this.election.since > FETCH_TIMEOUTS * timeout + flightMs(s);
-    if (isCutOff || isUnanswered || isFetchOverdue) this.giveUp();
+      !this.canProposeNewValues &&
+      s.now - this.election.since > FETCH_TIMEOUTS * timeout + inFlightAllowanceMs(s);
+    if (isCutOff || isUnanswered || isFetchOverdue) this.abandonBallot();
   }
 
-  protected deadline(): Millis {
+  protected nextDeadline(): Millis {
     const { viewTimeoutMs: timeout } = this.s.parameters;
-    const at = this.proposer.phase === 'idle' ? this.#electionAt() : plus.millis(this.election.since, timeout + 1);
+    const at = this.proposer.phase === 'idle' ? this.#electionDueAt() : plus.millis(this.election.since, timeout + 1);
     // If the deadline has passed, check again after a heartbeat.
     return at > this.s.now ? at : plus.millis(this.s.now, this.s.parameters.heartbeatMs);
   }
 
-  protected forgive(lateMs: number): void {
-    this.election.forgive((at) => this.later(at, lateMs));
+  protected extendTimers(lateMs: number): void {
+    this.election.extendTimers((at) => this.shiftByStall(at, lateMs));
   }
 
-  protected get stuck(): boolean {
-    return this.proposer.phase === 'preparing' || this.proposer.proposals.size > 0 || this.acceptor.open > 0;
+  protected get hasPendingWork(): boolean {
+    return this.proposer.phase === 'preparing' || this.proposer.proposals.size > 0 || this.acceptor.openSlotCount > 0;
   }
 
   /** This replica's proposals for undecided slots. */
   protected get proposals(): PaxosProposal[] {
-    return this.proposer.accepts(this.s.epoch);
+    return this.proposer.acceptMessages(this.s.epoch);
   }
 
   protected retransmit(to: ReplicaId | 'all'): void {
     const { out, epoch } = this.s;
     const { ballot, phase, promisers } = this.proposer;
-    if (phase === 'preparing' && promisers.includes(this.s.self)) out.say(to, { kind: 'paxos-prepare', epoch, ballot });
-    proposeAgain(this.s, to, this.proposals);
-    this.acceptor.repeat(this.s, to);
+    if (phase === 'preparing' && promisers.includes(this.s.self))
+      out.sendTo(to, { kind: 'paxos-prepare', epoch, ballot });
+    retransmitProposals(this.s, to, this.proposals);
+    this.acceptor.retransmitAcceptances(this.s, to);
   }
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
 
-  protected waits(): Wait[] {
+  protected explainWaits(): Wait[] {
     const { s, ballot, active, proposer, election } = this;
     const leader = this.ownerOf(ballot);
-    const acceptance = (slot: Height, since: Millis) => this.acceptance(slot, since);
-    return waitsOf(s, { ballot, active, leader, proposer, election, acceptance });
+    const acceptance = (slot: Height, since: Millis) => this.explainAcceptanceWait(slot, since);
+    return describePaxosWaits(s, { ballot, active, leader, proposer, election, acceptance });
   }
 
-  protected acceptance(slot: Height, since: Millis): Wait {
+  protected explainAcceptanceWait(slot: Height, since: Millis): Wait {
     const { s, ballot } = this;
     const among = s.members.map(({ id }) => id);
-    return waitForAcceptance(s, ballot, this.acceptedBy(slot), { slot, need: s.quorums.quorum, among, since });
+    return describeAcceptanceWait(s, ballot, this.acceptancesAt(slot), { slot, need: s.quorums.quorum, among, since });
   }
 
-  protected acceptedBy(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
-    return this.learner.casts(height);
+  protected acceptancesAt(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
+    return this.learner.acceptorsByValue(height);
   }
 
   dump() {
@@ -536,7 +552,7 @@ export class MultiPaxos extends CrashCore {
       acceptor: this.acceptor.dump(),
       proposer: this.proposer.dump(),
       learner: this.learner.dump(),
-      highestBallot: this.#seen,
+      highestBallot: this.#highestBallot,
       election: this.election.dump(),
       lease: this.#lease.dump(),
     };
@@ -546,7 +562,7 @@ export class MultiPaxos extends CrashCore {
     this.acceptor.load(acceptor);
     this.proposer.load(proposer);
     this.learner.load(learner);
-    this.#seen = highestBallot;
+    this.#highestBallot = highestBallot;
     this.election.load(election);
     this.#lease.load(lease);
   }

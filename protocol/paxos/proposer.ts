@@ -4,7 +4,7 @@
 //   idle ──begin──▶ preparing ──a quorum of promises──▶ proposing ──resign──▶ idle
 //
 // The promises *bind* the proposer. If any promise reports a value for a slot, that value may be chosen already. So the
-// proposer must propose the reported value with the highest ballot (`boundsOf`). Only in a slot without a report may it
+// proposer must propose the reported value with the highest ballot (`requiredValuesOf`). Only in a slot without a report may it
 // propose a value of its own. basic.ts explains why that is enough.
 //
 // The proposer stores nothing on disk. After a restart it takes a ballot above its own acceptor's promise, and so never
@@ -15,7 +15,7 @@ import type { Block } from '../chain/block.ts';
 import type { Accept, AcceptedValue, PaxosPromise } from '../wire/replica-messages.ts';
 
 /** The value required for a slot (the highest-numbered proposal in the promises), and its holders. */
-export interface Bound {
+export interface RequiredValue {
   readonly ballot: View;
   readonly hash: Hash;
   readonly holders: readonly ReplicaId[];
@@ -26,7 +26,7 @@ export interface SlotBindings {
   readonly decided: Height;
   /** The highest slot of any promise; at least `decided`. */
   readonly top: Height;
-  readonly slots: ReadonlyMap<Height, Bound>;
+  readonly slots: ReadonlyMap<Height, RequiredValue>;
 }
 
 /** [GEN-3] The state of one ballot. A new ballot replaces the whole object, so no promise carries over. */
@@ -39,7 +39,7 @@ interface Attempt {
   bounds: SlotBindings | null;
 }
 
-const attempt = (ballot: View, phase: Attempt['phase']): Attempt => ({
+const newAttempt = (ballot: View, phase: Attempt['phase']): Attempt => ({
   ballot,
   phase,
   promises: new Map(),
@@ -55,7 +55,7 @@ export function ownBallotAbove(seen: number, self: ReplicaId, n: number): View {
 }
 
 export class Proposer {
-  #attempt = attempt(asView(0), 'idle');
+  #attempt = newAttempt(asView(0), 'idle');
 
   /** The proposals of this ballot, by slot. A slot's value never changes within a ballot. */
   get proposals(): Map<Height, Block> {
@@ -63,7 +63,7 @@ export class Proposer {
   }
 
   /** Returns the proposals as messages. */
-  accepts(epoch: Epoch): Accept[] {
+  acceptMessages(epoch: Epoch): Accept[] {
     return [...this.proposals.values()].map((value) => ({ kind: 'accept', epoch, ballot: this.ballot, value }));
   }
 
@@ -87,12 +87,12 @@ export class Proposer {
   /**
    * [PXS-P-1] Phase 1a. The ballot must belong to this replica, and be above all that it has used, promised or seen.
    */
-  begin(ballot: View): void {
-    this.#attempt = attempt(ballot, 'preparing');
+  beginBallot(ballot: View): void {
+    this.#attempt = newAttempt(ballot, 'preparing');
   }
 
   resign(): void {
-    this.#attempt = attempt(asView(0), 'idle');
+    this.#attempt = newAttempt(asView(0), 'idle');
   }
 
   get promisers(): ReplicaId[] {
@@ -104,7 +104,7 @@ export class Proposer {
     promise: PaxosPromise,
     from: ReplicaId,
     isQuorum: (promises: Promises) => boolean,
-    pick: Pick = highest,
+    pick: PickValue = pickHighestBallot,
   ): SlotBindings | null {
     const { ballot, phase, promises } = this.#attempt;
     if (phase !== 'preparing' || promise.ballot !== ballot) return null;
@@ -112,10 +112,10 @@ export class Proposer {
     promises.set(from, promise);
     if (!isQuorum(promises)) return null;
     this.#attempt.phase = 'proposing';
-    return boundsOf(promises, pick);
+    return requiredValuesOf(promises, pick);
   }
 
-  forget(upTo: Height): void {
+  discardUpTo(upTo: Height): void {
     for (const slot of this.proposals.keys()) if (slot <= upTo) this.proposals.delete(slot);
   }
 
@@ -132,7 +132,7 @@ export type Promises = ReadonlyMap<ReplicaId, PaxosPromise>;
 /**
  * Picks the required value from one or more reports of a slot. `asked` is the number of acceptors that have promised.
  */
-export type Pick = (reports: readonly PromisedValue[], asked: number) => Bound;
+export type PickValue = (reports: readonly PromisedValue[], asked: number) => RequiredValue;
 export interface PromisedValue extends AcceptedValue {
   readonly by: ReplicaId;
 }
@@ -141,7 +141,7 @@ export interface PromisedValue extends AcceptedValue {
  * [PXS-P-2] P2c: each slot is bound to the highest-numbered proposal that a majority reports.
  * A slot without any is free.
  */
-export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings {
+export function requiredValuesOf(promises: Promises, pick: PickValue = pickHighestBallot): SlotBindings {
   const reports = new Map<Height, PromisedValue[]>();
   let decided = 0;
   for (const [replica, promise] of [...promises].sort(([a], [b]) => a - b)) {
@@ -150,14 +150,14 @@ export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings
       reports.set(report.slot, [...(reports.get(report.slot) ?? []), { ...report, by: replica }]);
   }
 
-  const slots = new Map<Height, Bound>();
+  const slots = new Map<Height, RequiredValue>();
   for (const [slot, ofSlot] of reports) if (slot > decided) slots.set(slot, pick(ofSlot, promises.size));
   const top = Math.max(decided, ...slots.keys());
   return { decided: asHeight(decided), top: asHeight(top), slots };
 }
 
 /** Picks the reported value with the highest ballot. A classic ballot has one value in a slot, so there is no tie. */
-export const highest: Pick = (reports) => {
+export const pickHighestBallot: PickValue = (reports) => {
   const ballot = asView(Math.max(...reports.map((report) => report.ballot)));
   const latest = reports.filter((report) => report.ballot === ballot);
   return { ballot, hash: latest[0]!.hash, holders: latest.map(({ by }) => by) };

@@ -26,7 +26,7 @@ import { assert } from '../base/assert.ts';
 import type { Certificate, VotePhase, VotePosition } from '../base/certificate.ts';
 import type { Height, ReplicaId, View } from '../base/types.ts';
 import { connectedPeers } from '../engine/paths.ts';
-import { denies } from '../verify/conflict.ts';
+import { deniesCommit } from '../verify/conflict.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type {
   CompactBlock,
@@ -44,7 +44,7 @@ import { type PbftState, peerOf, primaryOf } from './state.ts';
 const PROPOSED_BEFORE_MAX = 128;
 
 /** [ACC-1] Reports two conflicting messages of one replica. */
-export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verified<PbftMessage>): void {
+export function reportEquivocation(s: PbftState, first: Verified<PbftMessage>, second: Verified<PbftMessage>): void {
   const culprit = second.sender;
   s.out.evidence.push({ culprit, first, second });
   s.accused.add(culprit);
@@ -56,34 +56,34 @@ export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verif
   const [one, other] = [first, second].map((each) => (each.kind === 'pre-prepare' ? voteOfProposal(each) : each));
   if ((one?.kind !== 'prepare' && one?.kind !== 'commit') || other?.kind !== one.kind) return;
   const { kind: phase, epoch, view, height } = one.message;
-  if (!lacksProof(s, culprit, view)) return;
+  if (!lacksProofAgainst(s, culprit, view)) return;
 
   const votes = [one, other].map(({ message, signature }) => ({ hash: message.hash, signature }));
   const proof = { kind: 'shown-votes', epoch, signer: culprit, phase, view, height, votes } as const;
   s.proofs.set(culprit, proof);
-  show(s, [...s.peers.keys()], proof);
+  forwardVotes(s, [...s.peers.keys()], proof);
 }
 
 /**
  * [ACC-6] True if there is no proof against this member yet.
  * A proof of the current view is also needed, to end that view.
  */
-function lacksProof(s: PbftState, member: ReplicaId, view: View): boolean {
+function lacksProofAgainst(s: PbftState, member: ReplicaId, view: View): boolean {
   const proof = s.proofs.get(member);
   return proof === undefined || (view === s.view.number && view !== proof.view);
 }
 
 /** Sends votes to those of the peers that are connected. The signer has them already. */
-export function show(s: PbftState, peers: readonly ReplicaId[], shown: ShownVotes): void {
+export function forwardVotes(s: PbftState, peers: readonly ReplicaId[], shown: ShownVotes): void {
   const recipients = connectedPeers(s).filter((peer) => peers.includes(peer) && peer !== shown.signer);
-  if (recipients.length > 0) s.out.say(recipients, shown);
+  if (recipients.length > 0) s.out.sendTo(recipients, shown);
 }
 
 /** Returns the primary's prepare at this view and height, if this replica still has it. */
-function proposalAt(s: PbftState, view: View, height: Height): ShownVotes | undefined {
+function primaryPrepareAt(s: PbftState, view: View, height: Height): ShownVotes | undefined {
   const signer = primaryOf(s, view);
-  const counted = view === s.view.number ? s.view.votes.of('prepare', height, signer) : undefined;
-  if (counted === undefined) return s.proposedBefore.findLast((each) => each.view === view && each.height === height);
+  const counted = view === s.view.number ? s.view.votes.voteOf('prepare', height, signer) : undefined;
+  if (counted === undefined) return s.pastProposals.findLast((each) => each.view === view && each.height === height);
   return { kind: 'shown-votes', epoch: s.epoch, signer, phase: 'prepare', view, height, votes: [counted] };
 }
 
@@ -91,28 +91,28 @@ function proposalAt(s: PbftState, view: View, height: Height): ShownVotes | unde
  * [ACC-5] Keeps the primary's prepares up to this height, before the votes are forgotten.
  * The vote of a peer that got another proposal may arrive late.
  */
-export function keepProposals(s: PbftState, upTo: number): void {
+export function retainPrimaryPrepares(s: PbftState, upTo: number): void {
   const heights = s.view.votes.heights().filter((height) => height <= upTo);
   const proposals = heights
     .slice(0, PROPOSED_BEFORE_MAX)
-    .flatMap((height) => proposalAt(s, s.view.number, height) ?? []);
-  if (proposals.length > 0) s.proposedBefore = [...s.proposedBefore, ...proposals].slice(-PROPOSED_BEFORE_MAX);
+    .flatMap((height) => primaryPrepareAt(s, s.view.number, height) ?? []);
+  if (proposals.length > 0) s.pastProposals = [...s.pastProposals, ...proposals].slice(-PROPOSED_BEFORE_MAX);
 }
 
 /** [ACC-5] Returns the primary's prepare if this vote is for another block, and if a proof or an answer is due. */
-export function proposalAgainst(
+export function findConflictingProposal(
   s: PbftState,
   { phase, view, height, hash }: VotePosition,
   voter: ReplicaId,
 ): ShownVotes | undefined {
-  const proposal = proposalAt(s, view, height);
+  const proposal = primaryPrepareAt(s, view, height);
   if (proposal === undefined || equalBytes(proposal.votes[0]!.hash, hash)) return undefined; // it has one vote
   if (voter === s.self || proposal.signer === s.self) return undefined;
 
   // A second prepare of the primary is evidence at once. Any other voter gets at most one answer in a heartbeat.
   const shownAt = s.peers.get(voter)?.proposalShownAt ?? Number.NEGATIVE_INFINITY;
   const isDue = voter === proposal.signer ? phase === 'prepare' : s.now - shownAt >= s.parameters.heartbeatMs;
-  return isDue && lacksProof(s, proposal.signer, view) ? proposal : undefined;
+  return isDue && lacksProofAgainst(s, proposal.signer, view) ? proposal : undefined;
 }
 
 /**
@@ -120,48 +120,51 @@ export function proposalAgainst(
  * shown that prepare: an honest voter holds the other signature and completes the proof,
  * and a lying voter achieves nothing.
  */
-export function compareWithProposal(s: PbftState, vote: VotePosition, voter: ReplicaId, signature: Bytes): void {
-  const proposal = proposalAgainst(s, vote, voter);
+export function checkVoteAgainstProposal(s: PbftState, vote: VotePosition, voter: ReplicaId, signature: Bytes): void {
+  const proposal = findConflictingProposal(s, vote, voter);
   if (proposal === undefined) return;
   if (voter === proposal.signer) return onShownVotes(s, { ...proposal, votes: [{ hash: vote.hash, signature }] });
 
   peerOf(s, voter).proposalShownAt = s.now;
-  show(s, [voter], proposal);
+  forwardVotes(s, [voter], proposal);
 }
 
 /**
  * [ACC-6] Returns two conflicting votes, if the shown ones and this replica's own knowledge make a proof that it lacks.
  */
-export function proofIn(s: PbftState, { signer, phase, view, height, votes }: ShownVotes): ShownVotes['votes'] | null {
+export function findConflictingVotes(
+  s: PbftState,
+  { signer, phase, view, height, votes }: ShownVotes,
+): ShownVotes['votes'] | null {
   const isPrimaryPrepare = phase === 'prepare' && signer === primaryOf(s, view);
-  const knownVotes = isPrimaryPrepare ? proposalAt(s, view, height)?.votes : undefined;
+  const knownVotes = isPrimaryPrepare ? primaryPrepareAt(s, view, height)?.votes : undefined;
 
   const [one, other] = [...votes, ...(knownVotes ?? [])];
   const isConflict = one && other && !equalBytes(one.hash, other.hash);
-  return isConflict && lacksProof(s, signer, view) ? [one, other] : null;
+  return isConflict && lacksProofAgainst(s, signer, view) ? [one, other] : null;
 }
 
 /** [ACC-6] Accuses the signer if the shown votes complete a proof. */
 export function onShownVotes(s: PbftState, shown: ShownVotes): void {
   const { phase: kind, epoch, view, height, signer } = shown;
-  const [one, other] = (proofIn(s, shown) ?? []).map(({ hash, signature }) =>
-    voteAsSigned({ kind, epoch, view, height, hash }, signer, signature),
+  const [one, other] = (findConflictingVotes(s, shown) ?? []).map(({ hash, signature }) =>
+    rebuildSignedVote({ kind, epoch, view, height, hash }, signer, signature),
   );
-  if (one && other) accuse(s, other, one);
+  if (one && other) reportEquivocation(s, other, one);
 }
 
 /**
  * Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the vote's position.
  */
-export function countedVote(
+export function findCountedVote(
   s: PbftState,
   phase: VotePhase,
   height: Height,
   replica: ReplicaId,
 ): Verified<Vote> | undefined {
-  const counted = s.view.votes.of(phase, height, replica);
+  const counted = s.view.votes.voteOf(phase, height, replica);
   if (counted === undefined) return undefined;
-  return voteAsSigned(
+  return rebuildSignedVote(
     { kind: phase, epoch: s.epoch, view: s.view.number, height, hash: counted.hash },
     replica,
     counted.signature,
@@ -169,7 +172,7 @@ export function countedVote(
 }
 
 /** Rebuilds a signed vote. The signature must have been verified, singly or in a certificate. */
-function voteAsSigned(message: Vote, sender: ReplicaId, signature: Bytes) {
+function rebuildSignedVote(message: Vote, sender: ReplicaId, signature: Bytes) {
   return asVerified({ sender, message, payload: encodePayload(message), signature });
 }
 
@@ -178,22 +181,22 @@ export function voteOfProposal({ message, sender, signature }: Verified<PrePrepa
   const { epoch, view } = message;
   const { header, hash } = message.kind === 'compact-block' ? message : message.block;
   const vote = { kind: 'prepare', epoch, view, height: header.height, hash } as const;
-  return voteAsSigned(vote, sender, signature);
+  return rebuildSignedVote(vote, sender, signature);
 }
 
 /** [ACC-1] Compares a certificate's votes with the counted votes, and with the primary's prepare. */
-export function compareVotes(s: PbftState, certificate: Certificate | null): void {
+export function checkCertificateForConflicts(s: PbftState, certificate: Certificate | null): void {
   if (certificate === null) return;
   const { phase, epoch, view, height, hash, signatures } = certificate;
   assert(phase !== 'decided', 'a certificate of this protocol is one of votes');
 
   for (const { replica, signature } of signatures) {
-    const counted = view === s.view.number ? s.view.votes.of(phase, height, replica) : undefined;
+    const counted = view === s.view.number ? s.view.votes.voteOf(phase, height, replica) : undefined;
     if (counted !== undefined && !equalBytes(counted.hash, hash)) {
-      const other = voteAsSigned({ kind: phase, epoch, view, height, hash }, replica, signature);
-      accuse(s, countedVote(s, phase, height, replica)!, other); // one was counted
+      const other = rebuildSignedVote({ kind: phase, epoch, view, height, hash }, replica, signature);
+      reportEquivocation(s, findCountedVote(s, phase, height, replica)!, other); // one was counted
     }
-    compareWithProposal(s, { phase, epoch, view, height, hash }, replica, signature);
+    checkVoteAgainstProposal(s, { phase, epoch, view, height, hash }, replica, signature);
   }
 }
 
@@ -201,33 +204,34 @@ export function compareVotes(s: PbftState, certificate: Certificate | null): voi
  * [ACC-1] Compares a view-change with its sender's earlier view-change and commits.
  * Also compares the certificates in it.
  */
-export function compareViewChange(s: PbftState, signed: Verified<ViewChange>): void {
+export function checkViewChangeForConflicts(s: PbftState, signed: Verified<ViewChange>): void {
   const { message, sender, payload } = signed;
   const previous = s.viewChanges.get(sender);
   if (previous !== undefined && previous.message.view === message.view && !equalBytes(previous.payload, payload))
-    accuse(s, previous, signed);
+    reportEquivocation(s, previous, signed);
 
   // A view-change must cover its sender's commits in lower views.
   const heights = message.view > s.view.number ? s.view.votes.heights() : [];
   for (const height of heights) {
-    const commit = countedVote(s, 'commit', height, sender);
-    if (commit === undefined || !denies(message, commit.message)) continue;
-    accuse(s, commit, signed);
+    const commit = findCountedVote(s, 'commit', height, sender);
+    if (commit === undefined || !deniesCommit(message, commit.message)) continue;
+    reportEquivocation(s, commit, signed);
     break; // one is enough
   }
 
-  compareVotes(s, message.commit);
-  compareVotes(s, message.prepared);
+  checkCertificateForConflicts(s, message.commit);
+  checkCertificateForConflicts(s, message.prepared);
 }
 
 /** [ACC-1] Compares a new-view with the one that opened the view here. Also compares each view-change in it. */
-export function compareNewView(s: PbftState, signed: Verified<NewView>): void {
-  for (const each of signed.message.viewChanges) compareViewChange(s, asVerified(each)); // checked with the new-view
-  if (s.view.newView !== null && isOtherNewView(s, signed.message, signed.sender)) accuse(s, s.view.newView, signed);
+export function checkNewViewForConflicts(s: PbftState, signed: Verified<NewView>): void {
+  for (const each of signed.message.viewChanges) checkViewChangeForConflicts(s, asVerified(each)); // checked with the new-view
+  if (s.view.newView !== null && isConflictingNewView(s, signed.message, signed.sender))
+    reportEquivocation(s, s.view.newView, signed);
 }
 
 /** True if the primary of the current view has sent a second, different new-view. */
-export function isOtherNewView(s: PbftState, { view, viewChanges }: NewView, sender: ReplicaId): boolean {
+export function isConflictingNewView(s: PbftState, { view, viewChanges }: NewView, sender: ReplicaId): boolean {
   if (s.view.newView === null || s.view.newView.sender !== sender || s.view.newView.message.view !== view) return false;
 
   const openedWith = s.view.newView.message.viewChanges;
@@ -243,7 +247,7 @@ export function isOtherNewView(s: PbftState, { view, viewChanges }: NewView, sen
 /**
  * True if the sender has sent a different view-change for the same view. Signed data has only one encoding (WIRE-2).
  */
-export function isOtherViewChange(s: PbftState, message: ViewChange, sender: ReplicaId): boolean {
+export function isConflictingViewChange(s: PbftState, message: ViewChange, sender: ReplicaId): boolean {
   const known = s.viewChanges.get(sender);
   return known?.message.view === message.view && !equalBytes(known.payload, encodePayload(message));
 }

@@ -9,46 +9,46 @@
 // a new connection gets all of them.
 
 import type { ReplicaId } from '../base/types.ts';
-import { hasBudget, spend, yieldsUplink } from '../engine/budget.ts';
+import { chargeBudget, hasBudgetOrSchedule, maybeYieldUplink } from '../engine/budget.ts';
 import {
-  bareTripMs,
-  busyMs,
+  baseQuorumRoundTripMs,
   connectedPeers,
+  eventLoopDelayMs,
   FRAME_BYTES,
-  leastRate,
   livePeers,
+  minUplinkRate,
   pathTo,
   ROUND_TRIP_MS_MAX,
   sendBatch,
-  wasFull,
+  wasUplinkFull,
 } from '../engine/paths.ts';
-import { enqueue, nextToLeave, takeBatch, WORTHWHILE_BYTES } from '../engine/send-queue.ts';
-import { ownWall } from '../engine/wall-clock.ts';
+import { advanceToNextBundle, dequeueBatch, enqueueForSending, WORTHWHILE_BYTES } from '../engine/send-queue.ts';
+import { ownWallTime } from '../engine/wall-clock.ts';
 import { NAME_BYTES, NAMES_MAX } from '../wire/limits.ts';
 import type { BatchName, BundleBatch, LaneReport, Verified } from '../wire/replica-messages.ts';
 import {
+  addBatchToLane,
   allBatches,
   batchBlocksMax,
   batchesOf,
-  blocksIn,
-  creditOf,
+  bufferUnconfirmedRelay,
   directBatchesOf,
-  enterLane,
-  forgetMissing,
+  forgetMissingBatch,
   hasFreshReports,
-  hold,
-  holdsUpChain,
-  isOlder,
-  isSettled,
-  keepUnconfirmed,
+  isBatchSettled,
+  isDelayingChain,
+  isOlderThanTimeouts,
+  laneCreditBytes,
   laneOf,
+  laneUsageOf,
   nameOf,
-  sizeOf,
-  store,
-  timeLanes,
+  storeBatch,
+  storeBatchInLane,
+  totalBlockShareOf,
+  updateLaneTimers,
 } from './lanes.ts';
-import type { HeldBatch, Spread } from './lanes-state.ts';
-import { AHEAD_BLOCKS, type PbftState, seesQuorum } from './state.ts';
+import type { BatchReports, HeldBatch } from './lanes-state.ts';
+import { AHEAD_BLOCKS, isConnectedToQuorum, type PbftState } from './state.ts';
 
 /**
  * [LANE-2] The own lanes of all members together hold this many windows of blocks. A lane may always hold two blocks.
@@ -67,133 +67,140 @@ type LivePeer = { readonly peer: ReplicaId; readonly binding: readonly ReplicaId
 export type ReportedNames = Pick<LaneReport, 'held' | 'passed' | 'wanted'>;
 
 /** [PACE-6] True if some member reports that its uplink was full lately. */
-export const isSomeoneFull = (s: PbftState): boolean =>
-  wasFull(s) || [...s.peers.values()].some(({ connected, status }) => connected && status?.report?.wasFull);
+export const isAnyUplinkSaturated = (s: PbftState): boolean =>
+  wasUplinkFull(s) || [...s.peers.values()].some(({ connected, status }) => connected && status?.report?.wasFull);
 
 /** [PACE-6] Returns when the next message may leave, if this one costs each peer `bytes`, within this part of U. */
-export function paced(s: PbftState, at: number, bytes: number, part: number): number {
-  const gapMs = (bytes * s.peers.size) / (part * leastRate(s));
+export function nextPacedSendAt(s: PbftState, at: number, bytes: number, part: number): number {
+  const gapMs = (bytes * s.peers.size) / (part * minUplinkRate(s));
   return Math.max(Math.min(at, s.now), s.now - BURST * gapMs) + gapMs;
 }
 
 /** Returns what one batch of each lane costs a member for each peer: one frame, and two entries for each batch. */
-const overheadOf = (s: PbftState): number => FRAME_BYTES + 2 * NAME_BYTES * s.members.length;
+const batchOverheadBytes = (s: PbftState): number => FRAME_BYTES + 2 * NAME_BYTES * s.members.length;
 
 /** [LANE-1] Sends this member's waiting bundles to all, as far as its lane and the send window have room. */
-export function sendOwn(s: PbftState): void {
+export function broadcastOwnBatches(s: PbftState): void {
   const { lanes, queue, self } = s;
   const lane = laneOf(s, self);
   const blocksMax = Math.max(LANE_SIZE.blocksMin, (LANE_SIZE.windowsOfAll * s.parameters.window) / s.members.length);
-  for (const bundle of s.mempool.takeFresh()) enqueue(s, bundle);
+  for (const bundle of s.mempool.drainNewBundles()) enqueueForSending(s, bundle);
 
-  while (nextToLeave(s) !== undefined && seesQuorum(s)) {
-    const { filled, blocks } = sizeOf(s, directBatchesOf(s, self));
+  while (advanceToNextBundle(s) !== undefined && isConnectedToQuorum(s)) {
+    const { filled, blocks } = laneUsageOf(s, directBatchesOf(s, self));
     if (blocks >= blocksMax && queue.urgent.length === 0) return;
 
     const isSmall = queue.waitingBytes < WORTHWHILE_BYTES;
-    if (!isSmall && wasFull(s) && yieldsUplink(s)) return;
+    if (!isSmall && wasUplinkFull(s) && maybeYieldUplink(s)) return;
 
-    const isPaced = isSmall && (blocks > 0 || isSomeoneFull(s));
-    if (isPaced && !s.out.hasCome(lane.pacedAt, s.now)) return;
+    const isPaced = isSmall && (blocks > 0 || isAnyUplinkSaturated(s));
+    if (isPaced && !s.out.isDueOrSchedule(lane.pacedAt, s.now)) return;
 
-    const bundles = takeBatch(s, filled, batchBlocksMax(s));
+    const bundles = dequeueBatch(s, filled, batchBlocksMax(s));
     if (bundles.length === 0) return;
 
     // The wall clock keeps the numbers rising across a restart.
-    const number = Math.max(lanes.number + 1, ownWall(s));
+    const number = Math.max(lanes.number + 1, ownWallTime(s));
     const flight = sendBatch(s, connectedPeers(s), bundles, number);
-    store(s, { name: nameOf(s, self, { number, bundles }), owner: self, signed: null, number, flight, bundles });
+    storeBatchInLane(s, {
+      name: nameOf(s, self, { number, bundles }),
+      owner: self,
+      signed: null,
+      number,
+      flight,
+      bundles,
+    });
     lanes.number = number;
 
     // Each batch costs every member a signature check, so a busy processor makes fewer.
-    lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 6) + s.paths.lagMs;
+    lane.pacedAt = nextPacedSendAt(s, lane.pacedAt, batchOverheadBytes(s), 1 / 6) + s.paths.lagMs;
   }
 }
 
 /** [LANE-11] True if the batch has had its turn. Any copy of it then counts as a relay, and nothing confirms it. */
-const isRetired = (s: PbftState, owner: ReplicaId, name: BatchName): boolean => laneOf(s, owner).retired.has(name);
+const isBatchRetired = (s: PbftState, owner: ReplicaId, name: BatchName): boolean => laneOf(s, owner).retired.has(name);
 
-const hasRoomForWanted = (s: PbftState, owner: ReplicaId): boolean =>
-  sizeOf(s, batchesOf(s, owner)).filled < WANTED_SHARES;
+const hasRoomForRequestedBatch = (s: PbftState, owner: ReplicaId): boolean =>
+  laneUsageOf(s, batchesOf(s, owner)).filled < WANTED_SHARES;
 
 /**
  * [LANE-2] True if the lane has room for this copy of a batch. A relay must be wanted.
  * If the batch is already here, only the owner's copy of an unconfirmed relay is of use.
  */
-export function hasRoomFor(s: PbftState, owner: ReplicaId, name: BatchName, isRelayed: boolean): boolean {
-  const isRelay = isRelayed || isRetired(s, owner, name);
+export function hasRoomForBatch(s: PbftState, owner: ReplicaId, name: BatchName, isRelayed: boolean): boolean {
+  const isRelay = isRelayed || isBatchRetired(s, owner, name);
   const held = s.lanes.held.get(name);
   if (held !== undefined && (isRelay || held.confirmedBy !== null)) return false;
-  if (!isRelay && sizeOf(s, directBatchesOf(s, owner)).filled < 1) return true;
+  if (!isRelay && laneUsageOf(s, directBatchesOf(s, owner)).filled < 1) return true;
 
   const isWanted = held !== undefined || s.lanes.wants.has(name);
-  return isWanted && hasRoomForWanted(s, owner);
+  return isWanted && hasRoomForRequestedBatch(s, owner);
 }
 
 /** [SHARE-1] True if an honest member holds this relayed batch, and this replica lacks it and has room for it. */
 export function isMissingRelay(s: PbftState, { sender: owner, message }: Verified<BundleBatch>): boolean {
   const name = nameOf(s, owner, message);
   const hasHonestHolder = (s.lanes.missing.get(name)?.holders.size ?? 0) > s.quorums.f;
-  return hasHonestHolder && hasRoomFor(s, owner, name, true);
+  return hasHonestHolder && hasRoomForBatch(s, owner, name, true);
 }
 
 /** [LANE-1] [LANE-11] Stores a peer's batch. Reports it too, unless it is an unconfirmed relay. */
 export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: boolean): void {
   const { sender: owner, message } = signed;
   const { number, bundles } = message;
-  const isTooLarge = bundles.length > 1 && blocksIn(s, bundles) > batchBlocksMax(s);
+  const isTooLarge = bundles.length > 1 && totalBlockShareOf(s, bundles) > batchBlocksMax(s);
   if (bundles.length === 0 || isTooLarge) return;
 
   const name = nameOf(s, owner, message);
-  if (!hasRoomFor(s, owner, name, isRelay)) return;
+  if (!hasRoomForBatch(s, owner, name, isRelay)) return;
 
-  const batch = s.lanes.held.get(name) ?? hold(s, { name, owner, signed, number, flight: 0, bundles });
-  if (isRelay || isRetired(s, owner, name)) {
-    if (!maybeConfirm(s, batch)) keepUnconfirmed(s, batch);
+  const batch = s.lanes.held.get(name) ?? storeBatch(s, { name, owner, signed, number, flight: 0, bundles });
+  if (isRelay || isBatchRetired(s, owner, name)) {
+    if (!maybeConfirmRelay(s, batch)) bufferUnconfirmedRelay(s, batch);
   } else {
-    enterLane(s, batch, 'owner');
-    tell(s, batch);
+    addBatchToLane(s, batch, 'owner');
+    addToLaneReport(s, batch);
     // The primary serves this batch first, so its owner must not blame the primary for the later ones (LANE-8).
     for (const other of batchesOf(s, owner)) if (other.number >= number) other.dueAt = null;
   }
 
-  for (const peer of batch.wanters) if (!batch.holders.has(peer) && peer !== owner) owe(s, batch, peer);
+  for (const peer of batch.wanters) if (!batch.holders.has(peer) && peer !== owner) maybeQueueRelay(s, batch, peer);
 }
 
 /** [LANE-11] If f+1 members have lately reported the relay, puts it into its lane, reports it, and returns true. */
-function maybeConfirm(s: PbftState, relay: HeldBatch): boolean {
+function maybeConfirmRelay(s: PbftState, relay: HeldBatch): boolean {
   const { owner, name } = relay;
-  if (!hasFreshReports(s, relay) || isRetired(s, owner, name) || !hasRoomForWanted(s, owner)) return false;
+  if (!hasFreshReports(s, relay) || isBatchRetired(s, owner, name) || !hasRoomForRequestedBatch(s, owner)) return false;
 
-  enterLane(s, relay, 'reports');
-  tell(s, relay);
+  addBatchToLane(s, relay, 'reports');
+  addToLaneReport(s, relay);
   return true;
 }
 
 // ---- reports --------------------------------------------------------------------------------------------------------
 
 /** Puts the batch into the next report. A pass implies that the batch is held. */
-function tell({ lanes: { news }, self }: PbftState, { name, passers, bytes }: HeldBatch): void {
-  news.held.delete(name);
-  (passers.has(self) ? news.passed : news.held).add(name);
-  news.bytes += bytes;
+function addToLaneReport({ lanes: { pendingReport }, self }: PbftState, { name, passers, bytes }: HeldBatch): void {
+  pendingReport.held.delete(name);
+  (passers.has(self) ? pendingReport.passed : pendingReport.held).add(name);
+  pendingReport.bytes += bytes;
 }
 
 /** [LANE-3] Removes the pending entries, and returns them for a status to all. */
-export function takeNews({ lanes: { news } }: PbftState): ReportedNames {
+export function drainLaneReport({ lanes: { pendingReport } }: PbftState): ReportedNames {
   const drainNames = (names: Set<BatchName>, max = NAMES_MAX) =>
     [...names].slice(0, max).filter((name) => names.delete(name));
 
-  news.bytes = 0;
+  pendingReport.bytes = 0;
   return {
-    held: drainNames(news.held),
-    passed: drainNames(news.passed),
-    wanted: drainNames(news.wanted, REPORTED_MAX.wanted),
+    held: drainNames(pendingReport.held),
+    passed: drainNames(pendingReport.passed),
+    wanted: drainNames(pendingReport.wanted, REPORTED_MAX.wanted),
   };
 }
 
 /** [LANE-3] Returns all open entries, for a new connection. */
-export function allNews(s: PbftState): ReportedNames {
+export function fullLaneReport(s: PbftState): ReportedNames {
   const batches = allBatches(s).slice(0, NAMES_MAX);
   const selectNames = (isPassed: boolean) =>
     batches.flatMap(({ name, passers }) => (passers.has(s.self) === isPassed ? name : []));
@@ -205,30 +212,30 @@ export function allNews(s: PbftState): ReportedNames {
 }
 
 /** [LANE-3] At each heartbeat: reports a few batches again that have been unsettled or due for a while. */
-export function repeatNews(s: PbftState): void {
+export function retransmitLaneReport(s: PbftState): void {
   const stale = allBatches(s).filter(
-    (batch) => isOlder(s, batch.toldAt, 1) && (batch.dueAt !== null || !isSettled(s, batch)),
+    (batch) => isOlderThanTimeouts(s, batch.announcedAt, 1) && (batch.dueAt !== null || !isBatchSettled(s, batch)),
   );
-  stale.sort((a, b) => a.toldAt - b.toldAt);
+  stale.sort((a, b) => a.announcedAt - b.announcedAt);
 
   for (const batch of stale.slice(0, REPORTED_MAX.repeated)) {
-    batch.toldAt = s.now;
-    tell(s, batch);
+    batch.announcedAt = s.now;
+    addToLaneReport(s, batch);
 
     // With few holders, perhaps no peer requests the batch. So its owner sends it again without a request (LANE-4).
-    const isOwnAndUndecided = batch.owner === s.self && batch.open.size > 0;
+    const isOwnAndUndecided = batch.owner === s.self && batch.openBundles.size > 0;
     const hasFewHolders = batch.holders.size < s.quorums.quorum;
-    if (isOwnAndUndecided && hasFewHolders && isOlder(s, batch.at, 1))
-      for (const peer of livePeers(s)) if (!batch.holders.has(peer)) owe(s, batch, peer);
+    if (isOwnAndUndecided && hasFewHolders && isOlderThanTimeouts(s, batch.at, 1))
+      for (const peer of livePeers(s)) if (!batch.holders.has(peer)) maybeQueueRelay(s, batch, peer);
   }
 }
 
 /** [LANE-3] Notes which batches a peer holds, has passed, and wants. */
-export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: LaneReport): void {
+export function onLaneReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: LaneReport): void {
   const { lanes, now } = s;
   const lane = laneOf(s, peer);
   for (const name of [...held, ...passed]) {
-    const reports = spreadOf(s, name, peer);
+    const reports = trackReportedBatch(s, name, peer);
     const isMissing = lanes.missing.has(name);
     if (isMissing) reports.at = now;
     reports.holders.add(peer);
@@ -236,19 +243,20 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
 
     const batch = lanes.held.get(name);
     if (isMissing || batch?.confirmedBy === null) reports.reportedAt.set(peer, now);
-    if (batch?.confirmedBy === null) maybeConfirm(s, batch);
+    if (batch?.confirmedBy === null) maybeConfirmRelay(s, batch);
 
     // An honest member holds the batch. It is probably on its way here too, so the request waits a little (LANE-4).
     const hasHonestHolder = reports.holders.size > s.quorums.f;
-    if (isMissing && hasHonestHolder) want(s, name, now + s.parameters.viewTimeoutMs / 4 + busyMs(s));
+    if (isMissing && hasHonestHolder)
+      scheduleBatchRequest(s, name, now + s.parameters.viewTimeoutMs / 4 + eventLoopDelayMs(s));
   }
 
-  for (const name of passed) spreadOf(s, name, peer).passers.add(peer);
+  for (const name of passed) trackReportedBatch(s, name, peer).passers.add(peer);
 
   for (const name of wanted) {
-    spreadOf(s, name, peer).wanters.add(peer);
+    trackReportedBatch(s, name, peer).wanters.add(peer);
     const batch = lanes.held.get(name);
-    if (batch !== undefined) owe(s, batch, peer);
+    if (batch !== undefined) maybeQueueRelay(s, batch, peer);
   }
 
   lanes.reviewAt = 0;
@@ -259,18 +267,18 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
  * [LANE-2] Records that the peer has named a batch, and returns the reports about that batch.
  * If the peer has named too many missing batches, evicts its oldest name.
  */
-export function spreadOf(s: PbftState, name: BatchName, peer: ReplicaId): Spread {
+export function trackReportedBatch(s: PbftState, name: BatchName, peer: ReplicaId): BatchReports {
   const { held, missing, all } = s.lanes;
   const batch = held.get(name);
   if (batch !== undefined) return batch;
 
-  const { named } = laneOf(s, peer);
-  const [oldest = name] = named;
-  named.add(name);
-  if (named.size > NAMES_MAX) {
-    named.delete(oldest);
-    const isNamedByOthers = all.some((lane) => lane.named.has(oldest));
-    if (!isNamedByOthers) forgetMissing(s, oldest);
+  const { namedMissing } = laneOf(s, peer);
+  const [oldest = name] = namedMissing;
+  namedMissing.add(name);
+  if (namedMissing.size > NAMES_MAX) {
+    namedMissing.delete(oldest);
+    const isNamedByOthers = all.some((lane) => lane.namedMissing.has(oldest));
+    if (!isNamedByOthers) forgetMissingBatch(s, oldest);
   }
 
   const reports = missing.get(name) ?? {
@@ -285,7 +293,7 @@ export function spreadOf(s: PbftState, name: BatchName, peer: ReplicaId): Spread
 }
 
 /** [LANE-4] Schedules the first request for a missing batch, unless one is scheduled sooner or was already sent. */
-export function want({ lanes }: PbftState, name: BatchName, at: number): void {
+export function scheduleBatchRequest({ lanes }: PbftState, name: BatchName, at: number): void {
   lanes.reviewAt = 0;
 
   const scheduled = lanes.wants.get(name);
@@ -294,7 +302,7 @@ export function want({ lanes }: PbftState, name: BatchName, at: number): void {
 }
 
 /** Forgets which batches the peer holds and wants, because it may have restarted. */
-export function forgetPeer(s: PbftState, peer: ReplicaId): void {
+export function forgetPeerReports(s: PbftState, peer: ReplicaId): void {
   laneOf(s, peer).wanted.clear();
   for (const { holders, passers, owner } of allBatches(s))
     if (owner !== peer && holders.delete(peer)) passers.delete(peer);
@@ -303,49 +311,54 @@ export function forgetPeer(s: PbftState, peer: ReplicaId): void {
 // ---- passes and relays ----------------------------------------------------------------------------------------------
 
 /** [LANE-4] Queues a relay, unless a copy is on its way. */
-function owe(s: PbftState, batch: HeldBatch, peer: ReplicaId): void {
+function maybeQueueRelay(s: PbftState, batch: HeldBatch, peer: ReplicaId): void {
   const { name, flight, relayedAt } = batch;
   // The peer takes the owner's copy as a new batch. Other members can relay a settled batch, and a replay (LANE-11).
-  const mayBeOld = batch.confirmedBy === null || isSettled(s, batch);
+  const mayBeOld = batch.confirmedBy === null || isBatchSettled(s, batch);
   if (batch.owner === s.self && mayBeOld) return;
 
   const isSent = pathTo(s, peer).unacknowledged.some((each) => each.flight === flight);
-  if (!isSent && isOlder(s, relayedAt.get(peer) ?? Number.NEGATIVE_INFINITY, 1)) laneOf(s, peer).wanted.add(name);
+  if (!isSent && isOlderThanTimeouts(s, relayedAt.get(peer) ?? Number.NEGATIVE_INFINITY, 1))
+    laneOf(s, peer).wanted.add(name);
 }
 
-const wantedBy = (s: PbftState, peer: ReplicaId): HeldBatch[] =>
+const batchesWantedBy = (s: PbftState, peer: ReplicaId): HeldBatch[] =>
   [...laneOf(s, peer).wanted].map((name) => s.lanes.held.get(name)!); // a dropped batch is not wanted
 
 /** [LANE-5] Returns the f lanes in which the peer wants the most bytes. */
-function bindingFor(s: PbftState, peer: ReplicaId): ReplicaId[] {
+function bindingLanesFor(s: PbftState, peer: ReplicaId): ReplicaId[] {
   if (laneOf(s, peer).wanted.size === 0) return [];
 
   const bytesByOwner = new Map<ReplicaId, number>();
-  for (const { owner, bytes } of wantedBy(s, peer)) bytesByOwner.set(owner, (bytesByOwner.get(owner) ?? 0) + bytes);
+  for (const { owner, bytes } of batchesWantedBy(s, peer))
+    bytesByOwner.set(owner, (bytesByOwner.get(owner) ?? 0) + bytes);
 
   const largest = [...bytesByOwner].sort((a, b) => b[1] - a[1]).slice(0, s.quorums.f);
   return largest.map(([owner]) => owner);
 }
 
 /** [LANE-4] Returns the batch at which this holder's part of a list begins. So the rates of all holders add up. */
-function ownPartOf({ self }: PbftState, batches: readonly HeldBatch[]): HeldBatch | undefined {
+function firstBatchOfOwnShare({ self }: PbftState, batches: readonly HeldBatch[]): HeldBatch | undefined {
   const otherRelayers = [...(batches[0]?.holders ?? [])].filter((id) => id !== self && id !== batches[0]?.owner);
   const ownRank = otherRelayers.filter((id) => id < self).length;
   return batches[Math.floor((batches.length * ownRank) / (otherRelayers.length + 1))];
 }
 
 /** [LANE-4] Sends the relays that the budget allows: first for ordered batches, and then the binding lanes in turn. */
-function relayTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
+function relayBatchesTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
   const { wanted } = laneOf(s, peer);
   while (wanted.size > 0) {
-    const batches = wantedBy(s, peer);
-    const blocking = batches.find((batch) => holdsUpChain(s, batch));
-    const lent = batches.filter((batch) => batch.isLent && !isSettled(s, batch) && binding.includes(batch.owner));
-    const urgent = blocking ?? ownPartOf(s, lent);
+    const batches = batchesWantedBy(s, peer);
+    const blocking = batches.find((batch) => isDelayingChain(s, batch));
+    const lent = batches.filter(
+      (batch) => batch.isOnCredit && !isBatchSettled(s, batch) && binding.includes(batch.owner),
+    );
+    const urgent = blocking ?? firstBatchOfOwnShare(s, lent);
 
     // The chain must not wait for long, so its relays may run ahead of the budget by the credit of f lanes.
-    const isUrgent = urgent !== undefined && hasBudget(s, peer, 'urgent', blocking && s.quorums.f * creditOf(s));
-    if (!isUrgent && !hasBudget(s, peer, 'relay')) return;
+    const isUrgent =
+      urgent !== undefined && hasBudgetOrSchedule(s, peer, 'urgent', blocking && s.quorums.f * laneCreditBytes(s));
+    if (!isUrgent && !hasBudgetOrSchedule(s, peer, 'relay')) return;
 
     if (isUrgent) sendRelay(s, peer, urgent, 'urgent');
     else sendRelay(s, peer, chooseNextRelay(s, peer, batches, binding), 'relay');
@@ -362,12 +375,12 @@ function chooseNextRelay(
   batches: readonly HeldBatch[],
   binding: readonly ReplicaId[],
 ): HeldBatch {
-  const turns = [...laneOf(s, peer).served];
+  const turns = [...laneOf(s, peer).servedLanes];
   const comparePriority = (a: HeldBatch, b: HeldBatch) =>
     Number(a.relayedAt.has(peer)) - Number(b.relayedAt.has(peer)) ||
     Number(binding.includes(b.owner)) - Number(binding.includes(a.owner)) ||
     turns.indexOf(a.owner) - turns.indexOf(b.owner) ||
-    Number(isSettled(s, a)) - Number(isSettled(s, b)) ||
+    Number(isBatchSettled(s, a)) - Number(isBatchSettled(s, b)) ||
     a.number - b.number;
 
   return batches.reduce((a, b) => (comparePriority(a, b) <= 0 ? a : b));
@@ -376,58 +389,58 @@ function chooseNextRelay(
 /** [LANE-4] Sends a batch to a peer that wants it, and charges this part of the budget. */
 function sendRelay(s: PbftState, peer: ReplicaId, batch: HeldBatch, budgetPart: 'urgent' | 'relay'): void {
   const { name, owner, signed, number, bundles, relayedAt } = batch;
-  if (signed === null) s.out.say(peer, { kind: 'batch', epoch: s.epoch, number, flight: 0, bundles });
+  if (signed === null) s.out.sendTo(peer, { kind: 'batch', epoch: s.epoch, number, flight: 0, bundles });
   else s.out.resend.push({ to: peer, signed });
 
   // The first relay counts as delivered when the budget has paid for its bytes.
-  const paidAt = spend(s, peer, budgetPart, batch.bytes);
-  if (!relayedAt.has(peer) && !s.out.hasCome(paidAt, s.now)) relayedAt.set(peer, paidAt);
+  const paidAt = chargeBudget(s, peer, budgetPart, batch.bytes);
+  if (!relayedAt.has(peer) && !s.out.isDueOrSchedule(paidAt, s.now)) relayedAt.set(peer, paidAt);
 
   // The owner's lane has had its turn, and moves to the end.
-  const { wanted, served } = laneOf(s, peer);
+  const { wanted, servedLanes } = laneOf(s, peer);
   wanted.delete(name);
-  served.delete(owner);
-  served.add(owner);
+  servedLanes.delete(owner);
+  servedLanes.add(owner);
 }
 
 /**
  * [LANE-5] Returns true if a pass need not wait for this peer any longer.
  * Otherwise schedules a step for the end of the wait, or queues a relay.
  */
-function isServed(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: boolean): boolean {
+function isPeerServedOrSchedule(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: boolean): boolean {
   if (batch.holders.has(peer)) return true;
 
   const { viewTimeoutMs } = s.parameters;
   const lane = laneOf(s, peer);
   const relayedAt = batch.relayedAt.get(peer);
-  if (relayedAt !== undefined) return s.out.hasCome(relayedAt, s.now);
+  if (relayedAt !== undefined) return s.out.isDueOrSchedule(relayedAt, s.now);
 
   // The peer has reported nothing about the batch. Wait for its report, unless it has lately missed such a deadline.
   if (!batch.wanters.has(peer) && s.now >= lane.silentUntil) {
     const reportMs = viewTimeoutMs + Math.min(ROUND_TRIP_MS_MAX, pathTo(s, peer).baseMs);
-    if (!s.out.hasCome((batch.quorumAt ?? s.now) + reportMs, s.now)) return false;
+    if (!s.out.isDueOrSchedule((batch.quorumAt ?? s.now) + reportMs, s.now)) return false;
     lane.silentUntil = s.now + SILENT_TIMEOUTS * viewTimeoutMs;
   }
 
   // In a binding lane the peer gets a relay even without a request.
-  if (isBinding) owe(s, batch, peer);
+  if (isBinding) maybeQueueRelay(s, batch, peer);
 
   // In any other lane the owner's copy is on its way, and the pass waits as long as the owner's copies take.
-  const copiesMs = batch.wanters.has(peer) ? (batch.bytes * s.peers.size) / leastRate(s) : 0;
-  return !isBinding && s.out.hasCome((batch.quorumAt ?? s.now) + copiesMs, s.now);
+  const copiesMs = batch.wanters.has(peer) ? (batch.bytes * s.peers.size) / minUplinkRate(s) : 0;
+  return !isBinding && s.out.isDueOrSchedule((batch.quorumAt ?? s.now) + copiesMs, s.now);
 }
 
 /** [LANE-5] Passes the batches of one lane. Returns true if the lane waits for reports. */
-function passLane(s: PbftState, owner: ReplicaId, peers: readonly LivePeer[], slowMs: number): boolean {
+function passReadyBatches(s: PbftState, owner: ReplicaId, peers: readonly LivePeer[], slowMs: number): boolean {
   const lane = laneOf(s, owner);
   const isPassDueOrSchedule = (batch: HeldBatch) =>
-    peers.every(({ peer, binding }) => isServed(s, batch, peer, binding.includes(owner))) &&
+    peers.every(({ peer, binding }) => isPeerServedOrSchedule(s, batch, peer, binding.includes(owner))) &&
     // Many tiny batches would fill the uplinks with reports, so their passes are paced (PACE-6).
-    (batch.bytes >= WORTHWHILE_BYTES || !isSomeoneFull(s) || s.out.hasCome(lane.pacedAt, s.now));
+    (batch.bytes >= WORTHWHILE_BYTES || !isAnyUplinkSaturated(s) || s.out.isDueOrSchedule(lane.pacedAt, s.now));
 
   // Passes keep the order of the lane, because a bundle often needs the one before it.
   let isNextInLane = true;
-  let credit = s.now < lane.creditAt ? 0 : creditOf(s) / 2;
+  let credit = s.now < lane.creditAt ? 0 : laneCreditBytes(s) / 2;
   let awaitsReports = false;
 
   for (const batch of batchesOf(s, owner)) {
@@ -441,9 +454,9 @@ function passLane(s: PbftState, owner: ReplicaId, peers: readonly LivePeer[], sl
     }
 
     // The lane depends on reports if it exceeds its credit, or if the primary is slow to order a batch on credit.
-    const isUnordered = batch.open.size > 0 && batch.orderedAt === null;
-    if (isUnordered || !isSettled(s, batch)) credit -= batch.bytes;
-    awaitsReports ||= credit < 0 || (isUnordered && s.out.hasCome(batch.toldAt + slowMs, s.now));
+    const isUnordered = batch.openBundles.size > 0 && batch.orderedAt === null;
+    if (isUnordered || !isBatchSettled(s, batch)) credit -= batch.bytes;
+    awaitsReports ||= credit < 0 || (isUnordered && s.out.isDueOrSchedule(batch.announcedAt + slowMs, s.now));
   }
 
   return awaitsReports;
@@ -452,10 +465,10 @@ function passLane(s: PbftState, owner: ReplicaId, peers: readonly LivePeer[], sl
 /** [LANE-5] Records this replica's pass, and puts it into the next report. */
 function markBatchPassed(s: PbftState, batch: HeldBatch): void {
   const lane = laneOf(s, batch.owner);
-  lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 2);
+  lane.pacedAt = nextPacedSendAt(s, lane.pacedAt, batchOverheadBytes(s), 1 / 2);
 
   batch.passers.add(s.self);
-  tell(s, batch);
+  addToLaneReport(s, batch);
   s.mayPropose = true;
 }
 
@@ -464,36 +477,36 @@ function queueDueBatchRequests(s: PbftState): void {
   const { lanes, now } = s;
 
   // A replica that is far behind needs its part of the peers' budgets for blocks.
-  const isNear = lanes.wants.size > 0 && s.catchUp.believed(s) <= s.chainState.height + AHEAD_BLOCKS;
+  const isNear = lanes.wants.size > 0 && s.catchUp.trustedHeight(s) <= s.chainState.height + AHEAD_BLOCKS;
   if (!isNear) return;
 
   for (const [name, { at, pauseMs }] of lanes.wants) {
-    if (!s.out.hasCome(at, now)) continue;
+    if (!s.out.isDueOrSchedule(at, now)) continue;
 
     const backoffMs = Math.max(s.parameters.viewTimeoutMs, 2 * pauseMs);
     lanes.wants.set(name, { at: now + backoffMs, pauseMs: backoffMs });
-    lanes.news.wanted.add(name);
+    lanes.pendingReport.wanted.add(name);
   }
 }
 
 /** Wants, relays and passes batches. [LANE-3] Returns true if a status should leave now, before its heartbeat. */
-export function spreadBatches(s: PbftState): boolean {
+export function advanceBatchBroadcast(s: PbftState): boolean {
   const { lanes, now } = s;
-  const { news } = lanes;
+  const { pendingReport } = lanes;
   queueDueBatchRequests(s);
 
-  const peers = livePeers(s).map((peer) => ({ peer, binding: bindingFor(s, peer) }));
+  const peers = livePeers(s).map((peer) => ({ peer, binding: bindingLanesFor(s, peer) }));
   // The primary proposes a batch within `slowMs`, if the lane's credit covers that batch.
-  const slowMs = s.parameters.viewTimeoutMs / 8 + 2 * bareTripMs(s) + busyMs(s);
-  const waitingLanes = s.members.filter(({ id }) => passLane(s, id, peers, slowMs));
-  for (const { peer, binding } of peers) relayTo(s, peer, binding);
-  timeLanes(s);
+  const slowMs = s.parameters.viewTimeoutMs / 8 + 2 * baseQuorumRoundTripMs(s) + eventLoopDelayMs(s);
+  const waitingLanes = s.members.filter(({ id }) => passReadyBatches(s, id, peers, slowMs));
+  for (const { peer, binding } of peers) relayBatchesTo(s, peer, binding);
+  updateLaneTimers(s);
 
   lanes.awaitsReports = waitingLanes.length > 0;
-  const isAwaited = lanes.awaitsReports && news.held.size + news.passed.size > 0;
-  if (!isAwaited && news.wanted.size === 0) return false;
+  const isAwaited = lanes.awaitsReports && pendingReport.held.size + pendingReport.passed.size > 0;
+  if (!isAwaited && pendingReport.wanted.size === 0) return false;
 
   // Beside the bytes of large batches, a status costs little.
-  const isCheap = news.bytes >= WORTHWHILE_BYTES * s.members.length && !wasFull(s);
-  return isCheap || s.out.hasCome(lanes.reportedAt, now);
+  const isCheap = pendingReport.bytes >= WORTHWHILE_BYTES * s.members.length && !wasUplinkFull(s);
+  return isCheap || s.out.isDueOrSchedule(lanes.nextReportAt, now);
 }

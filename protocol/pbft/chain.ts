@@ -8,7 +8,7 @@ import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { BlockProblem, Extension } from '../engine/chain-state.ts';
 import type { PbftState } from './state.ts';
-import { append, prepare, removeProposal } from './voting.ts';
+import { appendAcceptedBlock, pledgePrepare, removeProposal } from './voting.ts';
 
 /**
  * [PBFT-PP-2] Validates a proposed block, and accepts it at the tip.
@@ -41,6 +41,6 @@ export function proposeBlock(s: PbftState, candidates: readonly SignedBundle[], 
 
 /** [PBFT-P-1] Appends a validated block, and pledges its prepare. */
 export function accept(s: PbftState, extension: Extension, options: { readonly broadcast: boolean }): void {
-  append(s, extension);
-  prepare(s, extension.block.header.height, options);
+  appendAcceptedBlock(s, extension);
+  pledgePrepare(s, extension.block.header.height, options);
 }

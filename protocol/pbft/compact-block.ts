@@ -24,10 +24,10 @@ import { type Height, hexOf, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { CERTIFIED_RUN_MAX } from '../chain/provable.ts';
-import { hasBudget, repeat } from '../engine/budget.ts';
-import { busyMs } from '../engine/paths.ts';
+import { hasBudgetOrSchedule, resendAndCharge } from '../engine/budget.ts';
+import { eventLoopDelayMs } from '../engine/paths.ts';
 import { BLOCK_SHARE_MIN } from '../engine/send-queue.ts';
-import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
+import { decodeBlockParts, encodePayload, isRefusal } from '../wire/codec.ts';
 import {
   asVerified,
   type BatchName,
@@ -35,10 +35,18 @@ import {
   type PrePrepare,
   type Verified,
 } from '../wire/replica-messages.ts';
-import { spreadOf, want } from './broadcast.ts';
-import { batchBlocksMax, batchesOf, blocksIn, creditOf, isOlder, noteOrdered, unconfirmedOf } from './lanes.ts';
+import { scheduleBatchRequest, trackReportedBatch } from './broadcast.ts';
+import {
+  batchBlocksMax,
+  batchesOf,
+  isOlderThanTimeouts,
+  laneCreditBytes,
+  markBatchProposed,
+  totalBlockShareOf,
+  unconfirmedRelaysOf,
+} from './lanes.ts';
 import type { HeldBatch } from './lanes-state.ts';
-import { AHEAD_BLOCKS, type PbftState, primaryOf, tip } from './state.ts';
+import { AHEAD_BLOCKS, acceptedTip, type PbftState, primaryOf } from './state.ts';
 import { rememberBlock } from './voting.ts';
 
 /** [LANE-7] After this many T without the batches, the whole block is fetched. */
@@ -97,22 +105,22 @@ function tryRebuildProposal(
   const { message, sender: primary } = signed;
   const isOfEarlierView = message.view < s.view.number;
 
-  const block = blockOf(message.headerBytes, pickedBundlesOf(message, batches), s, 'compact-block');
+  const block = decodeBlockParts(message.headerBytes, pickedBundlesOf(message, batches), s, 'compact-block');
   if (isRefusal(block)) {
     // Even an honest primary's copy fails if two batches have the same name (LANE-12).
-    if (from === primary && !isOfEarlierView) requestWholeBlock(s, signed);
+    if (from === primary && !isOfEarlierView) requestFullBlock(s, signed);
     return null;
   }
 
   // A block of an earlier view is not a proposal, but may lie on the path to this view's base (LANE-10).
   if (isOfEarlierView) {
-    if (leadsToBase(s, message)) rememberBlock(s, block);
+    if (mayLeadToViewBase(s, message)) rememberBlock(s, block);
     return null;
   }
 
-  for (const batch of batches) noteOrdered(s, batch);
-  keepForRelays(s, signed);
-  return proposalOf(signed, block);
+  for (const batch of batches) markBatchProposed(s, batch);
+  retainForRelay(s, signed);
+  return toPrePrepare(signed, block);
 }
 
 /** Returns the bundles that a compact block picks from its batches. Returns none if it names an unused batch. */
@@ -126,17 +134,17 @@ function pickedBundlesOf({ picks }: CompactBlock, batches: readonly HeldBatch[])
 }
 
 /** Returns the pre-prepare for a compact block and the block that has its header. */
-function proposalOf({ message, sender, signature }: Verified<CompactBlock>, block: Block): Verified<PrePrepare> {
+function toPrePrepare({ message, sender, signature }: Verified<CompactBlock>, block: Block): Verified<PrePrepare> {
   const whole = { kind: 'pre-prepare', epoch: message.epoch, view: message.view, block } as const;
   // The signature covers the header, the header covers the bundles, and each bundle was verified when it arrived.
   return asVerified<PrePrepare>({ sender, message: whole, payload: encodePayload(whole), signature });
 }
 
 /** [LANE-12] Asks the primary for the block. A height has one copy from the primary, and so one request. */
-function requestWholeBlock(s: PbftState, signed: Verified<CompactBlock>): void {
+function requestFullBlock(s: PbftState, signed: Verified<CompactBlock>): void {
   const { header, hash } = signed.message;
   s.view.compactBlocks.get(header.height)!.fetching = signed; // the copy came from this entry
-  s.out.say(signed.sender, { kind: 'fetch-block', height: header.height, hash });
+  s.out.sendTo(signed.sender, { kind: 'fetch-block', height: header.height, hash });
 }
 
 /** [LANE-12] True if this replica has requested the block from this peer, and has no answer yet. */
@@ -161,24 +169,24 @@ export function tryChargeFetchedBlock(s: PbftState, block: Block): Verified<PreP
   // The other bundles take the view's room for fetched blocks. If that is too small, the primary's credit must pay.
   const inBatches = new Set(credited.flatMap(({ bundles }) => bundles.map(bundleKeyOf)));
   const others = block.bundles.filter((bundle) => !inBatches.has(bundleKeyOf(bundle)));
-  const fetchedBlocks = s.view.fetchedBlocks + Math.max(BLOCK_SHARE_MIN, blocksIn(s, others));
+  const fetchedBlocks = s.view.fetchedBlocks + Math.max(BLOCK_SHARE_MIN, totalBlockShareOf(s, others));
   if (fetchedBlocks <= batchBlocksMax(s)) s.view.fetchedBlocks = fetchedBlocks;
-  else if (!takesWhole(s, block)) return null;
+  else if (!tryChargeFullBlock(s, block)) return null;
 
-  for (const batch of credited) noteOrdered(s, batch);
-  return proposalOf(signed, block);
+  for (const batch of credited) markBatchProposed(s, batch);
+  return toPrePrepare(signed, block);
 }
 
 /** [LANE-12] At each heartbeat: gives back a part of the room for fetched blocks, because a view may last for years. */
-export function refillFetchRoom(s: PbftState): void {
+export function refillFetchQuota(s: PbftState): void {
   const { heartbeatMs, viewTimeoutMs } = s.parameters;
   const refilled = (batchBlocksMax(s) * heartbeatMs) / (FETCH_REFILL_TIMEOUTS * viewTimeoutMs);
   s.view.fetchedBlocks = Math.max(0, s.view.fetchedBlocks - refilled);
 }
 
 /** [LANE-12] True if this primary has proposed a block at the height, and its log does not have that block yet. */
-export const isBeingWritten = ({ view }: PbftState, height: Height): boolean =>
-  view.sent.has(height) && !view.pledged.has(height);
+export const isProposalBeingWritten = ({ view }: PbftState, height: Height): boolean =>
+  view.sentProposals.has(height) && !view.pledged.has(height);
 
 /** [LANE-7] True if each lane stays within twice its credit. A batch that an honest member has passed needs none. */
 function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
@@ -186,10 +194,10 @@ function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
   const ownersOnCredit = new Set(named.filter(needsCredit).map(({ owner }) => owner));
 
   return [...ownersOnCredit].every((owner) => {
-    const lent = [...batchesOf(s, owner), ...unconfirmedOf(s, owner)].filter(
-      (batch) => needsCredit(batch) && (batch.isLent || named.includes(batch)),
+    const lent = [...batchesOf(s, owner), ...unconfirmedRelaysOf(s, owner)].filter(
+      (batch) => needsCredit(batch) && (batch.isOnCredit || named.includes(batch)),
     );
-    return lent.reduce((sum, { bytes }) => sum + bytes, 0) <= 2 * creditOf(s);
+    return lent.reduce((sum, { bytes }) => sum + bytes, 0) <= 2 * laneCreditBytes(s);
   });
 }
 
@@ -197,51 +205,55 @@ function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
  * [LANE-7] Returns true if the primary's credit covers a proposal that comes with its bundles, and charges it.
  * No batch has those bundles, so they never settle, and the credit comes back only with time.
  */
-export function takesWhole(s: PbftState, { header }: Block): boolean {
+export function tryChargeFullBlock(s: PbftState, { header }: Block): boolean {
   const { view, now } = s;
   const creditMs = 2 * s.parameters.viewTimeoutMs;
-  if (view.wholeAt > now + 2 * creditMs) return false;
+  if (view.fullBlocksPaidAt > now + 2 * creditMs) return false;
 
-  view.wholeAt = Math.max(now, view.wholeAt) + (creditMs * header.payloadBytes) / creditOf(s);
+  view.fullBlocksPaidAt = Math.max(now, view.fullBlocksPaidAt) + (creditMs * header.payloadBytes) / laneCreditBytes(s);
   return true;
 }
 
 /** [LANE-7] True while the batches of this block are expected, so that fetching the block would send them twice. */
-export function awaitsBodies(s: PbftState, height: Height, hash?: Block['hash']): boolean {
+export function isAwaitingBatches(s: PbftState, height: Height, hash?: Block['hash']): boolean {
   const pending = s.view.compactBlocks.get(height);
   if (pending === undefined) return false;
 
   const isAboveBase = height > (s.view.base?.certificate.height ?? 0);
-  return isAboveBase && !isOlder(s, pending.since, AWAITED_TIMEOUTS) && equalBytes(pending.hash, hash ?? pending.hash);
+  return (
+    isAboveBase &&
+    !isOlderThanTimeouts(s, pending.since, AWAITED_TIMEOUTS) &&
+    equalBytes(pending.hash, hash ?? pending.hash)
+  );
 }
 
-function keepForRelays({ rebuilt }: PbftState, signed: Verified<CompactBlock>): void {
-  rebuilt.set(signed.message.header.height, signed);
+function retainForRelay({ relayableBlocks }: PbftState, signed: Verified<CompactBlock>): void {
+  relayableBlocks.set(signed.message.header.height, signed);
 
-  const [oldest = 0] = rebuilt.keys();
-  if (rebuilt.size > AHEAD_BLOCKS) rebuilt.delete(oldest);
+  const [oldest = 0] = relayableBlocks.keys();
+  if (relayableBlocks.size > AHEAD_BLOCKS) relayableBlocks.delete(oldest);
 }
 
 /** [LANE-10] True if this compact block of an earlier view may show a block that is missing on the path to the base. */
-export const leadsToBase = (s: PbftState, { header: { height }, hash }: CompactBlock): boolean =>
+export const mayLeadToViewBase = (s: PbftState, { header: { height }, hash }: CompactBlock): boolean =>
   height <= Math.min(s.view.base?.certificate.height ?? 0, s.chainState.height + CERTIFIED_RUN_MAX) &&
   !s.known.has(hexOf(hash));
 
 /**
  * [LANE-10] Asks for relayed compact blocks if an honest member has voted for the next block, and that block is late.
  */
-export function noticeLacking(s: PbftState): void {
+export function requestMissingProposals(s: PbftState): void {
   const { view, now } = s;
   const { viewTimeoutMs } = s.parameters;
-  const height = plus.height(tip(s).height, 1);
+  const height = plus.height(acceptedTip(s).height, 1);
 
   const hasHonestVoter = (hash: Block['hash']) => view.votes.voters('prepare', height, hash).length > s.quorums.f;
   const isLacking =
-    view.base !== null || (!view.proposed.has(height) && view.votes.hashes(height).some(hasHonestVoter));
+    view.base !== null || (!view.proposed.has(height) && view.votes.votedHashes(height).some(hasHonestVoter));
   view.lackingSince = isLacking ? (view.lackingSince ?? now) : null;
 
-  const waitMs = busyMs(s) + (view.compactBlocks.has(height) ? viewTimeoutMs : viewTimeoutMs / 8);
-  if (view.lackingSince === null || !s.out.hasCome(view.lackingSince + waitMs, now)) return;
+  const waitMs = eventLoopDelayMs(s) + (view.compactBlocks.has(height) ? viewTimeoutMs : viewTimeoutMs / 8);
+  if (view.lackingSince === null || !s.out.isDueOrSchedule(view.lackingSince + waitMs, now)) return;
 
   // The request is a flag in this replica's status. If the flag is new, the status leaves at once.
   if (now >= view.lackingUntil) s.heartbeatAt = now;
@@ -253,10 +265,10 @@ export function noticeLacking(s: PbftState): void {
  * all honest members, and then no report names them. A liar can fill its copy with invented names. So a name counts
  * only if f+1 copies have it, or if the primary's own copy stays away.
  */
-export function wantRelayedNames(s: PbftState): void {
+export function requestBatchesOfRelayedBlocks(s: PbftState): void {
   const primary = primaryOf(s, s.view.number);
   for (const { since, copies, wantedFrom } of s.view.compactBlocks.values()) {
-    const isWithheld = !copies.has(primary) && isOlder(s, since, PRIMARY_COPY_TIMEOUTS);
+    const isWithheld = !copies.has(primary) && isOlderThanTimeouts(s, since, PRIMARY_COPY_TIMEOUTS);
     const copyCounts = new Map<BatchName, number>();
 
     for (const [from, signed] of copies) {
@@ -268,8 +280,8 @@ export function wantRelayedNames(s: PbftState): void {
         const copyCount = (copyCounts.get(name) ?? 0) + 1;
         copyCounts.set(name, copyCount);
         if (!wantsAll && copyCount <= s.quorums.f) continue;
-        spreadOf(s, name, from);
-        want(s, name, s.now);
+        trackReportedBatch(s, name, from);
+        scheduleBatchRequest(s, name, s.now);
       }
     }
   }
@@ -283,11 +295,11 @@ export function relayCompactBlocks(s: PbftState): void {
     if (!wantsRelays || status.view !== number || s.view.mode !== 'active') continue;
 
     for (let height = Math.max(status.height, relayedTo.get(peer) ?? 0) + 1; ; height++) {
-      const signed = s.rebuilt.get(height);
+      const signed = s.relayableBlocks.get(height);
       // Compact blocks may overdraw the budget further than batches, which could otherwise use all of it.
-      if (signed === undefined || !hasBudget(s, peer, 'urgent', 2 * s.quorums.f * creditOf(s))) break;
+      if (signed === undefined || !hasBudgetOrSchedule(s, peer, 'urgent', 2 * s.quorums.f * laneCreditBytes(s))) break;
 
-      repeat(s, peer, signed, 'urgent');
+      resendAndCharge(s, peer, signed, 'urgent');
       relayedTo.set(peer, height);
     }
   }

@@ -8,16 +8,16 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { explainBundle } from '../engine/explain.ts';
-import type { BundleExplanation, Candidate, HeightExplanation } from '../explanation.ts';
+import type { BundleExplanation, CandidateBlock, HeightExplanation } from '../explanation.ts';
 import { allBatches } from './lanes.ts';
-import { acceptedAt, hexOf, type PbftState } from './state.ts';
+import { acceptedBlockAt, hexOf, type PbftState } from './state.ts';
 
 export function explainHeight(s: PbftState, height: Height): HeightExplanation {
-  const candidates = height > s.chainState.height ? candidatesAt(s, height) : [];
+  const candidates = height > s.chainState.height ? candidateBlocksAt(s, height) : [];
   return { height, stage: stageOf(s, height, candidates), view: s.view.number, candidates };
 }
 
-function stageOf(s: PbftState, height: Height, candidates: readonly Candidate[]): HeightExplanation['stage'] {
+function stageOf(s: PbftState, height: Height, candidates: readonly CandidateBlock[]): HeightExplanation['stage'] {
   if (height < s.lowest) return 'pruned';
   if (height <= s.chainState.height) return 'decided';
   if (height <= (s.headCertificate?.height ?? 0)) return 'committed';
@@ -29,12 +29,12 @@ function stageOf(s: PbftState, height: Height, candidates: readonly Candidate[])
   return candidates.length > 0 ? 'proposed' : 'unknown';
 }
 
-function candidatesAt(s: PbftState, height: Height): Candidate[] {
-  const accepted = acceptedAt(s, height)?.block;
+function candidateBlocksAt(s: PbftState, height: Height): CandidateBlock[] {
+  const accepted = acceptedBlockAt(s, height)?.block;
   const proposed = s.view.proposed.get(height)?.message.block;
 
   const hashes: Hash[] = [];
-  for (const hash of [accepted?.hash, proposed?.hash, ...s.view.votes.hashes(height)])
+  for (const hash of [accepted?.hash, proposed?.hash, ...s.view.votes.votedHashes(height)])
     if (hash !== undefined && !hashes.some((other) => equalBytes(other, hash))) hashes.push(hash);
 
   return hashes.map((hash) => {
@@ -47,26 +47,28 @@ function candidatesAt(s: PbftState, height: Height): Candidate[] {
     return {
       hash,
       accepted: isAccepted,
-      block: block === undefined ? null : contents(block),
-      prepares: rising(s.view.votes.voters('prepare', height, hash)),
-      commits: rising(s.view.votes.voters('commit', height, hash)),
+      block: block === undefined ? null : summarizeBlock(block),
+      prepares: sortedIds(s.view.votes.voters('prepare', height, hash)),
+      commits: sortedIds(s.view.votes.voters('commit', height, hash)),
       acceptedAt: phases?.acceptedAt ?? null,
       preparedAt: phases?.preparedAt ?? null,
     };
   });
 }
 
-const contents = ({ header }: Block): NonNullable<Candidate['block']> => ({
+const summarizeBlock = ({ header }: Block): NonNullable<CandidateBlock['block']> => ({
   proposer: header.proposer,
   bundles: header.bundleCount,
   transactions: header.transactionCount,
 });
 
-const rising = (replicas: readonly ReplicaId[]): ReplicaId[] => [...replicas].sort((a, b) => a - b);
+const sortedIds = (replicas: readonly ReplicaId[]): ReplicaId[] => [...replicas].sort((a, b) => a - b);
 
 /** Returns the progress of a bundle that is accepted, proposed, pooled or in a lane. */
-export function explainUndecided(s: PbftState, digest: Hash): BundleExplanation {
+export function explainUndecidedBundle(s: PbftState, digest: Hash): BundleExplanation {
   const proposals = [...s.view.proposals.values()].map(({ message }) => message.block);
-  const open = allBatches(s).flatMap(({ bundles, open }) => [...open.values()].map((index) => bundles[index]!));
+  const open = allBatches(s).flatMap(({ bundles, openBundles }) =>
+    [...openBundles.values()].map((index) => bundles[index]!),
+  );
   return explainBundle(s, digest, [...s.chain.map(({ block }) => block), ...proposals], open);
 }

@@ -8,29 +8,29 @@
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
-import { explainShared, latest } from '../engine/explain.ts';
+import { explainSharedState, latestTime } from '../engine/explain.ts';
 import { explainClock } from '../engine/wall-clock.ts';
 import type { ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
-import { timeProblemOf } from './normal-case.ts';
+import { blockTimeErrorMs } from './normal-case.ts';
 import { explainDistance } from './placement.ts';
-import { boundOf, type Quarantine } from './quarantine-state.ts';
-import { askersOf, isPrimary, type PbftState, parentOf, primaryOf, tip } from './state.ts';
-import { lateMsMax, timeoutOf } from './suspicion.ts';
+import { forgottenVoteHeightMax, type Quarantine } from './quarantine-state.ts';
+import { acceptedTip, isPrimary, lastAcceptedBlock, type PbftState, primaryOf, viewChangeSenders } from './state.ts';
+import { currentViewTimeoutMs, lateMsMax } from './suspicion.ts';
 
 /** After this many missed heartbeats, a wait for the primary is reported. */
 const HEARTBEATS_MISSED_MAX = 3;
 
-export function explain(s: PbftState): Explanation {
+export function explainReplica(s: PbftState): Explanation {
   return {
-    ...explainShared(s, s.view.number, (peer) => s.turnout.of(peer, s.now, s.parameters.viewTimeoutMs)),
+    ...explainSharedState(s, s.view.number, (peer) => s.turnout.ofMember(peer, s.now, s.parameters.viewTimeoutMs)),
     primary: primaryOf(s, s.view.number),
     phase: phaseOf(s),
     inFlight: s.chain.length,
-    waits: waitsOf(s),
+    waits: describeWaits(s),
     viewChanges: s.viewChangeCount,
-    timeoutMs: timeoutOf(s),
-    clock: clockOf(s),
-    pace: paceOf(s),
+    timeoutMs: currentViewTimeoutMs(s),
+    clock: describeClock(s),
+    pace: describePrimaryPace(s),
     distance: explainDistance(s),
     proven: [...s.accused].sort((a, b) => a - b),
   };
@@ -43,14 +43,14 @@ function phaseOf(s: PbftState): Explanation['phase'] {
   return s.chain.length > 0 || s.view.base !== null || s.mempool.bundles > 0 ? 'ordering' : 'idle';
 }
 
-function clockOf(s: PbftState): ClockView {
-  const height = plus.height(tip(s).height, 1);
+function describeClock(s: PbftState): ClockView {
+  const height = plus.height(acceptedTip(s).height, 1);
   const proposal = s.view.mode === 'active' && s.view.base === null ? s.view.proposals.get(height) : undefined;
-  const offMs = proposal === undefined ? 0 : timeProblemOf(s, proposal.message.block);
-  return explainClock(s, parentOf(s).header.time, offMs === 0 ? null : { height, offMs });
+  const offMs = proposal === undefined ? 0 : blockTimeErrorMs(s, proposal.message.block);
+  return explainClock(s, lastAcceptedBlock(s).header.time, offMs === 0 ? null : { height, offMs });
 }
 
-function paceOf(s: PbftState): PaceView | null {
+function describePrimaryPace(s: PbftState): PaceView | null {
   const { lateMs, allowedMs, since } = s.suspicion;
   if (s.view.mode !== 'active' || isPrimary(s)) return null;
 
@@ -58,69 +58,77 @@ function paceOf(s: PbftState): PaceView | null {
   return { lateMs: Math.round(lateMs), lateMsMax: lateMsMax(s), allowedMs: Math.round(allowedMs), owedSince };
 }
 
-function waitsOf(s: PbftState): Wait[] {
-  if (s.quarantine !== null) return [waitInQuarantine(s, s.quarantine)];
-  return s.view.mode === 'changing' ? waitsForView(s) : waitsInView(s);
+function describeWaits(s: PbftState): Wait[] {
+  if (s.quarantine !== null) return [describeQuarantineWait(s, s.quarantine)];
+  return s.view.mode === 'changing' ? describeViewChangeWaits(s) : describeActiveViewWaits(s);
 }
 
 /**
  * [REC-3] [REC-4] In quarantine a replica waits for answers, then for a block above all its possible votes,
  * then for a view.
  */
-function waitInQuarantine(s: PbftState, quarantine: Quarantine): Wait {
+function describeQuarantineWait(s: PbftState, quarantine: Quarantine): Wait {
   const { answered, since, terms } = quarantine;
-  const bound = boundOf(s, quarantine);
+  const bound = forgottenVoteHeightMax(s, quarantine);
   const height = plus.height(bound === null || s.chainState.height > bound ? s.chainState.height : bound, 1);
 
   if (terms !== null)
-    return { ...waitFor(s, { what: 'new-view', height, missing: [], since }), view: asView(terms.view + 1) };
-  if (bound !== null) return waitFor(s, { what: 'readmission', height, missing: [], since });
+    return { ...describeSingleWait(s, { what: 'new-view', height, missing: [], since }), view: asView(terms.view + 1) };
+  if (bound !== null) return describeSingleWait(s, { what: 'readmission', height, missing: [], since });
 
-  const answers = wait(s, { what: 'standing', height, have: [...answered], need: s.quorums.quorum, since });
+  const answers = describeQuorumWait(s, {
+    what: 'standing',
+    height,
+    have: [...answered],
+    need: s.quorums.quorum,
+    since,
+  });
   return { ...answers, missing: answers.missing.filter((replica) => replica !== s.self) };
 }
 
 /** Between views a replica waits for enough view-changes, then for the new-view. */
-function waitsForView(s: PbftState): Wait[] {
+function describeViewChangeWaits(s: PbftState): Wait[] {
   const { quorum } = s.quorums;
-  const next = plus.height(tip(s).height, 1);
-  const askers = askersOf(s);
+  const next = plus.height(acceptedTip(s).height, 1);
+  const askers = viewChangeSenders(s);
   const primary = primaryOf(s, s.view.number);
 
   if (askers.length < quorum)
-    return [wait(s, { what: 'view-change', height: next, have: askers, need: quorum, since: s.view.since })];
+    return [
+      describeQuorumWait(s, { what: 'view-change', height: next, have: askers, need: quorum, since: s.view.since }),
+    ];
 
   const since = s.view.quorumAskedAt ?? s.view.since;
   // The primary can use only view-changes for exactly this view.
-  const asking = s.viewChanges.withKey(String(s.view.number)).map(([replica]) => replica);
+  const asking = s.viewChanges.entriesWithKey(String(s.view.number)).map(([replica]) => replica);
   if (isPrimary(s) && asking.length < quorum)
-    return [wait(s, { what: 'view-change', height: next, have: asking, need: quorum, since })];
+    return [describeQuorumWait(s, { what: 'view-change', height: next, have: asking, need: quorum, since })];
 
-  return [waitFor(s, { what: 'new-view', height: next, missing: [primary], since })];
+  return [describeSingleWait(s, { what: 'new-view', height: next, missing: [primary], since })];
 }
 
-function waitsInView(s: PbftState): Wait[] {
+function describeActiveViewWaits(s: PbftState): Wait[] {
   const { quorum } = s.quorums;
   const { checkpointInterval, heartbeatMs } = s.parameters;
   const primary = primaryOf(s, s.view.number);
-  const next = plus.height(tip(s).height, 1);
+  const next = plus.height(acceptedTip(s).height, 1);
   const waits: Wait[] = [];
 
   const silentMs = s.now - s.primaryHeardAt;
   if (!isPrimary(s) && silentMs > HEARTBEATS_MISSED_MAX * heartbeatMs)
-    waits.push(waitFor(s, { what: 'heartbeat', height: next, missing: [primary], since: s.primaryHeardAt }));
+    waits.push(describeSingleWait(s, { what: 'heartbeat', height: next, missing: [primary], since: s.primaryHeardAt }));
 
-  for (const { height, holders, since } of s.catchUp.wanted())
-    waits.push(waitFor(s, { what: 'block', height, missing: holders, since }));
+  for (const { height, holders, since } of s.catchUp.wantedBlocks())
+    waits.push(describeSingleWait(s, { what: 'block', height, missing: holders, since }));
 
   waits.push(...describeVoteWaits(s));
 
   // Above the high water mark, no block is proposed until the next checkpoint is stable (PBFT-PP-7).
   const isAboveWaterMark = next > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval;
-  const checkpoint = isAboveWaterMark ? s.checkpoints.awaited() : null;
+  const checkpoint = isAboveWaterMark ? s.checkpoints.lowestUnstable() : null;
   if (checkpoint !== null) {
     const { height, voters } = checkpoint;
-    waits.push(wait(s, { what: 'checkpoint', height, have: voters, need: quorum, since: s.decidedAt }));
+    waits.push(describeQuorumWait(s, { what: 'checkpoint', height, have: voters, need: quorum, since: s.decidedAt }));
   }
 
   // If bundles are pooled and nothing else is in the way, the next proposal is missing.
@@ -129,10 +137,17 @@ function waitsInView(s: PbftState): Wait[] {
   if (isOrdering || oldestAt === null || checkpoint !== null) return waits;
 
   if (!isPrimary(s)) {
-    const since = latest(s.decidedAt, s.view.since, oldestAt);
-    waits.push(waitFor(s, { what: 'pre-prepare', height: next, missing: [primary], since }));
+    const since = latestTime(s.decidedAt, s.view.since, oldestAt);
+    waits.push(describeSingleWait(s, { what: 'pre-prepare', height: next, missing: [primary], since }));
   } else if (!s.view.leading) {
-    waits.push(waitFor(s, { what: 'lead', height: next, missing: [s.self], since: latest(s.view.since, oldestAt) }));
+    waits.push(
+      describeSingleWait(s, {
+        what: 'lead',
+        height: next,
+        missing: [s.self],
+        since: latestTime(s.view.since, oldestAt),
+      }),
+    );
   }
   return waits;
 }
@@ -150,29 +165,32 @@ function describeVoteWaits(s: PbftState): Wait[] {
     const since = (what === 'commit' ? phases.preparedAt : null) ?? phases.acceptedAt;
     const have = s.view.votes.voters(what, height, block.hash);
     const otherwise = s.view.votes.votersAgainst(height, block.hash);
-    const voteWait = wait(s, { what, height, have, need: s.quorums.quorum, since });
+    const voteWait = describeQuorumWait(s, { what, height, have, need: s.quorums.quorum, since });
     waits.push(otherwise.length === 0 ? voteWait : { ...voteWait, otherwise });
   }
 
   return waits;
 }
 
-interface Waited {
+interface WaitSubject {
   readonly what: Wait['what'];
   readonly height: Height;
   readonly since: Millis;
 }
 
 /** Returns a wait for `need` replicas. */
-function wait(
+function describeQuorumWait(
   s: PbftState,
-  { what, height, have, need, since }: Waited & { readonly have: readonly ReplicaId[]; readonly need: number },
+  { what, height, have, need, since }: WaitSubject & { readonly have: readonly ReplicaId[]; readonly need: number },
 ): Wait {
   const missing = s.members.map((member) => member.id).filter((replica) => !have.includes(replica));
   return { what, height, view: s.view.number, have: have.length, need, missing, since };
 }
 
 /** Returns a wait for any one of `missing`. */
-function waitFor(s: PbftState, { missing, ...rest }: Waited & { readonly missing: readonly ReplicaId[] }): Wait {
+function describeSingleWait(
+  s: PbftState,
+  { missing, ...rest }: WaitSubject & { readonly missing: readonly ReplicaId[] },
+): Wait {
   return { ...rest, view: s.view.number, have: 0, need: 1, missing };
 }

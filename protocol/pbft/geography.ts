@@ -28,19 +28,19 @@ export interface Geography {
 const GAIN_SHARE_MIN = 0.1;
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
-const ascending = (values: readonly number[]): number[] => [...values].sort((a, b) => a - b);
+const sortedAscending = (values: readonly number[]): number[] => [...values].sort((a, b) => a - b);
 
 /**
  * [PLACE-2] Returns, for each member, the ms from a bundle's arrival there to its decision there.
  * Only the network counts.
  */
-export function receiptTimes({ trips, quorum }: Geography, primary: number): number[] {
+export function predictReceiptTimes({ trips, quorum }: Geography, primary: number): number[] {
   const proposedAt = trips[primary]!.map((trip) => trip / 2); // a member's id, as are all indexes in this file
 
   /** Each member votes at its own time. Returns when each member has the proposal and a quorum of those votes. */
   const quorumArrivalTimes = (votedAt: readonly number[]) =>
     trips.map((row, member) => {
-      const arrivals = ascending(row.map((trip, voter) => votedAt[voter]! + trip / 2));
+      const arrivals = sortedAscending(row.map((trip, voter) => votedAt[voter]! + trip / 2));
       return Math.max(proposedAt[member]!, arrivals[quorum - 1]!);
     });
 
@@ -48,17 +48,17 @@ export function receiptTimes({ trips, quorum }: Geography, primary: number): num
   return quorumArrivalTimes(preparedAt).map((decidedAt, member) => proposedAt[member]! + decidedAt);
 }
 
-/** [PLACE-2] Returns the mean of `receiptTimes` over all users. */
+/** [PLACE-2] Returns the mean of `predictReceiptTimes` over all users. */
 export function meanReceiptMs(geography: Geography, primary: number): number {
   const { weights } = geography;
-  return sum(receiptTimes(geography, primary).map((ms, member) => ms * weights[member]!)) / sum(weights);
+  return sum(predictReceiptTimes(geography, primary).map((ms, member) => ms * weights[member]!)) / sum(weights);
 }
 
 /**
  * [PLACE-3] Returns the best of the candidates that pass both tests against `primary`, or null.
  * @param noiseMs the difference between two round trips that means nothing
  */
-export function betterPrimary(
+export function findBetterPrimary(
   geography: Geography,
   primary: number,
   candidates: readonly number[],
@@ -67,10 +67,11 @@ export function betterPrimary(
   const { trips, weights, quorum, f } = geography;
   const isNearer = (candidate: number) => {
     // f liars can push the primary's quorum out by f positions, and can bring the candidate's no nearer.
-    const quorumGain = ascending(trips[primary]!)[quorum - 1 - f]! - ascending(trips[candidate]!)[quorum - 1]!;
+    const quorumGain =
+      sortedAscending(trips[primary]!)[quorum - 1 - f]! - sortedAscending(trips[candidate]!)[quorum - 1]!;
     const commonGain = Math.max(0, quorumGain) - noiseMs;
     const gains = trips.map((row, member) => weights[member]! * (row[primary]! - row[candidate]! + commonGain));
-    return sum(ascending(gains).slice(0, gains.length - f)) > 0;
+    return sum(sortedAscending(gains).slice(0, gains.length - f)) > 0;
   };
 
   const nearer = candidates.filter(isNearer);

@@ -71,11 +71,11 @@ export function decodeHardState(bytes: Bytes): PbftHardState | undefined {
 /** Returns the hard state of the current view. */
 export function hardStateOf(s: PbftState): PbftHardState {
   const { number, mode, newView } = s.view;
-  const viewChange = mode === 'changing' ? encodePayload(viewChangeOf(s)) : null;
+  const viewChange = mode === 'changing' ? encodePayload(buildViewChange(s)) : null;
   return { epoch: s.epoch, view: number, mode, viewChange, newView };
 }
 
 /** [PBFT-VC-2] Returns this replica's request for the current view, with its highest certificates. */
-export function viewChangeOf(s: PbftState): ViewChange {
+export function buildViewChange(s: PbftState): ViewChange {
   return { kind: 'view-change', epoch: s.epoch, view: s.view.number, commit: s.headCertificate, prepared: s.prepared };
 }

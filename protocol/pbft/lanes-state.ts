@@ -6,7 +6,7 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
 
 /** The members' reports about one batch. */
-export interface Spread {
+export interface BatchReports {
   readonly holders: Set<ReplicaId>;
   readonly passers: Set<ReplicaId>;
   readonly wanters: Set<ReplicaId>;
@@ -16,7 +16,7 @@ export interface Spread {
   at: number;
 }
 
-export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight' | 'bundles'> {
+export interface HeldBatch extends BatchReports, Pick<BundleBatch, 'number' | 'flight' | 'bundles'> {
   readonly name: BatchName;
   readonly owner: ReplicaId;
   /** The owner's message, for relays. Null in this replica's own lane. */
@@ -30,20 +30,20 @@ export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight'
   /** [LANE-2] The count and the memory of the bundles that have not been decided through this batch. */
   readonly surplus: { bundles: number; cost: number };
   /** The index of each bundle that a block may still hold, by its digest. */
-  readonly open: Map<Hex, number>;
+  readonly openBundles: Map<Hex, number>;
   /** [LANE-9] The bundles that have been orderable at each check since the batch is due. Null before the first. */
-  owed: Hex[] | null;
+  owedBundles: Hex[] | null;
   /** By peer: when this replica's relay has had the time to arrive. */
   readonly relayedAt: Map<ReplicaId, number>;
   /** When the batch arrived, or was last reported again. */
-  toldAt: number;
+  announcedAt: number;
   /** Since when a quorum holds the batch, an undecided block names it, it is due, and it is stuck. */
   quorumAt: Millis | null;
   orderedAt: Millis | null;
   dueAt: number | null;
   stuckAt: Millis | null;
   /** True if the batch was ordered on credit. */
-  isLent: boolean;
+  isOnCredit: boolean;
 }
 
 /** One member's lane, and this replica's broadcast with that member. */
@@ -63,9 +63,9 @@ export interface Lane {
   pacedAt: number;
   /** [LANE-4] The batches that the member waits for, and the lanes in the order in which their relays left. */
   readonly wanted: Set<BatchName>;
-  readonly served: Set<ReplicaId>;
+  readonly servedLanes: Set<ReplicaId>;
   /** [LANE-2] The missing batches that the member has named, oldest first. */
-  readonly named: Set<BatchName>;
+  readonly namedMissing: Set<BatchName>;
   /** [LANE-5] Until then, no pass waits for the member's report. */
   silentUntil: number;
 }
@@ -74,13 +74,13 @@ export class Lanes {
   /** By member. */
   all: Lane[];
   held = new Map<BatchName, HeldBatch>();
-  missing = new Map<BatchName, Spread>();
+  missing = new Map<BatchName, BatchReports>();
   /** [LANE-4] When each missing batch is wanted next, and the pause after that. */
   wants = new Map<BatchName, { readonly at: number; readonly pauseMs: number }>();
   /** [LANE-3] The content of the next report, and the bytes of the batches in it. */
-  news = { held: new Set<BatchName>(), passed: new Set<BatchName>(), wanted: new Set<BatchName>(), bytes: 0 };
+  pendingReport = { held: new Set<BatchName>(), passed: new Set<BatchName>(), wanted: new Set<BatchName>(), bytes: 0 };
   /** [LANE-3] The pace of early statuses. */
-  reportedAt = 0;
+  nextReportAt = 0;
   /** The number of the last own batch. */
   number = 0;
   /** [LANE-9] Own bundles of stuck or lost batches, with the time and their session's gap when they got stuck. */
@@ -93,7 +93,7 @@ export class Lanes {
   dueSince: number | null = null;
   excusedUntil = 0;
   /** [LANE-6] The lane that the next block serves first. */
-  first = 0;
+  firstLane = 0;
 
   constructor(members: number) {
     this.all = Array.from({ length: members }, () => ({
@@ -105,8 +105,8 @@ export class Lanes {
       creditAt: 0,
       pacedAt: 0,
       wanted: new Set(),
-      served: new Set(),
-      named: new Set(),
+      servedLanes: new Set(),
+      namedMissing: new Set(),
       silentUntil: 0,
     }));
   }

@@ -45,16 +45,16 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
 import { hexOf, plus, type ReplicaId } from '../base/types.ts';
 import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
-import { costOf } from '../engine/mempool-limits.ts';
-import { batchBytes, leastRate } from '../engine/paths.ts';
-import { blockShareOf, enqueue, partOfShare } from '../engine/send-queue.ts';
+import { memoryCostOf } from '../engine/mempool-limits.ts';
+import { batchBytes, minUplinkRate } from '../engine/paths.ts';
+import { blockShareOf, enqueueForSending, peerQuotaFraction } from '../engine/send-queue.ts';
 import { decodeControl } from '../epoch/control.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { judgeAuthority, judgeControl } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { NAME_BYTES } from '../wire/limits.ts';
 import type { BatchName, BundleBatch } from '../wire/replica-messages.ts';
-import type { HeldBatch, Lane, Spread } from './lanes-state.ts';
+import type { BatchReports, HeldBatch, Lane } from './lanes-state.ts';
 import type { PbftState } from './state.ts';
 
 /**
@@ -90,36 +90,37 @@ export const batchesOf = (s: PbftState, member: ReplicaId): HeldBatch[] =>
   laneOf(s, member).names.map((name) => s.lanes.held.get(name)!); // a lane names only held batches
 
 /** [LANE-11] Returns the unconfirmed relays of the member's batches, oldest first. */
-export const unconfirmedOf = (s: PbftState, member: ReplicaId): HeldBatch[] =>
+export const unconfirmedRelaysOf = (s: PbftState, member: ReplicaId): HeldBatch[] =>
   [...laneOf(s, member).unconfirmed].map((name) => s.lanes.held.get(name)!); // as in the lane
 
 export const allBatches = (s: PbftState): HeldBatch[] => s.members.flatMap(({ id }) => batchesOf(s, id));
 
-export const isSettled = (s: PbftState, { passers }: Spread): boolean => passers.size >= s.quorums.quorum;
+export const isBatchSettled = (s: PbftState, { passers }: BatchReports): boolean => passers.size >= s.quorums.quorum;
 
 /** True if more than this many T have passed since the time. False for null. */
-export const isOlder = (s: PbftState, at: number | null, timeouts: number): boolean =>
+export const isOlderThanTimeouts = (s: PbftState, at: number | null, timeouts: number): boolean =>
   at !== null && s.now - at > timeouts * s.parameters.viewTimeoutMs;
 
 /** [LANE-11] True if an honest member has lately reported the batch. */
-export const hasFreshReports = (s: PbftState, { reportedAt }: Spread): boolean =>
-  [...reportedAt.values()].filter((at) => !isOlder(s, at, FRESH_TIMEOUTS.confirms)).length > s.quorums.f;
+export const hasFreshReports = (s: PbftState, { reportedAt }: BatchReports): boolean =>
+  [...reportedAt.values()].filter((at) => !isOlderThanTimeouts(s, at, FRESH_TIMEOUTS.confirms)).length > s.quorums.f;
 
 /** [LANE-6] Returns the credit K in bytes: a quarter of U relays K bytes of f lanes to f members in T. */
-export const creditOf = (s: PbftState): number => (leastRate(s) * s.parameters.viewTimeoutMs) / 4 / s.quorums.f ** 2;
+export const laneCreditBytes = (s: PbftState): number =>
+  (minUplinkRate(s) * s.parameters.viewTimeoutMs) / 4 / s.quorums.f ** 2;
 
 /** [LANE-8] Returns the blocks of each lane that are due. All lanes together fill half a window. */
-const dueBlocks = (s: PbftState): number => s.parameters.window / s.members.length / 2;
+const dueBlocksPerLane = (s: PbftState): number => s.parameters.window / s.members.length / 2;
 
 /** [LANE-1] Returns the largest share of a block that a batch of several bundles may take. */
-export const batchBlocksMax = (s: PbftState): number => Math.min(1 / 2, dueBlocks(s));
+export const batchBlocksMax = (s: PbftState): number => Math.min(1 / 2, dueBlocksPerLane(s));
 
 /** [SHARE-1] Returns how many batches have been in the member's lane for longer than T. */
 export const countOldBatches = (s: PbftState, owner: ReplicaId): number =>
-  batchesOf(s, owner).filter(({ at }) => isOlder(s, at, 1)).length;
+  batchesOf(s, owner).filter(({ at }) => isOlderThanTimeouts(s, at, 1)).length;
 
 /** True if a proposal has named the batch, and has been undecided for half the allowance. */
-export const holdsUpChain = (s: PbftState, { orderedAt }: HeldBatch): boolean =>
+export const isDelayingChain = (s: PbftState, { orderedAt }: HeldBatch): boolean =>
   orderedAt !== null && s.now - orderedAt > s.suspicion.allowedMs / 2;
 
 /** [LANE-1] Returns the batch's name. It covers the signatures, because a client can sign one bundle twice. */
@@ -138,35 +139,35 @@ export const directBatchesOf = (s: PbftState, owner: ReplicaId): HeldBatch[] =>
   batchesOf(s, owner).filter(({ confirmedBy }) => confirmedBy === 'owner');
 
 /** [LANE-2] Returns the part of a lane's share that these batches fill, and the blocks that the orderable ones fill. */
-export function sizeOf(s: PbftState, batches: readonly HeldBatch[]): { filled: number; blocks: number } {
+export function laneUsageOf(s: PbftState, batches: readonly HeldBatch[]): { filled: number; blocks: number } {
   const used = { bundles: 0, cost: 0, unsettled: 0, blocks: 0 };
   for (const batch of batches) {
     used.bundles += batch.bundles.length;
     used.cost += batch.cost;
-    if (!isSettled(s, batch)) used.unsettled += 1;
-    if (batch.open.size > 0 && batch.stuckAt === null) used.blocks += batch.blocks;
+    if (!isBatchSettled(s, batch)) used.unsettled += 1;
+    if (batch.openBundles.size > 0 && batch.stuckAt === null) used.blocks += batch.blocks;
   }
 
-  const filled = Math.max(partOfShare(s, used), (used.unsettled * s.members.length) / UNSETTLED_MAX);
+  const filled = Math.max(peerQuotaFraction(s, used), (used.unsettled * s.members.length) / UNSETTLED_MAX);
   return { filled, blocks: used.blocks };
 }
 
-export const blocksIn = (s: PbftState, bundles: readonly SignedBundle[]): number =>
+export const totalBlockShareOf = (s: PbftState, bundles: readonly SignedBundle[]): number =>
   bundles.reduce((sum, bundle) => sum + blockShareOf(s, bundle), 0);
 
 type BatchFields = Pick<HeldBatch, 'name' | 'owner' | 'signed' | 'number' | 'flight' | 'bundles'>;
 
 /** [LANE-1] Stores a batch that comes from its owner, and puts it into the owner's lane. */
-export function store(s: PbftState, fields: BatchFields): void {
-  enterLane(s, hold(s, fields), 'owner');
+export function storeBatchInLane(s: PbftState, fields: BatchFields): void {
+  addBatchToLane(s, storeBatch(s, fields), 'owner');
 }
 
 /** Stores a batch outside its lane, with the reports that came before it. */
-export function hold(s: PbftState, fields: BatchFields): HeldBatch {
+export function storeBatch(s: PbftState, fields: BatchFields): HeldBatch {
   const { lanes, now } = s;
   const { name, owner, signed, number, flight, bundles } = fields;
   const earlierReports = lanes.missing.get(name);
-  const cost = bundles.reduce((sum, bundle) => sum + costOf(bundle), 0);
+  const cost = bundles.reduce((sum, bundle) => sum + memoryCostOf(bundle), 0);
 
   const batch: HeldBatch = {
     name,
@@ -184,35 +185,36 @@ export function hold(s: PbftState, fields: BatchFields): HeldBatch {
     bytes: batchBytes(bundles),
     cost,
     surplus: { bundles: bundles.length, cost },
-    blocks: blocksIn(s, bundles),
-    open: new Map(bundles.map(({ digest }, index) => [hexOf(digest), index])),
-    owed: null,
+    blocks: totalBlockShareOf(s, bundles),
+    openBundles: new Map(bundles.map(({ digest }, index) => [hexOf(digest), index])),
+    owedBundles: null,
     relayedAt: new Map(),
-    toldAt: now,
+    announcedAt: now,
     quorumAt: null,
     orderedAt: null,
     dueAt: null,
     stuckAt: null,
-    isLent: false,
+    isOnCredit: false,
   };
 
-  if (earlierReports !== undefined) forgetMissing(s, name);
+  if (earlierReports !== undefined) forgetMissingBatch(s, name);
   lanes.held.set(name, batch);
   lanes.reviewAt = 0;
   return batch;
 }
 
 /** [LANE-1] Puts a stored batch into its owner's lane. The owner counts as having passed it. */
-export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' | 'reports'): void {
+export function addBatchToLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' | 'reports'): void {
   const { lanes } = s;
   const { name, owner, number } = batch;
   batch.confirmedBy = confirmedBy;
 
   // [LANE-11] A member whose pass is old may have dropped the batch, which would then be due here alone.
-  for (const [peer, at] of batch.reportedAt) if (isOlder(s, at, FRESH_TIMEOUTS.settles)) batch.passers.delete(peer);
+  for (const [peer, at] of batch.reportedAt)
+    if (isOlderThanTimeouts(s, at, FRESH_TIMEOUTS.settles)) batch.passers.delete(peer);
   batch.holders.add(owner).add(s.self);
   batch.passers.add(owner);
-  batch.toldAt = s.now;
+  batch.announcedAt = s.now;
 
   const isLater = (other: HeldBatch) => other.number > number || (other.number === number && other.name > name);
   const later = batchesOf(s, owner).filter(isLater);
@@ -220,7 +222,7 @@ export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' |
   names.splice(names.length - later.length, 0, name);
   unconfirmed.delete(name);
 
-  closeRuledOut(s, batch);
+  closeUnorderableBundles(s, batch);
   lanes.reviewAt = 0;
   s.mayPropose = true;
 }
@@ -229,34 +231,34 @@ export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' |
  * [LANE-11] Keeps a stored relay as unconfirmed. Older ones make room, so that replays cannot keep out the relay that
  * an honest proposal needs. Relays that a block has used go last, because they record the lane's credit.
  */
-export function keepUnconfirmed(s: PbftState, batch: HeldBatch): void {
-  const older = unconfirmedOf(s, batch.owner).sort((a, b) => Number(a.isLent) - Number(b.isLent));
+export function bufferUnconfirmedRelay(s: PbftState, batch: HeldBatch): void {
+  const older = unconfirmedRelaysOf(s, batch.owner).sort((a, b) => Number(a.isOnCredit) - Number(b.isOnCredit));
   laneOf(s, batch.owner).unconfirmed.add(batch.name);
 
   const used = { bundles: 0, cost: 0 };
   for (const each of older.toReversed()) {
     used.bundles += each.bundles.length;
     used.cost += each.cost;
-    if (partOfShare(s, used) > UNCONFIRMED_SHARES) drop(s, each);
+    if (peerQuotaFraction(s, used) > UNCONFIRMED_SHARES) evictBatch(s, each);
   }
 }
 
-export function forgetMissing({ lanes }: PbftState, name: BatchName): void {
+export function forgetMissingBatch({ lanes }: PbftState, name: BatchName): void {
   lanes.missing.delete(name);
   lanes.wants.delete(name);
-  lanes.news.wanted.delete(name);
-  for (const { named } of lanes.all) named.delete(name);
+  lanes.pendingReport.wanted.delete(name);
+  for (const { namedMissing } of lanes.all) namedMissing.delete(name);
 }
 
 /** [LANE-6] Notes that a proposal names the batch. */
-export function noteOrdered(s: PbftState, batch: HeldBatch): void {
+export function markBatchProposed(s: PbftState, batch: HeldBatch): void {
   batch.orderedAt = s.now;
-  batch.isLent = !isSettled(s, batch);
+  batch.isOnCredit = !isBatchSettled(s, batch);
 }
 
 /** [LANE-6] Notes that the batch's block is decided or discarded. A lane that has held it up loses its credit. */
-export function endOrder(s: PbftState, batch: HeldBatch): void {
-  const hasDelayedBlock = batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch);
+export function releaseProposedBatch(s: PbftState, batch: HeldBatch): void {
+  const hasDelayedBlock = batch.isOnCredit && batch.wanters.size > 0 && isDelayingChain(s, batch);
   if (hasDelayedBlock) {
     const lane = laneOf(s, batch.owner);
     const penaltyMs = NO_CREDIT.factor * s.quorums.f * (s.now - (batch.orderedAt ?? s.now));
@@ -266,79 +268,79 @@ export function endOrder(s: PbftState, batch: HeldBatch): void {
 
   batch.orderedAt = null;
   // A dropped batch gives its credit back. The primary must not drop it before the backups, which got it later.
-  if (batch.isLent) batch.at = s.now;
+  if (batch.isOnCredit) batch.at = s.now;
 }
 
 /**
  * [LANE-11] Notes that the accepted blocks are discarded. Unconfirmed relays give their credit back, so that the
  * replays of one primary cost the next primary nothing.
  */
-export function endAllOrders(s: PbftState): void {
-  for (const batch of allBatches(s)) endOrder(s, batch);
+export function releaseAllProposedBatches(s: PbftState): void {
+  for (const batch of allBatches(s)) releaseProposedBatch(s, batch);
   for (const { id } of s.members)
-    for (const relay of unconfirmedOf(s, id)) {
+    for (const relay of unconfirmedRelaysOf(s, id)) {
       relay.orderedAt = null;
-      relay.isLent = false;
+      relay.isOnCredit = false;
     }
 }
 
 /** Closes the bundles of a decided block in every batch. */
-export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): void {
+export function closeDecidedBundles(s: PbftState, bundles: readonly SignedBundle[]): void {
   const decided = new Set(bundles.map(({ digest }) => hexOf(digest)));
-  for (const digest of decided) s.view.taken.delete(digest);
+  for (const digest of decided) s.view.proposedBundles.delete(digest);
 
   // Many batches can hold one bundle, and its decision counts for only one of them.
   const uncounted = new Set(decided);
   for (const batch of allBatches(s))
-    for (const [digest, index] of batch.open) {
+    for (const [digest, index] of batch.openBundles) {
       if (!decided.has(digest)) continue;
-      batch.open.delete(digest);
-      endOrder(s, batch);
+      batch.openBundles.delete(digest);
+      releaseProposedBatch(s, batch);
 
       if (!uncounted.delete(digest)) continue;
       batch.surplus.bundles -= 1;
-      batch.surplus.cost -= costOf(batch.bundles[index]!); // an index of the batch
+      batch.surplus.cost -= memoryCostOf(batch.bundles[index]!); // an index of the batch
     }
 
   for (const { id } of s.members)
-    for (const relay of unconfirmedOf(s, id))
-      for (const digest of relay.open.keys())
-        if (decided.has(digest) && relay.open.delete(digest)) relay.orderedAt = null;
+    for (const relay of unconfirmedRelaysOf(s, id))
+      for (const digest of relay.openBundles.keys())
+        if (decided.has(digest) && relay.openBundles.delete(digest)) relay.orderedAt = null;
 
-  timeLanes(s);
+  updateLaneTimers(s);
 }
 
 /**
  * [LANE-9] Closes the bundles that no block can ever hold: they are expired, or will be before their number is free.
  */
-function closeRuledOut({ chainState, queue }: PbftState, { open, bundles }: HeldBatch): void {
-  for (const [digest, index] of open) {
+function closeUnorderableBundles({ chainState, queue }: PbftState, { openBundles, bundles }: HeldBatch): void {
+  for (const [digest, index] of openBundles) {
     const bundle = bundles[index]!; // an index of the batch
     const isSequenceUsed = bundle.sequence < chainState.nextSequence([], bundle, bundle.validUntil);
     if (!isSequenceUsed && !hasExpired(bundle, chainState.head.header)) continue;
 
-    open.delete(digest);
+    openBundles.delete(digest);
     queue.sent.delete(digest);
   }
 }
 
 /** [LANE-8] Starts the clocks of the due batches. A batch that is settled and decided leaves its lane. */
-export function timeLanes(s: PbftState): void {
+export function updateLaneTimers(s: PbftState): void {
   const { lanes, now } = s;
   lanes.dueSince = null;
 
   for (const { id } of s.members) {
     let blocks = 0;
     for (const batch of batchesOf(s, id)) {
-      if (isSettled(s, batch) && batch.open.size === 0) finishBatch(s, batch);
+      if (isBatchSettled(s, batch) && batch.openBundles.size === 0) finishBatch(s, batch);
 
       // The first waiting batch is always due. The next ones are due as far as they fit the lane's part of a window.
-      const isWaiting = isSettled(s, batch) && batch.open.size > 0 && batch.stuckAt === null;
-      const isDue = isWaiting && (blocks === 0 || blocks + batch.blocks <= dueBlocks(s));
+      const isWaiting = isBatchSettled(s, batch) && batch.openBundles.size > 0 && batch.stuckAt === null;
+      const isDue = isWaiting && (blocks === 0 || blocks + batch.blocks <= dueBlocksPerLane(s));
       if (isWaiting) blocks += batch.blocks;
 
       // One bundle can exceed the lane's part of a window, and then needs several windows.
-      if (isDue) batch.dueAt ??= now + s.suspicion.allowedMs * Math.max(0, batch.blocks / dueBlocks(s) / 2 - 1);
+      if (isDue) batch.dueAt ??= now + s.suspicion.allowedMs * Math.max(0, batch.blocks / dueBlocksPerLane(s) / 2 - 1);
       else batch.dueAt = null;
       if (batch.dueAt !== null) lanes.dueSince = Math.min(lanes.dueSince ?? now, batch.dueAt);
     }
@@ -350,15 +352,15 @@ export function timeLanes(s: PbftState): void {
  * fast as their owner can send them, so the store keeps only one share of such surplus.
  */
 function finishBatch(s: PbftState, batch: HeldBatch): void {
-  leaveLane(s, batch);
+  removeBatchFromLane(s, batch);
   if (batch.surplus.bundles === 0) return;
 
   const { finished, surplus } = laneOf(s, batch.owner);
   surplus.bundles += batch.surplus.bundles;
   surplus.cost += batch.surplus.cost;
   for (const oldest of finished) {
-    if (partOfShare(s, surplus) <= 1) break;
-    drop(s, s.lanes.held.get(oldest)!); // `drop` removes the name
+    if (peerQuotaFraction(s, surplus) <= 1) break;
+    evictBatch(s, s.lanes.held.get(oldest)!); // `evictBatch` removes the name
   }
   finished.add(batch.name);
 }
@@ -369,34 +371,35 @@ export function sweepLanes(s: PbftState): void {
   lanes.reviewAt = 0;
 
   // To a replica that is behind, valid bundles look too early. So only a replica that has caught up judges them.
-  const isCaughtUp = s.catchUp.believed(s) <= s.chainState.height + s.parameters.window;
-  if (isCaughtUp) for (const { id } of s.members) findStuck(s, id);
+  const isCaughtUp = s.catchUp.trustedHeight(s) <= s.chainState.height + s.parameters.window;
+  if (isCaughtUp) for (const { id } of s.members) markStuckBatches(s, id);
 
-  for (const [name, { at }] of lanes.missing) if (isOlder(s, at, KEPT_TIMEOUTS.unsettled)) forgetMissing(s, name);
+  for (const [name, { at }] of lanes.missing)
+    if (isOlderThanTimeouts(s, at, KEPT_TIMEOUTS.unsettled)) forgetMissingBatch(s, name);
 
   for (const batch of lanes.held.values()) {
-    if (isOlder(s, batch.toldAt, 1)) closeRuledOut(s, batch);
-    if (batch.confirmedBy !== null && !isSettled(s, batch) && isBatchInTransit(s, batch)) batch.at = s.now;
-    if (!isNeedless(s, batch)) continue;
+    if (isOlderThanTimeouts(s, batch.announcedAt, 1)) closeUnorderableBundles(s, batch);
+    if (batch.confirmedBy !== null && !isBatchSettled(s, batch) && isBatchInTransit(s, batch)) batch.at = s.now;
+    if (!isBatchExpired(s, batch)) continue;
 
-    const hasHadItsTurn = batch.stuckAt !== null && batch.open.size > 0 && isSettled(s, batch);
-    if (hasHadItsTurn) retire(s, batch);
-    drop(s, batch);
+    const hasHadItsTurn = batch.stuckAt !== null && batch.openBundles.size > 0 && isBatchSettled(s, batch);
+    if (hasHadItsTurn) retireBatch(s, batch);
+    evictBatch(s, batch);
   }
 
-  unpark(s);
-  timeLanes(s);
+  requeueParkedBundles(s);
+  updateLaneTimers(s);
 }
 
 /** [LANE-11] Remembers that the batch has had its turn. Every honest member sees it settled, and so retires it too. */
-function retire(s: PbftState, { owner, name }: HeldBatch): void {
+function retireBatch(s: PbftState, { owner, name }: HeldBatch): void {
   const { retired } = laneOf(s, owner);
   const [oldest = name] = retired;
   if (retired.add(name).size > RETIRED_MAX) retired.delete(oldest);
 }
 
 /** Returns the number of undecided bundles before this one in its session. */
-const gapBefore = ({ chainState }: PbftState, bundle: SignedBundle): number =>
+const sequenceGapBefore = ({ chainState }: PbftState, bundle: SignedBundle): number =>
   bundle.sequence - chainState.nextSequence([], bundle, plus.height(chainState.height, 1));
 
 /**
@@ -406,77 +409,82 @@ const gapBefore = ({ chainState }: PbftState, bundle: SignedBundle): number =>
  * bundle in a round, and its new bundles would get stuck too. With the halving it doubles its pace in each round.
  * A gap is below 4,096, so closing it slowly earns a client at most 12 more copies.
  */
-function unpark(s: PbftState): void {
-  const tryDraftBundle = drafting(s);
+function requeueParkedBundles(s: PbftState): void {
+  const tryDraftBundle = startBundleDraft(s);
   for (const [digest, { bundle, at, gap }] of s.lanes.parked) {
     const isPooled = s.mempool.has(bundle.digest);
-    const hasTurn = isPooled && isOlder(s, at, STUCK_TIMEOUTS.expected) && tryDraftBundle(bundle);
-    const hasGapHalved = gap > 0 && isOlder(s, at, STUCK_TIMEOUTS.proposed) && gapBefore(s, bundle) <= gap / 2;
+    const hasTurn = isPooled && isOlderThanTimeouts(s, at, STUCK_TIMEOUTS.expected) && tryDraftBundle(bundle);
+    const hasGapHalved =
+      gap > 0 && isOlderThanTimeouts(s, at, STUCK_TIMEOUTS.proposed) && sequenceGapBefore(s, bundle) <= gap / 2;
     if (isPooled && !hasTurn && !hasGapHalved) continue;
 
     s.lanes.parked.delete(digest);
     s.queue.sent.delete(digest);
-    if (isPooled) enqueue(s, bundle);
+    if (isPooled) enqueueForSending(s, bundle);
   }
 }
 
 /** Returns a function that adds a bundle to a draft of the next blocks, and returns true if the bundle is valid. */
-function drafting({ chainState, mempool }: PbftState): (bundle: SignedBundle) => boolean {
+function startBundleDraft({ chainState, mempool }: PbftState): (bundle: SignedBundle) => boolean {
   const tryAddBundle = chainState.draft([], { isOneBlock: false });
   return (bundle) => !mempool.isPaused(bundle) && tryAddBundle(bundle) === null;
 }
 
 /** [LANE-9] Tries the due batches of a lane against the chain state. A batch without an orderable bundle is stuck. */
-function findStuck(s: PbftState, owner: ReplicaId): void {
-  const tryDraftBundle = drafting(s);
+function markStuckBatches(s: PbftState, owner: ReplicaId): void {
+  const tryDraftBundle = startBundleDraft(s);
   for (const batch of batchesOf(s, owner)) {
-    const { open, bundles, stuckAt, dueAt } = batch;
+    const { openBundles, bundles, stuckAt, dueAt } = batch;
     const isStuck = stuckAt !== null;
 
     // A batch that got stuck lately still enters the draft, because later batches may build on it.
-    const isExpected = isStuck ? !isOlder(s, stuckAt, STUCK_TIMEOUTS.expected) : dueAt !== null;
+    const isExpected = isStuck ? !isOlderThanTimeouts(s, stuckAt, STUCK_TIMEOUTS.expected) : dueAt !== null;
     if (!isExpected) continue;
 
     // A bundle that becomes orderable later is not owed. Otherwise its client could keep the clock running.
-    const candidates = [...open].filter(([digest]) => isStuck || (batch.owed?.includes(digest) ?? true));
-    batch.owed = candidates.flatMap(([digest, index]) => (tryDraftBundle(bundles[index]!) ? digest : []));
+    const candidates = [...openBundles].filter(([digest]) => isStuck || (batch.owedBundles?.includes(digest) ?? true));
+    batch.owedBundles = candidates.flatMap(([digest, index]) => (tryDraftBundle(bundles[index]!) ? digest : []));
 
-    if (!isStuck && (batch.owed.length === 0 || isOlder(s, dueAt, DUE_TIMEOUTS_MAX))) giveUp(s, batch);
+    if (!isStuck && (batch.owedBundles.length === 0 || isOlderThanTimeouts(s, dueAt, DUE_TIMEOUTS_MAX)))
+      markBatchStuck(s, batch);
   }
 }
 
 /** True if the batch has been stored for as long as its state requires. */
-function isNeedless(s: PbftState, batch: HeldBatch): boolean {
-  const { at, open, stuckAt } = batch;
-  const isDecided = open.size === 0;
+function isBatchExpired(s: PbftState, batch: HeldBatch): boolean {
+  const { at, openBundles, stuckAt } = batch;
+  const isDecided = openBundles.size === 0;
 
-  if (!isSettled(s, batch)) return isOlder(s, at, isDecided ? KEPT_TIMEOUTS.decided : KEPT_TIMEOUTS.unsettled);
-  return isDecided ? isOlder(s, at, KEPT_TIMEOUTS.done) : isOlder(s, stuckAt, STUCK_TIMEOUTS.kept);
+  if (!isBatchSettled(s, batch))
+    return isOlderThanTimeouts(s, at, isDecided ? KEPT_TIMEOUTS.decided : KEPT_TIMEOUTS.unsettled);
+  return isDecided
+    ? isOlderThanTimeouts(s, at, KEPT_TIMEOUTS.done)
+    : isOlderThanTimeouts(s, stuckAt, STUCK_TIMEOUTS.kept);
 }
 
 /** True if an unsettled batch is still spreading, so that it must not expire. */
 function isBatchInTransit(s: PbftState, batch: HeldBatch): boolean {
-  const { name, open, flight } = batch;
+  const { name, openBundles, flight } = batch;
 
   // After a partition, the backups still need the batches of this primary's open proposals.
-  const isInOwnProposal = s.view.leading && batch.orderedAt !== null && open.size > 0;
-  if (isInOwnProposal || s.paths.awaited.has(flight)) return true;
+  const isInOwnProposal = s.view.leading && batch.orderedAt !== null && openBundles.size > 0;
+  if (isInOwnProposal || s.paths.missingAcks.has(flight)) return true;
 
   const awaitsOwnPass = batch.quorumAt !== null && !batch.passers.has(s.self);
   if (awaitsOwnPass) return true;
 
   // A liar's want must not keep a lane's credit here, while the primary gets that credit back.
-  return !batch.isLent && s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
+  return !batch.isOnCredit && s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
 }
 
 /** [LANE-9] Ends the batch's clock for good. Its owner parks the bundles, to send them again later. */
-function giveUp(s: PbftState, batch: HeldBatch): void {
+function markBatchStuck(s: PbftState, batch: HeldBatch): void {
   batch.stuckAt = s.now;
   if (batch.owner !== s.self) return;
 
-  for (const [digest, index] of batch.open) {
+  for (const [digest, index] of batch.openBundles) {
     const bundle = batch.bundles[index]!; // an index of the batch
-    s.lanes.parked.set(digest, { bundle, at: s.now, gap: gapBefore(s, bundle) });
+    s.lanes.parked.set(digest, { bundle, at: s.now, gap: sequenceGapBefore(s, bundle) });
   }
 }
 
@@ -498,13 +506,13 @@ export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void
   for (const batch of s.lanes.held.values()) {
     // An own change keeps the members and their numbers.
     const hasNewKey = !equalBytes(document.members[batch.owner]!.publicKey, previous.members[batch.owner]!.publicKey);
-    if (hasNewKey || batch.bundles.some(needsCheck)) drop(s, batch);
+    if (hasNewKey || batch.bundles.some(needsCheck)) evictBatch(s, batch);
   }
 }
 
-function drop(s: PbftState, batch: HeldBatch): void {
-  if (batch.stuckAt === null && batch.confirmedBy !== null) giveUp(s, batch);
-  leaveLane(s, batch);
+function evictBatch(s: PbftState, batch: HeldBatch): void {
+  if (batch.stuckAt === null && batch.confirmedBy !== null) markBatchStuck(s, batch);
+  removeBatchFromLane(s, batch);
 
   const { unconfirmed, finished, surplus } = laneOf(s, batch.owner);
   unconfirmed.delete(batch.name);
@@ -514,13 +522,13 @@ function drop(s: PbftState, batch: HeldBatch): void {
   }
 
   s.lanes.held.delete(batch.name);
-  s.lanes.news.held.delete(batch.name);
-  s.lanes.news.passed.delete(batch.name);
+  s.lanes.pendingReport.held.delete(batch.name);
+  s.lanes.pendingReport.passed.delete(batch.name);
   for (const { wanted } of s.lanes.all) wanted.delete(batch.name);
 }
 
 /** Takes the batch out of its lane. It stays in the store until a sweep, for late reports and wants. */
-function leaveLane(s: PbftState, batch: HeldBatch): void {
+function removeBatchFromLane(s: PbftState, batch: HeldBatch): void {
   const lane = laneOf(s, batch.owner);
   lane.names = lane.names.filter((name) => name !== batch.name);
   batch.at = s.now;

@@ -6,9 +6,9 @@
 //
 //   new-view arrives ──▶ active, with a base ──the blocks up to the base are here──▶ accepting proposals
 //
-// `reachBase` walks from the base down to the decided head, and fetches missing blocks from the certificate's signers.
+// `extendChainToViewBase` walks from the base down to the decided head, and fetches missing blocks from the certificate's signers.
 // If the base is only prepared, the replica votes for it again in the new view. That vote also covers the blocks below,
-// so they need no votes of their own. `reachDecided` uses the same walk for a commit certificate whose blocks are
+// so they need no votes of their own. `catchUpToCommitCertificate` uses the same walk for a commit certificate whose blocks are
 // missing.
 //
 // Invariants:
@@ -25,10 +25,10 @@ import type { Certificate } from '../base/certificate.ts';
 import type { Hash, Height } from '../base/types.ts';
 import { CERTIFIED_RUN_MAX } from '../chain/provable.ts';
 import type { NewView, Verified } from '../wire/replica-messages.ts';
-import { compareNewView } from './accuse.ts';
-import { awaitsBodies } from './compact-block.ts';
+import { checkNewViewForConflicts } from './accuse.ts';
+import { isAwaitingBatches } from './compact-block.ts';
 import { type PbftState, pathFromHead, primaryOf } from './state.ts';
-import { acceptBase, decideFetched, dropBase, enterView } from './voting.ts';
+import { acceptBase, decideFetchedBlock, dropBase, enterView } from './voting.ts';
 
 /**
  * Enters the view of a new-view, unless that view has begun here or is over. The caller has checked the signatures, the
@@ -36,7 +36,7 @@ import { acceptBase, decideFetched, dropBase, enterView } from './voting.ts';
  */
 export function onNewView(s: PbftState, signed: Verified<NewView>): void {
   const { message, sender } = signed;
-  compareNewView(s, signed);
+  checkNewViewForConflicts(s, signed);
 
   const hasBegunOrEnded = message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active');
   if (hasBegunOrEnded) return;
@@ -45,7 +45,7 @@ export function onNewView(s: PbftState, signed: Verified<NewView>): void {
 }
 
 /** [PBFT-NV-3] [PBFT-NV-4] Builds the chain from the decided head up to the base, and fetches missing blocks. */
-export function reachBase(s: PbftState): void {
+export function extendChainToViewBase(s: PbftState): void {
   if (s.view.base === null) return;
   const { certificate } = s.view.base;
 
@@ -62,7 +62,7 @@ export function reachBase(s: PbftState): void {
  * [PBFT-CU-4] Fetches the missing blocks of a commit certificate by hash, even from signers that have not decided yet.
  * This replica votes for nothing at or below the certificate. If it is far behind, catch-up fetches ranges instead.
  */
-export function reachDecided(s: PbftState): void {
+export function catchUpToCommitCertificate(s: PbftState): void {
   const certificate = s.headCertificate;
   if (certificate === null) return;
 
@@ -74,7 +74,7 @@ export function reachDecided(s: PbftState): void {
   assert(path.kind !== 'apart', 'a decided block extends the decided head: more than f replicas are faulty');
 
   for (const block of path.blocks)
-    decideFetched(s, block, block.header.height === certificate.height ? certificate : null);
+    decideFetchedBlock(s, block, block.header.height === certificate.height ? certificate : null);
 }
 
 /** [PBFT-NV-4] Asks the signers of a certificate for the certified block or an ancestor, which they all hold. */
@@ -84,8 +84,8 @@ function fetchFromSigners(
   { height, hash }: { readonly height: Height; readonly hash: Hash },
   { inTransit }: { readonly inTransit: boolean },
 ): void {
-  if (awaitsBodies(s, height, hash)) return;
+  if (isAwaitingBatches(s, height, hash)) return;
 
   const holders = signatures.map(({ replica }) => replica).filter((replica) => !s.accused.has(replica));
-  s.catchUp.want(s, height, hash, holders, inTransit);
+  s.catchUp.requestBlockByHash(s, height, hash, holders, inTransit);
 }

@@ -30,18 +30,33 @@ import { ACCEPTED_INTERVALS, ACCEPTED_MAX } from '../base/bounds.ts';
 import { asHeight, type Height, next, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
-import { noteVotingTime } from '../engine/pacing.ts';
-import { busyMs, roundTrips } from '../engine/paths.ts';
-import { timeProblem } from '../engine/wall-clock.ts';
+import { recordVotingTime } from '../engine/pacing.ts';
+import { eventLoopDelayMs, roundTrips } from '../engine/paths.ts';
+import { blockTimeSkewMs } from '../engine/wall-clock.ts';
 import type { BlockData, CompactBlock, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
-import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
-import { spreadOf, want } from './broadcast.ts';
+import { checkVoteAgainstProposal, findCountedVote, reportEquivocation, voteOfProposal } from './accuse.ts';
+import { scheduleBatchRequest, trackReportedBatch } from './broadcast.ts';
 import { acceptBlock } from './chain.ts';
-import { awaitsBodies, isFetchingFrom, leadsToBase, takesWhole, tryChargeFetchedBlock } from './compact-block.ts';
-import { AHEAD_BLOCKS, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
+import {
+  isAwaitingBatches,
+  isFetchingFrom,
+  mayLeadToViewBase,
+  tryChargeFetchedBlock,
+  tryChargeFullBlock,
+} from './compact-block.ts';
+import {
+  AHEAD_BLOCKS,
+  acceptedTip,
+  hexOf,
+  isAwaitingDecision,
+  lastAcceptedBlock,
+  type PbftState,
+  primaryOf,
+  votingHorizonOf,
+} from './state.ts';
 import { baseHeightOf } from './view.ts';
 import { startViewChange } from './view-change.ts';
-import { noteCommitCertificate, recordProposal, recordVote } from './voting.ts';
+import { recordCommitCertificate, recordProposal, recordVote } from './voting.ts';
 
 /**
  * Records a proposal of this view's primary, and counts it as that primary's prepare. `acceptProposals` validates the
@@ -53,28 +68,28 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
 
   if (message.view < s.view.number || header.height <= s.chainState.height) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
-  if (isViewStillAhead(s, message.view)) return keepForLater(s, signed);
+  if (isViewStillAhead(s, message.view)) return bufferForLaterView(s, signed);
 
   if (sender === s.self) return;
   if (header.proposer !== sender) return s.out.refuse(sender, message.kind, 'wrong-proposer');
-  if (header.height > horizonOf(s)) return;
+  if (header.height > votingHorizonOf(s)) return;
 
   const first = s.view.proposed.get(header.height);
   if (first !== undefined) {
     // [PBFT-PP-4] The same block is a retransmission; a different one is evidence.
     if (equalBytes(first.message.block.hash, hash)) return;
-    accuse(s, first, signed);
+    reportEquivocation(s, first, signed);
     return startViewChange(s, next.view(s.view.number), 'the primary proposed two blocks for one height');
   }
 
   // A rebuilt block was charged to its lanes. A block that came with its bundles needs the primary's credit (LANE-7).
-  if (!isRebuilt && !takesWhole(s, message.block)) return;
+  if (!isRebuilt && !tryChargeFullBlock(s, message.block)) return;
 
   // If no block was waiting, the wait for a decision begins now.
-  if (!isWaiting(s)) s.movedAt = s.now;
+  if (!isAwaitingDecision(s)) s.progressAt = s.now;
   s.view.compactBlocks.delete(header.height);
   recordProposal(s, signed);
-  count(s, voteOfProposal(signed)); // PBFT-PP-5
+  countVote(s, voteOfProposal(signed)); // PBFT-PP-5
 }
 
 /**
@@ -88,7 +103,7 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
   const isOfEarlierView = message.view < s.view.number;
 
   // A block of an earlier view is useful only on the path to this view's base (LANE-10).
-  if (isOfEarlierView && !leadsToBase(s, message)) return;
+  if (isOfEarlierView && !mayLeadToViewBase(s, message)) return;
   if (height <= s.chainState.height) return;
 
   // Any member's prepare can be passed off as a compact block, because both have the same signature. So the peer that
@@ -97,13 +112,13 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
 
   // The buffer for later views does not record who relayed a message, so it takes only the primary's own copy.
   if (isViewStillAhead(s, message.view)) {
-    if (!isRelayed) keepForLater(s, signed);
+    if (!isRelayed) bufferForLaterView(s, signed);
     return;
   }
 
   if (!isOfEarlierView) {
     if (isRelayed && !expectsRelayedProposal(s, height)) return;
-    if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
+    if (height > votingHorizonOf(s)) return bufferAboveHorizon(s, height, signed, from);
     onVote(s, voteOfProposal(signed));
   }
 
@@ -135,11 +150,11 @@ function bufferCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: 
   if (s.view.proposed.has(height) || pending.copies.has(from)) return;
 
   // If no block was waiting, the wait for a decision begins now.
-  if (!isWaiting(s)) s.movedAt = s.now;
+  if (!isAwaitingDecision(s)) s.progressAt = s.now;
   pending.copies.set(from, signed);
   s.view.compactBlocks.set(height, pending);
 
-  // A relayed copy may name invented batches, so `wantRelayedNames` handles those copies later.
+  // A relayed copy may name invented batches, so `requestBatchesOfRelayedBlocks` handles those copies later.
   if (from === sender) requestMissingBatches(s, signed);
 }
 
@@ -147,10 +162,14 @@ function bufferCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: 
 function requestMissingBatches(s: PbftState, { message, sender }: Verified<CompactBlock>): void {
   for (const name of message.batches) {
     if (s.lanes.held.has(name)) continue;
-    spreadOf(s, name, sender);
+    trackReportedBatch(s, name, sender);
 
     // A batch usually travels beside its proposal, so the request leaves it some time to arrive.
-    want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + busyMs(s) + roundTrips(s).quorumMs / 2);
+    scheduleBatchRequest(
+      s,
+      name,
+      s.now + s.parameters.viewTimeoutMs / 8 + eventLoopDelayMs(s) + roundTrips(s).quorumMs / 2,
+    );
   }
 }
 
@@ -163,20 +182,25 @@ export function onFetchedProposal(s: PbftState, { message: { block }, sender }: 
 /**
  * [LANE-10] Buffers a message from above the horizon. A replica that has waited for relays then needs no whole blocks.
  */
-function keepAhead(s: PbftState, height: Height, signed: Verified<CompactBlock | Vote>, from: ReplicaId): void {
+function bufferAboveHorizon(
+  s: PbftState,
+  height: Height,
+  signed: Verified<CompactBlock | Vote>,
+  from: ReplicaId,
+): void {
   if (height > s.chainState.height + AHEAD_BLOCKS) return;
 
-  const buffered = s.view.ahead.get(height) ?? new Map();
+  const buffered = s.view.aboveHorizon.get(height) ?? new Map();
   buffered.set(`${signed.kind} ${from}`, { signed, from });
-  s.view.ahead.set(height, buffered);
+  s.view.aboveHorizon.set(height, buffered);
 }
 
 /** [LANE-10] Handles the buffered messages that the horizon has reached, as if they arrived now. */
-export function takeAhead(s: PbftState): void {
-  for (const [height, buffered] of s.view.ahead) {
-    if (height > horizonOf(s)) continue;
+export function replayBufferedMessages(s: PbftState): void {
+  for (const [height, buffered] of s.view.aboveHorizon) {
+    if (height > votingHorizonOf(s)) continue;
 
-    s.view.ahead.delete(height);
+    s.view.aboveHorizon.delete(height);
     for (const { signed, from } of buffered.values())
       if (signed.kind === 'compact-block') onCompactBlock(s, signed, from);
       else onVote(s, signed);
@@ -190,30 +214,31 @@ export function onVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
 
   // Even a late vote shows that its sender takes part.
-  if (message.view === s.view.number) s.turnout.heard(message, sender, s.now);
+  if (message.view === s.view.number) s.turnout.recordVote(message, sender, s.now);
 
   const isOutdated = message.view < s.view.number || message.height <= s.chainState.height;
-  if (isOutdated) return compareWithProposal(s, { ...message, phase: message.kind }, sender, signature);
-  if (isViewStillAhead(s, message.view)) return keepForLater(s, signed);
-  if (message.height > horizonOf(s)) return keepAhead(s, message.height, signed, sender);
+  if (isOutdated) return checkVoteAgainstProposal(s, { ...message, phase: message.kind }, sender, signature);
+  if (isViewStillAhead(s, message.view)) return bufferForLaterView(s, signed);
+  if (message.height > votingHorizonOf(s)) return bufferAboveHorizon(s, message.height, signed, sender);
 
-  count(s, signed);
+  countVote(s, signed);
 }
 
 /** Counts a vote of this view, and compares it with the others at its position. */
-function count(s: PbftState, signed: Verified<Vote>): void {
+function countVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender } = signed;
   const { kind: phase, height, hash } = message;
   const { votes, number } = s.view;
 
   // A conflict means that another vote was counted.
-  if (recordVote(s, signed) === 'conflicting') accuse(s, countedVote(s, phase, height, sender)!, signed);
+  if (recordVote(s, signed) === 'conflicting')
+    reportEquivocation(s, findCountedVote(s, phase, height, sender)!, signed);
 
   // [ACC-5] The votes for another block may have come before the proposal.
   const isProposal = phase === 'prepare' && sender === primaryOf(s, number);
   for (const voter of isProposal ? votes.votersAgainst(height, hash) : [sender]) {
-    const counted = votes.of(phase, height, voter);
-    if (counted) compareWithProposal(s, { ...message, phase, hash: counted.hash }, voter, counted.signature);
+    const counted = votes.voteOf(phase, height, voter);
+    if (counted) checkVoteAgainstProposal(s, { ...message, phase, hash: counted.hash }, voter, counted.signature);
   }
 }
 
@@ -222,20 +247,20 @@ function count(s: PbftState, signed: Verified<Vote>): void {
 /** [PBFT-PP-2] [PBFT-PP-3] Accepts proposals in order of height. Each must extend the previous one. */
 export function acceptProposals(s: PbftState): void {
   for (;;) {
-    const height = plus.height(tip(s).height, 1);
-    const block = s.view.proposals.get(height)?.message.block ?? certifiedButUnproposed(s, height);
+    const height = plus.height(acceptedTip(s).height, 1);
+    const block = s.view.proposals.get(height)?.message.block ?? findOrFetchPreparedBlock(s, height);
 
     if (block === undefined || s.view.mode !== 'active' || s.chain.length >= ACCEPTED_MAX) return; // PBFT-B-2
 
     // A backup's high water mark is one interval above the primary's, because the primary may see a stable checkpoint
     // first (PBFT-PP-7).
     if (height > s.checkpoints.anchorHeight + ACCEPTED_INTERVALS * s.parameters.checkpointInterval) return;
-    if (timeProblemOf(s, block) !== 0) return;
+    if (blockTimeErrorMs(s, block) !== 0) return;
 
     const problem = acceptBlock(s, block);
     if (problem === null) continue;
 
-    if (isOffence(s, problem)) s.out.refuse(primaryOf(s, s.view.number), 'pre-prepare', problem);
+    if (isPrimaryAtFault(s, problem)) s.out.refuse(primaryOf(s, s.view.number), 'pre-prepare', problem);
     return startViewChange(s, next.view(s.view.number), `the primary proposed an invalid block: ${problem}`);
   }
 }
@@ -244,9 +269,9 @@ export function acceptProposals(s: PbftState): void {
  * [PBFT-B-3] True if the primary must know that its block is invalid. A wrong parent is an offence only if the primary
  * also proposed the block below. Otherwise that block may come from a later view, which has decided against this one.
  */
-function isOffence(s: PbftState, problem: BlockProblem): boolean {
+function isPrimaryAtFault(s: PbftState, problem: BlockProblem): boolean {
   if (problem !== 'block-wrong-parent') return true;
-  const { height, hash } = tip(s);
+  const { height, hash } = acceptedTip(s);
   const below = s.view.proposed.get(height);
   return below !== undefined && equalBytes(below.message.block.hash, hash);
 }
@@ -255,26 +280,26 @@ function isOffence(s: PbftState, problem: BlockProblem): boolean {
  * [BLK-4] Returns how far the next block's time is off, or 0 if the time is acceptable or a quorum has prepared the
  * block. A misdated block may become acceptable later. Nobody is accused, because more than f clocks may be wrong.
  */
-export function timeProblemOf(s: PbftState, { header, hash }: Block): number {
+export function blockTimeErrorMs(s: PbftState, { header, hash }: Block): number {
   const preparedHash = s.view.votes.quorumHash('prepare', header.height);
   if (preparedHash !== undefined && equalBytes(preparedHash, hash)) return 0;
 
   // [BLK-10] The block may be older by the time for which this replica was cut off.
   const heldUpMs = s.cutOff !== null && s.now <= s.cutOff.until ? s.now - s.cutOff.since : 0;
-  return timeProblem(s, header.time, { parent: parentOf(s).header.time, heldUpMs });
+  return blockTimeSkewMs(s, header.time, { parent: lastAcceptedBlock(s).header.time, heldUpMs });
 }
 
 /**
  * Returns or fetches a block that a quorum prepared, but that the primary withheld from this replica
  * (docs/explain/adversary.md, A6).
  */
-function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined {
+function findOrFetchPreparedBlock(s: PbftState, height: Height): Block | undefined {
   const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;
 
   const known = s.known.get(hexOf(hash));
-  if (known === undefined && !awaitsBodies(s, height, hash))
-    s.catchUp.want(s, height, hash, s.view.votes.voters('prepare', height, hash), true);
+  if (known === undefined && !isAwaitingBatches(s, height, hash))
+    s.catchUp.requestBlockByHash(s, height, hash, s.view.votes.voters('prepare', height, hash), true);
   return known?.block;
 }
 
@@ -283,39 +308,39 @@ function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined
  * all at once. A faulty primary can keep a long chain from one replica.
  * The next view may begin above that chain, and needs this replica's vote.
  */
-export function fetchWithheld(s: PbftState): void {
+export function fetchWithheldBlocks(s: PbftState): void {
   if (s.view.mode !== 'active' || s.view.base !== null) return;
 
-  const { height: tipHeight } = tip(s);
+  const { height: tipHeight } = acceptedTip(s);
   const movedAt = Math.max(s.view.phases.get(tipHeight)?.acceptedAt ?? 0, s.decidedAt, s.view.since);
-  if (s.now - movedAt < s.parameters.viewTimeoutMs / 2 || awaitsBodies(s, plus.height(tipHeight, 1))) return;
+  if (s.now - movedAt < s.parameters.viewTimeoutMs / 2 || isAwaitingBatches(s, plus.height(tipHeight, 1))) return;
 
   for (const height of s.view.votes.heights()) {
     if (height <= tipHeight || s.view.proposals.has(height)) continue;
 
-    for (const hash of s.view.votes.hashes(height)) {
+    for (const hash of s.view.votes.votedHashes(height)) {
       const holders = s.view.votes.voters('prepare', height, hash);
       const hasHonestHolder = holders.length >= s.quorums.oneHonest;
-      if (hasHonestHolder && !s.known.has(hexOf(hash)) && !awaitsBodies(s, height, hash))
-        s.catchUp.want(s, height, hash, holders);
+      if (hasHonestHolder && !s.known.has(hexOf(hash)) && !isAwaitingBatches(s, height, hash))
+        s.catchUp.requestBlockByHash(s, height, hash, holders);
     }
   }
 }
 
 /** [PBFT-C-2] Finds the highest commit certificate among the votes, even if its block is missing. */
-export function noticeCommitQuorums(s: PbftState): void {
+export function recordHighestCommitQuorum(s: PbftState): void {
   for (const height of s.view.votes.heights().reverse()) {
     const hash = s.view.votes.quorumHash('commit', height);
     if (hash === undefined) continue;
 
-    const certificate = s.view.votes.certificate('commit', s.view.number, height, hash);
+    const certificate = s.view.votes.tryBuildCertificate('commit', s.view.number, height, hash);
     assert(certificate !== undefined, 'a quorum makes a certificate');
 
     const isNewlyCertified = height > (s.headCertificate?.height ?? 0);
     const acceptedAt = isNewlyCertified ? s.view.phases.get(height)?.acceptedAt : undefined;
-    if (acceptedAt !== undefined) noteVotingTime(s, s.now - acceptedAt);
+    if (acceptedAt !== undefined) recordVotingTime(s, s.now - acceptedAt);
 
-    noteCommitCertificate(s, certificate);
+    recordCommitCertificate(s, certificate);
     return;
   }
 }
@@ -324,18 +349,18 @@ export function noticeCommitQuorums(s: PbftState): void {
  * Measures which members vote. Samples one height at a time, for which even needless votes are verified.
  * That height is above all known ones, so none of its votes was dropped yet.
  */
-export function countTurnout(s: PbftState): void {
+export function sampleVoterTurnout(s: PbftState): void {
   const { turnout, chainState, now, quorums, parameters } = s;
-  turnout.decided(chainState.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
+  turnout.recordDecision(chainState.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
 
-  if (s.view.mode !== 'active' || s.view.base !== null || !turnout.isDue(now, parameters.viewTimeoutMs)) return;
+  if (s.view.mode !== 'active' || s.view.base !== null || !turnout.isSampleDue(now, parameters.viewTimeoutMs)) return;
   const knownHeights = [
-    tip(s).height,
+    acceptedTip(s).height,
     s.headCertificate?.height ?? 0,
     ...s.view.votes.heights(),
     ...s.view.proposals.keys(),
   ];
-  turnout.begin(plus.height(asHeight(Math.max(...knownHeights)), 1));
+  turnout.beginSample(plus.height(asHeight(Math.max(...knownHeights)), 1));
 }
 
 // ---- messages of views to come ------------------------------------------------------------------------------------
@@ -344,15 +369,15 @@ const EARLY_MESSAGES_MAX = 64;
 const EARLY_PROPOSALS_MAX = 8;
 
 /** Buffers a bounded number of each sender's newest messages for views not yet entered. */
-export function keepForLater(s: PbftState, signed: Verified<PbftMessage & { readonly view: View }>): void {
+export function bufferForLaterView(s: PbftState, signed: Verified<PbftMessage & { readonly view: View }>): void {
   // No replica stays more than one rotation of primaries ahead for long.
   if (signed.message.view > s.view.number + s.quorums.n) return;
 
-  const buffered = s.early.get(signed.sender) ?? [];
+  const buffered = s.earlyMessages.get(signed.sender) ?? [];
   buffered.push(signed);
   if (buffered.filter(isProposal).length > EARLY_PROPOSALS_MAX) buffered.splice(buffered.findIndex(isProposal), 1);
   if (buffered.length > EARLY_MESSAGES_MAX) buffered.shift();
-  s.early.set(signed.sender, buffered);
+  s.earlyMessages.set(signed.sender, buffered);
 }
 
 const isProposal = (signed: Verified<PbftMessage>): boolean =>

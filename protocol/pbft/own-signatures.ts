@@ -11,22 +11,22 @@ import type { Certificate } from '../base/certificate.ts';
 import type { PbftState } from './state.ts';
 
 /** [REC-9] Throws if a verified certificate holds a vote of this key that the replica does not remember. */
-export function noticeOwnVote(s: PbftState, { view, height, signatures }: Certificate): void {
+export function assertOwnVoteRemembered(s: PbftState, { view, height, signatures }: Certificate): void {
   if (s.quarantine !== null || view <= s.ownSignatures.givenUp) return;
   if (!signatures.some((by) => by.replica === s.self)) return;
-  assertKnown(view <= knownView(s) && height <= s.ownSignatures.height);
+  assertSignatureRemembered(view <= highestRememberedView(s) && height <= s.ownSignatures.height);
 }
 
 /** [REC-9] The same check for a verified view-change of this key that a peer has relayed. */
-export function noticeOwnViewChange(s: PbftState, view: number): void {
+export function assertOwnViewChangeRemembered(s: PbftState, view: number): void {
   if (s.quarantine !== null || view <= s.ownSignatures.givenUp) return;
-  assertKnown(view <= knownView(s));
+  assertSignatureRemembered(view <= highestRememberedView(s));
 }
 
-const knownView = (s: PbftState): number => Math.max(s.view.number, s.ownSignatures.view);
+const highestRememberedView = (s: PbftState): number => Math.max(s.view.number, s.ownSignatures.view);
 
 /** Stops the replica, because its next signature could contradict a forgotten one. */
-function assertKnown(isRemembered: boolean): void {
+function assertSignatureRemembered(isRemembered: boolean): void {
   assert(
     isRemembered,
     'guard-behind: this key signed a vote that the guard does not remember. The disk was rolled back, or a second process has the key: stop that, then synod node repair CONFIG --readmit',

@@ -62,9 +62,9 @@ import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type R
 import type { Core } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
-import { heedDisks } from '../engine/disk-low.ts';
+import { updateDiskPressure } from '../engine/disk-low.ts';
 import { trailingBlocksMax } from '../engine/pacing.ts';
-import { probe } from '../engine/paths.ts';
+import { sendProbe } from '../engine/paths.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import { type EngineState, newSharedState } from '../engine/state.ts';
 import { Turnout } from '../engine/turnout.ts';
@@ -73,53 +73,72 @@ import type { BundleExplanation, Explanation, HeightExplanation } from '../expla
 import type { KeyframeRefusal } from '../recording/keyframe.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import type { FetchRequest, ReplicaMessage, ReplicaPledge, Status, Verified } from '../wire/replica-messages.ts';
-import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
-import { forgetPeer, hasRoomFor, isMissingRelay, onBatch, onReport, sendOwn } from './broadcast.ts';
 import {
-  awaitsBodies,
-  isBeingWritten,
+  findConflictingVotes,
+  forwardVotes,
+  isConflictingNewView,
+  isConflictingViewChange,
+  onShownVotes,
+} from './accuse.ts';
+import {
+  broadcastOwnBatches,
+  forgetPeerReports,
+  hasRoomForBatch,
+  isMissingRelay,
+  onBatch,
+  onLaneReport,
+} from './broadcast.ts';
+import {
+  isAwaitingBatches,
   isFetchingFrom,
-  noticeLacking,
+  isProposalBeingWritten,
   rebuildCompactBlocks,
   relayCompactBlocks,
+  requestMissingProposals,
 } from './compact-block.ts';
-import { explain } from './explain.ts';
-import { explainHeight, explainUndecided } from './explain-subject.ts';
+import { explainReplica } from './explain.ts';
+import { explainHeight, explainUndecidedBundle } from './explain-subject.ts';
 import { countOldBatches, dropOutdatedBatches, nameOf } from './lanes.ts';
 import { Lanes } from './lanes-state.ts';
-import { onNewView, reachBase, reachDecided } from './new-view.ts';
+import { catchUpToCommitCertificate, extendChainToViewBase, onNewView } from './new-view.ts';
 import {
   acceptProposals,
-  countTurnout,
-  noticeCommitQuorums,
   onCompactBlock,
   onFetchedProposal,
   onPrePrepare,
   onVote,
-  takeAhead,
+  recordHighestCommitQuorum,
+  replayBufferedMessages,
+  sampleVoterTurnout,
 } from './normal-case.ts';
-import { inheritPlacement, onDistance, remeasure, wantsDistance } from './placement.ts';
+import { inheritPlacement, isDistanceMessageUseful, onDistanceMessage, remeasureRoundTrip } from './placement.ts';
 import { Placement } from './placement-state.ts';
-import { propose } from './propose.ts';
+import { proposeBlocks } from './propose.ts';
 import { onFetchStanding, onStanding } from './quarantine.ts';
 import { answerReads, onRead } from './reads.ts';
-import { recover } from './recover.ts';
+import { recoverReplicaState } from './recover.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
-import { forgive, inheritSuspicion, keepAccount } from './suspicion.ts';
+import { discountOwnStall, inheritSuspicion, updateDelayCounter } from './suspicion.ts';
 import { Suspicion } from './suspicion-state.ts';
-import { onTime, onTransferRequest, reportEarly, statusOf, wakeAt } from './timers.ts';
-import { activeView } from './view.ts';
+import { nextWakeAt, onTransferRequest, runTimers, spreadAndReportBatches, statusOf } from './timers.ts';
+import { createActiveView } from './view.ts';
 import {
-  followPrimary,
-  followViewChanges,
-  leaveContradicted,
-  leaveGuiltyPrimary,
-  leaveSuspected,
+  actOnViewChanges,
+  leaveViewIfContradicted,
+  leaveViewIfPrimaryGuilty,
+  leaveViewIfPrimaryResigned,
+  leaveViewIfSuspected,
   onRefusedPledge,
   onViewChange,
 } from './view-change.ts';
 import * as voting from './voting.ts';
-import { awaitsLanes, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
+import {
+  isAwaitingLaneMessages,
+  isProposalWorthVerifying,
+  isVoteWorthVerifying,
+  statusNeedsStep,
+  voteNeedsStep,
+} from './wants.ts';
 
 /** The shell and catch-up write the decided chain, so the core holds the state with that access. */
 type CoreState = PbftState & EngineState;
@@ -130,13 +149,13 @@ export class Pbft extends Shell implements Core {
   /** Starts from the recovered log and guard, which are empty for a new chain. Throws if they contradict each other. */
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(now);
-    const s = newState(options, recovery.inherited?.chainState ?? null, now);
+    const s = createPbftState(options, recovery.inherited?.chainState ?? null, now);
     this.s = s;
-    recover(s, recovery);
+    recoverReplicaState(s, recovery);
   }
 
-  override takeOver(previous: Core): void {
-    super.takeOver(previous);
+  override inheritFrom(previous: Core): void {
+    super.inheritFrom(previous);
     if (!(previous instanceof Pbft)) return;
 
     const { s } = this;
@@ -151,32 +170,32 @@ export class Pbft extends Shell implements Core {
   }
 
   protected override beginStep(): void {
-    keepAccount(this.s);
+    updateDelayCounter(this.s);
   }
 
-  protected blameSelf(ms: number): void {
-    forgive(this.s, ms);
+  protected onOwnStall(ms: number): void {
+    discountOwnStall(this.s, ms);
   }
 
-  /** Runs each rule once. The reasons to leave a view at once come before `advance`, which votes. */
+  /** Runs each rule once. The reasons to leave a view at once come before `advanceConsensus`, which votes. */
   protected runRules(): void {
     const { s } = this;
     const rules = [
-      heedDisks,
-      leaveGuiltyPrimary,
-      tick,
-      leaveContradicted,
-      followViewChanges,
-      followPrimary,
-      reportEarly,
-      advance,
-      noticeLacking,
+      updateDiskPressure,
+      leaveViewIfPrimaryGuilty,
+      runCatchUp,
+      leaveViewIfContradicted,
+      actOnViewChanges,
+      leaveViewIfPrimaryResigned,
+      spreadAndReportBatches,
+      advanceConsensus,
+      requestMissingProposals,
       relayCompactBlocks,
-      countTurnout,
-      leaveSuspected,
-      onTime,
-      sendOwn,
-      propose,
+      sampleVoterTurnout,
+      leaveViewIfSuspected,
+      runTimers,
+      broadcastOwnBatches,
+      proposeBlocks,
       answerReads,
     ];
 
@@ -186,24 +205,24 @@ export class Pbft extends Shell implements Core {
 
   protected endStep(): Millis {
     voting.muteIfQuarantined(this.s);
-    return wakeAt(this.s);
+    return nextWakeAt(this.s);
   }
 
-  protected peer(replica: ReplicaId): PbftPeer {
+  protected peerState(replica: ReplicaId): PbftPeer {
     return peerOf(this.s, replica);
   }
 
-  protected override receive(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
+  protected override receiveMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
     // [EPO-13] Lanes outlast an own change, so a report counts in any epoch.
     if (signed.kind === 'status' && signed.message.report !== undefined && signed.sender !== this.s.self)
-      onReport(this.s, signed.sender, signed.message.report);
+      onLaneReport(this.s, signed.sender, signed.message.report);
     if (signed.kind === 'block-data') onFetchedProposal(this.s, signed);
 
-    super.receive(signed, via);
+    super.receiveMessage(signed, via);
   }
 
-  protected override mustWait(request: FetchRequest): boolean {
-    return request.kind === 'fetch-block' && isBeingWritten(this.s, request.height);
+  protected override mustDeferRequest(request: FetchRequest): boolean {
+    return request.kind === 'fetch-block' && isProposalBeingWritten(this.s, request.height);
   }
 
   protected onInput(input: ProtocolInput): void {
@@ -214,11 +233,11 @@ export class Pbft extends Shell implements Core {
       case 'read':
         return onRead(s, input.id);
       case 'connected':
-        remeasure(s, input.peer, input.secret);
+        remeasureRoundTrip(s, input.peer, input.secret);
         return this.#onConnected(input.peer);
       case 'disconnected':
         s.turnout.members.delete(input.peer);
-        return forgetPeer(s, input.peer);
+        return forgetPeerReports(s, input.peer);
       case 'transfer-leadership':
         return onTransferRequest(s);
       case 'leading':
@@ -237,16 +256,16 @@ export class Pbft extends Shell implements Core {
     // The primary could not reach this replica until now, so its silence does not count.
     if (replica === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
 
-    s.out.say(replica, statusOf(s));
+    s.out.sendTo(replica, statusOf(s));
 
     // Measure the round trip now: a connection that is full from the start would never show it later (LINK-3).
-    probe(s, [replica]);
+    sendProbe(s, [replica]);
 
     // [EPO-15] A new epoch announces the old connections again, which must not stop the clocks of the lanes.
-    if (this.peer(replica).status !== null) forgetPeer(s, replica);
+    if (this.peerState(replica).status !== null) forgetPeerReports(s, replica);
 
-    this.peer(replica).owed.add('reports').add('votes');
-    for (const proof of s.proofs.values()) show(s, [replica], proof); // ACC-6
+    this.peerState(replica).pendingResends.add('reports').add('votes');
+    for (const proof of s.proofs.values()) forwardVotes(s, [replica], proof); // ACC-6
   }
 
   protected onMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
@@ -260,7 +279,8 @@ export class Pbft extends Shell implements Core {
         return onCompactBlock(s, signed, via ?? sender);
       case 'batch':
         // [PBFT-HB-1] Batches use the other connection, so they arrive while TCP repeats a lost heartbeat.
-        if (via === undefined && sender === this.primary && this.peer(sender).status?.active) s.primaryHeardAt = s.now;
+        if (via === undefined && sender === this.primary && this.peerState(sender).status?.active)
+          s.primaryHeardAt = s.now;
         return onBatch(s, signed, via !== undefined);
       case 'prepare':
       case 'commit':
@@ -271,7 +291,7 @@ export class Pbft extends Shell implements Core {
         const before = s.view.number;
         onNewView(s, signed);
         const hasEntered = s.view.number !== before || s.view.newView?.message === message;
-        if (hasEntered) this.#replayEarly();
+        if (hasEntered) this.#replayEarlyMessages();
         return;
       }
       case 'status':
@@ -284,7 +304,7 @@ export class Pbft extends Shell implements Core {
         return onShownVotes(s, message);
       case 'distances':
       case 'echo':
-        return onDistance(s, message, sender);
+        return onDistanceMessage(s, message, sender);
       default:
         throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
     }
@@ -292,7 +312,7 @@ export class Pbft extends Shell implements Core {
 
   #onStatus(status: Status, sender: ReplicaId): void {
     const { s } = this;
-    s.turnout.status(sender, status, s.view.number, {
+    s.turnout.recordStatus(sender, status, s.view.number, {
       now: s.now,
       height: s.chainState.height,
       window: trailingBlocksMax(s),
@@ -302,14 +322,14 @@ export class Pbft extends Shell implements Core {
     if (isPrimaryHeartbeat) s.primaryHeardAt = s.now;
 
     // The peer has missed the new-view, and asks this replica for it (PBFT-NV-5).
-    if (status.report?.newViewFrom === s.self) this.peer(sender).owed.add('new-view');
+    if (status.report?.newViewFrom === s.self) this.peerState(sender).pendingResends.add('new-view');
   }
 
   /**
    * Takes this replica's own pledge, which is now durable and signed, and so counts. Ignores one for a view that is
    * over.
    */
-  protected onPledge(signed: Verified<ReplicaPledge>): void {
+  protected onOwnPledge(signed: Verified<ReplicaPledge>): void {
     const { s } = this;
     const { kind, message } = signed;
     switch (kind) {
@@ -324,60 +344,65 @@ export class Pbft extends Shell implements Core {
       case 'new-view':
         if (message.view !== s.view.number || s.view.mode !== 'changing') return;
         voting.enterView(s, signed);
-        return this.#replayEarly();
+        return this.#replayEarlyMessages();
       default:
         throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
     }
   }
 
   /** Processes the messages that arrived before their view was entered. */
-  #replayEarly(): void {
+  #replayEarlyMessages(): void {
     const { s } = this;
-    const buffered = [...s.early.values()].flat();
-    s.early.clear();
-    for (const signed of buffered) this.receive(signed);
+    const buffered = [...s.earlyMessages.values()].flat();
+    s.earlyMessages.clear();
+    for (const signed of buffered) this.receiveMessage(signed);
   }
 
-  override wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
-    if (message.kind === 'block-data' && !this.isOver && isFetchingFrom(this.s, sender, message.block)) return true;
+  override isWorthVerifying(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
+    if (message.kind === 'block-data' && !this.hasEpochEnded && isFetchingFrom(this.s, sender, message.block))
+      return true;
 
     // [LANE-4] After a restart, a member needs its own batches back.
-    return (sender !== this.s.self || message.kind === 'batch') && super.wants(message, sender, others);
+    return (sender !== this.s.self || message.kind === 'batch') && super.isWorthVerifying(message, sender, others);
   }
 
-  protected wantsMessage(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
+  protected isProtocolMessageUseful(
+    message: ReplicaMessage,
+    sender: ReplicaId,
+    others?: ReadonlySet<ReplicaId>,
+  ): boolean {
     const { s } = this;
     switch (message.kind) {
       case 'prepare':
       case 'commit':
-        return wantsVote(s, message, sender, others);
+        return isVoteWorthVerifying(s, message, sender, others);
       case 'pre-prepare':
       case 'compact-block':
-        return wantsProposal(s, message);
+        return isProposalWorthVerifying(s, message);
       case 'batch':
-        return message.bundles.length === 0 || hasRoomFor(s, sender, nameOf(s, sender, message), false);
+        return message.bundles.length === 0 || hasRoomForBatch(s, sender, nameOf(s, sender, message), false);
       case 'view-change': {
         const isSendersHighest = message.view > (s.viewChanges.get(sender)?.message.view ?? -1);
-        return isSendersHighest || (!s.accused.has(sender) && isOtherViewChange(s, message, sender));
+        return isSendersHighest || (!s.accused.has(sender) && isConflictingViewChange(s, message, sender));
       }
       case 'new-view':
         if (message.view !== s.view.number) return message.view > s.view.number;
-        return s.view.mode === 'changing' || (!s.accused.has(sender) && isOtherNewView(s, message, sender));
+        return s.view.mode === 'changing' || (!s.accused.has(sender) && isConflictingNewView(s, message, sender));
       case 'standing':
         if (s.quarantine !== null) return !s.quarantine.answered.has(sender);
         return sender === this.primary && (message.commit?.height ?? 0) > (s.headCertificate?.height ?? 0);
       case 'shown-votes':
-        return proofIn(s, message) !== null;
+        return findConflictingVotes(s, message) !== null;
       case 'distances':
       case 'echo':
-        return wantsDistance(s, message, sender);
+        return isDistanceMessageUseful(s, message, sender);
       default:
         return true;
     }
   }
 
-  protected override isRequested(signed: Verified<ReplicaMessage>, via?: ReplicaId): boolean {
-    if (signed.kind !== 'batch') return super.isRequested(signed, via);
+  protected override bringsRequestedData(signed: Verified<ReplicaMessage>, via?: ReplicaId): boolean {
+    if (signed.kind !== 'batch') return super.bringsRequestedData(signed, via);
     return via !== undefined && isMissingRelay(this.s, signed);
   }
 
@@ -393,25 +418,25 @@ export class Pbft extends Shell implements Core {
    * [LOOP-1] True if the message needs a step now. A vote that completes no quorum can wait, and so can a status
    * without news.
    */
-  presses(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
+  needsStepNow(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
     const { s } = this;
     switch (message.kind) {
       case 'prepare':
       case 'commit':
         // An own vote shows that its block is now in the log, and a peer's request may wait for that block (LANE-12).
         if (sender === s.self && s.budget.requests.size > 0) return true;
-        return s.view.mode !== 'active' || message.view !== s.view.number || mayComplete(s, message, sender, others);
+        return s.view.mode !== 'active' || message.view !== s.view.number || voteNeedsStep(s, message, sender, others);
       case 'status':
-        return tellsNews(s, message, sender);
+        return statusNeedsStep(s, message, sender);
       case 'batch':
-        return message.flight > 0 || isPrimary(s) || awaitsLanes(s);
+        return message.flight > 0 || isPrimary(s) || isAwaitingLaneMessages(s);
       default:
         return true;
     }
   }
 
   explain(): Explanation {
-    return explain(this.s);
+    return explainReplica(this.s);
   }
 
   explainHeight(height: Height): HeightExplanation {
@@ -419,7 +444,7 @@ export class Pbft extends Shell implements Core {
   }
 
   explainBundle(digest: Hash): BundleExplanation {
-    return explainUndecided(this.s, digest);
+    return explainUndecidedBundle(this.s, digest);
   }
 
   /**
@@ -428,45 +453,45 @@ export class Pbft extends Shell implements Core {
    */
   static restore(options: CoreOptions, keyframe: Bytes): Pbft | KeyframeRefusal {
     const emptyRecovery: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
-    return new Pbft(options, emptyRecovery, asMillis(0)).restored(keyframe);
+    return new Pbft(options, emptyRecovery, asMillis(0)).restoreFromKeyframe(keyframe);
   }
 }
 
 /** Runs catch-up, which need not fetch the next block while that block's batches are expected. */
-function tick(s: CoreState): void {
+function runCatchUp(s: CoreState): void {
   const nextHeight = asHeight(s.chainState.height + s.chain.length + 1);
-  s.catchUp.tick(s, awaitsBodies(s, nextHeight));
+  s.catchUp.tick(s, isAwaitingBatches(s, nextHeight));
 }
 
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
-function advance(s: PbftState): void {
-  takeAhead(s);
+function advanceConsensus(s: PbftState): void {
+  replayBufferedMessages(s);
   for (const signed of rebuildCompactBlocks(s)) onPrePrepare(s, signed, true);
 
   if (s.view.mode === 'active') {
-    reachBase(s);
+    extendChainToViewBase(s);
     if (s.view.base === null) acceptProposals(s);
     voting.commitPreparedBlocks(s);
-    noticeCommitQuorums(s);
+    recordHighestCommitQuorum(s);
   }
 
   const wasFull = s.chain.length >= ACCEPTED_MAX;
-  voting.decideCovered(s);
+  voting.decideCertifiedBlocks(s);
   if (s.chainState.ended !== null) return;
-  reachDecided(s);
+  catchUpToCommitCertificate(s);
   if (s.chainState.ended !== null) return;
 
-  leaveContradicted(s);
+  leaveViewIfContradicted(s);
 
   // The decisions may have made room in a full chain (PBFT-B-2).
   if (wasFull && s.view.base === null) acceptProposals(s);
 }
 
-function newState(options: CoreOptions, inherited: ChainState | null, now: Millis): CoreState {
+function createPbftState(options: CoreOptions, inherited: ChainState | null, now: Millis): CoreState {
   const catchUp = new CatchUp({
-    noteCertificate: (certificate) => voting.noteCommitCertificate(s, certificate),
-    decideFetched: (block, certificate) => voting.decideFetched(s, block, certificate),
-    install: (state) => voting.installCheckpoint(s, state),
+    onCertificate: (certificate) => voting.recordCommitCertificate(s, certificate),
+    decideFetched: (block, certificate) => voting.decideFetchedBlock(s, block, certificate),
+    installState: (state) => voting.installCheckpoint(s, state),
   });
 
   const shared = newSharedState(options, inherited, now, catchUp);
@@ -474,9 +499,9 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
   const s: CoreState = {
     ...shared,
     cutOff: null,
-    view: activeView(shared, asView(0), null),
-    rebuilt: new Map(),
-    proposedBefore: [],
+    view: createActiveView(shared, asView(0), null),
+    relayableBlocks: new Map(),
+    pastProposals: [],
     prepared: null,
     quarantine: null,
     ownSignatures: { givenUp: -1, view: 0, height: 0 },
@@ -485,13 +510,13 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     viewChangeCount: 0,
     accused: new Set(),
     proofs: new Map(),
-    early: new Map(),
+    earlyMessages: new Map(),
     lanes: new Lanes(members.length),
     suspicion: new Suspicion(now),
     placement: new Placement(),
     turnout: new Turnout(),
     primaryHeardAt: now,
-    movedAt: now,
+    progressAt: now,
     probed: { at: now, height: chainState.document.start.height },
   };
 

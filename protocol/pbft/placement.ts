@@ -25,11 +25,11 @@
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { asReplicaId, asView, next, type ReplicaId } from '../base/types.ts';
-import { busyMs, FRAME_BYTES, leastRate, livePeers, wasFull } from '../engine/paths.ts';
+import { eventLoopDelayMs, FRAME_BYTES, livePeers, minUplinkRate, wasUplinkFull } from '../engine/paths.ts';
 import type { DistanceView } from '../explanation.ts';
 import { TRIP_MS_UNKNOWN } from '../wire/limits.ts';
 import type { Distances, Echo } from '../wire/replica-messages.ts';
-import { betterPrimary, type Geography, receiptTimes } from './geography.ts';
+import { findBetterPrimary, type Geography, predictReceiptTimes } from './geography.ts';
 import { isPrimary, type PbftState, primaryOf } from './state.ts';
 
 /** The time between two reports, and the least such time, which applies after a new connection. */
@@ -57,28 +57,32 @@ const LOAD = { memory: 7 / 8, least: 4 } as const;
  * [PLACE-1] Forgets the round trip to a peer, and measures it again soon. Call it when a connection opens, because the
  * path may be another one.
  */
-export function remeasure({ placement }: PbftState, peer: ReplicaId, secret: Bytes | undefined): void {
+export function remeasureRoundTrip({ placement }: PbftState, peer: ReplicaId, secret: Bytes | undefined): void {
   placement.shortestMs.delete(peer);
   placement.secret = secret ?? placement.secret;
   placement.reportAt = Math.min(placement.reportAt, (placement.probe?.at ?? 0) + REPORT.soonestMs);
 }
 
 /** [PLACE-1] True if the message is worth a signature check. So a peer gets two echoes a second at most. */
-export function wantsDistance({ placement, now }: PbftState, message: Distances | Echo, sender: ReplicaId): boolean {
+export function isDistanceMessageUseful(
+  { placement, now }: PbftState,
+  message: Distances | Echo,
+  sender: ReplicaId,
+): boolean {
   const { probe, reports } = placement;
   if (message.kind === 'distances') return now - (reports.get(sender)?.at ?? -Infinity) >= REPORT.soonestMs / 2;
   return probe !== null && !probe.answered.has(sender) && equalBytes(message.challenge, probe.challenge);
 }
 
 /** [PLACE-1] Stores a peer's report and echoes its challenge, or measures the round trip by a peer's echo. */
-export function onDistance(s: PbftState, message: Distances | Echo, sender: ReplicaId): void {
+export function onDistanceMessage(s: PbftState, message: Distances | Echo, sender: ReplicaId): void {
   const { placement, now } = s;
-  if (!wantsDistance(s, message, sender)) return;
+  if (!isDistanceMessageUseful(s, message, sender)) return;
 
   if (message.kind === 'distances') {
     const { tripsMs, load, mayLead, challenge } = message;
     placement.reports.set(sender, { tripsMs, load, mayLead, at: now });
-    return s.out.say(sender, { kind: 'echo', epoch: s.epoch, challenge });
+    return s.out.sendTo(sender, { kind: 'echo', epoch: s.epoch, challenge });
   }
 
   const { at, answered } = placement.probe!; // the echo is wanted
@@ -87,19 +91,19 @@ export function onDistance(s: PbftState, message: Distances | Echo, sender: Repl
 }
 
 /** Returns the round trip to each member, by id. Null for a peer that is silent or not measured yet. */
-function ownTrips(s: PbftState): (number | null)[] {
+function ownRoundTrips(s: PbftState): (number | null)[] {
   const live = livePeers(s);
   const roundTripTo = (peer: ReplicaId) => (live.includes(peer) ? (s.placement.shortestMs.get(peer) ?? null) : null);
   return s.members.map(({ id }) => (id === s.self ? 0 : roundTripTo(id)));
 }
 
 /** [PLACE-1] Sends this member's figures with a new challenge. */
-function report(s: PbftState, secret: Bytes): void {
+function broadcastDistances(s: PbftState, secret: Bytes): void {
   const { placement, queue, now } = s;
   const figures = {
-    tripsMs: ownTrips(s).map((ms) => ms ?? TRIP_MS_UNKNOWN),
+    tripsMs: ownRoundTrips(s).map((ms) => ms ?? TRIP_MS_UNKNOWN),
     load: Math.floor(LOAD.memory * (placement.reports.get(s.self)?.load ?? 0)) + queue.submitted,
-    mayLead: now >= placement.declinesUntil && !wasFull(s) && !s.diskLow,
+    mayLead: now >= placement.declinesUntil && !wasUplinkFull(s) && !s.diskLow,
   };
   queue.submitted = 0;
 
@@ -108,7 +112,7 @@ function report(s: PbftState, secret: Bytes): void {
   placement.reports.set(s.self, { ...figures, at: now });
   placement.reportAt = now + REPORT.everyMs;
 
-  s.out.say('all', { kind: 'distances', epoch: s.epoch, challenge, ...figures });
+  s.out.sendTo('all', { kind: 'distances', epoch: s.epoch, challenge, ...figures });
 }
 
 function freshReportOf({ placement, now }: PbftState, member: ReplicaId) {
@@ -133,13 +137,13 @@ function geographyOf(s: PbftState): Geography {
 // ---- moving ---------------------------------------------------------------------------------------------------------
 
 /** [PLACE-4] True if the member could lead at the time `at`, as far as this replica knows now. */
-function isFit(s: PbftState, member: ReplicaId, at: number): boolean {
+function isFitToLead(s: PbftState, member: ReplicaId, at: number): boolean {
   const { placement } = s;
   if ((placement.bars.get(member)?.until ?? 0) > at || s.accused.has(member)) return false;
   if (member === s.self) return s.quarantine === null;
 
   const status = livePeers(s).includes(member) ? s.peers.get(member)?.status : null;
-  const votes = s.turnout.of(member, s.now, s.parameters.viewTimeoutMs);
+  const votes = s.turnout.ofMember(member, s.now, s.parameters.viewTimeoutMs);
   return status?.voting === true && status.height >= placement.heightBefore && votes.silentSince === null;
 }
 
@@ -147,27 +151,28 @@ function isFit(s: PbftState, member: ReplicaId, at: number): boolean {
  * [PLACE-3] Returns the difference between two round trips that shows no distance, in ms. A challenge can wait behind
  * its copies for all other peers, and so can its echo. A member with a fast uplink must not look nearer for that.
  */
-const noiseMs = (s: PbftState): number => NOISE_MS + busyMs(s) + (2 * s.peers.size * PROBE_BYTES) / leastRate(s);
+const roundTripNoiseMs = (s: PbftState): number =>
+  NOISE_MS + eventLoopDelayMs(s) + (2 * s.peers.size * PROBE_BYTES) / minUplinkRate(s);
 
 /** [PLACE-3] [PLACE-4] Looks for a better primary among the members that a move can reach. */
-function review(s: PbftState): void {
+function planPrimaryMove(s: PbftState): void {
   const { placement, view, now } = s;
   const geography = geographyOf(s);
   const primary = primaryOf(s, view.number);
-  const receiptMs = receiptTimes(geography, primary)[s.self]!; // a member
+  const receiptMs = predictReceiptTimes(geography, primary)[s.self]!; // a member
   placement.receiptMs = receiptMs < TRIP_MS_UNKNOWN / 2 ? Math.round(receiptMs) : null;
 
   // A move that is under way keeps its target.
-  if (view.mode !== 'active' || (isMoving(s) && now - view.since < REPORT.everyMs)) return;
+  if (view.mode !== 'active' || (isPrimaryMoving(s) && now - view.since < REPORT.everyMs)) return;
 
   // The lead moves one view at a time, so it cannot get past a member that is unfit to lead.
   const since = placement.move?.since ?? now;
   const successors = s.members.slice(1).map((_, i) => primaryOf(s, asView(view.number + 1 + i)));
-  const firstUnfit = successors.findIndex((member) => !isFit(s, member, Math.max(now, since + STEADY_MS)));
+  const firstUnfit = successors.findIndex((member) => !isFitToLead(s, member, Math.max(now, since + STEADY_MS)));
   const reachable = firstUnfit < 0 ? successors : successors.slice(0, firstUnfit);
   const candidates = reachable.filter((member) => freshReportOf(s, member)?.mayLead);
 
-  const better = betterPrimary(geography, primary, candidates, noiseMs(s));
+  const better = findBetterPrimary(geography, primary, candidates, roundTripNoiseMs(s));
   const steps = better === null ? 0 : 1 + successors.indexOf(asReplicaId(better));
   placement.move = steps === 0 ? null : { from: view.number, to: asView(view.number + steps), since };
   placement.heightBefore = s.chainState.height;
@@ -177,25 +182,25 @@ function review(s: PbftState): void {
  * True if this replica expects the primary to give up its view.
  * Replicas find a move at different times, so half the time is enough.
  */
-export const isMoving = ({ placement: { move }, view, now }: PbftState): boolean =>
+export const isPrimaryMoving = ({ placement: { move }, view, now }: PbftState): boolean =>
   move !== null && view.number < move.to && now - move.since >= STEADY_MS / 2;
 
 /**
  * [PLACE-1] [PLACE-4] Call it at each heartbeat.
  * Returns the better primary if this replica must now give up its view, or else null.
  */
-export function tendPlacement(s: PbftState): ReplicaId | null {
+export function updatePrimaryPlacement(s: PbftState): ReplicaId | null {
   const { placement, view, now } = s;
   const isReportDue = placement.secret !== null && now >= placement.reportAt;
   if (isReportDue) {
-    report(s, placement.secret!); // just checked
-    review(s);
+    broadcastDistances(s, placement.secret!); // just checked
+    planPrimaryMove(s);
   }
 
   const { move } = placement;
-  if (move === null || !isPrimary(s) || !isMoving(s)) return null;
+  if (move === null || !isPrimary(s) || !isPrimaryMoving(s)) return null;
   const nextPrimary = primaryOf(s, next.view(view.number));
-  if (!isFit(s, nextPrimary, now)) return null;
+  if (!isFitToLead(s, nextPrimary, now)) return null;
 
   // The first primary of a move waits until the figures are steady. Each later one leads for one allowance.
   const isDue =
@@ -206,17 +211,17 @@ export function tendPlacement(s: PbftState): ReplicaId | null {
 }
 
 /** [STALL-2] Notes the operator's wish that this member does not lead. */
-export function declineLead({ placement, now }: PbftState): void {
+export function declineLeadership({ placement, now }: PbftState): void {
   placement.declinesUntil = now + DECLINES_MS;
 }
 
 /** [PLACE-5] Notes that this replica leaves its view. The primary is barred, unless the lead has only passed it. */
-export function barPrimary(s: PbftState, isBlamed: boolean): void {
+export function maybeBarOutgoingPrimary(s: PbftState, isBlamed: boolean): void {
   const { placement, view, now } = s;
   const { move, bars } = placement;
 
   // A move ends when it reaches its target, or when the view changes for another reason.
-  const isStepOfMove = move !== null && !isBlamed && isMoving(s);
+  const isStepOfMove = move !== null && !isBlamed && isPrimaryMoving(s);
   if (!isStepOfMove || next.view(view.number) === move.to) placement.move = null;
 
   const isIntermediatePrimary = isStepOfMove && view.number > move.from;
@@ -247,5 +252,5 @@ export function inheritPlacement({ placement, members }: PbftState, previous: Pb
 
 export function explainDistance(s: PbftState): DistanceView {
   const { receiptMs, move } = s.placement;
-  return { tripsMs: ownTrips(s), receiptMs, betterPrimary: move === null ? null : primaryOf(s, move.to) };
+  return { tripsMs: ownRoundTrips(s), receiptMs, betterPrimary: move === null ? null : primaryOf(s, move.to) };
 }

@@ -1,5 +1,5 @@
 // The primary's part: which bundles go into the next block, and when the block leaves (PBFT-PP-2, LANE-6, PACE-3). A
-// bundle is a client's signed list of transactions. `propose` runs near the end of each step.
+// bundle is a client's signed list of transactions. `proposeBlocks` runs near the end of each step.
 //
 // A primary proposes only after its vote guard has recorded that it leads the view. After a restart it never leads that
 // view again. So a proposal can leave at once, without waiting for a write, and still never has a rival.
@@ -15,15 +15,23 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX, sessionKey } from '../engine/client-sessions.ts';
-import { isSmallBlockDue } from '../engine/pacing.ts';
-import { bareTripMs, wasFull } from '../engine/paths.ts';
+import { isSmallBlockDueOrSchedule } from '../engine/pacing.ts';
+import { baseQuorumRoundTripMs, wasUplinkFull } from '../engine/paths.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { CompactBlock } from '../wire/replica-messages.ts';
-import { isSomeoneFull, paced } from './broadcast.ts';
+import { isAnyUplinkSaturated, nextPacedSendAt } from './broadcast.ts';
 import { proposeBlock } from './chain.ts';
-import { batchesOf, creditOf, isOlder, isSettled, laneOf, noteOrdered, STUCK_TIMEOUTS } from './lanes.ts';
+import {
+  batchesOf,
+  isBatchSettled,
+  isOlderThanTimeouts,
+  laneCreditBytes,
+  laneOf,
+  markBatchProposed,
+  STUCK_TIMEOUTS,
+} from './lanes.ts';
 import type { HeldBatch } from './lanes-state.ts';
-import { type PbftState, tip } from './state.ts';
+import { acceptedTip, type PbftState } from './state.ts';
 import { sendProposal } from './voting.ts';
 import { NEAR } from './voting-effects.ts';
 
@@ -38,7 +46,7 @@ const BLOCK_BYTES = 830;
 const RETRIES_MAX = 32;
 
 /** The bundles of the next block. */
-interface Choice {
+interface BundleSelection {
   /** Each bundle with its batch. */
   readonly bundles: Map<SignedBundle, HeldBatch>;
   /** The share of a block that they fill, by the limit that they come nearest to. */
@@ -46,39 +54,39 @@ interface Choice {
 }
 
 /** [PBFT-PP-2] [PBFT-PP-6] [PBFT-PP-7] Proposes what the lanes hold, as far as the window allows. */
-export function propose(s: PbftState): void {
+export function proposeBlocks(s: PbftState): void {
   const { view } = s;
   if (!view.leading || view.mode !== 'active' || view.base !== null) return;
 
   const { window, checkpointInterval } = s.parameters;
   while (s.mayPropose && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
-    const height = plus.height(tip(s).height, 1);
+    const height = plus.height(acceptedTip(s).height, 1);
     const highWaterMark = s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval;
     if (height > highWaterMark) return;
 
-    const { bundles, share } = choose(s);
+    const { bundles, share } = selectBundlesForBlock(s);
     const [firstBatch] = bundles.values();
-    s.mayPropose = firstBatch !== undefined && (share >= 1 / 2 || maySendSmall(s));
+    s.mayPropose = firstBatch !== undefined && (share >= 1 / 2 || isSmallProposalDueOrSchedule(s));
     if (!s.mayPropose || firstBatch === undefined) return;
 
     const block = proposeBlock(s, [...bundles.keys()], blockClock(s));
     if (block === null) return;
 
     // The lanes take turns in being first (LANE-6).
-    s.lanes.first = firstBatch.owner + 1;
+    s.lanes.firstLane = firstBatch.owner + 1;
     s.pacing.proposedAt = s.now;
-    view.pacedAt = paced(s, view.pacedAt, BLOCK_BYTES, wasFull(s, 1) ? 1 / 8 : 1 / 4);
+    view.pacedAt = nextPacedSendAt(s, view.pacedAt, BLOCK_BYTES, wasUplinkFull(s, 1) ? 1 / 8 : 1 / 4);
 
-    view.sent.set(height, compactBlockFor(s, block, bundles));
-    sayProposal(s, block, 'all');
+    view.sentProposals.set(height, buildCompactBlock(s, block, bundles));
+    trySendProposal(s, block, 'all');
   }
 }
 
 /** Returns the content of a block's compact block. [EPO-8] A control transaction may have pushed chosen bundles out. */
-function compactBlockFor(
+function buildCompactBlock(
   s: PbftState,
   block: Block,
-  chosen: Choice['bundles'],
+  chosen: BundleSelection['bundles'],
 ): Pick<CompactBlock, 'batches' | 'picks'> {
   // A pick is an index into the bundles of all named batches, in the order in which the block first uses the batches.
   const offsets = new Map<HeldBatch, number>();
@@ -89,8 +97,8 @@ function compactBlockFor(
     offsets.set(batch, offset);
     bundleCount = Math.max(bundleCount, offset + batch.bundles.length);
 
-    noteOrdered(s, batch);
-    return offset + batch.open.get(hexOf(bundle.digest))!; // only open bundles are chosen
+    markBatchProposed(s, batch);
+    return offset + batch.openBundles.get(hexOf(bundle.digest))!; // only open bundles are chosen
   });
 
   return { batches: [...offsets.keys()].map(({ name }) => name), picks };
@@ -100,41 +108,47 @@ function compactBlockFor(
  * [PACE-3] [PACE-6] True if a small block may leave now. Near members save votes by waiting, and far ones would lose a
  * round.
  */
-function maySendSmall(s: PbftState): boolean {
-  return isSmallBlockDue(s, {
+function isSmallProposalDueOrSchedule(s: PbftState): boolean {
+  return isSmallBlockDueOrSchedule(s, {
     eagerDepth: s.view.nearRounds >= NEAR.rounds ? 1 : 2,
-    bareRoundMs: TRIPS_PER_ROUND * bareTripMs(s),
-    notBefore: s.chain.length > 0 || isSomeoneFull(s) ? Math.ceil(s.view.pacedAt) : 0,
+    bareRoundMs: TRIPS_PER_ROUND * baseQuorumRoundTripMs(s),
+    notBefore: s.chain.length > 0 || isAnyUplinkSaturated(s) ? Math.ceil(s.view.pacedAt) : 0,
   });
 }
 
 /** [LANE-6] Returns the batches of a lane that may be proposed: the settled ones, and then those within the credit. */
-function readyIn(s: PbftState, owner: ReplicaId): HeldBatch[] {
-  const batches = batchesOf(s, owner).filter(({ stuckAt }) => !isOlder(s, stuckAt, STUCK_TIMEOUTS.proposed));
-  const ready = batches.filter((batch) => isSettled(s, batch));
+function proposableBatchesOf(s: PbftState, owner: ReplicaId): HeldBatch[] {
+  const batches = batchesOf(s, owner).filter(
+    ({ stuckAt }) => !isOlderThanTimeouts(s, stuckAt, STUCK_TIMEOUTS.proposed),
+  );
+  const ready = batches.filter((batch) => isBatchSettled(s, batch));
 
   // The batches that are already ordered on credit stay ready. The others share the rest of the credit, in their order.
   const isCreditSuspended = s.now < laneOf(s, owner).creditAt;
-  const unsettled = isCreditSuspended ? [] : batches.filter((batch) => !isSettled(s, batch));
-  let credit = unsettled.reduce((rest, { isLent, bytes }) => (isLent ? rest - bytes : rest), creditOf(s));
+  const unsettled = isCreditSuspended ? [] : batches.filter((batch) => !isBatchSettled(s, batch));
+  let credit = unsettled.reduce(
+    (rest, { isOnCredit, bytes }) => (isOnCredit ? rest - bytes : rest),
+    laneCreditBytes(s),
+  );
   for (const batch of unsettled) {
-    if (!batch.isLent && batch.open.size > 0) credit -= batch.bytes;
-    if (batch.isLent || credit >= 0) ready.push(batch);
+    if (!batch.isOnCredit && batch.openBundles.size > 0) credit -= batch.bytes;
+    if (batch.isOnCredit || credit >= 0) ready.push(batch);
   }
 
   return ready;
 }
 
 /** True if the bundle is in no undecided block, and does not wait for the next heartbeat. */
-const isCandidate = ({ view }: PbftState, digest: Hex): boolean => !view.taken.has(digest) && !view.refused.has(digest);
+const isProposableBundle = ({ view }: PbftState, digest: Hex): boolean =>
+  !view.proposedBundles.has(digest) && !view.refused.has(digest);
 
-function hasCandidate(s: PbftState, { open }: HeldBatch): boolean {
-  for (const digest of open.keys()) if (isCandidate(s, digest)) return true;
+function hasProposableBundle(s: PbftState, { openBundles }: HeldBatch): boolean {
+  for (const digest of openBundles.keys()) if (isProposableBundle(s, digest)) return true;
   return false;
 }
 
 /** [LANE-13] Ends the wait of the refused bundle with this key. Returns it, if its batch is ready. */
-function releaseRefused(
+function releaseRefusedBundle(
   s: PbftState,
   key: string,
   ready: readonly HeldBatch[][],
@@ -145,20 +159,20 @@ function releaseRefused(
   s.view.refused.delete(waiting.digest);
 
   const batch = s.lanes.held.get(waiting.name);
-  const index = batch?.open.get(waiting.digest);
+  const index = batch?.openBundles.get(waiting.digest);
   if (batch === undefined || index === undefined || !ready[batch.owner]?.includes(batch)) return undefined;
   return [batch, batch.bundles[index]!]; // an index of the batch
 }
 
 /** [LANE-6] Fills a block from the lanes. The lane with the smallest share so far gives the next batch. */
-function choose(s: PbftState): Choice {
+function selectBundlesForBlock(s: PbftState): BundleSelection {
   const { parameters, members } = s;
-  const choice: Choice = { bundles: new Map(), share: 0 };
+  const choice: BundleSelection = { bundles: new Map(), share: 0 };
   const tryAddToDraft = s.chainState.draft(s.chain);
   let used = { bytes: 0, transactions: 0, openings: 0 };
   /** Bundles that came before their predecessors. A client may spread its session over the members. */
   const earlyBundles = new Map<string, Parameters<typeof offerBundle>>();
-  const readyByOwner = members.map(({ id }) => readyIn(s, id));
+  const readyByOwner = members.map(({ id }) => proposableBatchesOf(s, id));
   const chosenDigests = new Set<Hex>();
   const invalidCounts = new Map<ReplicaId, number>();
 
@@ -183,7 +197,7 @@ function choose(s: PbftState): Choice {
   function releaseNextInSession(bundle: SignedBundle): Parameters<typeof offerBundle> | undefined {
     if (earlyBundles.size + s.view.refusedEarly.size === 0) return undefined;
     const key = `${sessionKey(bundle)}:${bundle.sequence + 1}`;
-    const released = releaseRefused(s, key, readyByOwner);
+    const released = releaseRefusedBundle(s, key, readyByOwner);
     return earlyBundles.get(key) ?? released;
   }
 
@@ -218,16 +232,16 @@ function choose(s: PbftState): Choice {
     return successor === undefined || offerBundle(...successor);
   }
 
-  const owners = members.map(({ id }) => asReplicaId((id + s.lanes.first) % members.length));
+  const owners = members.map(({ id }) => asReplicaId((id + s.lanes.firstLane) % members.length));
   const lanes = owners
-    .map((owner) => ({ ready: readyByOwner[owner]!.filter((batch) => hasCandidate(s, batch)), blocks: 0 }))
+    .map((owner) => ({ ready: readyByOwner[owner]!.filter((batch) => hasProposableBundle(s, batch)), blocks: 0 }))
     .filter(({ ready }) => ready.length > 0);
 
   while (lanes.length > 0) {
     const lane = lanes.reduce((a, b) => (b.blocks < a.blocks ? b : a));
     const batch = lane.ready.shift()!; // an empty lane is removed
     const countBefore = choice.bundles.size;
-    const open = [...batch.open].filter(([digest]) => isCandidate(s, digest));
+    const open = [...batch.openBundles].filter(([digest]) => isProposableBundle(s, digest));
     const fits = open.every(([, index]) => offerBundle(batch, batch.bundles[index]!)); // an index of the batch
 
     if (choice.bundles.size > countBefore) lane.blocks += batch.blocks;
@@ -238,8 +252,8 @@ function choose(s: PbftState): Choice {
 }
 
 /** Sends the compact block of a block, if this replica has proposed the block in this view. Returns true if it has. */
-export function sayProposal(s: PbftState, block: Block, to: 'all' | ReplicaId): boolean {
-  const compactBlock = s.view.sent.get(block.header.height);
+export function trySendProposal(s: PbftState, block: Block, to: 'all' | ReplicaId): boolean {
+  const compactBlock = s.view.sentProposals.get(block.header.height);
   if (compactBlock !== undefined) sendProposal(s, to, block.header.height, compactBlock);
   return compactBlock !== undefined;
 }

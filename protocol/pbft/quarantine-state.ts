@@ -25,7 +25,7 @@ export interface Quarantine {
    */
   readonly terms: Readmission | null;
   /** True once the guard has been asked to record the terms. */
-  readonly asked: boolean;
+  readonly isReadmissionRequested: boolean;
 }
 
 /** No vote is signed at or below this view or height, and no view-change for the next view. */
@@ -35,7 +35,7 @@ export interface Readmission {
 }
 
 /** [REC-3] Returns a height above which no vote of this key exists anywhere. Null if too few peers have answered. */
-export function boundOf(s: SharedState, { answered, proven, signedHeight }: Quarantine): Height | null {
+export function forgottenVoteHeightMax(s: SharedState, { answered, proven, signedHeight }: Quarantine): Height | null {
   if (answered.size < s.quorums.quorum) return null;
   return asHeight(Math.max(horizonAbove(proven, s.parameters), signedHeight));
 }

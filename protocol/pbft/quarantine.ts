@@ -87,19 +87,25 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { asHeight, asView, type Epoch, plus } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
-import { hasBudget, spend } from '../engine/budget.ts';
+import { chargeBudget, hasBudgetOrSchedule } from '../engine/budget.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
 import type { FetchStanding, StandingMessage, Verified } from '../wire/replica-messages.ts';
 import { decodeHardState } from './hard-state.ts';
-import { boundOf, type Quarantine, type Readmission } from './quarantine-state.ts';
+import { forgottenVoteHeightMax, type Quarantine, type Readmission } from './quarantine-state.ts';
 import { isPrimary, type PbftState, peerOf } from './state.ts';
-import { maybeSetTerms, noteCommitCertificate, recordAnswer, requestReadmission, showLock } from './voting.ts';
+import {
+  maybeSetReadmissionTerms,
+  recordCommitCertificate,
+  recordQuarantineAnswer,
+  requestReadmission,
+  sendLockToPeer,
+} from './voting.ts';
 
 /**
  * Returns the view and the highest accepted height in a surviving log.
  * Call this before following the chain overwrites them.
  */
-export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): Readmission {
+export function lastLoggedPosition({ hardState, accepted }: RecoveredLog, epoch: Epoch): Readmission {
   const hard = hardState === null ? undefined : decodeHardState(hardState);
   const height = accepted.at(-1)?.height ?? asHeight(0);
 
@@ -111,17 +117,17 @@ export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): R
  * [REC-2] Repeats the request to peers that have not answered.
  * [REC-4] Asks for readmission once the view is high enough.
  */
-export function onQuarantineTime(s: PbftState, quarantine: Quarantine): void {
+export function advanceQuarantine(s: PbftState, quarantine: Quarantine): void {
   if (s.now >= quarantine.askAt && quarantine.terms === null) {
     quarantine.askAt = plus.millis(s.now, 2 * s.parameters.heartbeatMs);
     for (const [replica, { connected }] of s.peers)
       if (connected && !quarantine.answered.has(replica))
-        s.out.say(replica, { kind: 'fetch-standing', epoch: s.epoch, nonce: quarantine.nonce });
+        s.out.sendTo(replica, { kind: 'fetch-standing', epoch: s.epoch, nonce: quarantine.nonce });
   }
 
-  maybeSetTerms(s);
+  maybeSetReadmissionTerms(s);
   const { terms } = quarantine;
-  if (terms === null || quarantine.asked) return;
+  if (terms === null || quarantine.isReadmissionRequested) return;
 
   // Wait until the others have entered a view above the terms. This replica sends no view-change for that: if nobody
   // received it, another loss of memory would leave no trace of it (REC-5).
@@ -138,7 +144,7 @@ export function onStanding(s: PbftState, signed: Verified<StandingMessage>): voi
   const { message, sender } = signed;
 
   // Outside a quarantine, the answer brings a commit certificate that this backup has missed (PBFT-HB-3).
-  if (message.commit !== null && quarantine === null) noteCommitCertificate(s, message.commit);
+  if (message.commit !== null && quarantine === null) recordCommitCertificate(s, message.commit);
 
   if (quarantine === null || quarantine.terms !== null || !equalBytes(message.nonce, quarantine.nonce)) return;
   if (quarantine.answered.has(sender)) return;
@@ -146,8 +152,8 @@ export function onStanding(s: PbftState, signed: Verified<StandingMessage>): voi
   // Only the first quorum counts. A liar could otherwise answer last, with the block that ends the epoch (REC-14).
   if (quarantine.answered.size >= s.quorums.quorum) return;
 
-  recordAnswer(s, signed);
-  const bound = boundOf(s, quarantine);
+  recordQuarantineAnswer(s, signed);
+  const bound = forgottenVoteHeightMax(s, quarantine);
   if (bound !== null) s.out.events.push({ type: 'quarantine-bounded', height: bound });
 }
 
@@ -161,9 +167,9 @@ export function onFetchStanding(s: PbftState, { message, sender }: Verified<Fetc
 
   // Limit the rate: the answer is large, and the sender may be faulty.
   const wasAnsweredLately = peer.standingShownAt !== null && s.now - peer.standingShownAt < s.parameters.heartbeatMs;
-  if (wasAnsweredLately || !hasBudget(s, sender, 'repeat')) return;
+  if (wasAnsweredLately || !hasBudgetOrSchedule(s, sender, 'repeat')) return;
 
-  spend(s, sender, 'repeat', 3 * certificateBytesMax(s.quorums.quorum));
+  chargeBudget(s, sender, 'repeat', 3 * certificateBytesMax(s.quorums.quorum));
   peer.standingShownAt = s.now;
-  showLock(s, sender, message.nonce);
+  sendLockToPeer(s, sender, message.nonce);
 }

@@ -20,7 +20,7 @@ import { baseHeightOf } from './view.ts';
  * A view change may drop the lock's block, and a quiet chain would then never reach that height. But the base of a view
  * covers all that earlier views have decided, so the base limits a lock from an earlier view.
  */
-function coveredHeight({ prepared, view, chainState }: PbftState): Height {
+function safeReadHeight({ prepared, view, chainState }: PbftState): Height {
   let height = prepared?.height ?? 0;
   const isLockOfEarlierView = prepared !== null && view.newView !== null && view.number > prepared.view;
   if (isLockOfEarlierView) height = Math.min(height, baseHeightOf(view));
@@ -31,14 +31,14 @@ function coveredHeight({ prepared, view, chainState }: PbftState): Height {
 export function onRead(s: PbftState, id: number): void {
   if (s.quarantine !== null) s.out.reads.push({ id, refused: 'read-unconfirmed' });
   else if (s.reads.length >= READS_PENDING_MAX) s.out.reads.push({ id, refused: 'reads-full' });
-  else s.reads.push({ id, since: s.now, height: coveredHeight(s) });
+  else s.reads.push({ id, since: s.now, height: safeReadHeight(s) });
 }
 
 /** [FRESH-1] Answers the reads whose height is decided, and refuses late ones. Must not run after the epoch's end. */
 export function answerReads(s: PbftState): void {
   if (s.reads.length === 0) return;
 
-  const covered = coveredHeight(s);
+  const covered = safeReadHeight(s);
   const tooLate = s.now - READ_TIMEOUTS_MAX * s.parameters.viewTimeoutMs;
   for (const read of s.reads.splice(0)) {
     const { id, since } = read;

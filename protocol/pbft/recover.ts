@@ -18,7 +18,14 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { plus, type ReplicaId, type View } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
-import { decoded, hardStateIn, inherit, isOfOtherEpoch, known, recoverChainState } from '../engine/recover.ts';
+import {
+  assertDecoded,
+  decodeOwnBlock,
+  hardStateOfEpoch,
+  inheritChainState,
+  isOfOtherEpoch,
+  recoverChainState,
+} from '../engine/recover.ts';
 import type { CoreRecovery } from '../engine/start.ts';
 import type { EngineState } from '../engine/state.ts';
 import { decodePayload } from '../wire/codec.ts';
@@ -30,28 +37,28 @@ import * as voting from './voting.ts';
 type GuardMarks = CoreRecovery['guard'];
 
 /** Fills a new state from the log and the guard, and pledges again what this replica may have sent before. */
-export function recover(
+export function recoverReplicaState(
   s: PbftState & EngineState,
   { log, inherited = null, connected, guard, quarantine = null }: CoreRecovery,
 ): void {
-  if (connected !== undefined) goOnWith(s, connected);
+  if (connected !== undefined) markPeersConnected(s, connected);
   if (quarantine !== null) voting.beginQuarantine(s, quarantine);
 
   // This key's votes in the log are checked against these bounds (REC-9).
-  voting.restoreOwnSignatures(s, ownSignaturesIn(s, log, guard));
-  if (inherited !== null) inherit(s, inherited);
-  if (log !== null) recoverChainState(s, log, (certificate) => voting.noteCommitCertificate(s, certificate));
+  voting.restoreOwnSignatures(s, ownSignatureBoundsIn(s, log, guard));
+  if (inherited !== null) inheritChainState(s, inherited);
+  if (log !== null) recoverChainState(s, log, (certificate) => voting.recordCommitCertificate(s, certificate));
 
   // In quarantine the peers send the view, and recovered blocks get no vote (REC-1).
   if (quarantine !== null) return;
 
   const accepted = (log?.accepted ?? [])
     .filter(({ bytes }) => !isOfOtherEpoch(s, bytes))
-    .map(({ view, bytes }) => ({ view, block: decoded(bytes, s) }));
+    .map(({ view, bytes }) => ({ view, block: decodeOwnBlock(bytes, s) }));
   voting.restoreLock(s, guard.lock);
   for (const { block } of accepted) voting.rememberBlock(s, block, { stored: true });
 
-  const stored = log === null ? null : hardStateIn(log, s.epoch);
+  const stored = log === null ? null : hardStateOfEpoch(log, s.epoch);
   const hard = stored === null ? null : decodeHardState(stored);
   assert(hard !== undefined, 'the hard state is of a version that this program knows');
   if (hard !== null) recoverLoggedView(s, hard, guard);
@@ -66,13 +73,13 @@ export function recover(
 }
 
 /** Marks the peers whose connections have stayed open across an epoch change as connected. */
-function goOnWith(s: PbftState, connected: readonly ReplicaId[]): void {
+function markPeersConnected(s: PbftState, connected: readonly ReplicaId[]): void {
   for (const id of connected) Object.assign(peerOf(s, id), { connected: true, heardAt: s.now, heard: 'handshake' });
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
 }
 
 /** [REC-9] Returns upper bounds on what this key has signed, by the log and the guard. */
-function ownSignaturesIn(s: PbftState, log: RecoveredLog | null, guard: GuardMarks): OwnSignatures {
+function ownSignatureBoundsIn(s: PbftState, log: RecoveredLog | null, guard: GuardMarks): OwnSignatures {
   const accepted = log?.accepted.findLast(({ bytes }) => !isOfOtherEpoch(s, bytes));
   const heights = [log?.checkpoint, log?.decided.at(-1), accepted, guard.lock].map((at) => at?.height ?? 0);
   return {
@@ -88,11 +95,11 @@ function ownSignaturesIn(s: PbftState, log: RecoveredLog | null, guard: GuardMar
  */
 function recoverLoggedView(s: PbftState, hard: PbftHardState, guard: GuardMarks): void {
   const { view, mode, newView, viewChange } = hard;
-  if (mode === 'active') return voting.restoreActiveView(s, view, newView && storedNewView(s, newView));
+  if (mode === 'active') return voting.restoreActiveView(s, view, newView && decodeStoredNewView(s, newView));
 
   assert(viewChange !== null, 'a view that is asked for has its view-change');
-  const isOutdated = guard.view > view || hasLed(s, guard, view);
-  voting.restoreRequestedView(s, view, isOutdated ? null : storedViewChange(s, viewChange));
+  const isOutdated = guard.view > view || hasLedView(s, guard, view);
+  voting.restoreRequestedView(s, view, isOutdated ? null : decodeStoredViewChange(s, viewChange));
 }
 
 /** Moves on if the guard knows a later view than the log, or if this replica has led the log's view. */
@@ -101,29 +108,29 @@ function recoverGuardedView(s: PbftState, guard: GuardMarks): void {
 
   if (guard.view > number && guard.request) {
     // Only the guard knows of this view-change. Pledge the same bytes again, and not a later view (GRD-18).
-    voting.restoreRequestedView(s, guard.view, storedViewChange(s, guard.request));
+    voting.restoreRequestedView(s, guard.view, decodeStoredViewChange(s, guard.request));
   } else if (guard.view > number) {
     // This replica entered or led the view, so a quorum had asked for it.
     voting.abandonRestoredView(s, 'restarted in the middle of a view change');
-  } else if (hasLed(s, guard, number)) {
+  } else if (hasLedView(s, guard, number)) {
     // The last proposals may not be on disk. So this replica cannot lead the view again, even if it never opened the
     // view (PBFT-PP-6).
     voting.abandonRestoredView(s, 'this replica led the view and has restarted');
   }
 }
 
-const hasLed = (s: PbftState, { led }: GuardMarks, view: View): boolean =>
+const hasLedView = (s: PbftState, { led }: GuardMarks, view: View): boolean =>
   primaryOf(s, view) === s.self && led !== null && led >= view;
 
-function storedViewChange(s: PbftState, payload: Bytes): ViewChange {
-  const message = known(decodePayload('view-change', payload, s));
+function decodeStoredViewChange(s: PbftState, payload: Bytes): ViewChange {
+  const message = assertDecoded(decodePayload('view-change', payload, s));
   assert(message.kind === 'view-change', 'a stored view-change has that kind');
   return message;
 }
 
 /** Decodes the new-view of the hard state, which was verified before it was stored. */
-function storedNewView(s: PbftState, stored: NonNullable<PbftHardState['newView']>): Verified<NewView> {
-  const message = known(decodePayload('new-view', stored.payload, s));
+function decodeStoredNewView(s: PbftState, stored: NonNullable<PbftHardState['newView']>): Verified<NewView> {
+  const message = assertDecoded(decodePayload('new-view', stored.payload, s));
   assert(message.kind === 'new-view', 'a stored new-view has that kind');
   return asVerified({ ...stored, message });
 }

@@ -7,7 +7,7 @@
 // The state is not durable. Only the log's records, among them the hard state (hard-state.ts), and the file of the vote
 // guard survive a crash.
 //
-// Three heights are easily confused. `chainState.height` is the last decided block, and `tip` is the last accepted one.
+// Three heights are easily confused. `chainState.height` is the last decided block, and `acceptedTip` is the last accepted one.
 // `headCertificate` is the highest block known to be decided anywhere, which may be missing here.
 
 import { equalBytes } from '../../crypto/bytes.ts';
@@ -19,7 +19,7 @@ import type { Extension } from '../engine/chain-state.ts';
 import { newPeer, type SharedPeer, type SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { ReadonlyTally } from '../engine/votes.ts';
-import { primaryIn } from '../epoch/document.ts';
+import { primaryOfView } from '../epoch/document.ts';
 import type { CompactBlock, PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
 import type { Lanes } from './lanes-state.ts';
 import type { Placement } from './placement-state.ts';
@@ -29,7 +29,7 @@ import type { ViewState } from './view.ts';
 
 export interface PbftPeer extends SharedPeer {
   /** [BUDGET-1] The retransmissions to the peer that wait for the budget. */
-  readonly owed: Set<'new-view' | 'votes' | 'reports'>;
+  readonly pendingResends: Set<'new-view' | 'votes' | 'reports'>;
   /** When the peer was last asked for its new-view. */
   askedAt: number;
   /** When the peer was last sent a `standing` message. */
@@ -78,9 +78,9 @@ export interface PbftState extends SharedState {
   /**
    * [LANE-10] The latest correct compact blocks, by height. Those of earlier views lie at or below this view's base.
    */
-  readonly rebuilt: Map<number, Verified<CompactBlock>>;
+  readonly relayableBlocks: Map<number, Verified<CompactBlock>>;
   /** [ACC-5] The primaries' prepares at the latest positions that were decided or left, oldest first. */
-  proposedBefore: readonly ShownVotes[];
+  pastProposals: readonly ShownVotes[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
   readonly prepared: Certificate | null;
 
@@ -101,7 +101,7 @@ export interface PbftState extends SharedState {
   /** [ACC-6] Two votes of each member that has cast both at one position. */
   readonly proofs: Map<ReplicaId, ShownVotes>;
   /** Messages of views this replica has not entered yet, by sender. */
-  readonly early: Map<ReplicaId, Verified<PbftMessage>[]>;
+  readonly earlyMessages: Map<ReplicaId, Verified<PbftMessage>[]>;
 
   // ---- mempool and timers
   readonly suspicion: Suspicion;
@@ -114,17 +114,17 @@ export interface PbftState extends SharedState {
   cutOff: { readonly since: Millis; readonly until: Millis } | null;
   primaryHeardAt: Millis;
   /** When `headCertificate` last rose, a view began, or a block began to wait after none had. */
-  movedAt: Millis;
+  progressAt: Millis;
   /** [LINK-3] The time and the decided height of the last probe. */
   probed: { readonly at: Millis; readonly height: Height };
 }
 
-export const primaryOf = (s: PbftState, view: View): ReplicaId => primaryIn(s.chainState.document, view);
+export const primaryOf = (s: PbftState, view: View): ReplicaId => primaryOfView(s.chainState.document, view);
 
 export function peerOf(s: PbftState, replica: ReplicaId): PbftPeer {
   let peer = s.peers.get(replica);
   if (peer === undefined) {
-    peer = { ...newPeer(), owed: new Set(), askedAt: 0, standingShownAt: null, proposalShownAt: null };
+    peer = { ...newPeer(), pendingResends: new Set(), askedAt: 0, standingShownAt: null, proposalShownAt: null };
     s.peers.set(replica, peer);
   }
   return peer;
@@ -135,16 +135,17 @@ export const isPrimary = (s: PbftState): boolean => primaryOf(s, s.view.number) 
 export { hexOf } from '../base/types.ts';
 
 /** The last block this replica accepted in its view, or the decided head: the parent of the next one. */
-export const parentOf = (s: PbftState): Pick<Block, 'header' | 'hash'> => s.chain.at(-1)?.block ?? s.chainState.head;
+export const lastAcceptedBlock = (s: PbftState): Pick<Block, 'header' | 'hash'> =>
+  s.chain.at(-1)?.block ?? s.chainState.head;
 
-/** Returns the height and hash of `parentOf(s)`. */
-export function tip(s: PbftState): { readonly height: Height; readonly hash: Hash } {
-  const { header, hash } = parentOf(s);
+/** Returns the height and hash of `lastAcceptedBlock(s)`. */
+export function acceptedTip(s: PbftState): { readonly height: Height; readonly hash: Hash } {
+  const { header, hash } = lastAcceptedBlock(s);
   return { height: header.height, hash };
 }
 
 /** The accepted block at a height above the decided head. */
-export const acceptedAt = (s: PbftState, height: Height): Extension | undefined =>
+export const acceptedBlockAt = (s: PbftState, height: Height): Extension | undefined =>
   s.chain[height - s.chainState.height - 1];
 
 /** The way from the decided head up to a certified block. It is `apart` if that block does not extend the head. */
@@ -169,7 +170,7 @@ export function pathFromHead({ known, chainState }: PbftState, certificate: Cert
 }
 
 /** Returns the replicas that ask for this view or a later one. By default that is the view of this replica. */
-export const askersOf = (s: PbftState, view = s.view.number): ReplicaId[] =>
+export const viewChangeSenders = (s: PbftState, view = s.view.number): ReplicaId[] =>
   s.viewChanges
     .entries()
     .filter(([, { message }]) => message.view >= view)
@@ -179,7 +180,7 @@ export const askersOf = (s: PbftState, view = s.view.number): ReplicaId[] =>
  * True if a block of this view waits for its commit certificate.
  * A certified block whose batches are missing here does not count.
  */
-export function isWaiting({ chain, view, chainState, headCertificate }: PbftState): boolean {
+export function isAwaitingDecision({ chain, view, chainState, headCertificate }: PbftState): boolean {
   const heights = [
     chainState.height + chain.length,
     view.base?.certificate.height ?? 0,
@@ -190,13 +191,13 @@ export function isWaiting({ chain, view, chainState, headCertificate }: PbftStat
 }
 
 /** Votes and proposals above this height are ignored, which bounds their memory. */
-export const horizonOf = (s: PbftState): Height => horizonAbove(s.chainState.height, s.parameters);
+export const votingHorizonOf = (s: PbftState): Height => horizonAbove(s.chainState.height, s.parameters);
 
 /** [LANE-10] A replica that is at most this many blocks behind keeps the compact blocks and votes for later. */
 export const AHEAD_BLOCKS = 256;
 
 /** True if this replica and its connected peers form a quorum. Timers that blame others run only then. */
-export function seesQuorum(s: PbftState): boolean {
+export function isConnectedToQuorum(s: PbftState): boolean {
   let connected = 1;
   for (const peer of s.peers.values()) if (peer.connected) connected += 1;
   return connected >= s.quorums.quorum;

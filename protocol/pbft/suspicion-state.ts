@@ -6,7 +6,7 @@ import type { Millis, ReplicaId } from '../base/types.ts';
 export class Suspicion {
   /** [PACE-2] The delay counter of the current primary, in ms, and the time of its last update. */
   lateMs = 0;
-  keptTo: Millis;
+  countedUntil: Millis;
   /** [PACE-1] The allowance in ms, and since when something waits. Both are as of the last step. */
   allowedMs = 0;
   since: number | null = null;
@@ -19,7 +19,7 @@ export class Suspicion {
   /** [LINK-3] When suspicions last ended a view of this replica. A primary rarely sees their reason. */
   oustedAt: Millis | null = null;
   /** [PBFT-VC-8] True while views change for another reason than a fault, so that deposed members are skipped. */
-  isPassing = false;
+  isSkippingDeposed = false;
   /**
    * [PBFT-VC-6] Since when a member has waited for a later view,
    * and the earliest time of the next view change for such a member.
@@ -28,6 +28,6 @@ export class Suspicion {
   readmitAt = 0;
 
   constructor(now: Millis) {
-    this.keptTo = now;
+    this.countedUntil = now;
   }
 }

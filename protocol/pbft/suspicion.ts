@@ -31,11 +31,11 @@
 // docs/explain/progress.md follows one example from a left-out bundle to the new view.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
-import { busyMs, forgetShortestTrips, leastRate, roundTrips } from '../engine/paths.ts';
+import { eventLoopDelayMs, minUplinkRate, resetBaseRoundTrips, roundTrips } from '../engine/paths.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
 import { allBatches } from './lanes.ts';
-import { barPrimary, isMoving } from './placement.ts';
-import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
+import { isPrimaryMoving, maybeBarOutgoingPrimary } from './placement.ts';
+import { isAwaitingDecision, isConnectedToQuorum, isPrimary, type PbftState, primaryOf } from './state.ts';
 
 /**
  * The least and the largest allowance, in T, and the round trips that it covers:
@@ -60,70 +60,76 @@ const READMISSION = { waitTimeouts: 8, gapTimeouts: 64 } as const;
  * [PACE-2] Returns the limit of the delay counter, in ms.
  * It grows with the timeout, so that a network whose rounds take longer than 15 T still decides.
  */
-export const lateMsMax = (s: PbftState): number => PATIENCE_TIMEOUTS * timeoutOf(s) - s.suspicion.allowedMs;
+export const lateMsMax = (s: PbftState): number => PATIENCE_TIMEOUTS * currentViewTimeoutMs(s) - s.suspicion.allowedMs;
 
 /**
  * [PBFT-VC-4] Returns how long a silent primary has, in ms.
  * Up to f failed views in a row may be the faulty members', so those double nothing.
  */
-export const timeoutOf = ({ suspicion, quorums, parameters }: PbftState): number =>
+export const currentViewTimeoutMs = ({ suspicion, quorums, parameters }: PbftState): number =>
   parameters.viewTimeoutMs * 2 ** Math.max(0, Math.min(DOUBLINGS_MAX, suspicion.failed - quorums.f));
 
 /**
  * [PACE-1] True if more than f primaries were deposed lately.
  * One of them was honest, so the allowance is too short for this network.
  */
-function hasDeposedHonest({ suspicion, quorums, parameters, now }: PbftState, deposed = suspicion.deposed): boolean {
+function hasDeposedHonestPrimary(
+  { suspicion, quorums, parameters, now }: PbftState,
+  deposed = suspicion.deposed,
+): boolean {
   const recent = [...deposed.values()].filter((at) => now - at < MEMORY_TIMEOUTS * parameters.viewTimeoutMs);
   return recent.length > quorums.f;
 }
 
 /** [PBFT-VC-1] Returns how long the copies of a new-view take at U, in ms. Each view-change has two certificates. */
-export const newViewMs = (s: PbftState): number =>
-  (s.peers.size * s.quorums.quorum * 2 * certificateBytesMax(s.quorums.quorum)) / leastRate(s);
+export const newViewTransferMs = (s: PbftState): number =>
+  (s.peers.size * s.quorums.quorum * 2 * certificateBytesMax(s.quorums.quorum)) / minUplinkRate(s);
 
 /**
  * [PACE-1] Returns the round trip by which the primary is judged, in ms. The primary's own does not count. A backup
  * beyond the nearest quorum counts only as far as votes take that long, which they do if near members withhold theirs.
  */
-function neededTripMs(s: PbftState): number {
+function referenceRoundTripMs(s: PbftState): number {
   const { quorumMs, farthestMs } = roundTrips(s, primaryOf(s, s.view.number));
   return Math.max(quorumMs, Math.min(farthestMs, s.pacing.votingMs));
 }
 
 /** [PACE-1] Returns the allowance that follows from the round trips and this replica's processor, in whole ms. */
-function measuredAllowanceOf(s: PbftState): number {
+function measuredDelayAllowanceMs(s: PbftState): number {
   const { viewTimeoutMs } = s.parameters;
-  const networkMs = viewTimeoutMs / 4 + ALLOWED.roundTrips * neededTripMs(s);
-  const ms = Math.max(ALLOWED.timeoutsMin * viewTimeoutMs, networkMs) + busyMs(s);
+  const networkMs = viewTimeoutMs / 4 + ALLOWED.roundTrips * referenceRoundTripMs(s);
+  const ms = Math.max(ALLOWED.timeoutsMin * viewTimeoutMs, networkMs) + eventLoopDelayMs(s);
   return Math.min(ALLOWED.timeoutsMax * viewTimeoutMs, Math.ceil(ms));
 }
 
 /** [PACE-1] Returns how long a bundle or block may wait, in whole ms. */
-const allowanceOf = (s: PbftState): number =>
-  hasDeposedHonest(s) ? ALLOWED.timeoutsMax * s.parameters.viewTimeoutMs : measuredAllowanceOf(s);
+const delayAllowanceMs = (s: PbftState): number =>
+  hasDeposedHonestPrimary(s) ? ALLOWED.timeoutsMax * s.parameters.viewTimeoutMs : measuredDelayAllowanceMs(s);
 
 /**
  * [PACE-2] Updates the delay counter for the time since the last step.
  * Runs before the inputs, while the state is still that of the elapsed time.
  */
-export function keepAccount(s: PbftState): void {
+export function updateDelayCounter(s: PbftState): void {
   const { suspicion, now } = s;
-  const elapsedMs = now - suspicion.keptTo;
+  const elapsedMs = now - suspicion.countedUntil;
   const overdueMs = Math.max(0, Math.min(elapsedMs, now - (suspicion.since ?? now) - suspicion.allowedMs));
   const earnedMs = (elapsedMs - overdueMs) / 2;
 
-  suspicion.lateMs = Math.max(0, Math.min(PATIENCE_TIMEOUTS * timeoutOf(s), suspicion.lateMs + overdueMs - earnedMs));
-  suspicion.keptTo = now;
+  suspicion.lateMs = Math.max(
+    0,
+    Math.min(PATIENCE_TIMEOUTS * currentViewTimeoutMs(s), suspicion.lateMs + overdueMs - earnedMs),
+  );
+  suspicion.countedUntil = now;
 }
 
 /** [STALL-1] Moves every clock that blames the primary on by this replica's own stall. */
-export function forgive(s: PbftState, ms: number): void {
+export function discountOwnStall(s: PbftState, ms: number): void {
   const shiftByStall = (at: number) => Math.min(s.now, at + ms) as Millis; // a time
   const { view, suspicion, lanes } = s;
 
   s.primaryHeardAt = shiftByStall(s.primaryHeardAt);
-  s.movedAt = shiftByStall(s.movedAt);
+  s.progressAt = shiftByStall(s.progressAt);
   lanes.excusedUntil = shiftByStall(Math.max(lanes.excusedUntil, suspicion.since ?? 0));
   suspicion.lateMs = Math.max(0, suspicion.lateMs - ms);
   if (view.quorumAskedAt !== null) view.quorumAskedAt = shiftByStall(view.quorumAskedAt);
@@ -133,27 +139,27 @@ export function forgive(s: PbftState, ms: number): void {
  * [PACE-1] Returns since when this replica waits for the primary, or null if nothing waits.
  * If this replica cannot judge the primary, restarts the clocks of that wait, and returns null too.
  */
-function waitingSince(s: PbftState): number | null {
+function refreshWaitStartTime(s: PbftState): number | null {
   // [PBFT-CU-9] A replica that is far behind cannot know which of its bundles are decided.
-  const isBehind = s.catchUp.believed(s) > s.chainState.height + (s.catchUp.active ? 0 : s.parameters.window);
-  if (s.view.mode !== 'active' || isBehind || !seesQuorum(s)) {
+  const isBehind = s.catchUp.trustedHeight(s) > s.chainState.height + (s.catchUp.active ? 0 : s.parameters.window);
+  if (s.view.mode !== 'active' || isBehind || !isConnectedToQuorum(s)) {
     s.lanes.excusedUntil = s.now;
-    s.movedAt = s.now;
+    s.progressAt = s.now;
     return null;
   }
 
   const batchDueSince = s.lanes.dueSince === null ? null : Math.max(s.lanes.dueSince, s.lanes.excusedUntil);
-  if (isWaiting(s)) return Math.min(s.movedAt, batchDueSince ?? s.now);
+  if (isAwaitingDecision(s)) return Math.min(s.progressAt, batchDueSince ?? s.now);
   return batchDueSince;
 }
 
 /** [PBFT-VC-1] Returns this replica's own reason to suspect the primary, or null. */
-function faultOf(s: PbftState): string | null {
+function findPrimaryFault(s: PbftState): string | null {
   const { view, suspicion, now } = s;
-  const timeout = timeoutOf(s);
+  const timeout = currentViewTimeoutMs(s);
 
   if (view.mode === 'changing') {
-    const deadline = (view.quorumAskedAt ?? now) + timeout + roundTrips(s).quorumMs + newViewMs(s);
+    const deadline = (view.quorumAskedAt ?? now) + timeout + roundTrips(s).quorumMs + newViewTransferMs(s);
     return now > deadline ? 'the new primary did not open its view in time' : null;
   }
 
@@ -161,12 +167,12 @@ function faultOf(s: PbftState): string | null {
   if (now - s.primaryHeardAt > timeout) return 'no heartbeat of the primary';
   if (suspicion.lateMs >= lateMsMax(s)) return 'the primary is too often late';
 
-  const standstillMs = now - Math.max(s.movedAt, suspicion.since ?? now);
+  const standstillMs = now - Math.max(s.progressAt, suspicion.since ?? now);
   if (standstillMs <= timeout + suspicion.allowedMs) return null;
 
   // An allowance that depositions have raised already covers the relays. Both together would take 7 T, and a standstill
   // must end within 6 T for each primary (SECURITY.md).
-  const relayedMs = timeout + measuredAllowanceOf(s) + RELAY_TIMEOUTS * s.parameters.viewTimeoutMs;
+  const relayedMs = timeout + measuredDelayAllowanceMs(s) + RELAY_TIMEOUTS * s.parameters.viewTimeoutMs;
   const awaitsRelays =
     [...view.compactBlocks.values()].some(({ copies, fetching }) => [fetching, ...copies.values()].some(Boolean)) ||
     allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
@@ -187,46 +193,48 @@ function isReadmissionDue({ suspicion, parameters, now }: PbftState): boolean {
 }
 
 /** Returns how many peers suspect the primary of this view, or have left the view. */
-export function suspecting(s: PbftState): number {
+export function countSuspectingPeers(s: PbftState): number {
   let count = 0;
   for (const [id, { status, heardAt }] of s.peers) {
     const reportsSuspicion =
-      status?.suspects === true && status.view === s.view.number && s.now - (heardAt ?? 0) <= 2 * timeoutOf(s);
+      status?.suspects === true &&
+      status.view === s.view.number &&
+      s.now - (heardAt ?? 0) <= 2 * currentViewTimeoutMs(s);
     if (reportsSuspicion || (s.viewChanges.get(id)?.message.view ?? 0) > s.view.number) count += 1;
   }
   return count;
 }
 
 /** Returns why this replica wants another view although it sees no fault of the primary, or null. */
-function reasonWithoutFault(s: PbftState, primary: ReplicaId): string | null {
+function checkOtherViewChangeReasons(s: PbftState, primary: ReplicaId): string | null {
   const { view, suspicion, quorums } = s;
   const isBarred =
-    view.isBarred || (suspicion.isPassing && [...suspicion.deposed.keys()].slice(-quorums.f).includes(primary));
+    view.isBarred || (suspicion.isSkippingDeposed && [...suspicion.deposed.keys()].slice(-quorums.f).includes(primary));
   if (isBarred) return 'its primary was deposed before';
 
   updateReadmissionClock(s);
   if (isReadmissionDue(s)) return 'a member needs a later view to vote again';
 
-  const others = suspecting(s);
+  const others = countSuspectingPeers(s);
   return others >= quorums.oneHonest ? `${others} replicas suspect the primary` : null;
 }
 
 /** [PBFT-VC-1] [PBFT-VC-7] Updates this replica's suspicion. */
-export function judgePrimary(s: PbftState): void {
+export function updatePrimarySuspicion(s: PbftState): void {
   const { view, suspicion, now } = s;
-  if (now >= s.heartbeatAt || suspicion.allowedMs === 0) suspicion.allowedMs = allowanceOf(s);
-  suspicion.since = waitingSince(s);
+  if (now >= s.heartbeatAt || suspicion.allowedMs === 0) suspicion.allowedMs = delayAllowanceMs(s);
+  suspicion.since = refreshWaitStartTime(s);
 
   if (s.quarantine !== null) return; // REC-1
-  if (!seesQuorum(s)) return restTimers(s);
+  if (!isConnectedToQuorum(s)) return resetSuspicionTimers(s);
 
   const primary = primaryOf(s, view.number);
-  const fault = faultOf(s);
+  const fault = findPrimaryFault(s);
   if (fault !== null) suspicion.faultAt = now;
-  const reason = fault ?? reasonWithoutFault(s, primary);
+  const reason = fault ?? checkOtherViewChangeReasons(s, primary);
 
   if (reason === null && view.mode === 'active') {
-    suspicion.isPassing = false;
+    suspicion.isSkippingDeposed = false;
     suspicion.deposed.delete(primary);
   }
 
@@ -234,7 +242,7 @@ export function judgePrimary(s: PbftState): void {
     // The status with a new suspicion leaves at once.
     if (view.suspected === null) s.heartbeatAt = now;
     view.suspected = { reason, at: now };
-  } else if (view.suspected !== null && now - view.suspected.at > timeoutOf(s)) {
+  } else if (view.suspected !== null && now - view.suspected.at > currentViewTimeoutMs(s)) {
     // A suspicion outlasts its reason by the timeout, so that the suspicions of several replicas overlap.
     view.suspected = null;
   }
@@ -244,7 +252,7 @@ export function judgePrimary(s: PbftState): void {
  * [PBFT-VC-4] [PBFT-VC-6] [PBFT-VC-8] Notes that this replica leaves its view,
  * and whether the primary is to blame as far as it knows.
  */
-export function noteViewEnds(s: PbftState): void {
+export function recordViewEnd(s: PbftState): void {
   const { suspicion, now } = s;
   const primary = primaryOf(s, s.view.number);
 
@@ -253,22 +261,22 @@ export function noteViewEnds(s: PbftState): void {
     suspicion.failed = Math.min(suspicion.failed + 1, s.quorums.f + DOUBLINGS_MAX);
     suspicion.deposed.delete(primary);
     suspicion.deposed.set(primary, now);
-  } else if (suspecting(s) >= s.quorums.oneHonest && !isMoving(s)) {
+  } else if (countSuspectingPeers(s) >= s.quorums.oneHonest && !isPrimaryMoving(s)) {
     // A faulty member may have reported to only a few others that it needs a later view. So every view change without
     // a fault counts against the rate limit for readmissions.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
-    suspicion.isPassing = true;
+    suspicion.isSkippingDeposed = true;
   }
 
-  const isOusted = isPrimary(s) && suspecting(s) >= s.quorums.oneHonest && !isMoving(s);
+  const isOusted = isPrimary(s) && countSuspectingPeers(s) >= s.quorums.oneHonest && !isPrimaryMoving(s);
   if (isOusted) suspicion.oustedAt = now;
 
   // If an honest primary has lost its view, the measured round trips were too short for this network (LINK-3).
   const deposedWithSelf = new Map(suspicion.deposed);
   if (suspicion.oustedAt !== null) deposedWithSelf.set(s.self, suspicion.oustedAt);
-  if ((isBlamed || isOusted) && hasDeposedHonest(s, deposedWithSelf)) forgetShortestTrips(s);
+  if ((isBlamed || isOusted) && hasDeposedHonestPrimary(s, deposedWithSelf)) resetBaseRoundTrips(s);
 
-  barPrimary(s, isBlamed);
+  maybeBarOutgoingPrimary(s, isBlamed);
   s.lanes.excusedUntil = now;
   Object.assign(suspicion, { lateMs: 0, since: null, faultAt: null, waitingSince: null });
 }
@@ -276,29 +284,29 @@ export function noteViewEnds(s: PbftState): void {
 /** [PBFT-VC-4] True if this replica has itself seen signs of a fault in the primary whose view ends. */
 function isPrimaryToBlame(s: PbftState, primary: ReplicaId): boolean {
   const { suspicion, now } = s;
-  const isSilent = s.view.mode === 'active' && !isPrimary(s) && now - s.primaryHeardAt > timeoutOf(s) / 2;
+  const isSilent = s.view.mode === 'active' && !isPrimary(s) && now - s.primaryHeardAt > currentViewTimeoutMs(s) / 2;
   const isOftenLate = suspicion.lateMs > lateMsMax(s) / 4;
 
   // On long paths a standstill is often over before a quorum suspects the primary, so a recent fault counts too.
-  const hadRecentFault = suspicion.faultAt !== null && now - suspicion.faultAt <= 2 * timeoutOf(s);
+  const hadRecentFault = suspicion.faultAt !== null && now - suspicion.faultAt <= 2 * currentViewTimeoutMs(s);
 
-  return isSilent || hadRecentFault || faultOf(s) !== null || isOftenLate || s.accused.has(primary);
+  return isSilent || hadRecentFault || findPrimaryFault(s) !== null || isOftenLate || s.accused.has(primary);
 }
 
 /** [PBFT-VC-4] Halves the failed views. Call it when a block is decided, and at each heartbeat while nothing waits. */
-export function noteProgress({ view, suspicion }: PbftState): void {
+export function reduceTimeoutBackoff({ view, suspicion }: PbftState): void {
   if (view.mode === 'active' && view.suspected === null) suspicion.failed >>= 1;
 }
 
 /**
  * Restarts the timers that blame the primary, because this replica is cut off from a quorum and no peer is to blame.
  */
-function restTimers(s: PbftState): void {
-  forgive(s, s.now);
+function resetSuspicionTimers(s: PbftState): void {
+  discountOwnStall(s, s.now);
 
   // A proposal from the time without a quorum may still arrive, and its block may be that much older (BLK-10).
   const since = s.cutOff !== null && s.now <= s.cutOff.until ? s.cutOff.since : s.now;
-  s.cutOff = { since, until: (s.now + 2 * timeoutOf(s)) as Millis };
+  s.cutOff = { since, until: (s.now + 2 * currentViewTimeoutMs(s)) as Millis };
 }
 
 /**
@@ -323,5 +331,5 @@ export function inheritSuspicion(s: PbftState, previous: PbftState): void {
     previous.view.number >= (previous.headCertificate?.view ?? 0) &&
     proposer !== primaryOf(previous, previous.view.number);
   s.view.isBarred = hasLeft && !isSamePrimary && currentIdOf(proposer) !== undefined;
-  s.suspicion.isPassing = s.view.isBarred;
+  s.suspicion.isSkippingDeposed = s.view.isBarred;
 }

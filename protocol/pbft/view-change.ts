@@ -28,9 +28,9 @@ import { asView, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Evidence } from '../core.ts';
 import { roundTrips } from '../engine/paths.ts';
 import type { ReplicaPledge, Verified, ViewChange } from '../wire/replica-messages.ts';
-import { compareViewChange } from './accuse.ts';
-import { askersOf, isPrimary, type PbftState, primaryOf } from './state.ts';
-import { judgePrimary, newViewMs, suspecting } from './suspicion.ts';
+import { checkViewChangeForConflicts } from './accuse.ts';
+import { isPrimary, type PbftState, primaryOf, viewChangeSenders } from './state.ts';
+import { countSuspectingPeers, newViewTransferMs, updatePrimarySuspicion } from './suspicion.ts';
 import { pledgeNewView, recordViewChange, requestViewChange } from './voting.ts';
 
 /** [PBFT-VC-1] Stops voting below `view` and asks for it. A replica in quarantine only follows (REC-1). */
@@ -42,17 +42,17 @@ export function startViewChange(s: PbftState, view: View, reason: string): void 
  * [PBFT-VC-7] Leaves the view if a quorum suspects its primary.
  * [PBFT-VC-4] A view that no quorum has asked for is never left this way.
  */
-export function leaveSuspected(s: PbftState): void {
-  judgePrimary(s);
+export function leaveViewIfSuspected(s: PbftState): void {
+  updatePrimarySuspicion(s);
 
   const { suspected, mode, quorumAskedAt, number } = s.view;
-  const isSuspectedByQuorum = suspected !== null && suspecting(s) + 1 >= s.quorums.quorum;
+  const isSuspectedByQuorum = suspected !== null && countSuspectingPeers(s) + 1 >= s.quorums.quorum;
   const wasRequestedByQuorum = mode === 'active' || quorumAskedAt !== null;
   if (isSuspectedByQuorum && wasRequestedByQuorum) startViewChange(s, next.view(number), suspected.reason);
 }
 
 /** [PBFT-VC-1] Starts a view change if this step found evidence against the primary. */
-export function leaveGuiltyPrimary(s: PbftState): void {
+export function leaveViewIfPrimaryGuilty(s: PbftState): void {
   if (s.view.mode !== 'active' || s.quarantine !== null) return; // REC-1
 
   const primary = primaryOf(s, s.view.number);
@@ -69,7 +69,7 @@ export function leaveGuiltyPrimary(s: PbftState): void {
  * votes for one chain per view.
  * Votes for two chains in one view therefore prove guilt (EVD-3), however many replicas are faulty.
  */
-export function leaveContradicted(s: PbftState): void {
+export function leaveViewIfContradicted(s: PbftState): void {
   if (s.view.contradicted && s.view.mode === 'active')
     startViewChange(s, next.view(s.view.number), 'what was decided is not what this replica voted for in this view');
 }
@@ -81,10 +81,10 @@ export function onRefusedPledge(s: PbftState, pledge: ReplicaPledge): void {
   startViewChange(s, next.view(s.view.number), 'the guard refused a vote of this view');
 }
 
-/** Keeps each sender's highest view-change for a view that has not begun. `followViewChanges` acts on them. */
+/** Keeps each sender's highest view-change for a view that has not begun. `actOnViewChanges` acts on them. */
 export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message } = signed;
-  compareViewChange(s, signed);
+  checkViewChangeForConflicts(s, signed);
 
   const hasBegunOrEnded = message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active');
   if (!hasBegunOrEnded) recordViewChange(s, signed);
@@ -94,7 +94,7 @@ export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
  * [PBFT-VC-3] [PBFT-VC-4] [PBFT-NV-1] Acts on the received view-changes:
  * joins them, times the new primary, or opens the view.
  */
-export function followViewChanges(s: PbftState): void {
+export function actOnViewChanges(s: PbftState): void {
   if (s.quarantine !== null) return; // REC-1
 
   // If f+1 replicas ask for later views, an honest one does. Join the lowest of those views (PBFT-VC-3).
@@ -108,11 +108,11 @@ export function followViewChanges(s: PbftState): void {
 
   // The new primary's time runs once a quorum has asked. Requests for later views count too, so that replicas whose
   // requests are one view apart still time out (PBFT-VC-4).
-  if (askersOf(s).length < s.quorums.quorum) return;
+  if (viewChangeSenders(s).length < s.quorums.quorum) return;
   s.view.quorumAskedAt ??= s.now;
 
   // The primary opens the view with a quorum of requests for exactly this view, once its own is durable (PBFT-NV-1).
-  const requests = s.viewChanges.withKey(String(s.view.number));
+  const requests = s.viewChanges.entriesWithKey(String(s.view.number));
   if (requests.length < s.quorums.quorum) return;
   if (!isPrimary(s) || s.view.newViewPledged || s.view.ownViewChange === null) return;
   pledgeNewView(s);
@@ -122,7 +122,7 @@ export function followViewChanges(s: PbftState): void {
  * [PBFT-NV-5] Returns the peer that this heartbeat asks for its new-view, or null.
  * A new-view is large, so only one peer is asked at a time, and only after the primary's own copy has had its time.
  */
-export function askForNewView(s: PbftState): ReplicaId | null {
+export function choosePeerToAskForNewView(s: PbftState): ReplicaId | null {
   const { view, now } = s;
   const lowestUsefulView = view.mode === 'active' ? view.number + 1 : view.number;
 
@@ -135,7 +135,7 @@ export function askForNewView(s: PbftState): ReplicaId | null {
     return null;
   }
 
-  view.askAt ??= now + newViewMs(s);
+  view.askAt ??= now + newViewTransferMs(s);
   if (now < view.askAt) return null;
 
   const [id, peer] = leastRecentlyAsked;
@@ -148,7 +148,7 @@ export function askForNewView(s: PbftState): ReplicaId | null {
  * [STALL-2] If the primary asks for a later view, follows without a timeout, because no more proposals will come.
  * Advances by only one view: the primary may be lying, and may give up only its own view.
  */
-export function followPrimary(s: PbftState): void {
+export function leaveViewIfPrimaryResigned(s: PbftState): void {
   if (s.view.mode !== 'active' || isPrimary(s)) return;
 
   const request = s.viewChanges.get(primaryOf(s, s.view.number));

@@ -64,12 +64,12 @@ interface AnyView {
   /** [LANE-7] Compact blocks that wait for batches, by height. */
   readonly compactBlocks: Map<Height, PendingCompactBlock>;
   /** [LANE-10] Messages that came from above the horizon, by height, and then by their kind and peer. */
-  readonly ahead: Map<
+  readonly aboveHorizon: Map<
     Height,
     Map<string, { readonly signed: Verified<CompactBlock | Vote>; readonly from: ReplicaId }>
   >;
   /** [LANE-7] The time at which the primary's credit has paid for the proposals that came with their bundles. */
-  wholeAt: number;
+  fullBlocksPaidAt: number;
   /** [LANE-12] The share of a block that fetched proposals have brought beside their batches. */
   fetchedBlocks: number;
   /** [LANE-10] Since when the next proposal is missing, and until when this replica asks for relayed compact blocks. */
@@ -82,8 +82,8 @@ interface AnyView {
   askAt: number | null;
 
   /** At the primary: the compact blocks of the undecided blocks, and the digests of their bundles. */
-  readonly sent: Map<Height, Pick<CompactBlock, 'batches' | 'picks'>>;
-  readonly taken: Set<Hex>;
+  readonly sentProposals: Map<Height, Pick<CompactBlock, 'batches' | 'picks'>>;
+  readonly proposedBundles: Set<Hex>;
   /** [LANE-13] At the primary: the bundles that no block could hold, and that wait for the next heartbeat. */
   readonly refused: Set<Hex>;
   /** Those of them that came before their predecessors, by session and sequence number. */
@@ -130,21 +130,24 @@ interface ChangingView extends AnyView {
   readonly newViewPledged: boolean;
 }
 
-interface Host {
+interface ViewContext {
   readonly epoch: Epoch;
   readonly quorums: Quorums;
   readonly now: Millis;
 }
 
-export function activeView(host: Host, number: View, newView: Verified<NewView> | null): ActiveView {
+export function createActiveView(host: ViewContext, number: View, newView: Verified<NewView> | null): ActiveView {
   return { ...emptyView(host, number), mode: 'active', newView };
 }
 
-export function changingView(host: Host, number: View): ChangingView {
+export function createChangingView(host: ViewContext, number: View): ChangingView {
   return { ...emptyView(host, number), mode: 'changing', newView: null };
 }
 
-function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView, 'mode' | 'newView'> & { base: null } {
+function emptyView(
+  { epoch, quorums, now }: ViewContext,
+  number: View,
+): Omit<ActiveView, 'mode' | 'newView'> & { base: null } {
   return {
     number,
     since: now,
@@ -154,15 +157,15 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     proposals: new Map(),
     proposed: new Map(),
     compactBlocks: new Map(),
-    ahead: new Map(),
-    wholeAt: 0,
+    aboveHorizon: new Map(),
+    fullBlocksPaidAt: 0,
     fetchedBlocks: 0,
     lackingSince: null,
     lackingUntil: 0,
     relayedTo: new Map(),
     askAt: null,
-    sent: new Map(),
-    taken: new Set(),
+    sentProposals: new Map(),
+    proposedBundles: new Set(),
     refused: new Set(),
     refusedEarly: new Map(),
     pacedAt: 0,
@@ -184,7 +187,7 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
  * [PBFT-NV-2] Returns the latest certificate by view, then height. In a tie, a commit certificate wins.
  * Null means the genesis block.
  */
-export function baseOf(newView: NewView): ViewBase | null {
+export function viewBaseOf(newView: NewView): ViewBase | null {
   let base: ViewBase | null = null;
   for (const { message } of newView.viewChanges) {
     const { commit, prepared } = message;
@@ -199,4 +202,4 @@ export function baseOf(newView: NewView): ViewBase | null {
 
 /** Returns the height of the block from which the view starts, or 0 if no certificate names one. */
 export const baseHeightOf = ({ newView }: ViewState): number =>
-  (newView && baseOf(newView.message)?.certificate.height) ?? 0;
+  (newView && viewBaseOf(newView.message)?.certificate.height) ?? 0;

@@ -3,11 +3,11 @@
 
 import { type Height, hexOf, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import { keepProposals } from './accuse.ts';
-import { closeDecided, endAllOrders } from './lanes.ts';
-import { isMoving } from './placement.ts';
-import { isWaiting, type PbftState, primaryOf } from './state.ts';
-import { noteProgress, noteViewEnds } from './suspicion.ts';
+import { retainPrimaryPrepares } from './accuse.ts';
+import { closeDecidedBundles, releaseAllProposedBatches } from './lanes.ts';
+import { isPrimaryMoving } from './placement.ts';
+import { isAwaitingDecision, type PbftState, primaryOf } from './state.ts';
+import { recordViewEnd, reduceTimeoutBackoff } from './suspicion.ts';
 import { baseHeightOf } from './view.ts';
 
 /** [PACE-3] Members count as near after this many rounds of at most this time, less the longer rounds. */
@@ -15,16 +15,16 @@ export const NEAR = { rounds: 64, roundMs: 20 } as const;
 
 /** Counts and announces the view change. A move of the primary is not counted, because it is no reason for an alert. */
 export function beforeViewIsRequested(s: PbftState, view: View, reason: string): void {
-  if (!isMoving(s)) s.viewChangeCount += 1;
+  if (!isPrimaryMoving(s)) s.viewChangeCount += 1;
   s.out.events.push({ type: 'view-change-started', view, reason });
 }
 
 /** Judges the view that ends, and restarts the clocks. The view object is also replaced when only its mode changes. */
 export function beforeViewIsReplaced(s: PbftState, nextView: View): void {
-  keepProposals(s, Number.POSITIVE_INFINITY);
-  if (nextView > s.view.number) noteViewEnds(s);
+  retainPrimaryPrepares(s, Number.POSITIVE_INFINITY);
+  if (nextView > s.view.number) recordViewEnd(s);
 
-  s.movedAt = s.now;
+  s.progressAt = s.now;
   s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
 }
 
@@ -32,7 +32,7 @@ export function beforeViewIsReplaced(s: PbftState, nextView: View): void {
 export function afterViewIsEntered(s: PbftState): void {
   const { view } = s;
   const baseHeight = baseHeightOf(view);
-  for (const height of s.rebuilt.keys()) if (height > baseHeight) s.rebuilt.delete(height);
+  for (const height of s.relayableBlocks.keys()) if (height > baseHeight) s.relayableBlocks.delete(height);
 
   s.primaryHeardAt = s.now;
   s.out.events.push({ type: 'view-entered', view: view.number, primary: primaryOf(s, view.number) });
@@ -43,15 +43,15 @@ export function afterViewIsEntered(s: PbftState): void {
 
 /** Starts the wait for a decision, and keeps the primary from proposing the block's bundles again. */
 export function beforeBlockIsAccepted(s: PbftState, { header, bundles }: Block): void {
-  if (!isWaiting(s) && !s.view.proposed.has(header.height)) s.movedAt = s.now;
+  if (!isAwaitingDecision(s) && !s.view.proposed.has(header.height)) s.progressAt = s.now;
   s.view.phases.delete(header.height);
-  if (s.view.leading) for (const { digest } of bundles) s.view.taken.add(hexOf(digest));
+  if (s.view.leading) for (const { digest } of bundles) s.view.proposedBundles.add(hexOf(digest));
 }
 
 /** Frees the bundles of the accepted chain. They are still in the lanes, for a later block. */
 export function beforeChainIsDiscarded(s: PbftState): void {
-  s.view.taken.clear();
-  endAllOrders(s);
+  s.view.proposedBundles.clear();
+  releaseAllProposedBatches(s);
   s.mayPropose = true;
 }
 
@@ -70,8 +70,8 @@ export function afterBlockIsPrepared({ view, now }: PbftState, height: Height): 
 export function afterBlockIsDecided(s: PbftState, { header, bundles }: Block): void {
   measureRound(s, header.height);
   s.decidedAt = s.now;
-  closeDecided(s, bundles);
-  noteProgress(s);
+  closeDecidedBundles(s, bundles);
+  reduceTimeoutBackoff(s);
   s.mayPropose = true;
 }
 
@@ -87,14 +87,14 @@ function measureRound({ view, now, parameters }: PbftState, height: Height): voi
 /** Drops the bundles that the installed state rules out. */
 export function afterCheckpointIsInstalled(s: PbftState): void {
   s.decidedAt = s.now;
-  s.out.admissions.push(...s.mempool.sweep(s.chainState));
+  s.out.admissions.push(...s.mempool.evictInvalid(s.chainState));
 }
 
 /** Keeps the primary's prepares as possible evidence, and forgets the clocks and compact blocks of decided heights. */
 export function beforeVotesAreForgotten(s: PbftState, decidedHeight: Height): void {
-  const { phases, compactBlocks, sent } = s.view;
-  keepProposals(s, decidedHeight);
+  const { phases, compactBlocks, sentProposals } = s.view;
+  retainPrimaryPrepares(s, decidedHeight);
 
-  for (const byHeight of [phases, compactBlocks, sent])
+  for (const byHeight of [phases, compactBlocks, sentProposals])
     for (const height of byHeight.keys()) if (height <= decidedHeight) byHeight.delete(height);
 }

@@ -8,10 +8,10 @@
 //
 // Each step of the proved model (docs/explain/proof.md) has one function:
 //
-//   view-change   requestViewChange        prepared   lockIfPrepared           lose-log   restoreOwnSignatures
-//   new-view      enterView                commit     commit                   forget     beginQuarantine
-//   drop-base     dropBase                 decided    noteCommitCertificate    answer     showLock
-//   prepare       prepare                                                      readmit    requestReadmission
+//   view-change   requestViewChange    prepared   lockIfPrepared             lose-log   restoreOwnSignatures
+//   new-view      enterView            commit     pledgeCommit               forget     beginQuarantine
+//   drop-base     dropBase             decided    recordCommitCertificate    answer     sendLockToPeer
+//   prepare       pledgePrepare                                              readmit    requestReadmission
 //
 // The other functions record verified messages, move blocks along the chain, or restore the state after a restart.
 // voting-effects.ts tells the lanes and the timers of each change.
@@ -52,21 +52,21 @@ import type {
   ViewChange,
   Vote,
 } from '../wire/replica-messages.ts';
-import { compareVotes } from './accuse.ts';
-import { encodeHardState, hardStateOf, viewChangeOf } from './hard-state.ts';
-import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
-import { boundOf, type Quarantine, type Readmission } from './quarantine-state.ts';
+import { checkCertificateForConflicts } from './accuse.ts';
+import { buildViewChange, encodeHardState, hardStateOf } from './hard-state.ts';
+import { assertOwnViewChangeRemembered, assertOwnVoteRemembered } from './own-signatures.ts';
+import { forgottenVoteHeightMax, type Quarantine, type Readmission } from './quarantine-state.ts';
 import {
-  acceptedAt,
-  askersOf,
-  horizonOf,
+  acceptedBlockAt,
   isPrimary,
+  lastAcceptedBlock,
   type OwnSignatures,
   type PbftState,
-  parentOf,
   pathFromHead,
+  viewChangeSenders,
+  votingHorizonOf,
 } from './state.ts';
-import { activeView, baseOf, changingView, type ViewState } from './view.ts';
+import { createActiveView, createChangingView, type ViewState, viewBaseOf } from './view.ts';
 import * as effects from './voting-effects.ts';
 
 // ---- write access -------------------------------------------------------------------------------------------------
@@ -102,7 +102,7 @@ const writable = (state: PbftState): VotingState => state as VotingState;
 /** The step `view-change`. [PBFT-VC-1] Stops voting below `view`, and asks for that view. */
 export function requestViewChange(state: PbftState, view: View, reason: string): void {
   assert(view > state.view.number, 'views never go back');
-  assert(mayRequest(state, view), 'a quorum has asked for the view before');
+  assert(mayRequestView(state, view), 'a quorum has asked for the view before');
   pledgeViewChange(writable(state), view, reason);
 }
 
@@ -112,20 +112,20 @@ function pledgeViewChange(s: VotingState, view: View, reason: string): void {
   assert(isLockAboveCommits(s), 'the lock is no earlier than any commit of this replica');
 
   effects.beforeViewIsRequested(s, view, reason);
-  replaceView(s, changingView(s, view));
+  replaceView(s, createChangingView(s, view));
   persistView(s);
-  s.out.pledge(viewChangeOf(s));
+  s.out.pledge(buildViewChange(s));
 
   for (const [replica, { message }] of s.viewChanges.entries()) if (message.view < view) s.viewChanges.delete(replica);
 }
 
 /** [PBFT-VC-3] [PBFT-VC-4] True if a quorum has asked for the view before this one, as far as this replica can tell. */
-function mayRequest(s: PbftState, view: View): boolean {
-  const hasQuorumAsked = s.view.mode === 'active' || askersOf(s).length >= s.quorums.quorum;
+function mayRequestView(s: PbftState, view: View): boolean {
+  const hasQuorumAsked = s.view.mode === 'active' || viewChangeSenders(s).length >= s.quorums.quorum;
   if (hasQuorumAsked && view === next.view(s.view.number)) return true;
 
   // One of f+1 replicas is honest, and has obeyed the same condition.
-  return askersOf(s, view).length >= s.quorums.oneHonest;
+  return viewChangeSenders(s, view).length >= s.quorums.oneHonest;
 }
 
 /** True if the lock covers the commits of this view. The lock never falls, so it also covers those of earlier views. */
@@ -169,7 +169,7 @@ function persistView(s: VotingState): void {
 export function pledgeNewView(state: PbftState): void {
   const s = writable(state);
   const { view, epoch, quorums } = s;
-  const viewChanges = s.viewChanges.withKey(String(view.number)).map(([, signed]) => signed);
+  const viewChanges = s.viewChanges.entriesWithKey(String(view.number)).map(([, signed]) => signed);
   assert(view.mode === 'changing' && isPrimary(s) && !view.newViewPledged, 'a primary opens its view once');
   assert(viewChanges.length >= quorums.quorum, 'a quorum has asked for the view');
 
@@ -203,24 +203,24 @@ export function enterView(state: PbftState, signed: Verified<NewView>): void {
   assert(askers.size >= s.quorums.quorum, 'a base follows from the locks of a quorum');
 
   for (const { sender, message } of viewChanges) {
-    if (sender === s.self) noticeOwnViewChange(s, message.view);
-    if (message.prepared !== null) noticeOwnVote(s, message.prepared);
+    if (sender === s.self) assertOwnViewChangeRemembered(s, message.view);
+    if (message.prepared !== null) assertOwnVoteRemembered(s, message.prepared);
   }
 
   // The guard's mark may be durable before this replica's own new-view comes back.
   const leading = s.view.leading && view === s.view.number;
-  replaceView(s, { ...activeView(s, view, signed), leading });
-  for (const { message } of viewChanges) if (message.commit !== null) noteCommitCertificate(s, message.commit);
+  replaceView(s, { ...createActiveView(s, view, signed), leading });
+  for (const { message } of viewChanges) if (message.commit !== null) recordCommitCertificate(s, message.commit);
 
-  awaitBase(s);
+  setPendingViewBase(s);
   forgetUnreachableBlocks(s);
   persistView(s);
   effects.afterViewIsEntered(s);
 }
 
 /** Sets the base that the view's new-view names, unless that block is decided here. */
-function awaitBase(s: VotingState): void {
-  const base = s.view.newView === null ? null : baseOf(s.view.newView.message);
+function setPendingViewBase(s: VotingState): void {
+  const base = s.view.newView === null ? null : viewBaseOf(s.view.newView.message);
   if (base !== null && base.certificate.height > s.chainState.height) s.view.base = base;
 }
 
@@ -233,13 +233,13 @@ export function acceptBase(state: PbftState, path: readonly Block[]): void {
   for (const block of path) {
     const extension = s.chainState.extend(s.chain, block);
     assert(!('refused' in extension), () => `a block that a quorum prepared is valid: ${JSON.stringify(extension)}`);
-    append(s, extension);
+    appendAcceptedBlock(s, extension);
   }
 
-  const last = parentOf(s);
+  const last = lastAcceptedBlock(s);
   assert(equalBytes(last.hash, base.certificate.hash), 'the path ends at the base');
   s.view.base = null;
-  if (base.kind === 'prepared') prepare(s, last.header.height);
+  if (base.kind === 'prepared') pledgePrepare(s, last.header.height);
 }
 
 /** The step `drop-base`. [PBFT-NV-2] Lets the view start from the decided head, which the base does not extend. */
@@ -286,22 +286,22 @@ export function sendProposal(
   compactBlock: Pick<CompactBlock, 'batches' | 'picks'>,
 ): void {
   const s = writable(state);
-  const block = acceptedAt(s, height)?.block;
+  const block = acceptedBlockAt(s, height)?.block;
   assert(s.view.leading && block !== undefined, 'a primary proposes only the blocks of its accepted chain');
   assertMayPrepare(s, height);
 
-  s.out.say(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, compactBlock });
+  s.out.sendTo(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, compactBlock });
 }
 
 /** Appends a validated block to the chain, and writes the block and its acceptance in this view to the log. */
-export function append(state: PbftState, extension: Extension): void {
+export function appendAcceptedBlock(state: PbftState, extension: Extension): void {
   const s = writable(state);
   const { block } = extension;
-  assert(equalBytes(block.header.parent, parentOf(s).hash), 'an accepted block extends the tip');
+  assert(equalBytes(block.header.parent, lastAcceptedBlock(s).hash), 'an accepted block extends the tip');
   effects.beforeBlockIsAccepted(s, block);
 
   s.chain.push(extension);
-  store(s, block);
+  persistBlock(s, block);
   s.out.records.push({ type: 'accepted', height: block.header.height, hash: block.hash, view: s.view.number });
 }
 
@@ -317,7 +317,7 @@ export function rememberBlock(state: PbftState, block: Block, { stored } = { sto
 }
 
 /** Writes the block to the log, unless it is there already. */
-function store(s: VotingState, block: Block): void {
+function persistBlock(s: VotingState, block: Block): void {
   if (s.known.get(hexOf(block.hash))?.stored === true) return;
 
   rememberBlock(s, block, { stored: true });
@@ -341,9 +341,9 @@ function forgetUnreachableBlocks(s: VotingState): void {
 // ---- voting -------------------------------------------------------------------------------------------------------
 
 /** The step `prepare`. [PBFT-P-1] Pledges a prepare for the accepted block at this height. */
-export function prepare(state: PbftState, height: Height, { broadcast } = { broadcast: true }): void {
+export function pledgePrepare(state: PbftState, height: Height, { broadcast } = { broadcast: true }): void {
   const s = writable(state);
-  const block = acceptedAt(s, height)?.block;
+  const block = acceptedBlockAt(s, height)?.block;
   assert(block !== undefined, 'a prepare is for a block of the accepted chain');
   assertMayPrepare(s, height);
 
@@ -365,20 +365,20 @@ function assertMayPrepare(s: PbftState, height: Height): void {
   // Some heights were within a horizon earlier: the base's, at the honest replicas that prepared it first, and any
   // height that this replica has reached before.
   const wasWithinHorizon = height <= s.ownSignatures.height || height === firstVotedHeight(s);
-  assert(height <= horizonOf(s) || wasWithinHorizon, 'a prepared block is within the horizon');
+  assert(height <= votingHorizonOf(s) || wasWithinHorizon, 'a prepared block is within the horizon');
 }
 
 /** Returns the lowest height that gets votes in this view. A vote for the base covers the blocks below it. */
 function firstVotedHeight({ view }: PbftState): number {
-  const base = view.newView === null ? null : baseOf(view.newView.message);
+  const base = view.newView === null ? null : viewBaseOf(view.newView.message);
   if (base === null) return 1;
   return base.kind === 'prepared' ? base.certificate.height : base.certificate.height + 1;
 }
 
 /** Pledges the prepares for the whole accepted chain, after a restart or a quarantine. */
-function prepareChain(s: VotingState): void {
+function pledgePreparesForChain(s: VotingState): void {
   const firstHeight = firstVotedHeight(s);
-  for (const { block } of s.chain) if (block.header.height >= firstHeight) prepare(s, block.header.height);
+  for (const { block } of s.chain) if (block.header.height >= firstHeight) pledgePrepare(s, block.header.height);
 }
 
 const isCertified = (s: PbftState, height: Height): boolean => height <= (s.headCertificate?.height ?? 0);
@@ -417,7 +417,7 @@ export function commitPreparedBlocks(state: PbftState): void {
     // A replica in quarantine must not vote (REC-1). It still tracks the highest certificate, which becomes its lock
     // when it is readmitted (REC-4).
     const certificate = lockIfPrepared(s, block);
-    if (certificate !== undefined && !isQuarantined) commit(s, certificate);
+    if (certificate !== undefined && !isQuarantined) pledgeCommit(s, certificate);
   }
 }
 
@@ -426,7 +426,7 @@ export function commitPreparedBlocks(state: PbftState): void {
  * If that certificate is the latest one, it becomes the lock.
  */
 function lockIfPrepared(s: VotingState, { header, hash }: Block): Certificate | undefined {
-  const certificate = s.view.votes.certificate('prepare', s.view.number, header.height, hash);
+  const certificate = s.view.votes.tryBuildCertificate('prepare', s.view.number, header.height, hash);
   if (certificate === undefined) return undefined;
   assert(certificate.signatures.length >= s.quorums.quorum, 'a quorum has prepared the block');
 
@@ -436,7 +436,7 @@ function lockIfPrepared(s: VotingState, { header, hash }: Block): Certificate | 
 }
 
 /** The step `commit`. [PBFT-C-1] Pledges a commit. If the block's certificate is the lock, the same write stores it. */
-function commit(s: VotingState, certificate: Certificate): void {
+function pledgeCommit(s: VotingState, certificate: Certificate): void {
   const { epoch, view, height, hash } = certificate;
   assert(s.view.mode === 'active' && view === s.view.number, 'a replica does not vote in a view that it has left');
   assert(s.prepared !== null && !isLater(certificate, s.prepared), 'the lock covers every commit');
@@ -450,7 +450,7 @@ function commit(s: VotingState, certificate: Certificate): void {
 /** Pledges the checkpoint vote that is still due after a restart or at the start of an epoch, if there is one. */
 export function resumeCheckpointVote(state: PbftState): void {
   const s = writable(state);
-  s.checkpoints.sayResumed(s);
+  s.checkpoints.castScheduledVote(s);
 }
 
 // ---- deciding -----------------------------------------------------------------------------------------------------
@@ -459,13 +459,13 @@ export function resumeCheckpointVote(state: PbftState): void {
  * The step `decided`. [PBFT-C-3] Keeps the highest commit certificate, whose signatures the caller has verified.
  * Hashes below the head are not kept, but a fork there also shows at later heights.
  */
-export function noteCommitCertificate(state: PbftState, certificate: Certificate): void {
+export function recordCommitCertificate(state: PbftState, certificate: Certificate): void {
   const s = writable(state);
   const { phase, signatures, height, hash } = certificate;
   assert(phase === 'commit' && signatures.length >= s.quorums.quorum, 'a quorum has committed to the block');
 
-  compareVotes(s, certificate);
-  noticeOwnVote(s, certificate);
+  checkCertificateForConflicts(s, certificate);
+  assertOwnVoteRemembered(s, certificate);
   for (const decided of [s.headCertificate, { height: s.chainState.height, hash: s.chainState.head.hash }])
     assert(
       decided?.height !== height || equalBytes(decided.hash, hash),
@@ -474,19 +474,19 @@ export function noteCommitCertificate(state: PbftState, certificate: Certificate
 
   if (s.headCertificate !== null && height <= s.headCertificate.height) return;
   s.headCertificate = certificate;
-  s.movedAt = s.now;
+  s.progressAt = s.now;
 }
 
 /**
  * [PBFT-C-2] Decides all blocks that the highest commit certificate covers, if they are in the accepted chain.
  * Otherwise catch-up fetches them.
  */
-export function decideCovered(state: PbftState): void {
+export function decideCertifiedBlocks(state: PbftState): void {
   const s = writable(state);
   const certificate = s.headCertificate;
   if (certificate === null) return;
 
-  const last = acceptedAt(s, certificate.height);
+  const last = acceptedBlockAt(s, certificate.height);
   if (last === undefined || !equalBytes(last.block.hash, certificate.hash)) return;
 
   // The path to a view's base can be longer than the log allows. Catch-up then brings the certificates in between
@@ -497,7 +497,7 @@ export function decideCovered(state: PbftState): void {
   for (const extension of s.chain.slice(0, count)) {
     // The later blocks stay in the chain, because the mempool judges by their grants (GRANT-7).
     s.chain.shift();
-    decide(s, extension, extension === last ? certificate : null);
+    decideBlock(s, extension, extension === last ? certificate : null);
   }
 }
 
@@ -505,23 +505,23 @@ export function decideCovered(state: PbftState): void {
  * [PBFT-CU-2] Decides a fetched block, by the rules for every block.
  * @param certificate null if the caller has linked the block by hashes to a later block with a commit certificate
  */
-export function decideFetched(state: PbftState, block: Block, certificate: Certificate | null): void {
+export function decideFetchedBlock(state: PbftState, block: Block, certificate: Certificate | null): void {
   const s = writable(state);
   if (certificate !== null) {
     assert(equalBytes(certificate.hash, block.hash), 'the certificate is that of the block');
-    noteCommitCertificate(s, certificate); // PBFT-VC-2
+    recordCommitCertificate(s, certificate); // PBFT-VC-2
   }
 
   const accepted = s.chain[0];
   if (accepted !== undefined && equalBytes(accepted.block.hash, block.hash)) {
     s.chain.shift();
-    return decide(s, accepted, certificate);
+    return decideBlock(s, accepted, certificate);
   }
 
   abandonChain(s);
   const extension = s.chainState.extend([], block);
   assert(!('refused' in extension), () => `a block with a commit certificate is valid: ${JSON.stringify(extension)}`);
-  decide(s, extension, certificate);
+  decideBlock(s, extension, certificate);
 }
 
 /** [PBFT-CU-3] Restarts the chain state, the log and the window from a stable checkpoint. */
@@ -530,11 +530,11 @@ export function installCheckpoint(state: PbftState, checkpoint: CheckpointState)
   const { hash, height } = checkpoint.certificate;
 
   // Unless the checkpoint is the last accepted block, this replica cannot tell whether it is on the accepted chain.
-  if (equalBytes(parentOf(s).hash, hash)) discardChain(s);
+  if (equalBytes(lastAcceptedBlock(s).hash, hash)) discardChain(s);
   else abandonChain(s);
 
   adoptState(s, checkpoint);
-  forgetUndecided(s, height);
+  forgetVotesUpTo(s, height);
   effects.afterCheckpointIsInstalled(s);
 }
 
@@ -548,29 +548,29 @@ function abandonChain(s: VotingState): void {
 }
 
 /** [PBFT-C-2] [PBFT-C-3] The only function that decides a block: makes it the head, logs it, and delivers it. */
-function decide(s: VotingState, extension: Extension, certificate: Certificate | null): void {
+function decideBlock(s: VotingState, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
   const { height } = block.header;
 
-  store(s, block);
+  persistBlock(s, block);
   deliver(s, extension, certificate);
   effects.afterBlockIsDecided(s, block);
-  forgetUndecided(s, height);
+  forgetVotesUpTo(s, height);
 
   if (s.chainState.ended === null) {
-    s.checkpoints.sayResumed(s);
-    if (height % s.parameters.checkpointInterval === 0) s.checkpoints.take(s, block);
+    s.checkpoints.castScheduledVote(s);
+    if (height % s.parameters.checkpointInterval === 0) s.checkpoints.takeAndVote(s, block);
     return;
   }
 
   assert(certificate !== null, 'nothing extends the block that ends an epoch, so its certificate is its own');
-  const isReadmitted = endsQuarantine(s, height);
+  const isReadmitted = isQuarantineOverAt(s, height);
   if (isReadmitted) s.out.events.push({ type: 'readmitted', view: s.view.number, height });
   endEpoch(s, block, certificate, isReadmitted);
 }
 
 /** [PBFT-CU-4] Forgets the votes and blocks up to a decided height, so this replica never votes there again. */
-function forgetUndecided(s: VotingState, decidedHeight: Height): void {
+function forgetVotesUpTo(s: VotingState, decidedHeight: Height): void {
   const { votes, proposals, proposed, commitPledged, pledged } = s.view;
   effects.beforeVotesAreForgotten(s, decidedHeight);
 
@@ -597,7 +597,7 @@ export function beginQuarantine(state: PbftState, { nonce, abstained }: Quaranti
     since: s.now,
     askAt: s.now,
     terms: null,
-    asked: false,
+    isReadmissionRequested: false,
   };
   muteIfQuarantined(s);
 }
@@ -608,12 +608,12 @@ export function muteIfQuarantined(state: PbftState): void {
 }
 
 /** The step `answer`. [REC-2] Shows a peer the lock and the highest certificates, in answer to its nonce. */
-export function showLock(state: PbftState, peer: ReplicaId, nonce: Bytes): void {
+export function sendLockToPeer(state: PbftState, peer: ReplicaId, nonce: Bytes): void {
   const s = writable(state);
   assert(s.quarantine === null, 'a replica in quarantine has forgotten its lock');
   assert(isLockAboveCommits(s), 'the lock is no earlier than any commit of this replica');
 
-  s.out.say(peer, {
+  s.out.sendTo(peer, {
     kind: 'standing',
     epoch: s.epoch,
     nonce,
@@ -625,7 +625,7 @@ export function showLock(state: PbftState, peer: ReplicaId, nonce: Bytes): void 
 }
 
 /** [REC-3] Raises the bound on this key's forgotten votes by a peer's answer. */
-export function recordAnswer(state: PbftState, { message, sender }: Verified<StandingMessage>): void {
+export function recordQuarantineAnswer(state: PbftState, { message, sender }: Verified<StandingMessage>): void {
   const { quarantine, self } = writable(state);
   assert(quarantine !== null && equalBytes(message.nonce, quarantine.nonce), 'the peer has answered after the loss');
 
@@ -639,11 +639,11 @@ export function recordAnswer(state: PbftState, { message, sender }: Verified<Sta
 }
 
 /** [REC-4] Sets the terms of the return, once the chain has passed every height that this key may have signed. */
-export function maybeSetTerms(state: PbftState): void {
+export function maybeSetReadmissionTerms(state: PbftState): void {
   const { quarantine, headCertificate, prepared, chainState } = writable(state);
   if (quarantine === null || quarantine.terms !== null) return;
 
-  const bound = boundOf(state, quarantine);
+  const bound = forgottenVoteHeightMax(state, quarantine);
   if (bound === null || headCertificate === null) return;
   if (headCertificate.height <= bound || chainState.height < headCertificate.height) return;
 
@@ -661,7 +661,7 @@ export function requestReadmission(state: PbftState): void {
   assert(prepared !== null && prepared.height > quarantine.terms.height, 'a block above the bound is prepared');
   assert(s.view.number > quarantine.terms.view, 'the replica gives up the views up to that of the decision');
 
-  quarantine.asked = true;
+  quarantine.isReadmissionRequested = true;
   s.out.readmit = { ...quarantine.terms, prepared };
 }
 
@@ -677,14 +677,14 @@ export function endQuarantine(state: PbftState, { view, height }: Readmission): 
 
   // The lock may have risen during the guard's write.
   s.out.lock = s.prepared;
-  prepareChain(s);
+  pledgePreparesForChain(s);
 }
 
 /**
  * [REC-14] True if the block that ends the epoch was decided after the loss of memory.
  * The key has then signed nothing in a later epoch.
  */
-const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolean =>
+const isQuarantineOverAt = ({ quarantine, quorums }: PbftState, end: Height): boolean =>
   quarantine !== null &&
   quarantine.answered.size >= quorums.quorum &&
   end > Math.max(quarantine.proven, quarantine.signedHeight);
@@ -708,7 +708,7 @@ export function restoreLock(state: PbftState, lock: Certificate | null): void {
 
 /** Returns to the view in which this replica was voting. */
 export function restoreActiveView(state: PbftState, view: View, newView: Verified<NewView> | null): void {
-  restoreView(writable(state), activeView(state, view, newView));
+  restoreView(writable(state), createActiveView(state, view, newView));
 }
 
 /**
@@ -719,7 +719,7 @@ export function restoreRequestedView(state: PbftState, view: View, request: View
   const s = writable(state);
   assert(request === null || request.view === view, 'the stored view-change is for that view');
 
-  restoreView(s, changingView(s, view));
+  restoreView(s, createChangingView(s, view));
   if (request !== null) s.out.pledge(request);
 }
 
@@ -752,11 +752,11 @@ export function restoreChain(state: PbftState, blocks: readonly Block[]): void {
   }
 
   // If the base was not reached, nothing above it was accepted.
-  awaitBase(s);
+  setPendingViewBase(s);
   const baseHash = s.view.base?.certificate.hash;
   if (baseHash !== undefined && !chain.some(({ block }) => equalBytes(block.hash, baseHash))) return;
 
   s.view.base = null;
   s.chain = chain;
-  prepareChain(s);
+  pledgePreparesForChain(s);
 }

@@ -5,9 +5,15 @@
 
 import { type Height, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
-import { nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
+import {
+  describeLeaderWait,
+  describeProposalWait,
+  describeWait,
+  nextHeightOf,
+  pendingSince,
+} from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';
-import { latest } from '../engine/explain.ts';
+import { latestTime } from '../engine/explain.ts';
 import type { Wait } from '../explanation.ts';
 
 export interface RaftStatus {
@@ -25,14 +31,17 @@ export interface RaftStatus {
   readonly holders: (height: Height) => readonly ReplicaId[];
 }
 
-export function waitsOf(s: CrashState, { view, active, leader, votes, election, last, holders }: RaftStatus): Wait[] {
+export function describeRaftWaits(
+  s: CrashState,
+  { view, active, leader, votes, election, last, holders }: RaftStatus,
+): Wait[] {
   const waits: Wait[] = [];
   if (votes !== null)
-    waits.push(waitOf(s, view, { what: 'vote', height: nextOf(s), have: votes, since: election.since }));
-  if (!active) return [...waits, waitForLeader(s, view, election.leaderlessSince)];
-  if (last === null) return waitForProposal(s, view, leader, election.since);
-  const since = latest(openSince(s), election.since);
-  for (let height = nextOf(s); height <= last; height = next.height(height))
-    waits.push(waitOf(s, view, { what: 'commit', height, have: holders(height), since }));
+    waits.push(describeWait(s, view, { what: 'vote', height: nextHeightOf(s), have: votes, since: election.since }));
+  if (!active) return [...waits, describeLeaderWait(s, view, election.leaderlessSince)];
+  if (last === null) return describeProposalWait(s, view, leader, election.since);
+  const since = latestTime(pendingSince(s), election.since);
+  for (let height = nextHeightOf(s); height <= last; height = next.height(height))
+    waits.push(describeWait(s, view, { what: 'commit', height, have: holders(height), since }));
   return waits;
 }

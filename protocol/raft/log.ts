@@ -96,7 +96,7 @@ export class EntryLog {
    * [RAFT-L-3] Section 5.4.2, figure 8:
    * true if the leader of `term` may commit this entry, and all before it, by counting replicas.
    */
-  mayCount(height: Height, term: View): boolean {
+  canCommitByCounting(height: Height, term: View): boolean {
     return height > this.#decided && this.termAt(height) === term;
   }
 
@@ -125,7 +125,7 @@ export class EntryLog {
   }
 
   /** Drops the entries up to a decided height. `isOwn` is false if the block was fetched. */
-  decide(height: Height, isOwn: boolean): void {
+  markDecided(height: Height, isOwn: boolean): void {
     if (height <= this.#decided) return;
     const term = isOwn ? this.termAt(height) : asView(0);
     this.#entries.splice(0, height - this.#decided);
@@ -134,7 +134,7 @@ export class EntryLog {
   }
 
   /** Drops all undecided entries, which might not extend a fetched block. */
-  cut(): void {
+  dropUndecided(): void {
     this.#entries = [];
   }
 

@@ -13,7 +13,7 @@ export class Progress {
   /** The next index to send to each follower. */
   #next = new Map<ReplicaId, Height>();
   /** When each follower's next index was last moved back, and to which index. */
-  #backedUp = new Map<ReplicaId, { readonly to: Height; readonly when: Millis }>();
+  #lastRewind = new Map<ReplicaId, { readonly to: Height; readonly when: Millis }>();
 
   /** A new leader assumes that every follower is up to date. */
   start(followers: readonly ReplicaId[], from: Height): void {
@@ -24,27 +24,27 @@ export class Progress {
   clear(): void {
     this.#match.clear();
     this.#next.clear();
-    this.#backedUp.clear();
+    this.#lastRewind.clear();
   }
 
   get followers(): ReplicaId[] {
     return [...this.#next.keys()];
   }
 
-  matchOf(replica: ReplicaId): Height | undefined {
+  matchIndexOf(replica: ReplicaId): Height | undefined {
     return this.#match.get(replica);
   }
 
-  nextOf(replica: ReplicaId): Height {
+  nextIndexOf(replica: ReplicaId): Height {
     return this.#next.get(replica) ?? asHeight(0);
   }
 
-  send(replica: ReplicaId, from: Height): void {
+  setNextIndex(replica: ReplicaId, from: Height): void {
     this.#next.set(replica, from);
   }
 
   /** Records a match. Returns false if it was already known. */
-  matched(replica: ReplicaId, match: Height): boolean {
+  maybeAdvanceMatch(replica: ReplicaId, match: Height): boolean {
     if (match <= (this.#match.get(replica) ?? 0)) return false;
     this.#match.set(replica, match);
     const before = this.#next.get(replica);
@@ -53,11 +53,11 @@ export class Progress {
   }
 
   /** Returns the highest index that `quorum` logs hold, if any. */
-  heldBy(quorum: number): Height | undefined {
+  highestIndexHeldBy(quorum: number): Height | undefined {
     return [...this.#match.values()].sort((a, b) => b - a)[quorum - 1];
   }
 
-  holders(height: Height): ReplicaId[] {
+  replicasHolding(height: Height): ReplicaId[] {
     const by = [...this.#match].filter(([, match]) => match >= height).map(([replica]) => replica);
     return by.sort((a, b) => a - b);
   }
@@ -66,27 +66,27 @@ export class Progress {
    * Moves the follower's next index back after a rejection, and returns true if entries must be retransmitted. Every
    * pipelined entry causes a rejection, so the same move happens only once in `pauseMs`.
    */
-  backUp(
+  maybeRewindNext(
     replica: ReplicaId,
     last: Height,
     { now, pauseMs }: { readonly now: Millis; readonly pauseMs: number },
   ): boolean {
     const to = asHeight(Math.max(last, this.#match.get(replica) ?? 0) + 1);
-    const before = this.#backedUp.get(replica);
-    if (to >= this.nextOf(replica) || (before?.to === to && now - before.when < pauseMs)) return false;
+    const before = this.#lastRewind.get(replica);
+    if (to >= this.nextIndexOf(replica) || (before?.to === to && now - before.when < pauseMs)) return false;
 
-    this.#backedUp.set(replica, { to, when: now });
+    this.#lastRewind.set(replica, { to, when: now });
     this.#next.set(replica, to);
     return true;
   }
 
   dump() {
-    return { match: this.#match, next: this.#next, lastRewind: this.#backedUp };
+    return { match: this.#match, next: this.#next, lastRewind: this.#lastRewind };
   }
 
   load({ match, next, lastRewind }: ReturnType<Progress['dump']>): void {
     this.#match = match;
     this.#next = next;
-    this.#backedUp = lastRewind;
+    this.#lastRewind = lastRewind;
   }
 }

@@ -54,13 +54,13 @@ import { asHeight, asView, next, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { Audience } from '../core.ts';
 import { CrashCore } from '../crash/core.ts';
-import { Election, isLeaderless } from '../crash/election.ts';
-import { flightMs, noteSent, recipients } from '../crash/feed.ts';
-import type { Lead } from '../crash/leadership-transfer.ts';
-import { bundlesFor, extendChain } from '../crash/propose.ts';
+import { Election, isMajorityLeaderless } from '../crash/election.ts';
+import { inFlightAllowanceMs, recordValueSent, selectRecipients } from '../crash/feed.ts';
+import type { TransferHooks } from '../crash/leadership-transfer.ts';
+import { extendPredictedChain, maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import type { CrashState } from '../crash/state.ts';
-import { chained, isValue } from '../crash/value.ts';
+import { buildBlockFromValue, isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type {
@@ -71,7 +71,7 @@ import type {
   RequestVote,
   Verified,
 } from '../wire/replica-messages.ts';
-import { waitsOf } from './explain.ts';
+import { describeRaftWaits } from './explain.ts';
 import { decodeHardState, encodeHardState } from './hard-state.ts';
 import { EntryLog, isUpToDate } from './log.ts';
 import { Progress } from './progress.ts';
@@ -82,7 +82,7 @@ export class Raft extends CrashCore {
   readonly #election: Election;
   /** Used only by a leader. */
   readonly #progress = new Progress();
-  #r: RaftState;
+  #raftState: RaftState;
 
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
@@ -91,11 +91,11 @@ export class Raft extends CrashCore {
     assert(hard !== undefined, 'the hard state is of a version and a protocol that this program knows');
 
     this.#log.restore(this.s.chainState.height, hard?.last ?? asHeight(0), accepted);
-    this.#r = newState(this.s.chainState.height, hard);
+    this.#raftState = newState(this.s.chainState.height, hard);
     if (recovery.guard.view > this.#term.number) {
       // The log lost a vote that the guard remembers. Vote for nobody else in that term.
-      this.#r.term = newTerm(recovery.guard.view, this.s.self);
-      this.#persist();
+      this.#raftState.term = newTerm(recovery.guard.view, this.s.self);
+      this.#writeHardState();
     }
 
     this.#election = new Election(now);
@@ -104,7 +104,7 @@ export class Raft extends CrashCore {
   // ---- leadership ---------------------------------------------------------------------------------------------------
 
   get #term(): Term {
-    return this.#r.term;
+    return this.#raftState.term;
   }
 
   /** term * n + leader: a rising number that identifies its leader, like the views of the other protocols. */
@@ -113,66 +113,71 @@ export class Raft extends CrashCore {
   }
 
   #viewOf(term: View, leader: ReplicaId): View {
-    return asView(term * this.members + leader);
+    return asView(term * this.memberCount + leader);
   }
 
-  protected get leads(): boolean {
+  protected get isLeader(): boolean {
     return this.#term.role === 'leader';
   }
 
   protected get active(): boolean {
-    return this.leads || this.#election.hears(this.s);
+    return this.isLeader || this.#election.hasLiveLeader(this.s);
   }
 
   protected get forwardTo(): ReplicaId | null {
-    return !this.leads && this.#election.hears(this.s) ? this.ownerOf(this.#election.leader) : null;
+    return !this.isLeader && this.#election.hasLiveLeader(this.s) ? this.ownerOf(this.#election.leader) : null;
   }
 
-  protected get reading(): ReadContext {
-    return readingOf(this.s, this.#r, this.#election);
+  protected get readContext(): ReadContext {
+    return readContextOf(this.s, this.#raftState, this.#election);
   }
 
   protected get elections(): number {
-    return this.#election.begun;
+    return this.#election.startedCount;
   }
 
   /** [RAFT-E-1] Section 5.1: a server that sees a higher term becomes a follower. */
-  #enterTerm(term: View): void {
+  #maybeEnterTerm(term: View): void {
     if (term <= this.#term.number) return;
-    this.#follow();
-    this.#r.term = newTerm(term);
-    this.#r.dirty = true;
+    this.#becomeFollower();
+    this.#raftState.term = newTerm(term);
+    this.#raftState.dirty = true;
   }
 
-  #follow(): void {
+  #becomeFollower(): void {
     if (this.#term.role === 'follower') return;
     this.#term.role = 'follower';
     this.#progress.clear();
-    this.dropChain();
-    this.#election.lost(this.s);
-    this.sayStatusSoon();
+    this.dropPredictedChain();
+    this.#election.onLeaderLost(this.s);
+    this.scheduleStatusNow();
   }
 
   /**
    * [RAFT-E-4] Starts an election if it is due, and if a majority reports that it has no leader (pre-vote). Every
    * status carries that report, so it costs no extra message.
    */
-  #runForLeader(): void {
-    if (this.#election.hears(this.s) || this.s.now < this.#electionAt() || this.#r.unsure > this.#log.decided) return;
-    if (isLeaderless(this.s)) this.#campaign('no leader is heard');
+  #maybeStartElection(): void {
+    if (
+      this.#election.hasLiveLeader(this.s) ||
+      this.s.now < this.#electionDueAt() ||
+      this.#raftState.unsure > this.#log.decided
+    )
+      return;
+    if (isMajorityLeaderless(this.s)) this.#startElection('no leader is heard');
   }
 
-  #electionAt(): Millis {
+  #electionDueAt(): Millis {
     const { followed } = this.#election;
-    const n = this.members;
+    const n = this.memberCount;
     const rank = followed === 0 ? this.s.self : (this.s.self - this.ownerOf(followed) - 1 + n) % n;
     return this.#election.dueAt(this.s, { rank, round: this.#term.number, first: this.#term.number === 0 });
   }
 
   /** [RAFT-E-2] Starts an election. The candidate's own vote becomes durable before it requests others. */
-  #campaign(reason: string): void {
+  #startElection(reason: string): void {
     const { s } = this;
-    this.#enterTerm(next.view(this.#term.number));
+    this.#maybeEnterTerm(next.view(this.#term.number));
     this.#election.begin(s);
     this.#term.role = 'candidate';
     this.#term.votedFor = s.self;
@@ -182,56 +187,57 @@ export class Raft extends CrashCore {
   }
 
   #requestVotes(to: ReplicaId | 'all'): void {
-    this.s.out.say(to, { kind: 'request-vote', epoch: this.s.epoch, term: this.#term.number, ...this.#log.end });
+    this.s.out.sendTo(to, { kind: 'request-vote', epoch: this.s.epoch, term: this.#term.number, ...this.#log.end });
   }
 
   #onVote(term: View, candidate: ReplicaId, from: ReplicaId): void {
     if (this.#term.role !== 'candidate' || term !== this.#term.number || candidate !== this.s.self) return;
     this.#term.votes.add(from);
-    if (this.#term.votes.size >= this.s.quorums.quorum) this.#lead();
+    if (this.#term.votes.size >= this.s.quorums.quorum) this.#becomeLeader();
   }
 
   /**
    * [RAFT-L-3] Becomes the leader, and appends an empty entry. A leader may commit only an entry of its own term by
    * counting (section 5.4.2, figure 8).
    */
-  #lead(): void {
+  #becomeLeader(): void {
     const { s } = this;
     this.#term.role = 'leader';
     const view = this.#viewOf(this.#term.number, s.self);
-    this.#election.won(s, view);
+    this.#election.onWon(s, view);
 
     const followers = s.members.map(({ id }) => id).filter((id) => id !== s.self);
     this.#progress.start(followers, plus.height(this.#log.last, 1));
     s.out.events.push({ type: 'view-entered', view, primary: s.self });
 
     this.#term.first = plus.height(this.#log.last, 1);
-    this.#append(this.makeValue(this.#term.first, []));
-    this.sayStatusSoon();
+    this.#appendAndReplicate(this.makeValue(this.#term.first, []));
+    this.scheduleStatusNow();
   }
 
   /** [RAFT-E-6] Returns Raft's part of a leadership transfer. Normal replication brings the successor up to date. */
-  protected override get transferHooks(): Lead | null {
-    if (!this.leads) return null;
+  protected override get transferHooks(): TransferHooks | null {
+    if (!this.isLeader) return null;
     return {
       mayLead: () => true,
-      holdsAll: (replica) => this.#progress.matchOf(replica) === this.#log.last,
-      yieldTo: (replica) => {
-        this.s.out.say(replica, { kind: 'timeout-now', epoch: this.s.epoch, term: this.#term.number });
-        this.#follow();
+      isCaughtUp: (replica) => this.#progress.matchIndexOf(replica) === this.#log.last,
+      transferTo: (replica) => {
+        this.s.out.sendTo(replica, { kind: 'timeout-now', epoch: this.s.epoch, term: this.#term.number });
+        this.#becomeFollower();
       },
     };
   }
 
   /** [CFT-H-3] Starts an election without a pre-vote, at the request of the latest leader. */
   #onTimeoutNow(term: View, sender: ReplicaId): void {
-    if (this.#term.role !== 'follower' || term !== this.#term.number || this.#r.unsure > this.#log.decided) return;
-    if (this.#election.followed === this.#viewOf(term, sender)) this.#campaign('the leader transfers leadership');
+    if (this.#term.role !== 'follower' || term !== this.#term.number || this.#raftState.unsure > this.#log.decided)
+      return;
+    if (this.#election.followed === this.#viewOf(term, sender)) this.#startElection('the leader transfers leadership');
   }
 
   // ---- incoming messages --------------------------------------------------------------------------------------------
 
-  protected wantsOwn(message: ReplicaMessage): boolean {
+  protected isConsensusMessageUseful(message: ReplicaMessage): boolean {
     switch (message.kind) {
       case 'request-vote':
       case 'append-entries':
@@ -241,26 +247,26 @@ export class Raft extends CrashCore {
       case 'vote':
         return this.#term.role === 'candidate' && message.term === this.#term.number;
       case 'appended':
-        return message.term > this.#term.number || this.leads;
+        return message.term > this.#term.number || this.isLeader;
       default:
         return false;
     }
   }
 
-  protected onOwnKind(signed: Verified<ReplicaMessage>): void {
+  protected onConsensusMessage(signed: Verified<ReplicaMessage>): void {
     const { kind, message, sender } = signed;
     switch (kind) {
       case 'status': {
         if (message.view === 0 || this.ownerOf(message.view) !== sender) return;
-        if (message.active && message.view >= this.#term.number * this.members)
-          this.#election.heard(this.s, message.view);
+        if (message.active && message.view >= this.#term.number * this.memberCount)
+          this.#election.onLeaderMessage(this.s, message.view);
         // The leader reports that it has stepped down.
-        else if (!message.active && this.#election.leader === message.view) this.#election.lost(this.s);
+        else if (!message.active && this.#election.leader === message.view) this.#election.onLeaderLost(this.s);
 
         // Commit up to the height in the leader's status. Its commit index may wait behind large entries, and
         // catch-up would meanwhile fetch what this log holds. [LINK-16]
         if (message.active && message.view === this.#viewOf(this.#term.number, sender))
-          this.#commit(asHeight(Math.min(message.height, this.#term.matched)));
+          this.#commitUpTo(asHeight(Math.min(message.height, this.#term.matched)));
         return;
       }
       case 'request-vote':
@@ -270,8 +276,8 @@ export class Raft extends CrashCore {
       case 'append-entries':
         return this.#onAppend(signed);
       case 'appended':
-        this.#enterTerm(message.term);
-        if (this.leads && message.term === this.#term.number) this.#matches(sender, message.match);
+        this.#maybeEnterTerm(message.term);
+        if (this.isLeader && message.term === this.#term.number) this.#onMatchIndex(sender, message.match);
         return;
       case 'raft-reject':
         return this.#onReject(signed);
@@ -282,7 +288,7 @@ export class Raft extends CrashCore {
     }
   }
 
-  protected onPledge(signed: Verified<ReplicaPledge>): void {
+  protected onOwnPledge(signed: Verified<ReplicaPledge>): void {
     const { kind, message } = signed;
     if ((kind !== 'vote' && kind !== 'appended') || message.term !== this.#term.number) return;
 
@@ -292,7 +298,7 @@ export class Raft extends CrashCore {
       return this.#onVote(message.term, message.candidate, this.s.self);
     }
 
-    if (this.leads) this.#matches(this.s.self, message.match);
+    if (this.isLeader) this.#onMatchIndex(this.s.self, message.match);
     else this.#term.ack = signed;
   }
 
@@ -303,17 +309,18 @@ export class Raft extends CrashCore {
   #onRequestVote({ message, sender }: Verified<RequestVote>): void {
     const { s } = this;
     const { term } = message;
-    const hasOtherLeader = this.active && !(this.#election.hears(s) && this.ownerOf(this.#election.leader) === sender);
+    const hasOtherLeader =
+      this.active && !(this.#election.hasLiveLeader(s) && this.ownerOf(this.#election.leader) === sender);
     if (hasOtherLeader) return;
-    if (term < this.#term.number) return this.#reject(sender, this.#log.last);
+    if (term < this.#term.number) return this.#sendReject(sender, this.#log.last);
 
-    this.#enterTerm(term);
+    this.#maybeEnterTerm(term);
     if (this.#term.votedFor !== null && this.#term.votedFor !== sender) return;
     if (!isUpToDate(message, this.#log.end)) return;
 
     this.#term.votedFor = sender;
-    this.#r.dirty = true;
-    this.#election.wait(s);
+    this.#raftState.dirty = true;
+    this.#election.postpone(s);
     s.out.pledge({ kind: 'vote', epoch: s.epoch, term, candidate: sender }, { to: sender });
   }
 
@@ -324,28 +331,28 @@ export class Raft extends CrashCore {
   #onAppend({ message, sender }: Verified<AppendEntries>): void {
     const { s } = this;
     const { term, prev, prevTerm, entry } = message;
-    if (term < this.#term.number) return this.#reject(sender, this.#log.last);
+    if (term < this.#term.number) return this.#sendReject(sender, this.#log.last);
 
-    this.#enterTerm(term);
-    if (this.leads) return s.out.refuse(sender, message.kind, 'two-leaders');
-    this.#follow();
+    this.#maybeEnterTerm(term);
+    if (this.isLeader) return s.out.refuse(sender, message.kind, 'two-leaders');
+    this.#becomeFollower();
 
     const view = this.#viewOf(term, sender);
     if (this.#election.leader !== view) s.out.events.push({ type: 'view-entered', view, primary: sender });
-    this.#election.heard(s, view);
+    this.#election.onLeaderMessage(s, view);
 
     const isMalformed =
       entry !== null && (entry.value.header.height !== prev + 1 || entry.term > term || !isValue(entry.value));
     if (isMalformed) return s.out.refuse(sender, message.kind, 'not-an-entry');
-    if (prev > this.#log.last || !this.#log.matches(prev, prevTerm)) return this.#backUp(prev, sender);
+    if (prev > this.#log.last || !this.#log.matches(prev, prevTerm)) return this.#rejectWithConflictHint(prev, sender);
 
     // Beyond the horizon, rely on catch-up. [RAFT-L-3] But take a no-op:
     // older entries may reach that far, and cannot commit without it.
     if (prev + 1 > this.horizon && entry !== null && entry.value.bundles.length > 0) return;
     if (entry !== null && this.#log.put(entry, s.out.records)) {
-      this.hold(entry.value);
-      this.#r.unsure = asHeight(0);
-      this.#r.dirty = true;
+      this.cacheValue(entry.value);
+      this.#raftState.unsure = asHeight(0);
+      this.#raftState.dirty = true;
     }
 
     const match = entry === null ? prev : next.height(prev);
@@ -354,134 +361,138 @@ export class Raft extends CrashCore {
     const needsAck = entry !== null || hasAdvanced || this.#term.ack === null;
     if (needsAck) this.#term.toAck = asHeight(Math.max(this.#term.toAck ?? 0, match));
 
-    this.#commit(asHeight(Math.min(message.decided, this.#term.matched)));
+    this.#commitUpTo(asHeight(Math.min(message.decided, this.#term.matched)));
   }
 
   /** [RAFT-L-1] Section 5.3, fast back-up: reports the end of the log, or the start of the conflicting term. */
-  #backUp(prev: Height, leader: ReplicaId): void {
+  #rejectWithConflictHint(prev: Height, leader: ReplicaId): void {
     let last = Math.min(prev - 1, this.#log.last);
-    const wrong = prev <= this.#log.last ? this.#log.termAt(prev) : asView(0);
-    while (wrong !== 0 && last > this.#log.decided && this.#log.termAt(last) === wrong) last -= 1;
-    this.#reject(leader, asHeight(last));
+    const conflictTerm = prev <= this.#log.last ? this.#log.termAt(prev) : asView(0);
+    while (conflictTerm !== 0 && last > this.#log.decided && this.#log.termAt(last) === conflictTerm) last -= 1;
+    this.#sendReject(leader, asHeight(last));
   }
 
-  #reject(to: ReplicaId, last: Height): void {
-    this.s.out.say(to, { kind: 'raft-reject', epoch: this.s.epoch, term: this.#term.number, last });
+  #sendReject(to: ReplicaId, last: Height): void {
+    this.s.out.sendTo(to, { kind: 'raft-reject', epoch: this.s.epoch, term: this.#term.number, last });
   }
 
   #onReject({ message, sender }: Verified<RaftReject>): void {
-    this.#enterTerm(message.term);
-    if (!this.leads || message.term !== this.#term.number) return;
+    this.#maybeEnterTerm(message.term);
+    if (!this.isLeader || message.term !== this.#term.number) return;
     // Decided entries have left this log. The follower fetches them as blocks from any peer.
     if (message.last < this.#log.decided) return;
 
     const { now, parameters } = this.s;
-    const pauseMs = parameters.heartbeatMs + flightMs(this.s);
-    if (!this.#progress.backUp(sender, message.last, { now, pauseMs })) return;
-    replicate(this.#replicating, sender);
+    const pauseMs = parameters.heartbeatMs + inFlightAllowanceMs(this.s);
+    if (!this.#progress.maybeRewindNext(sender, message.last, { now, pauseMs })) return;
+    sendUnsentEntries(this.#replication, sender);
   }
 
   // ---- the leader ---------------------------------------------------------------------------------------------------
 
-  #append(value: Block): void {
+  #appendAndReplicate(value: Block): void {
     const { s } = this;
-    this.hold(value);
+    this.cacheValue(value);
     this.#log.put({ term: this.#term.number, value }, s.out.records);
-    this.#r.dirty = true;
+    this.#raftState.dirty = true;
     this.#term.toAck = this.#log.last;
 
-    noteSent(s, value);
-    replicateLast(this.#replicating);
+    recordValueSent(s, value);
+    sendLastEntry(this.#replication);
   }
 
-  get #replicating(): Replicating {
-    return { s: this.s, r: this.#r, log: this.#log, progress: this.#progress };
+  get #replication(): ReplicationContext {
+    return { s: this.s, r: this.#raftState, log: this.#log, progress: this.#progress };
   }
 
   /** [RAFT-L-3] Notes how far a log matches. Commits the highest entry that a majority holds, if it is of this term. */
-  #matches(replica: ReplicaId, match: Height): void {
-    if (!this.#progress.matched(replica, match)) return;
-    const held = this.#progress.heldBy(this.s.quorums.quorum);
-    if (held !== undefined && this.#log.mayCount(held, this.#term.number)) this.#commit(held);
+  #onMatchIndex(replica: ReplicaId, match: Height): void {
+    if (!this.#progress.maybeAdvanceMatch(replica, match)) return;
+    const held = this.#progress.highestIndexHeldBy(this.s.quorums.quorum);
+    if (held !== undefined && this.#log.canCommitByCounting(held, this.#term.number)) this.#commitUpTo(held);
   }
 
-  #commit(height: Height): void {
-    if (height > this.#r.committed) this.#r.committed = height;
+  #commitUpTo(height: Height): void {
+    if (height > this.#raftState.committed) this.#raftState.committed = height;
   }
 
   // ---- deciding and proposing ---------------------------------------------------------------------------------------
 
-  protected advance(): void {
-    while (!this.isOver) {
+  protected decideReadySlots(): void {
+    while (!this.hasEpochEnded) {
       const entry = this.#log.at(this.s.chainState.height + 1);
-      if (entry === undefined || this.s.chainState.height >= this.#r.committed) break;
-      this.#r.deciding = true;
+      if (entry === undefined || this.s.chainState.height >= this.#raftState.committed) break;
+      this.#raftState.deciding = true;
       this.decideValue(entry.value);
-      this.#r.deciding = false;
+      this.#raftState.deciding = false;
     }
 
     // [EPO-12] The epoch's last message tells the followers that it has ended.
-    if (this.isOver) this.#tellDecided();
+    if (this.hasEpochEnded) this.#maybeSendCommitIndex();
   }
 
   /** Sends the commit index, unless an entry has already carried it. */
-  #tellDecided(): void {
-    if (!this.leads || this.#log.decided <= this.#term.told) return;
-    this.#term.told = this.#log.decided;
-    sayAppend(this.#replicating, 'all', this.#log.decided, null);
+  #maybeSendCommitIndex(): void {
+    if (!this.isLeader || this.#log.decided <= this.#term.sentCommitIndex) return;
+    this.#term.sentCommitIndex = this.#log.decided;
+    sendAppend(this.#replication, 'all', this.#log.decided, null);
   }
 
-  protected forget(height: Height): void {
-    this.#log.decide(height, this.#r.deciding);
-    if (height > this.#r.committed) this.#r.committed = height;
-    if (!this.#r.deciding) this.#r.dirty = true;
+  protected discardUpTo(height: Height): void {
+    this.#log.markDecided(height, this.#raftState.deciding);
+    if (height > this.#raftState.committed) this.#raftState.committed = height;
+    if (!this.#raftState.deciding) this.#raftState.dirty = true;
   }
 
   /**
    * [RAFT-L-5] If the local entry does not yield the fetched block, that entry and all later ones are uncommitted,
    * and are dropped.
    */
-  protected override fetched(block: Block): void {
+  protected override onBlockFetched(block: Block): void {
     const { height } = block.header;
     const entry = this.#log.at(height);
-    if (entry === undefined || equalBytes(chained(this.s.chainState, [], entry.value).block.hash, block.hash)) return;
+    if (
+      entry === undefined ||
+      equalBytes(buildBlockFromValue(this.s.chainState, [], entry.value).block.hash, block.hash)
+    )
+      return;
 
     // A leader has every entry committed before its term (Raft, section 5.4). So if the leader of this term made the
     // entry, or kept it, a later one has been elected.
-    const isOver = this.leads || this.#term.matched >= height;
-    this.#follow();
-    if (isOver) this.#enterTerm(next.view(this.#term.number)); // RAFT-L-6
-    this.#log.cut(); // `forget` follows, and marks the hard state as changed
+    const isOver = this.isLeader || this.#term.matched >= height;
+    this.#becomeFollower();
+    if (isOver) this.#maybeEnterTerm(next.view(this.#term.number)); // RAFT-L-6
+    this.#log.dropUndecided(); // `discardUpTo` follows, and marks the hard state as changed
   }
 
   /**
    * [RAFT-L-5] Keeps the entries above a fetched checkpoint, because they may have been committed with this replica's
    * help. If they might not extend the checkpoint, this replica does not lead with them.
    */
-  protected override installing(header: BlockHeader): void {
+  protected override onCheckpointFetched(header: BlockHeader): void {
     const entry = this.#log.at(header.height);
     // [LINK-16] A leader's status must not count a checkpoint that may have replaced its entries.
-    if (this.leads) this.#follow();
+    if (this.isLeader) this.#becomeFollower();
 
     if (this.#log.last <= header.height) return;
     const isSame = entry !== undefined && equalBytes(entry.value.header.bodyHash, header.bodyHash);
-    if (!isSame || entry.value.header.proposer !== header.proposer) this.#r.unsure = this.#log.last;
-    this.#follow();
+    if (!isSame || entry.value.header.proposer !== header.proposer) this.#raftState.unsure = this.#log.last;
+    this.#becomeFollower();
   }
 
   /** Appends bundles from the mempool in as many entries as the window allows. */
   protected propose(): void {
     const { s } = this;
-    if (!this.leads) return;
+    if (!this.isLeader) return;
 
     const valueAt = (slot: Height) => this.#log.at(slot)?.value;
-    extendChain(s, valueAt);
+    extendPredictedChain(s, valueAt);
     for (;;) {
       const slot = plus.height(this.#log.last, 1);
-      const bundles = bundlesFor(s, slot);
+      const bundles = maybePickBundles(s, slot);
       if (bundles === null) return;
-      this.#append(this.makeValue(slot, bundles));
-      extendChain(s, valueAt);
+      this.#appendAndReplicate(this.makeValue(slot, bundles));
+      extendPredictedChain(s, valueAt);
     }
   }
 
@@ -495,88 +506,88 @@ export class Raft extends CrashCore {
     if (match !== null) {
       const to = this.#election.leader === 0 ? null : this.ownerOf(this.#election.leader);
       const pledge = { kind: 'appended', epoch: s.epoch, term, match } as const;
-      if (this.leads) s.out.pledge(pledge, { broadcast: false });
+      if (this.isLeader) s.out.pledge(pledge, { broadcast: false });
       else if (to !== null) s.out.pledge(pledge, { to });
       this.#term.toAck = null;
     }
 
-    if (this.#r.dirty) this.#persist();
-    this.#tellDecided();
+    if (this.#raftState.dirty) this.#writeHardState();
+    this.#maybeSendCommitIndex();
   }
 
-  #persist(): void {
-    this.#r.dirty = false;
+  #writeHardState(): void {
+    this.#raftState.dirty = false;
     const { number: term, votedFor } = this.#term;
-    const { unsure } = this.#r;
+    const { unsure } = this.#raftState;
     const bytes = encodeHardState({ epoch: this.s.epoch, term, votedFor, last: this.#log.last, unsure });
     this.s.out.records.push({ type: 'hard-state', bytes });
   }
 
   // ---- timers -------------------------------------------------------------------------------------------------------
 
-  protected onTime(): void {
+  protected checkTimers(): void {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
-    if (this.#term.role === 'follower') return this.#runForLeader();
+    if (this.#term.role === 'follower') return this.#maybeStartElection();
 
-    const waited = this.#election.isOverdue(s);
+    const isOverdue = this.#election.isOverdue(s);
     // [RAFT-E-5] Check-quorum: step down if no majority answers.
-    if (!waited || (this.leads && this.heardWithin(timeout) >= s.quorums.quorum)) return;
-    this.#follow();
-    this.#election.failed(s);
+    if (!isOverdue || (this.isLeader && this.countActiveWithin(timeout) >= s.quorums.quorum)) return;
+    this.#becomeFollower();
+    this.#election.onFailed(s);
   }
 
-  protected deadline(): Millis {
+  protected nextDeadline(): Millis {
     const { s } = this;
     const at =
       this.#term.role === 'follower'
-        ? this.#electionAt()
+        ? this.#electionDueAt()
         : plus.millis(this.#election.since, s.parameters.viewTimeoutMs + 1);
     return at > s.now ? at : plus.millis(s.now, s.parameters.heartbeatMs);
   }
 
-  protected forgive(lateMs: number): void {
-    this.#election.forgive((at) => this.later(at, lateMs));
+  protected extendTimers(lateMs: number): void {
+    this.#election.extendTimers((at) => this.shiftByStall(at, lateMs));
   }
 
-  protected get stuck(): boolean {
+  protected get hasPendingWork(): boolean {
     return this.#term.role === 'candidate' || this.#log.last > this.#log.decided;
   }
 
   protected retransmit(to: ReplicaId | 'all'): void {
     const { s } = this;
     if (this.#term.role === 'candidate' && this.#term.votes.has(s.self)) this.#requestVotes(to);
-    else if (this.leads) {
+    else if (this.isLeader) {
       if (to !== 'all') {
-        this.#progress.send(to, plus.height(this.#progress.matchOf(to) ?? this.#log.decided, 1));
-        replicate(this.#replicating, to);
+        this.#progress.setNextIndex(to, plus.height(this.#progress.matchIndexOf(to) ?? this.#log.decided, 1));
+        sendUnsentEntries(this.#replication, to);
       }
       // Probe with an empty append. A follower that lacks an entry rejects the probe, and gets that entry. [LINK-11]
-      else if (this.#log.last > this.#log.decided) sayAppend(this.#replicating, to, this.#log.last, null);
-      sayAppend(this.#replicating, to, this.#log.decided, null);
+      else if (this.#log.last > this.#log.decided) sendAppend(this.#replication, to, this.#log.last, null);
+      sendAppend(this.#replication, to, this.#log.decided, null);
     } else if (this.#term.ack !== null && this.forwardTo !== null)
       s.out.resend.push({ to: this.forwardTo, signed: this.#term.ack });
   }
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
 
-  protected waits(): Wait[] {
-    const runs = this.#term.role === 'candidate';
-    return waitsOf(this.s, {
-      view: runs ? this.#viewOf(this.#term.number, this.s.self) : this.ballot,
+  protected explainWaits(): Wait[] {
+    const isCandidate = this.#term.role === 'candidate';
+    return describeRaftWaits(this.s, {
+      view: isCandidate ? this.#viewOf(this.#term.number, this.s.self) : this.ballot,
       active: this.active,
       leader: this.ownerOf(this.ballot),
-      votes: runs ? [...this.#term.votes] : null,
+      votes: isCandidate ? [...this.#term.votes] : null,
       election: this.#election,
-      last: this.leads ? this.#log.last : null,
-      holders: (height) => this.#progress.holders(height),
+      last: this.isLeader ? this.#log.last : null,
+      holders: (height) => this.#progress.replicasHolding(height),
     });
   }
 
-  protected acceptedBy(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
+  protected acceptancesAt(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
     const entry = this.#log.at(height);
     if (entry === undefined) return [];
-    return [{ hash: entry.value.hash, by: this.#progress.holders(height) }];
+    return [{ hash: entry.value.hash, by: this.#progress.replicasHolding(height) }];
   }
 
   dump() {
@@ -584,7 +595,7 @@ export class Raft extends CrashCore {
       log: this.#log.dump(),
       election: this.#election.dump(),
       progress: this.#progress.dump(),
-      raftState: this.#r,
+      raftState: this.#raftState,
     };
   }
 
@@ -592,7 +603,7 @@ export class Raft extends CrashCore {
     this.#log.load(log);
     this.#election.load(election);
     this.#progress.load(progress);
-    this.#r = raftState;
+    this.#raftState = raftState;
   }
 }
 
@@ -603,21 +614,21 @@ export class Raft extends CrashCore {
  * knows its own commits. A server replies only if it has voted in no later term,
  * so a majority of replies rules out a later leader.
  */
-function readingOf(s: CrashState, { term, committed }: RaftState, election: Election): ReadContext {
+function readContextOf(s: CrashState, { term, committed }: RaftState, election: Election): ReadContext {
   const n = s.members.length;
   return {
     leads: term.role === 'leader' ? asView(term.number * n + s.self) : null,
-    follows: election.hears(s) ? election.leader : null,
+    follows: election.hasLiveLeader(s) ? election.leader : null,
     top: asHeight(Math.max(committed, term.first)),
     held: s.chainState.height,
-    back: (ballot) => term.role !== 'leader' && Math.floor(ballot / n) >= term.number,
-    confirms: ({ size }) => size >= s.quorums.quorum,
+    tryConfirmLeader: (ballot) => term.role !== 'leader' && Math.floor(ballot / n) >= term.number,
+    isReadQuorum: ({ size }) => size >= s.quorums.quorum,
   };
 }
 
 // ---- log replication: section 5.3. The leader does not wait for replies (progress.ts) -------------------------------
 
-export interface Replicating {
+export interface ReplicationContext {
   readonly s: CrashState;
   readonly r: RaftState;
   readonly log: EntryLog;
@@ -625,30 +636,36 @@ export interface Replicating {
 }
 
 /** Sends the entry that was just appended, in one message. A follower that was left out earlier rejects it. */
-function replicateLast(leader: Replicating): void {
+function sendLastEntry(leader: ReplicationContext): void {
   const { s, r, log, progress } = leader;
   const { last } = log;
   const { followers } = progress;
-  const to = recipients(s);
-  sayAppend(leader, to === 'all' ? followers : to, asHeight(last - 1), log.at(last) ?? null);
-  for (const replica of followers) progress.send(replica, plus.height(last, 1));
+  const to = selectRecipients(s);
+  sendAppend(leader, to === 'all' ? followers : to, asHeight(last - 1), log.at(last) ?? null);
+  for (const replica of followers) progress.setNextIndex(replica, plus.height(last, 1));
   // The message also tells them what is decided.
-  r.term.told = r.committed;
+  r.term.sentCommitIndex = r.committed;
 }
 
 /** Sends a follower all unsent entries, one per message, without waiting for replies. */
-function replicate(leader: Replicating, to: ReplicaId): void {
+function sendUnsentEntries(leader: ReplicationContext, to: ReplicaId): void {
   const { log, progress } = leader;
-  for (let at = nextFor(leader, to); at <= log.last; at++) sayAppend(leader, to, asHeight(at - 1), log.at(at) ?? null);
-  progress.send(to, plus.height(log.last, 1));
+  for (let at = nextIndexFor(leader, to); at <= log.last; at++)
+    sendAppend(leader, to, asHeight(at - 1), log.at(at) ?? null);
+  progress.setNextIndex(to, plus.height(log.last, 1));
 }
 
-function nextFor({ log, progress }: Replicating, replica: ReplicaId): number {
-  return Math.max(progress.nextOf(replica), log.decided + 1);
+function nextIndexFor({ log, progress }: ReplicationContext, replica: ReplicaId): number {
+  return Math.max(progress.nextIndexOf(replica), log.decided + 1);
 }
 
-function sayAppend({ s, r, log }: Replicating, to: Audience, prev: Height, entry: AppendEntries['entry']): void {
-  s.out.say(to, {
+function sendAppend(
+  { s, r, log }: ReplicationContext,
+  to: Audience,
+  prev: Height,
+  entry: AppendEntries['entry'],
+): void {
+  s.out.sendTo(to, {
     kind: 'append-entries',
     epoch: s.epoch,
     term: r.term.number,

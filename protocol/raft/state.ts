@@ -22,7 +22,7 @@ export interface Term {
   /** At a leader: the first entry of its term. */
   first: Height;
   /** At a leader: the commit index that it last sent. */
-  told: Height;
+  sentCommitIndex: Height;
   /** At a follower: the index up to which its log matches the leader's. */
   matched: Height;
   /** [RAFT-L-6] The match to be pledged at the end of the step; null: none. */
@@ -49,7 +49,7 @@ export const newTerm = (number: View, votedFor: ReplicaId | null = null): Term =
   role: 'follower',
   votes: new Set(),
   first: asHeight(0),
-  told: asHeight(0),
+  sentCommitIndex: asHeight(0),
   matched: asHeight(0),
   toAck: null,
   ack: null,

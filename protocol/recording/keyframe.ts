@@ -25,11 +25,11 @@ import {
   encodePayload,
   isRefusal,
   isReplicaKind,
-  kindOf,
+  kindOfNumber,
   type WireContext,
 } from '../wire/codec.ts';
 import { asVerified, type ReplicaMessage, type SignedMessage } from '../wire/replica-messages.ts';
-import { KEYFRAME_VERSION, SORT } from './keyframe-writer.ts';
+import { KEYFRAME_VERSION, VALUE_TYPE } from './keyframe-writer.ts';
 
 export { encodeKeyframe } from './keyframe-writer.ts';
 
@@ -58,17 +58,17 @@ export function decodeKeyframe(bytes: Bytes, context: WireContext): { readonly v
   const valuesMax = bytes.length / VALUE_BYTES_MIN + VALUES_FREE;
   const limits = { bytesMax: bytes.length, depthMax: DEPTH_MAX, valuesMax };
   const decoded = decodeMsgpack(bytes, limits);
-  if ('refused' in decoded) return malformed(decoded.refused);
+  if ('refused' in decoded) return refuseAsMalformed(decoded.refused);
 
   try {
     return { value: new KeyframeReader(decoded.value, context).read() };
   } catch (error) {
-    if (error instanceof Malformed) return malformed(error.message);
+    if (error instanceof Malformed) return refuseAsMalformed(error.message);
     throw error;
   }
 }
 
-const malformed = (problem: string): KeyframeRefusal => ({ refused: 'keyframe-malformed', problem });
+const refuseAsMalformed = (problem: string): KeyframeRefusal => ({ refused: 'keyframe-malformed', problem });
 
 /** Never escapes from this file. */
 class Malformed extends Error {}
@@ -84,52 +84,55 @@ class KeyframeReader {
 
   constructor(value: WireValue, context: WireContext) {
     this.#context = context;
-    const [version, root, blocks, bundles, shapes, ...rest] = list(value);
+    const [version, root, blocks, bundles, shapes, ...rest] = expectList(value);
     if (version !== KEYFRAME_VERSION || root === undefined || rest.length > 0)
       throw new Malformed(`not a keyframe of version ${KEYFRAME_VERSION}`);
 
-    this.#shapes = list(shapes).map(keysIn);
-    this.#bundles = list(bundles).map((item) => this.#bundleIn(item));
-    this.#blocks = list(blocks).map((item) => this.#blockIn(item));
+    this.#shapes = expectList(shapes).map(readKeys);
+    this.#bundles = expectList(bundles).map((item) => this.#readBundle(item));
+    this.#blocks = expectList(blocks).map((item) => this.#readBlock(item));
     this.#root = root;
   }
 
   read(): unknown {
-    return this.#value(this.#root);
+    return this.#readValue(this.#root);
   }
 
-  #value(value: WireValue): unknown {
+  #readValue(value: WireValue): unknown {
     if (!isList(value)) return value;
     const [sort, ...rest] = value;
     switch (sort) {
-      case SORT.array:
-        return rest.map((each) => this.#value(each));
-      case SORT.object:
-        return this.#object(rest);
-      case SORT.map:
+      case VALUE_TYPE.array:
+        return rest.map((each) => this.#readValue(each));
+      case VALUE_TYPE.object:
+        return this.#readObject(rest);
+      case VALUE_TYPE.map:
         if (rest.length % 2 !== 0) throw new Malformed('a map key without a value');
         return new Map(
-          Array.from({ length: rest.length / 2 }, (_, i) => [this.#value(rest[2 * i]!), this.#value(rest[2 * i + 1]!)]),
+          Array.from({ length: rest.length / 2 }, (_, i) => [
+            this.#readValue(rest[2 * i]!),
+            this.#readValue(rest[2 * i + 1]!),
+          ]),
         );
-      case SORT.set:
-        return new Set(rest.map((each) => this.#value(each)));
-      case SORT.undefined:
+      case VALUE_TYPE.set:
+        return new Set(rest.map((each) => this.#readValue(each)));
+      case VALUE_TYPE.undefined:
         return undefined;
-      case SORT.double: {
-        const bytes = bin(rest[0], 8);
+      case VALUE_TYPE.double: {
+        const bytes = expectBytes(rest[0], 8);
         return new DataView(bytes.buffer, bytes.byteOffset, 8).getFloat64(0);
       }
-      case SORT.bundle:
-        return at(this.#bundles, rest[0]);
-      case SORT.block:
-        return at(this.#blocks, rest[0]);
-      case SORT.signed:
-      case SORT.proposal:
-        return asVerified(this.#signed(sort, rest)); // a core holds only verified messages
-      case SORT.frontier: {
+      case VALUE_TYPE.bundle:
+        return expectItemAt(this.#bundles, rest[0]);
+      case VALUE_TYPE.block:
+        return expectItemAt(this.#blocks, rest[0]);
+      case VALUE_TYPE.signed:
+      case VALUE_TYPE.proposal:
+        return asVerified(this.#readSignedMessage(sort, rest)); // a core holds only verified messages
+      case VALUE_TYPE.frontier: {
         const frontier = Frontier.restore(this.#context.sha256, {
-          size: uint(rest[0]),
-          hashes: list(rest[1]).map((hash) => bin(hash, 32)),
+          size: expectNumber(rest[0]),
+          hashes: expectList(rest[1]).map((hash) => expectBytes(hash, 32)),
         });
         if (frontier === undefined) throw new Malformed('an invalid frontier');
         return frontier;
@@ -139,23 +142,25 @@ class KeyframeReader {
     }
   }
 
-  #object([shape, ...values]: readonly WireValue[]): object {
-    const keys = at(this.#shapes, shape);
+  #readObject([shape, ...values]: readonly WireValue[]): object {
+    const keys = expectItemAt(this.#shapes, shape);
     if (keys.length !== values.length) throw new Malformed('an object with other fields than its shape');
-    return Object.fromEntries(keys.map((key, i) => [key, this.#value(values[i]!)]));
+    return Object.fromEntries(keys.map((key, i) => [key, this.#readValue(values[i]!)]));
   }
 
-  #bundleIn(item: WireValue): SignedBundle {
-    const [payload, signature] = list(item);
-    const bundle = orMalformed(decodeBundle({ payload: bin(payload), signature: bin(signature, 64) }, this.#context));
+  #readBundle(item: WireValue): SignedBundle {
+    const [payload, signature] = expectList(item);
+    const bundle = throwIfRefused(
+      decodeBundle({ payload: expectBytes(payload), signature: expectBytes(signature, 64) }, this.#context),
+    );
     this.#transactions += bundle.transactions.length;
     if (this.#transactions > TRANSACTIONS_MAX) throw new Malformed('more transactions than a core holds');
     return bundle;
   }
 
-  #blockIn(item: WireValue): Block {
-    const [header, bundles] = list(item);
-    const inside = list(bundles).map((index) => at(this.#bundles, index));
+  #readBlock(item: WireValue): Block {
+    const [header, bundles] = expectList(item);
+    const inside = expectList(bundles).map((index) => expectItemAt(this.#bundles, index));
     for (const { payload, transactions } of inside) {
       this.#bodyBytes += payload.length;
       this.#transactions += transactions.length;
@@ -163,44 +168,44 @@ class KeyframeReader {
     if (this.#bodyBytes > BODY_BYTES_MAX || this.#transactions > TRANSACTIONS_MAX)
       throw new Malformed('more in its blocks than a core holds');
 
-    return orMalformed(decodeStoredBlock({ header: bin(header), body: encodeBody(inside) }, this.#context));
+    return throwIfRefused(decodeStoredBlock({ header: expectBytes(header), body: encodeBody(inside) }, this.#context));
   }
 
-  #signed(
-    sort: typeof SORT.signed | typeof SORT.proposal,
+  #readSignedMessage(
+    sort: typeof VALUE_TYPE.signed | typeof VALUE_TYPE.proposal,
     fields: readonly WireValue[],
   ): SignedMessage<ReplicaMessage> {
     const [from, signed, third, fourth] = fields;
-    const sender = asReplicaId(uint(from));
-    const signature = bin(signed, 64);
+    const sender = asReplicaId(expectNumber(from));
+    const signature = expectBytes(signed, 64);
 
-    if (sort === SORT.proposal) {
-      const block = at(this.#blocks, fourth);
-      const view = asView(uint(third));
+    if (sort === VALUE_TYPE.proposal) {
+      const block = expectItemAt(this.#blocks, fourth);
+      const view = asView(expectNumber(third));
       const message = { kind: 'pre-prepare', epoch: block.header.epoch, view, block } as const;
       return { sender, message, payload: encodePayload(message), signature };
     }
 
-    const payload = bin(fourth);
-    return { sender, message: messageIn(uint(third), payload, this.#context), payload, signature };
+    const payload = expectBytes(fourth);
+    return { sender, message: readMessage(expectNumber(third), payload, this.#context), payload, signature };
   }
 }
 
 /** @throws Malformed */
-function messageIn(number: number, payload: Bytes, context: WireContext): ReplicaMessage {
-  const kind = kindOf(number);
+function readMessage(number: number, payload: Bytes, context: WireContext): ReplicaMessage {
+  const kind = kindOfNumber(number);
   if (kind === undefined || !isReplicaKind(kind)) throw new Malformed('a message of an unknown kind');
   // The cast is safe: a replica kind decodes to a replica message.
-  return orMalformed(decodePayload(kind, payload, context)) as ReplicaMessage;
+  return throwIfRefused(decodePayload(kind, payload, context)) as ReplicaMessage;
 }
 
-function orMalformed<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
+function throwIfRefused<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
   if (isRefusal(value)) throw new Malformed(value.refused);
   return value as Exclude<T, { readonly refused: string }>; // not a refusal, as just checked
 }
 
-function keysIn(value: WireValue): readonly string[] {
-  return list(value).map((key) => {
+function readKeys(value: WireValue): readonly string[] {
+  return expectList(value).map((key) => {
     if (typeof key !== 'string' || key === '__proto__') throw new Malformed('an invalid key');
     return key;
   });
@@ -208,24 +213,24 @@ function keysIn(value: WireValue): readonly string[] {
 
 const isList = (value: WireValue): value is readonly WireValue[] => Array.isArray(value);
 
-function list(value: WireValue | undefined): readonly WireValue[] {
+function expectList(value: WireValue | undefined): readonly WireValue[] {
   if (value === undefined || !isList(value)) throw new Malformed('a list is missing');
   return value;
 }
 
-function bin(value: WireValue | undefined, length?: number): Bytes {
+function expectBytes(value: WireValue | undefined, length?: number): Bytes {
   if (!(value instanceof Uint8Array) || (length !== undefined && value.length !== length))
     throw new Malformed('bytes are missing');
   return value;
 }
 
-function uint(value: WireValue | undefined): number {
+function expectNumber(value: WireValue | undefined): number {
   if (typeof value !== 'number') throw new Malformed('a number is missing');
   return value;
 }
 
-function at<T>(items: readonly T[], index: WireValue | undefined): T {
-  const item = items[uint(index)];
+function expectItemAt<T>(items: readonly T[], index: WireValue | undefined): T {
+  const item = items[expectNumber(index)];
   if (item === undefined) throw new Malformed('an index out of range');
   return item;
 }

@@ -30,7 +30,7 @@ import {
   isRefusal,
   isReplicaKind,
   kindNumbers,
-  kindOf,
+  kindOfNumber,
   type WireContext,
 } from '../wire/codec.ts';
 import { GrowingWriter } from '../wire/cursor.ts';
@@ -71,18 +71,18 @@ const OTHER_BYTES_MAX = 8 << 20;
 export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
   const large: Bytes[] = [];
   writer
-    .again()
-    .raw(LENGTH_TO_COME)
+    .reset()
+    .raw(LENGTH_PLACEHOLDER)
     .array(1 + inputs.length)
     .uint(now);
   for (const input of inputs) writeInput(input, writer, large);
 
   const step = writer.done();
-  new DataView(step.buffer).setUint32(0, step.length - LENGTH_TO_COME.length);
+  new DataView(step.buffer).setUint32(0, step.length - LENGTH_PLACEHOLDER.length);
   return [step, ...large];
 }
 
-const LENGTH_TO_COME = new Uint8Array(4);
+const LENGTH_PLACEHOLDER = new Uint8Array(4);
 
 /** Shared by all steps, which is safe because `done` returns a copy. */
 const writer = new GrowingWriter();
@@ -133,40 +133,44 @@ export function decodeStep(bytes: Bytes, context: WireContext): RecordedStep | R
   if (typeof now !== 'number') return refuse('a step has no time');
 
   const inputs: Input[] = [];
-  const behind = { bytes, at: end, otherBytes: 0 };
+  const cursor = { bytes, at: end, otherBytes: 0 };
   for (const item of items) {
-    const input = isList(item) ? inputIn(item, behind, context) : undefined;
+    const input = isList(item) ? readInput(item, cursor, context) : undefined;
     if (input === undefined) return refuse(`input ${inputs.length + 1} is unknown to this version`);
     inputs.push(input);
   }
 
-  if (behind.at !== bytes.length) return refuse('extra bytes after a step');
+  if (cursor.at !== bytes.length) return refuse('extra bytes after a step');
   return { now: asMillis(now), inputs };
 }
 
 /** The read position in the large payloads after a step, and the size of the `other` inputs so far. */
-interface Behind {
+interface PayloadCursor {
   readonly bytes: Bytes;
   at: number;
   otherBytes: number;
 }
 
-function payloadIn(value: WireValue | undefined, behind: Behind): Bytes | undefined {
+function readPayload(value: WireValue | undefined, cursor: PayloadCursor): Bytes | undefined {
   if (isBytes(value)) return value;
-  if (typeof value !== 'number' || value > behind.bytes.length - behind.at) return undefined;
-  behind.at += value;
-  return behind.bytes.subarray(behind.at - value, behind.at);
+  if (typeof value !== 'number' || value > cursor.bytes.length - cursor.at) return undefined;
+  cursor.at += value;
+  return cursor.bytes.subarray(cursor.at - value, cursor.at);
 }
 
 const isList = (value: WireValue | undefined): value is readonly WireValue[] => Array.isArray(value);
 const isBytes = (value: WireValue | undefined): value is Bytes => value instanceof Uint8Array;
 
-function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context: WireContext): Input | undefined {
+function readInput(
+  [tag, ...fields]: readonly WireValue[],
+  cursor: PayloadCursor,
+  context: WireContext,
+): Input | undefined {
   const [first, second, , , via] = fields;
   switch (tag) {
     case TAG.message:
     case TAG.own: {
-      const signed = signedIn(fields, behind, context);
+      const signed = readSignedMessage(fields, cursor, context);
       if (signed === undefined) return undefined;
       if (tag === TAG.message)
         return {
@@ -178,22 +182,22 @@ function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context
       return isPledge(message) ? { type: 'own', signed: asVerified({ ...signed, message }) } : undefined;
     }
     case TAG.bundle: {
-      const payload = payloadIn(first, behind);
+      const payload = readPayload(first, cursor);
       if (payload === undefined || !isBytes(second)) return undefined;
       // The bundle may exceed the epoch's limits, because the mempool is the one to refuse it.
       const bundle = decodeBundle({ payload, signature: second }, { ...context, parameters: storedParameters });
       return isRefusal(bundle) ? undefined : { type: 'bundle', bundle };
     }
     case TAG.other:
-      behind.otherBytes += isBytes(first) ? first.length : 0;
-      return isBytes(first) && behind.otherBytes <= OTHER_BYTES_MAX ? otherIn(first, context) : undefined;
+      cursor.otherBytes += isBytes(first) ? first.length : 0;
+      return isBytes(first) && cursor.otherBytes <= OTHER_BYTES_MAX ? readOtherInput(first, context) : undefined;
     default:
       return undefined;
   }
 }
 
 /** Decodes an `other` input, with few checks. An unknown type makes the core throw, and the replay reports that. */
-function otherIn(bytes: Bytes, context: WireContext): Input | undefined {
+function readOtherInput(bytes: Bytes, context: WireContext): Input | undefined {
   const decoded = decodeKeyframe(bytes, context);
   if ('refused' in decoded || typeof decoded.value !== 'object' || decoded.value === null) return undefined;
   const { value } = decoded;
@@ -202,20 +206,20 @@ function otherIn(bytes: Bytes, context: WireContext): Input | undefined {
   return value as Input;
 }
 
-function signedIn(
+function readSignedMessage(
   [sender, number, where, signature]: readonly WireValue[],
-  behind: Behind,
+  cursor: PayloadCursor,
   context: WireContext,
 ): SignedMessage<ReplicaMessage> | undefined {
-  const payload = payloadIn(where, behind);
+  const payload = readPayload(where, cursor);
   if (typeof sender !== 'number' || payload === undefined) return undefined;
   if (!isBytes(signature) || signature.length !== 64) return undefined;
-  const message = messageIn(number, payload, context);
+  const message = readMessage(number, payload, context);
   return message === undefined ? undefined : { sender: asReplicaId(sender), message, payload, signature };
 }
 
-function messageIn(number: WireValue | undefined, payload: Bytes, context: WireContext): ReplicaMessage | undefined {
-  const kind = typeof number === 'number' ? kindOf(number) : undefined;
+function readMessage(number: WireValue | undefined, payload: Bytes, context: WireContext): ReplicaMessage | undefined {
+  const kind = typeof number === 'number' ? kindOfNumber(number) : undefined;
   if (kind === undefined || !isReplicaKind(kind)) return undefined;
   const message = decodePayload(kind, payload, context);
   // The cast is safe: a replica kind decodes to a replica message.
@@ -244,7 +248,7 @@ const isPledge = (message: ReplicaMessage): message is ReplicaPledge => message.
  * Returns a 32-bit digest of a step's outputs. The digest shows whether a replay behaves the same, and does not
  * resist forgery. To keep it cheap, a block is represented by its hash, and a signed message by its payload.
  */
-export function digestOf(ready: AnyReady): number {
+export function digestOfReady(ready: AnyReady): number {
   return hashOf(ready) >>> 0;
 }
 
@@ -257,7 +261,7 @@ const HASH_OF = { null: 0x51ed, true: 0x7a11, false: 0x0fa1, undefined: 0x0def }
 /** Mixed in first, so that values of different types get different hashes. */
 const TYPE = { integer: 1, double: 2, block: 3, bundle: 4, storedBlock: 5 } as const;
 
-function mix(hash: number, next: number): number {
+function mixHash(hash: number, next: number): number {
   const h = Math.imul(hash ^ next, 0x9e37_79b1);
   return h ^ (h >>> 15);
 }
@@ -283,23 +287,23 @@ function hashOf(value: unknown): number {
 const doubles = new DataView(new ArrayBuffer(8));
 
 function hashNumber(value: number): number {
-  if ((value | 0) === value) return mix(TYPE.integer, value);
+  if ((value | 0) === value) return mixHash(TYPE.integer, value);
   doubles.setFloat64(0, value);
-  return mix(mix(TYPE.double, doubles.getInt32(0)), doubles.getInt32(4));
+  return mixHash(mixHash(TYPE.double, doubles.getInt32(0)), doubles.getInt32(4));
 }
 
 function hashBytes(bytes: Bytes): number {
-  let hash = mix(SEED, bytes.length);
+  let hash = mixHash(SEED, bytes.length);
   const whole = bytes.length - (bytes.length % 4);
   for (let i = 0; i < whole; i += 4)
-    hash = mix(hash, bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24));
-  for (let i = whole; i < bytes.length; i++) hash = mix(hash, bytes[i]!);
+    hash = mixHash(hash, bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24));
+  for (let i = whole; i < bytes.length; i++) hash = mixHash(hash, bytes[i]!);
   return hash;
 }
 
 function hashList(list: readonly unknown[]): number {
-  let hash = mix(SEED, list.length);
-  for (const each of list) hash = mix(hash, hashOf(each));
+  let hash = mixHash(SEED, list.length);
+  for (const each of list) hash = mixHash(hash, hashOf(each));
   return hash;
 }
 
@@ -310,8 +314,8 @@ const STRINGS_MAX = 4096;
 function hashString(text: string): number {
   let hash = strings.get(text);
   if (hash !== undefined) return hash;
-  hash = mix(SEED, text.length);
-  for (let i = 0; i < text.length; i++) hash = mix(hash, text.charCodeAt(i));
+  hash = mixHash(SEED, text.length);
+  for (let i = 0; i < text.length; i++) hash = mixHash(hash, text.charCodeAt(i));
   if (strings.size < STRINGS_MAX) strings.set(text, hash);
   return hash;
 }
@@ -320,15 +324,15 @@ function hashString(text: string): number {
 function hashObject(value: object): number {
   // The cast: any object can be read by its own keys.
   const fields = value as Readonly<Record<string, unknown>>;
-  if ('headerBytes' in fields && 'bundles' in fields) return mix(TYPE.block, hashOf(fields.hash));
+  if ('headerBytes' in fields && 'bundles' in fields) return mixHash(TYPE.block, hashOf(fields.hash));
   if ('digest' in fields && 'leaves' in fields)
-    return mix(mix(TYPE.bundle, hashOf(fields.digest)), hashOf(fields.signature));
+    return mixHash(mixHash(TYPE.bundle, hashOf(fields.digest)), hashOf(fields.signature));
   // A stored block: the header contains the hash of the body.
-  if ('header' in fields && 'body' in fields) return mix(TYPE.storedBlock, hashOf(fields.header));
+  if ('header' in fields && 'body' in fields) return mixHash(TYPE.storedBlock, hashOf(fields.header));
 
   const isSigned = 'payload' in fields && 'message' in fields;
   let hash = SEED;
   for (const key in fields)
-    if (!(isSigned && key === 'message')) hash = (hash + mix(hashString(key), hashOf(fields[key]))) | 0;
+    if (!(isSigned && key === 'message')) hash = (hash + mixHash(hashString(key), hashOf(fields[key]))) | 0;
   return hash;
 }

@@ -32,7 +32,7 @@ export interface KeyframePart {
 }
 
 /** The protocol's own state, and the core's next wake-up time. */
-export interface Beside {
+export interface KeyframeExtras {
   readonly own?: KeyframePart | undefined;
   readonly wakeAt: Millis;
 }
@@ -44,15 +44,15 @@ const CONSTANT = ['members', 'parameters', 'epoch', 'self', 'quorums', 'sha256']
  * Returns null if the keyframe would exceed `bytesMax`.
  * Skips the encoding if the mempool and the sessions already exceed it.
  */
-export function keyframeOf(s: KeyframeHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {
+export function takeKeyframe(s: KeyframeHost, { own, wakeAt }: KeyframeExtras, bytesMax: number): Bytes | null {
   if (s.mempool.bytes + s.chainState.sessionCount * SESSION_BYTES > bytesMax) return null;
-  const bytes = encodeKeyframe({ ...stateFields(s), ...(own === undefined ? {} : { own: fieldsOf(own) }), wakeAt });
+  const bytes = encodeKeyframe({ ...dumpState(s), ...(own === undefined ? {} : { own: dumpPart(own) }), wakeAt });
   return bytes.length <= bytesMax ? bytes : null;
 }
 
-const fieldsOf = (part: KeyframePart): unknown => (part.dump === undefined ? { ...part } : part.dump());
+const dumpPart = (part: KeyframePart): unknown => (part.dump === undefined ? { ...part } : part.dump());
 
-function stateFields(s: KeyframeHost): Record<string, unknown> {
+function dumpState(s: KeyframeHost): Record<string, unknown> {
   const fields: Record<string, unknown> = { ...s };
   for (const name of CONSTANT) delete fields[name];
   return dumpFields(fields);
@@ -61,15 +61,15 @@ function stateFields(s: KeyframeHost): Record<string, unknown> {
 function dumpFields(holder: object): Record<string, unknown> {
   const fields: Record<string, unknown> = { ...holder };
   for (const [name, value] of Object.entries(fields)) {
-    const part = partIn(value);
-    if (part !== undefined) fields[name] = fieldsOf(part);
+    const part = asKeyframePart(value);
+    if (part !== undefined) fields[name] = dumpPart(part);
   }
   return fields;
 }
 
 function loadFields(holder: object, fields: object): void {
   for (const [name, field] of Object.entries(fields)) {
-    const part = partIn(Reflect.get(holder, name));
+    const part = asKeyframePart(Reflect.get(holder, name));
     if (part === undefined) Object.assign(holder, { [name]: field });
     else load(part, field);
   }
@@ -79,17 +79,17 @@ function loadFields(holder: object, fields: object): void {
  * Returns a Part for an instance of our classes, or a plain object that holds one, such as PBFT's view.
  * Undefined for a plain value.
  */
-function partIn(value: unknown): KeyframePart | undefined {
+function asKeyframePart(value: unknown): KeyframePart | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   if (value instanceof Map || value instanceof Set || value instanceof Uint8Array) return undefined;
   if (Object.getPrototypeOf(value) !== Object.prototype) return value;
-  if (!Object.values(value).some(partIn)) return undefined;
+  if (!Object.values(value).some(asKeyframePart)) return undefined;
 
   return {
     dump: () => dumpFields(value),
     load: (fields) => {
       assert(
-        isObject(fields) && oddNames(fields, namesIn(value)).length === 0,
+        isObject(fields) && mismatchedFieldNames(fields, fieldNamesOf(value)).length === 0,
         'a part has the fields of this software',
       );
       loadFields(value, fields);
@@ -106,13 +106,13 @@ export function loadKeyframe(s: KeyframeHost, bytes: Bytes, own?: KeyframePart):
   if ('refused' in decoded) return decoded;
   const { value } = decoded;
 
-  const ofOwn = own === undefined ? [] : [fieldsOf(own)];
-  const odd = [
-    ...oddNames(value, [...Object.keys(stateFields(s)), 'wakeAt', ...ofOwn.map(() => 'own')]),
+  const ofOwn = own === undefined ? [] : [dumpPart(own)];
+  const mismatched = [
+    ...mismatchedFieldNames(value, [...Object.keys(dumpState(s)), 'wakeAt', ...ofOwn.map(() => 'own')]),
     // The fields of the protocol's own state must match too.
-    ...ofOwn.flatMap((fields) => oddNames(isObject(value) ? value.own : null, namesIn(fields))),
+    ...ofOwn.flatMap((fields) => mismatchedFieldNames(isObject(value) ? value.own : null, fieldNamesOf(fields))),
   ];
-  if (odd.length > 0) return { refused: 'keyframe-other-software', problem: `fields ${odd.join(', ')}` };
+  if (mismatched.length > 0) return { refused: 'keyframe-other-software', problem: `fields ${mismatched.join(', ')}` };
 
   // The cast: the field names were just checked. Their types depend on the software that wrote them.
   const { wakeAt, own: ownFields, ...fields } = value as { readonly wakeAt: Millis } & Record<string, unknown>;
@@ -135,9 +135,9 @@ function load(part: KeyframePart, fields: unknown): void {
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null;
-const namesIn = (value: unknown): string[] => (isObject(value) ? Object.keys(value) : []);
+const fieldNamesOf = (value: unknown): string[] => (isObject(value) ? Object.keys(value) : []);
 
-function oddNames(value: unknown, expected: readonly string[]): string[] {
-  const found = namesIn(value);
-  return [...expected.filter((name) => !found.includes(name)), ...found.filter((name) => !expected.includes(name))];
+function mismatchedFieldNames(value: unknown, expected: readonly string[]): string[] {
+  const actual = fieldNamesOf(value);
+  return [...expected.filter((name) => !actual.includes(name)), ...actual.filter((name) => !expected.includes(name))];
 }

@@ -41,18 +41,18 @@ import type {
   ViewChange,
   Vote,
 } from '../wire/replica-messages.ts';
-import { type Conflict, denies, positionName, votesOfOneView } from './conflict.ts';
+import { type Conflict, deniesCommit, positionName, votesOfOneView } from './conflict.ts';
 import { type EpochChain, epochAfter } from './epoch-chain.ts';
 import type { EpochProof } from './epoch-proof.ts';
 import {
   asPledge,
-  documentOf,
+  buildAfterEndEvidence,
+  buildEvidence,
   EVIDENCE_HEADERS_MAX,
   type EvidenceContext,
   type EvidencePiece,
   encodeEvidence,
-  evidenceAfterEnd,
-  evidenceOf,
+  epochDocumentOf,
   type ProvenEvidence,
   verifyEvidence,
 } from './evidence.ts';
@@ -137,7 +137,7 @@ export interface AuditReport {
 export const PROOFS_PER_MEMBER_MAX = 16;
 
 /** A statement with the key that signed it. */
-type Stated<Pledge extends PbftPledge = PbftPledge> = SignedMessage<Pledge> & {
+type AttributedStatement<Pledge extends PbftPledge = PbftPledge> = SignedMessage<Pledge> & {
   readonly member: Member;
   /** In hex. */
   readonly key: string;
@@ -159,10 +159,10 @@ interface Guilt extends Pick<Culprit, 'epoch' | 'member' | 'epochs'> {
 export class Audit {
   readonly #context: EvidenceContext;
   /** The first statement of each key at each position. */
-  readonly #said = new Map<string, Stated>();
+  readonly #firstStatements = new Map<string, AttributedStatement>();
   /** By key, in hex. */
-  readonly #votes = new Map<string, Stated<Vote>[]>();
-  readonly #viewChanges = new Map<string, Stated<ViewChange>[]>();
+  readonly #votes = new Map<string, AttributedStatement<Vote>[]>();
+  readonly #viewChanges = new Map<string, AttributedStatement<ViewChange>[]>();
   readonly #newViews = new Map<Epoch, Set<View>>();
   readonly #continuations: (Continuation & { readonly epoch: Epoch })[] = [];
   /** By epoch and key. */
@@ -173,51 +173,51 @@ export class Audit {
   }
 
   /** Adds each signature of a certificate as a vote. The certificate must have been verified against `epochs`. */
-  certificate({ phase, epoch, view, height, hash, signatures }: Certificate, epochs = this.#context.epochs): void {
+  addCertificate({ phase, epoch, view, height, hash, signatures }: Certificate, epochs = this.#context.epochs): void {
     if (phase === 'decided') return; // a crash-fault proof is not a vote
     const message: Vote = { kind: phase, epoch, view, height, hash };
     const payload = encodePayload(message);
     for (const { replica, signature } of signatures)
-      this.#add({ sender: replica, message, payload, signature }, epochs);
+      this.#recordPledge({ sender: replica, message, payload, signature }, epochs);
   }
 
   /** Adds a verified message and the statements inside it. Ignores messages that are not pledges. */
-  statement(signed: Verified<ReplicaMessage>, epochs = this.#context.epochs): void {
+  addStatement(signed: Verified<ReplicaMessage>, epochs = this.#context.epochs): void {
     const pledge = asPledge(signed);
     if (pledge === null) return;
 
-    this.#add(pledge, epochs);
+    this.#recordPledge(pledge, epochs);
     const { message } = pledge;
-    if (message.kind === 'view-change') this.#carried(message, epochs);
+    if (message.kind === 'view-change') this.#addCarriedCertificates(message, epochs);
     if (message.kind !== 'new-view') return;
 
     const views = this.#newViews.get(message.epoch) ?? new Set();
     this.#newViews.set(message.epoch, views.add(message.view));
     for (const each of message.viewChanges) {
-      this.#add(each, epochs);
-      this.#carried(each.message, epochs);
+      this.#recordPledge(each, epochs);
+      this.#addCarriedCertificates(each.message, epochs);
     }
   }
 
   /** Adds a verified piece of evidence. The certificates inside its statements have not been verified. */
-  evidence(
+  addEvidence(
     piece: Bytes,
     { first, second, conflict }: Pick<ProvenEvidence, 'first' | 'second' | 'conflict'>,
     epochs = this.#context.epochs,
   ): void {
-    this.#add(first, epochs);
-    if (second !== null) this.#add(second, epochs);
+    this.#recordPledge(first, epochs);
+    if (second !== null) this.#recordPledge(second, epochs);
     // Only the piece holds the headers that prove the offence.
-    const name = nameOfShown(conflict);
-    if (name !== null) this.#keep(this.#stated(first, epochs), name, { conflict, piece });
+    const name = headerOffenceKey(conflict);
+    if (name !== null) this.#recordProof(this.#attributeToSigner(first, epochs), name, { conflict, piece });
   }
 
   /** [EVD-6] Adds blocks whose voters are all guilty. Ignores them if the block below them did not end its epoch. */
-  continuation(continuation: Continuation, epochs = this.#context.epochs): void {
+  addContinuation(continuation: Continuation, epochs = this.#context.epochs): void {
     const { crypto } = this.#context;
     const { headerBytes, control } = continuation.end;
     const header = decodeHeader(headerBytes);
-    const document = header === undefined ? undefined : documentOf({ ...this.#context, epochs }, header.epoch);
+    const document = header === undefined ? undefined : epochDocumentOf({ ...this.#context, epochs }, header.epoch);
     if (header === undefined || document === undefined) return;
 
     const hash = blockHash(crypto.sha256, headerBytes);
@@ -232,11 +232,11 @@ export class Audit {
   report(fork: Fork | null): AuditReport {
     const branches = fork?.branches ?? [];
     for (const { certificates, epochs } of branches)
-      for (const certificate of certificates) this.certificate(certificate, epochs);
+      for (const certificate of certificates) this.addCertificate(certificate, epochs);
 
-    this.#matchDenials();
-    this.#matchContinuations();
-    if (fork !== null) this.#matchSplits(fork);
+    this.#proveDeniedCommits();
+    this.#proveVotesAfterEnd();
+    if (fork !== null) this.#proveVotesOnTwoChains(fork);
 
     const { genesis, epochs } = this.#context;
     const epoch = fork === null ? (epochs?.last.epoch ?? asEpoch(0)) : epochOf(fork);
@@ -246,51 +246,55 @@ export class Audit {
       .sort((a, b) => a.epoch - b.epoch || a.member.id - b.member.id)
       .map(({ proofs, ...whose }): Culprit => ({ ...whose, proofs: [...proofs.values()] }));
 
-    const found = { epoch, f, n: members.length, fork, culprits };
-    if (fork === null) return { ...found, verdict: culprits.length > 0 ? 'guilty' : 'clean', needs: [] };
+    const summary = { epoch, f, n: members.length, fork, culprits };
+    if (fork === null) return { ...summary, verdict: culprits.length > 0 ? 'guilty' : 'clean', needs: [] };
     const isEnough = culprits.filter((each) => each.epoch === epoch).length >= oneHonest;
-    if (isEnough) return { ...found, verdict: 'guilty', needs: [] };
-    return { ...found, verdict: 'too-few', needs: this.#needs(fork) };
+    if (isEnough) return { ...summary, verdict: 'guilty', needs: [] };
+    return { ...summary, verdict: 'too-few', needs: this.#listMissingData(fork) };
   }
 
-  #carried({ commit, prepared }: ViewChange, epochs: EpochChain | undefined): void {
-    for (const certificate of [commit, prepared]) if (certificate !== null) this.certificate(certificate, epochs);
+  #addCarriedCertificates({ commit, prepared }: ViewChange, epochs: EpochChain | undefined): void {
+    for (const certificate of [commit, prepared]) if (certificate !== null) this.addCertificate(certificate, epochs);
   }
 
-  #stated<Pledge extends PbftPledge>(signed: SignedMessage<Pledge>, epochs: EpochChain | undefined): Stated<Pledge> {
+  #attributeToSigner<Pledge extends PbftPledge>(
+    signed: SignedMessage<Pledge>,
+    epochs: EpochChain | undefined,
+  ): AttributedStatement<Pledge> {
     const { members } = epochs?.at(signed.message.epoch) ?? this.#context.genesis.initial;
     const member = members[signed.sender];
     assert(member !== undefined, 'what was verified is signed by a member');
     return { ...signed, member, key: toHex(member.publicKey), epochs };
   }
 
-  #add(signed: SignedMessage<PbftPledge>, epochs: EpochChain | undefined): void {
-    const stated = this.#stated(signed, epochs);
-    const { key, message, payload } = stated;
+  #recordPledge(signed: SignedMessage<PbftPledge>, epochs: EpochChain | undefined): void {
+    const attributed = this.#attributeToSigner(signed, epochs);
+    const { key, message, payload } = attributed;
     const position = `${key} ${positionName(message)}`;
-    const before = this.#said.get(position);
+    const before = this.#firstStatements.get(position);
     if (before !== undefined && equalBytes(before.payload, payload)) return;
 
-    if (before === undefined) this.#said.set(position, stated);
-    else this.#prove(positionName(message), before, stated);
+    if (before === undefined) this.#firstStatements.set(position, attributed);
+    else this.#proveConflict(positionName(message), before, attributed);
 
-    if (message.kind === 'commit' || message.kind === 'prepare') listed(this.#votes, key).push({ ...stated, message });
-    if (message.kind === 'view-change') listed(this.#viewChanges, key).push({ ...stated, message });
+    if (message.kind === 'commit' || message.kind === 'prepare')
+      getOrCreateList(this.#votes, key).push({ ...attributed, message });
+    if (message.kind === 'view-change') getOrCreateList(this.#viewChanges, key).push({ ...attributed, message });
   }
 
-  #matchDenials(): void {
+  #proveDeniedCommits(): void {
     for (const [key, viewChanges] of this.#viewChanges)
       for (const commit of this.#votes.get(key) ?? []) {
         if (commit.message.kind !== 'commit') continue;
-        const denial = viewChanges.find(({ message }) => denies(message, commit.message));
-        if (denial !== undefined) this.#prove(`denied ${positionName(commit.message)}`, commit, denial);
+        const denial = viewChanges.find(({ message }) => deniesCommit(message, commit.message));
+        if (denial !== undefined) this.#proveConflict(`denied ${positionName(commit.message)}`, commit, denial);
       }
   }
 
   /**
    * Finds votes of one key in one view for two branches, at any heights. The headers prove that the branches diverge.
    */
-  #matchSplits({ branches }: Fork): void {
+  #proveVotesOnTwoChains({ branches }: Fork): void {
     const { sha256 } = this.#context.crypto;
     const positions = new Map<string, { readonly branch: number; readonly index: number }>();
     for (const [branch, { headers }] of branches.entries())
@@ -311,25 +315,25 @@ export class Audit {
           if (high.index - low.index > LINKS_MAX) continue;
           // The index came from `branches`.
           const links = branches[high.branch]!.headers.slice(low.index + 1, high.index + 1);
-          this.#prove(splitName(low.vote.message), low.vote, high.vote, links);
+          this.#proveConflict(twoChainsKey(low.vote.message), low.vote, high.vote, links);
         }
     }
   }
 
-  #matchContinuations(): void {
+  #proveVotesAfterEnd(): void {
     const { sha256 } = this.#context.crypto;
     for (const { epoch, end, headers } of this.#continuations) {
       const chain = [end.headerBytes, ...headers].slice(0, EVIDENCE_HEADERS_MAX);
       const positions = new Map(chain.slice(1).map((bytes, index) => [toHex(blockHash(sha256, bytes)), index + 2]));
       for (const vote of [...this.#votes.values()].flat()) {
         const count = positions.get(toHex(vote.message.hash));
-        const name = afterEndName(vote.message);
+        const name = afterEndKey(vote.message);
         if (count === undefined || vote.message.epoch !== epoch || this.#isProved(name, vote)) continue;
 
         const { control } = end;
-        const piece = evidenceAfterEnd(this.#signersOf(vote), vote, { control, headers: chain.slice(0, count) });
+        const piece = buildAfterEndEvidence(this.#signersOf(vote), vote, { control, headers: chain.slice(0, count) });
         // The proof fails only if the vote is from another history, with other members in this epoch.
-        this.#proveBy(piece, name, vote);
+        this.#verifyAndRecordProof(piece, name, vote);
       }
     }
   }
@@ -337,39 +341,44 @@ export class Audit {
   /**
    * Keeps two conflicting statements as a proof against their key, unless the offence of this name is already proved.
    */
-  #prove(name: string, a: Stated, b: Stated, links: readonly Bytes[] = []): void {
+  #proveConflict(name: string, a: AttributedStatement, b: AttributedStatement, links: readonly Bytes[] = []): void {
     if (this.#isProved(name, a)) return;
     // If an epoch has two ends, the same key may have a different id in each successor.
     const other = { ...b, sender: a.sender };
-    const refused = this.#proveBy(evidenceOf(this.#signersOf(a), a, other, links), name, a);
+    const refused = this.#verifyAndRecordProof(buildEvidence(this.#signersOf(a), a, other, links), name, a);
     assert(refused === null, () => `what conflicts is evidence: ${JSON.stringify(refused)}`);
   }
 
-  #signersOf({ epochs, message }: Stated): Pick<EpochDocument, 'chainId' | 'members'> {
+  #signersOf({ epochs, message }: AttributedStatement): Pick<EpochDocument, 'chainId' | 'members'> {
     const { genesis } = this.#context;
     const { members } = epochs?.at(message.epoch) ?? genesis.initial;
     return { chainId: genesis.chainId, members };
   }
 
-  #isProved(name: string, stated: Stated): boolean {
-    const known = this.#guilt.get(guiltName(stated))?.proofs;
+  #isProved(name: string, attributed: AttributedStatement): boolean {
+    const known = this.#guilt.get(culpritKey(attributed))?.proofs;
     return known !== undefined && (known.size >= PROOFS_PER_MEMBER_MAX || known.has(name));
   }
 
   /** Verifies and keeps the evidence. Returns null on success. */
-  #proveBy(evidence: EvidencePiece, name: string, stated: Stated): VerifyRefusal | null {
+  #verifyAndRecordProof(evidence: EvidencePiece, name: string, attributed: AttributedStatement): VerifyRefusal | null {
     const { genesis, crypto } = this.#context;
     const piece = encodeEvidence(evidence);
-    const proven = verifyEvidence(piece, { genesis, crypto, epochs: stated.epochs });
+    const proven = verifyEvidence(piece, { genesis, crypto, epochs: attributed.epochs });
     if ('refused' in proven) return proven;
-    this.#keep(stated, name, { conflict: proven.conflict, piece });
+    this.#recordProof(attributed, name, { conflict: proven.conflict, piece });
     return null;
   }
 
-  #keep(stated: Stated, name: string, proof: Culprit['proofs'][number]): void {
-    const { message, member, epochs } = stated;
-    const guilt = this.#guilt.get(guiltName(stated)) ?? { epoch: message.epoch, member, epochs, proofs: new Map() };
-    this.#guilt.set(guiltName(stated), guilt);
+  #recordProof(attributed: AttributedStatement, name: string, proof: Culprit['proofs'][number]): void {
+    const { message, member, epochs } = attributed;
+    const guilt = this.#guilt.get(culpritKey(attributed)) ?? {
+      epoch: message.epoch,
+      member,
+      epochs,
+      proofs: new Map(),
+    };
+    this.#guilt.set(culpritKey(attributed), guilt);
     if (guilt.proofs.size < PROOFS_PER_MEMBER_MAX && !guilt.proofs.has(name)) guilt.proofs.set(name, proof);
   }
 
@@ -377,7 +386,7 @@ export class Audit {
    * Returns the data that would identify more culprits. Two branches that were decided in one view need no new-views,
    * and their first certificates lie within LINKS_MAX blocks (WIRE-23).
    */
-  #needs(fork: Fork): Need[] {
+  #listMissingData(fork: Fork): Need[] {
     const { branches } = fork;
     const epoch = epochOf(fork);
     const needs = new Map<string, Need>();
@@ -385,23 +394,23 @@ export class Audit {
       for (const b of branches.slice(index + 1)) {
         const one = a.certificates[0]!;
         const other = b.certificates[0]!; // never empty
-        const [low, high] = inOrder(one.view, other.view);
+        const [low, high] = sortPair(one.view, other.view);
 
         // Ask for blocks first: with them one vote may be enough, regardless of the views (EVD-6).
         if ((a.headers.length === 0 || b.headers.length === 0) && one.height !== other.height) {
-          const [from, to] = inOrder(one.height, other.height);
+          const [from, to] = sortPair(one.height, other.height);
           needs.set(`blocks ${from} ${to}`, { what: 'blocks', epoch, from: asHeight(from), to: asHeight(to) });
         }
 
         if (low !== high) {
-          const given = this.#given(epoch, low, high);
+          const given = this.#knownNewViews(epoch, low, high);
           needs.set(`${low} ${high}`, { what: 'new-views', epoch, from: asView(low + 1), to: asView(high), given });
         }
       }
     return [...needs.values()];
   }
 
-  #given(epoch: Epoch, above: number, to: number): View[] {
+  #knownNewViews(epoch: Epoch, above: number, to: number): View[] {
     return [...(this.#newViews.get(epoch) ?? [])].filter((view) => view > above && view <= to).sort((a, b) => a - b);
   }
 }
@@ -410,23 +419,23 @@ export class Audit {
 const epochOf = ({ branches }: Fork): Epoch =>
   asEpoch(Math.min(...branches.map(({ certificates }) => certificates[0]!.epoch))); // never empty
 
-const inOrder = (a: number, b: number): readonly [number, number] => (a <= b ? [a, b] : [b, a]);
+const sortPair = (a: number, b: number): readonly [number, number] => (a <= b ? [a, b] : [b, a]);
 
-const guiltName = ({ key, message }: Stated): string => `${message.epoch} ${key}`;
+const culpritKey = ({ key, message }: AttributedStatement): string => `${message.epoch} ${key}`;
 
 /** Names the offence of votes on two chains. The name has only the view, because one proof for a view is enough. */
-const splitName = ({ view }: { readonly view: View | null }): string => `split ${view}`;
+const twoChainsKey = ({ view }: { readonly view: View | null }): string => `split ${view}`;
 
 /** Returns the name of an offence whose proof needs headers. Null if the statements are enough. */
-function nameOfShown(conflict: Conflict): string | null {
-  if (conflict.offence === 'two-chains') return splitName(conflict);
-  return conflict.offence === 'vote-after-end' ? afterEndName(conflict) : null;
+function headerOffenceKey(conflict: Conflict): string | null {
+  if (conflict.offence === 'two-chains') return twoChainsKey(conflict);
+  return conflict.offence === 'vote-after-end' ? afterEndKey(conflict) : null;
 }
 
 /** Names the offence of a vote after an epoch's end. One proof for an epoch is enough. */
-const afterEndName = ({ epoch }: { readonly epoch: Epoch }): string => `after-end ${epoch}`;
+const afterEndKey = ({ epoch }: { readonly epoch: Epoch }): string => `after-end ${epoch}`;
 
-function listed<Value>(map: Map<string, Value[]>, key: string): Value[] {
+function getOrCreateList<Value>(map: Map<string, Value[]>, key: string): Value[] {
   let list = map.get(key);
   if (list === undefined) {
     list = [];

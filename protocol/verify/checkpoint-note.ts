@@ -93,9 +93,9 @@ function parseCheckpointPosition(text: string, chainId: Hash): CheckpointContent
 
   const [epoch, block, members, state, ...more] = parsed.extensions;
   const number = /^epoch (0|[1-9][0-9]{0,15})$/.exec(epoch ?? '')?.[1];
-  const hash = digestLine(block, 'block');
-  const memberSetHash = digestLine(members, 'members');
-  const stateDigest = digestLine(state, 'state');
+  const hash = parseDigestLine(block, 'block');
+  const memberSetHash = parseDigestLine(members, 'members');
+  const stateDigest = parseDigestLine(state, 'state');
 
   if (number === undefined || !Number.isSafeInteger(Number(number)) || more.length > 0 || parsed.size < 1)
     return { refused: 'checkpoint-malformed' };
@@ -112,7 +112,7 @@ function parseCheckpointPosition(text: string, chainId: Hash): CheckpointContent
   };
 }
 
-function digestLine(line: string | undefined, label: string): Hash | undefined {
+function parseDigestLine(line: string | undefined, label: string): Hash | undefined {
   const hex = /^([a-z]+) ([0-9a-f]{64})$/.exec(line ?? '');
   const bytes = hex?.[1] === label ? fromHex(hex[2]!) : undefined;
   return bytes === undefined ? undefined : asHash(bytes);

@@ -42,7 +42,7 @@ export interface Conflict {
 }
 
 /** A pledge with its encoded message: at one position an honest key signs one payload. */
-export type Said = Pick<SignedMessage<PbftPledge>, 'message' | 'payload'>;
+export type EncodedPledge = Pick<SignedMessage<PbftPledge>, 'message' | 'payload'>;
 
 const offences = {
   prepare: 'two-prepares',
@@ -72,12 +72,12 @@ function positionOf(pledge: PbftPledge): Omit<Conflict, 'offence'> & { readonly 
  * [EVD-3] Returns the offence that two pledges of one key prove, in either order, or null. A proposal counts as a
  * prepare, because it has the same signature (PBFT-PP-5).
  */
-export function conflictOf(a: Said, b: Said): Conflict | null {
+export function findConflict(a: EncodedPledge, b: EncodedPledge): Conflict | null {
   const one = a.message;
   const other = b.message;
-  if (one.kind === 'view-change' && other.kind === 'commit') return conflictOf(b, a);
+  if (one.kind === 'view-change' && other.kind === 'commit') return findConflict(b, a);
   if (one.kind === 'commit' && other.kind === 'view-change') {
-    if (!denies(other, one)) return null;
+    if (!deniesCommit(other, one)) return null;
     const { epoch, view, height } = one;
     return { offence: 'commit-denied', epoch, view, height };
   }
@@ -95,7 +95,7 @@ export interface ChainedBlock {
 }
 
 /** Returns the two votes, the lower one first. Null unless both statements are votes of the same view. */
-export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
+export function votesOfOneView(a: EncodedPledge, b: EncodedPledge): readonly [Vote, Vote] | null {
   const one = a.message;
   const other = b.message;
   if ((one.kind !== 'prepare' && one.kind !== 'commit') || (other.kind !== 'prepare' && other.kind !== 'commit'))
@@ -109,13 +109,17 @@ export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
  * vote's height, ascending to the higher vote's block.
  * These blocks show that the higher block does not extend the lower one.
  */
-export function splitOf(a: Said, b: Said, links: readonly ChainedBlock[]): Conflict | null {
+export function findTwoChainsConflict(
+  a: EncodedPledge,
+  b: EncodedPledge,
+  links: readonly ChainedBlock[],
+): Conflict | null {
   const votes = votesOfOneView(a, b);
   if (votes === null) return null;
 
   const [low, high] = votes;
   if (links.length !== high.height - low.height) return null;
-  const below = parentUnder(links, high);
+  const below = parentHashOfChain(links, high);
   if (below === null || equalBytes(below, low.hash)) return null;
   const { epoch, view, height } = low;
   return { offence: 'two-chains', epoch, view, height };
@@ -125,7 +129,7 @@ export function splitOf(a: Said, b: Said, links: readonly ChainedBlock[]): Confl
  * Returns the hash of the block below `links`, or of `top` if there are none.
  * Null unless they form a chain that ends at `top`.
  */
-function parentUnder(links: readonly ChainedBlock[], top: Pick<Vote, 'height' | 'hash'>): Hash | null {
+function parentHashOfChain(links: readonly ChainedBlock[], top: Pick<Vote, 'height' | 'hash'>): Hash | null {
   let below = top.hash;
   for (const [index, link] of [...links].reverse().entries()) {
     if (link.height !== top.height - index || !equalBytes(link.hash, below)) return null;
@@ -138,9 +142,9 @@ function parentUnder(links: readonly ChainedBlock[], top: Pick<Vote, 'height' | 
  * [EVD-6] [EPO-9] Detects a vote for a block that extends the end of its epoch. `links` ascend from the epoch's last
  * block to the vote's block. The caller has checked that the first block ends the vote's epoch.
  */
-export function afterEndOf({ message }: Said, links: readonly ChainedBlock[]): Conflict | null {
+export function findVoteAfterEnd({ message }: EncodedPledge, links: readonly ChainedBlock[]): Conflict | null {
   if (message.kind !== 'prepare' && message.kind !== 'commit') return null;
-  if (links.length < 2 || parentUnder(links, message) === null) return null;
+  if (links.length < 2 || parentHashOfChain(links, message) === null) return null;
   const { epoch, view, height } = message;
   return { offence: 'vote-after-end', epoch, view, height };
 }
@@ -151,7 +155,7 @@ export function afterEndOf({ message }: Said, links: readonly ChainedBlock[]): C
  * view that it has requested.
  * Each of its view-changes shows the highest prepared certificate that it ever held (PBFT-VC-2).
  */
-export function denies(
+export function deniesCommit(
   { epoch, view, prepared }: Pick<ViewChange, 'epoch' | 'view' | 'prepared'>,
   commit: Pick<VotePosition, 'epoch' | 'view' | 'height' | 'hash'>,
 ): boolean {

@@ -27,7 +27,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { isByzantine, quorumsOf, type Trust } from '../base/modes.ts';
-import type { Seen } from '../base/seen.ts';
+import type { SignatureCache } from '../base/seen.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
@@ -41,14 +41,14 @@ import type { WireRefusal } from '../wire/refusal.ts';
 import { decodeEpochProof, type EpochProof, encodeEpochProof } from './epoch-proof.ts';
 import type { EndBlock } from './inclusion.ts';
 import {
-  canDecide,
-  headerMarks,
-  refuseVerify,
+  expectedHeaderFields,
+  hasDecidingPhase,
   type SignerSet,
   type Span,
   type VerifyRefusal,
+  verificationRefusal,
   verifyCertificate,
-  verifyMarks,
+  verifyHeaderFields,
 } from './verify-certificate.ts';
 
 /**
@@ -56,7 +56,7 @@ import {
  * [REC-31] A recovery names its epoch, because its base may belong to an earlier one.
  */
 export function epochEndedBy(sha256: Sha256, { headerBytes, control }: EpochProof): Epoch | undefined {
-  return recoveryOf(sha256, control)?.control.body.epoch ?? decodeHeader(headerBytes)?.epoch;
+  return decodeRecovery(sha256, control)?.control.body.epoch ?? decodeHeader(headerBytes)?.epoch;
 }
 
 /** [EPO-8] Returns the control transaction if it is the only transaction of the only bundle. Otherwise null. */
@@ -70,7 +70,7 @@ export function controlIn(bundles: readonly Pick<SignedBundle, 'transactions'>[]
  * [EPO-16] Returns the signers of a running epoch, with no known end. To verify data that others have stored, use an
  * EpochChain, which knows the ends.
  */
-export function signersOf(document: EpochDocument, crypto: Crypto, seen?: Seen | undefined): SignerSet {
+export function signersOf(document: EpochDocument, crypto: Crypto, seen?: SignatureCache | undefined): SignerSet {
   const { chainId, epoch, members, protocol, hash, start } = document;
   const { quorum } = quorumsOf(document);
   const span = { start: start.height, end: null };
@@ -88,18 +88,18 @@ type GrowingSpan = { -readonly [Field in keyof Span]: Span[Field] };
  */
 export class EpochChain {
   readonly #crypto: Crypto;
-  readonly #seen: Seen | undefined;
+  readonly #seen: SignatureCache | undefined;
   /** [REC-23] Hashes of the recoveries that are accepted. */
-  readonly #accepted: readonly Hash[];
+  readonly #acceptedRecoveries: readonly Hash[];
   readonly #documents: EpochDocument[];
   readonly #proofs: Bytes[] = [];
   readonly #spans: GrowingSpan[] = [];
   #beyond: EpochDocument | null = null;
 
-  constructor({ genesis, crypto, seen }: { genesis: Genesis; crypto: Crypto; seen?: Seen | undefined }) {
+  constructor({ genesis, crypto, seen }: { genesis: Genesis; crypto: Crypto; seen?: SignatureCache | undefined }) {
     this.#crypto = crypto;
     this.#seen = seen;
-    this.#accepted = genesis.recoveries ?? [];
+    this.#acceptedRecoveries = genesis.recoveries ?? [];
     const document = genesisEpoch(crypto.sha256, genesis);
     this.#documents = [document];
     this.#spans.push({ start: document.start.height, end: null });
@@ -154,13 +154,13 @@ export class EpochChain {
 
   /** [REC-24] Returns the next epoch if a recovery ended this one at this block. Otherwise null. */
   recoveredAt(epoch: Epoch, { height, hash }: Pick<EndBlock, 'height' | 'hash'>): EpochDocument | null {
-    const end = this.endOf(epoch);
-    const isThere = end?.recovery !== undefined && end.height === height && equalBytes(end.hash, hash);
-    return isThere ? this.#documents[epoch + 1]! : null; // an end has its successor
+    const end = this.endBlockOf(epoch);
+    const isRecoveryBase = end?.recovery !== undefined && end.height === height && equalBytes(end.hash, hash);
+    return isRecoveryBase ? this.#documents[epoch + 1]! : null; // an end has its successor
   }
 
   /** Returns the block that ended this epoch. Undefined if no end is known. */
-  endOf(epoch: Epoch): EndBlock | undefined {
+  endBlockOf(epoch: Epoch): EndBlock | undefined {
     return this.#spans[epoch]?.end ?? undefined;
   }
 
@@ -179,8 +179,8 @@ export class EpochChain {
    * [EPO-30] True if the known ends show that this block is not in the chain. False proves nothing:
    * a block below an end needs an inclusion proof.
    */
-  rulesOut({ epoch, height, hash }: Pick<BlockHeader, 'epoch' | 'height'> & { readonly hash: Hash }): boolean {
-    const end = this.endOf(epoch);
+  rulesOutBlock({ epoch, height, hash }: Pick<BlockHeader, 'epoch' | 'height'> & { readonly hash: Hash }): boolean {
+    const end = this.endBlockOf(epoch);
     if (end === undefined || height < end.height) return false;
     return height > end.height || !equalBytes(hash, end.hash);
   }
@@ -211,37 +211,37 @@ export class EpochChain {
   /** Like `add`, for the parts of an epoch's last block. If they have no handover, the chain computes it. */
   addEnd(proof: EpochProof & { readonly handover?: Bytes }): EpochDocument | VerifyRefusal {
     const header = decodeHeader(proof.headerBytes);
-    if (header === undefined) return refuseVerify('payload-malformed', 'epoch-link', 'header');
+    if (header === undefined) return verificationRefusal('payload-malformed', 'epoch-link', 'header');
     const epoch = this.#documents[epochEndedBy(this.#crypto.sha256, proof) ?? header.epoch];
-    if (epoch === undefined) return refuseVerify('certificate-epoch', 'epoch-link', 'header.epoch');
+    if (epoch === undefined) return verificationRefusal('certificate-epoch', 'epoch-link', 'header.epoch');
 
-    const next = this.#verify(epoch, header, proof);
+    const next = this.#verifyEpochProof(epoch, header, proof);
     if ('refused' in next) return next;
 
-    const recovery = recoveryOf(this.#crypto.sha256, proof.control)?.control.digest;
-    const handover = handoverTo(next, epoch, recovery !== undefined);
+    const recovery = decodeRecovery(this.#crypto.sha256, proof.control)?.control.digest;
+    const handover = encodeHandoverTo(next, epoch, recovery !== undefined);
     if (!equalBytes(proof.handover ?? handover, handover))
-      return refuseVerify('epoch-control', 'epoch-link', 'handover');
+      return verificationRefusal('epoch-control', 'epoch-link', 'handover');
 
     const known = this.#documents[next.epoch];
     if (known === undefined) {
       if (this.#beyond !== null && !equalBytes(this.#beyond.hash, next.hash))
-        return refuseVerify('epoch-fork', 'epoch-link', 'header'); // VER-8
+        return verificationRefusal('epoch-fork', 'epoch-link', 'header'); // VER-8
       if (!knowsRules(next)) {
         this.#beyond = next;
-        return refuseVerify('rules-unknown', 'epoch-link', 'control.rules');
+        return verificationRefusal('rules-unknown', 'epoch-link', 'control.rules');
       }
-      this.#push(next, encodeEpochProof({ ...proof, handover }), header, recovery);
+      this.#appendEpoch(next, encodeEpochProof({ ...proof, handover }), header, recovery);
       return next;
     }
 
     // Two certified ends of one epoch: more than f of its members are faulty.
-    if (!equalBytes(known.hash, next.hash)) return refuseVerify('epoch-fork', 'epoch-link', 'header');
+    if (!equalBytes(known.hash, next.hash)) return verificationRefusal('epoch-fork', 'epoch-link', 'header');
     return known;
   }
 
   /** True if the epoch proof names a block that is already known as an epoch's end. Does not verify the proof. */
-  knows(bytes: Bytes): boolean {
+  hasProof(bytes: Bytes): boolean {
     const proof = decodeEpochProof(this.#crypto.sha256, bytes);
     if ('refused' in proof) return false;
     const ended = epochEndedBy(this.#crypto.sha256, proof);
@@ -249,41 +249,41 @@ export class EpochChain {
     return next !== undefined && equalBytes(next.start.hash, blockHash(this.#crypto.sha256, proof.headerBytes));
   }
 
-  #push(next: EpochDocument, proof: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
+  #appendEpoch(next: EpochDocument, proof: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
     this.#documents.push(next);
     this.#proofs.push(proof);
     this.#spans[next.epoch - 1]!.end = { ...next.start, logRoot, recovery }; // epochs are added without gaps
     this.#spans.push({ start: next.start.height, end: null });
   }
 
-  #verify(epoch: EpochDocument, header: BlockHeader, proof: EpochProof): EpochDocument | VerifyRefusal {
+  #verifyEpochProof(epoch: EpochDocument, header: BlockHeader, proof: EpochProof): EpochDocument | VerifyRefusal {
     const { sha256 } = this.#crypto;
     const { headerBytes, certificate, control } = proof;
     const hash = blockHash(sha256, headerBytes);
-    const recovery = recoveryOf(sha256, control);
+    const recovery = decodeRecovery(sha256, control);
 
     // [REC-31] The members of an earlier epoch have certified the block that began this one.
     const earlier = recovery !== null && equalBytes(hash, epoch.start.hash) ? this.signersOf(header.epoch) : undefined;
     const signers = earlier ?? signersOf(epoch, this.#crypto, this.#seen);
-    const foreign = verifyMarks(header, headerMarks(signers), 'epoch-link');
+    const foreign = verifyHeaderFields(header, expectedHeaderFields(signers), 'epoch-link');
     if (foreign !== null) return foreign;
 
     const isPreparedBase = recovery !== null && earlier === undefined && certificate.phase === 'prepare';
-    if (!canDecide(certificate, signers) && !isPreparedBase)
-      return refuseVerify('certificate-phase', 'epoch-link', 'certificate.phase');
+    if (!hasDecidingPhase(certificate, signers) && !isPreparedBase)
+      return verificationRefusal('certificate-phase', 'epoch-link', 'certificate.phase');
     if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
-      return refuseVerify('certificate-position', 'epoch-link', 'certificate');
+      return verificationRefusal('certificate-position', 'epoch-link', 'certificate');
     const problem = verifyCertificate(certificate, signers);
     if (problem !== null) return { ...problem, kind: 'epoch-link' };
 
     if (recovery === null) return epochAfter(this.#crypto, epoch, { header, hash, control });
 
-    if (!equalBytes(recovery.header, headerBytes)) return refuseVerify('epoch-control', 'epoch-link', 'header');
-    const next = epochRecovered(this.#crypto, epoch, recovery.control, { header, hash });
+    if (!equalBytes(recovery.header, headerBytes)) return verificationRefusal('epoch-control', 'epoch-link', 'header');
+    const next = epochAfterRecovery(this.#crypto, epoch, recovery.control, { header, hash });
     // Check acceptance last, so that users are never asked about a recovery that no quorum of operators signed.
     const { digest } = recovery.control;
-    if ('refused' in next || this.#accepted.some((accepted) => equalBytes(accepted, digest))) return next;
-    return refuseVerify('recovery-unknown', 'epoch-link', 'control');
+    if ('refused' in next || this.#acceptedRecoveries.some((accepted) => equalBytes(accepted, digest))) return next;
+    return verificationRefusal('recovery-unknown', 'epoch-link', 'control');
   }
 }
 
@@ -292,30 +292,35 @@ export class EpochChain {
  * bytes cannot cause such a refusal, because the certificate covers the transaction. No certificate covers a recovery.
  */
 export function isForgedEnd(sha256: Sha256, { control }: EpochProof, { refused, field }: VerifyRefusal): boolean {
-  return refused === 'epoch-control' && field?.startsWith('control.') === true && recoveryOf(sha256, control) === null;
+  return (
+    refused === 'epoch-control' && field?.startsWith('control.') === true && decodeRecovery(sha256, control) === null
+  );
 }
 
-const handoverTo = (next: EpochDocument, epoch: EpochDocument, isRecovery: boolean): Bytes =>
+const encodeHandoverTo = (next: EpochDocument, epoch: EpochDocument, isRecovery: boolean): Bytes =>
   encodeHandover(epoch, { next, height: next.start.height, isRecovery });
 
 /** Returns a recovery and the header of the block that it names. Null for any other transaction. */
-function recoveryOf(sha256: Sha256, transaction: Bytes): { readonly control: Control; readonly header: Bytes } | null {
+function decodeRecovery(
+  sha256: Sha256,
+  transaction: Bytes,
+): { readonly control: Control; readonly header: Bytes } | null {
   const control = decodeControl(sha256, transaction);
   const recovery = 'refused' in control ? null : recoveryIn(control.body);
   return recovery === null || 'refused' in control ? null : { control, header: recovery.header };
 }
 
 /** [REC-22] Returns the epoch that a recovery starts from its block. The caller checks the block's certificate. */
-function epochRecovered(
+function epochAfterRecovery(
   crypto: Crypto,
   epoch: EpochDocument,
   recovery: Control,
   base: { readonly header: BlockHeader; readonly hash: Hash },
 ): EpochDocument | VerifyRefusal {
   const successor = judgeRecovery(crypto.sha256, epoch, recovery);
-  if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
+  if ('refused' in successor) return verificationRefusal('epoch-control', 'epoch-link', `control.${successor.field}`);
   const flaw = controlFlaw(crypto, epoch.chainId, recovery);
-  if (flaw !== null) return refuseVerify('epoch-control', 'epoch-link', `control.${flaw.field}`);
+  if (flaw !== null) return verificationRefusal('epoch-control', 'epoch-link', `control.${flaw.field}`);
   return nextEpoch(crypto.sha256, epoch, successor, base);
 }
 
@@ -334,15 +339,15 @@ export function epochAfter(
 ): EpochDocument | VerifyRefusal {
   // The transaction is alone in the block, so the root equals its leaf hash.
   if (header.transactionCount !== 1 || !equalBytes(leafHash(crypto.sha256, transaction), header.transactionRoot))
-    return refuseVerify('epoch-control', 'epoch-link', 'control');
+    return verificationRefusal('epoch-control', 'epoch-link', 'control');
 
   const control: Control | WireRefusal = decodeControl(crypto.sha256, transaction);
   if ('refused' in control) return control;
   // Honest members checked all this before they voted, but a verifier does not rely on that.
   const successor = verifyControl(crypto, epoch, control, header.height);
-  if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
+  if ('refused' in successor) return verificationRefusal('epoch-control', 'epoch-link', `control.${successor.field}`);
 
   const next = nextEpoch(crypto.sha256, epoch, successor, { header, hash });
-  const isNamed = equalBytes(header.handoverHash, crypto.sha256(handoverTo(next, epoch, false))); // PRF-2
-  return isNamed ? next : refuseVerify('epoch-control', 'epoch-link', 'header.handoverHash');
+  const isNamed = equalBytes(header.handoverHash, crypto.sha256(encodeHandoverTo(next, epoch, false))); // PRF-2
+  return isNamed ? next : verificationRefusal('epoch-control', 'epoch-link', 'header.handoverHash');
 }

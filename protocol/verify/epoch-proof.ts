@@ -12,7 +12,7 @@ import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { asReplicaId, asView } from '../base/types.ts';
 import { blockHash, decodeHeader, HEADER_BYTES } from '../chain/block.ts';
 import { HANDOVER_PREFIX_BYTES } from '../epoch/handover.ts';
-import { own } from '../wire/bytes.ts';
+import { copyBytes } from '../wire/bytes.ts';
 import { CONTROL_BYTES_MAX, EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 
@@ -62,11 +62,11 @@ export function decodeEpochProof(sha256: Sha256, bytes: Bytes): SentEpochProof |
   if (controlBytes < 1 || controlBytes > CONTROL_BYTES_MAX || bytes.length > EPOCH_PROOF_BYTES_MAX)
     return refuse('payload-malformed', 'epoch-link', '(size)');
 
-  const headerBytes = own(bytes.subarray(0, HEADER_BYTES));
+  const headerBytes = copyBytes(bytes.subarray(0, HEADER_BYTES));
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuse('payload-malformed', 'epoch-link', 'header');
 
-  const votes = new LayoutReader(own(bytes.subarray(votesAt, controlAt)));
+  const votes = new LayoutReader(copyBytes(bytes.subarray(votesAt, controlAt)));
   const phase = PHASES[votes.u8() - 1];
   const view = asView(votes.u64());
   if (phase === undefined || !Number.isSafeInteger(view))
@@ -79,8 +79,8 @@ export function decodeEpochProof(sha256: Sha256, bytes: Bytes): SentEpochProof |
   const { epoch, height } = header;
   return {
     headerBytes,
-    handover: own(bytes.subarray(HEADER_BYTES, votesAt)),
+    handover: copyBytes(bytes.subarray(HEADER_BYTES, votesAt)),
     certificate: { epoch, phase, view, height, hash: blockHash(sha256, headerBytes), signatures },
-    control: own(bytes.subarray(controlAt)),
+    control: copyBytes(bytes.subarray(controlAt)),
   };
 }

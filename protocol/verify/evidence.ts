@@ -16,20 +16,20 @@ import { asEpoch, type Epoch, type Hash, type Member } from '../base/types.ts';
 import { blockHash, decodeHeader, HEADER_BYTES } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
-import { own } from '../wire/bytes.ts';
-import { binBytes } from '../wire/cursor.ts';
+import { copyBytes } from '../wire/bytes.ts';
+import { encodedBinSize } from '../wire/cursor.ts';
 import type { Fields } from '../wire/fields.ts';
 import { PAYLOAD_BYTES_MAX } from '../wire/frame.ts';
-import { kindNumbers, kindOf } from '../wire/kinds.ts';
+import { kindNumbers, kindOfNumber } from '../wire/kinds.ts';
 import { CONTROL_BYTES_MAX, LINKS_MAX } from '../wire/limits.ts';
 import { isRefusal, type WireRefusal } from '../wire/refusal.ts';
 import type { PbftPledge, ReplicaMessage, SignedMessage } from '../wire/replica-messages.ts';
 import { decodeReplicaPayload, encodeReplicaPayload } from '../wire/replica-payloads.ts';
 import { decodeFields } from '../wire/table.ts';
-import { afterEndOf, type ChainedBlock, type Conflict, conflictOf, splitOf } from './conflict.ts';
+import { type ChainedBlock, type Conflict, findConflict, findTwoChainsConflict, findVoteAfterEnd } from './conflict.ts';
 import { type EpochChain, epochAfter } from './epoch-chain.ts';
 import type { EpochProof } from './epoch-proof.ts';
-import { refuseVerify, type VerifyRefusal, verifyMarks } from './verify-certificate.ts';
+import { type VerifyRefusal, verificationRefusal, verifyHeaderFields } from './verify-certificate.ts';
 import { signingBytes } from './verify-message.ts';
 
 /** The kinds that bind a replica. A proposal is represented as the prepare with the same signature. */
@@ -89,13 +89,13 @@ const STATEMENT_FIELDS = 3;
 export const EVIDENCE_HEADERS_MAX = LINKS_MAX + 2;
 /** Two new-views of the largest cluster are the largest piece there is. */
 export const EVIDENCE_BYTES_MAX =
-  2 * (PAYLOAD_BYTES_MAX + 5 + 66 + 3) + EVIDENCE_HEADERS_MAX * binBytes(HEADER_BYTES) + 195;
+  2 * (PAYLOAD_BYTES_MAX + 5 + 66 + 3) + EVIDENCE_HEADERS_MAX * encodedBinSize(HEADER_BYTES) + 195;
 
 const isStatementKind = (kind: string | undefined): kind is StatementKind =>
   kind === 'prepare' || kind === 'commit' || kind === 'checkpoint' || kind === 'view-change' || kind === 'new-view';
 
 /**
- * [EVD-1] Returns the bytes of a piece of evidence. `evidenceOf` sorts a pair, so the pair has the same bytes whichever
+ * [EVD-1] Returns the bytes of a piece of evidence. `buildEvidence` sorts a pair, so the pair has the same bytes whichever
  * statement came first.
  * @throws InvariantViolation if the piece has too many headers or bytes
  */
@@ -119,21 +119,23 @@ export function decodeEvidence(bytes: Bytes): EvidencePiece | WireRefusal {
   return decodeFields('evidence', bytes, limits, PIECE_FIELDS, (fields) => ({
     chainId: fields.hash('chainId'),
     epoch: fields.epoch('epoch'),
-    key: fields.owned('key', 32),
+    key: fields.copiedBytes('key', 32),
     first: readStatement(fields, 'first'),
-    second: fields.isBytes() ? own(fields.bytes('second', 1, CONTROL_BYTES_MAX)) : readStatement(fields, 'second'),
-    links: fields.values('links', { max: EVIDENCE_HEADERS_MAX }, (item) => item.owned('links', HEADER_BYTES)),
+    second: fields.isBytes()
+      ? copyBytes(fields.bytes('second', 1, CONTROL_BYTES_MAX))
+      : readStatement(fields, 'second'),
+    links: fields.values('links', { max: EVIDENCE_HEADERS_MAX }, (item) => item.copiedBytes('links', HEADER_BYTES)),
   }));
 }
 
 function readStatement(fields: Fields, name: string): Statement {
   const item = fields.tuple(name, STATEMENT_FIELDS);
-  const kind = kindOf(item.uint('kind', 255));
-  if (!isStatementKind(kind)) item.problem.note('field-out-of-range', `${name}.kind`);
+  const kind = kindOfNumber(item.uint('kind', 255));
+  if (!isStatementKind(kind)) item.problem.record('field-out-of-range', `${name}.kind`);
   return {
     kind: isStatementKind(kind) ? kind : 'prepare',
-    payload: own(item.bytes('payload', 1, PAYLOAD_BYTES_MAX)),
-    signature: item.owned('signature', 64),
+    payload: copyBytes(item.bytes('payload', 1, PAYLOAD_BYTES_MAX)),
+    signature: item.copiedBytes('signature', 64),
   };
 }
 
@@ -141,7 +143,7 @@ function readStatement(fields: Fields, name: string): Statement {
  * Builds a piece from two messages of one member that a core reported. verifyEvidence checks whether they conflict.
  * @throws InvariantViolation unless both messages are PBFT pledges or proposals of the same member
  */
-export function evidenceOf(
+export function buildEvidence(
   { chainId, members }: Pick<EpochDocument, 'chainId' | 'members'>,
   a: SignedMessage<ReplicaMessage>,
   b: SignedMessage<ReplicaMessage>,
@@ -165,7 +167,7 @@ export function evidenceOf(
  * vote's block.
  * @throws InvariantViolation if the vote's sender is not one of `members`
  */
-export function evidenceAfterEnd(
+export function buildAfterEndEvidence(
   { chainId, members }: Pick<EpochDocument, 'chainId' | 'members'>,
   vote: SignedMessage<PbftPledge>,
   { control, headers }: Pick<EpochProof, 'control'> & { readonly headers: readonly Bytes[] },
@@ -210,7 +212,7 @@ function compareStatements(a: Statement, b: Statement): number {
 }
 
 /** Stops at the first malformed header, so the result is then shorter than the input. */
-function linksOf(sha256: Sha256, headers: readonly Bytes[]): ChainedBlock[] {
+function decodeLinks(sha256: Sha256, headers: readonly Bytes[]): ChainedBlock[] {
   const links: ChainedBlock[] = [];
   for (const bytes of headers) {
     const header = decodeHeader(bytes);
@@ -236,18 +238,18 @@ export function verifyEvidence(bytes: Bytes, context: EvidenceContext): ProvenEv
 }
 
 /** Returns undefined if the epoch is unknown. The genesis document defines only epoch 0. */
-export function documentOf({ genesis, crypto, epochs }: EvidenceContext, epoch: Epoch): EpochDocument | undefined {
+export function epochDocumentOf({ genesis, crypto, epochs }: EvidenceContext, epoch: Epoch): EpochDocument | undefined {
   return epochs?.at(epoch) ?? (epoch === asEpoch(0) ? genesisEpoch(crypto.sha256, genesis) : undefined);
 }
 
 function verifyPiece(piece: EvidencePiece, context: EvidenceContext): ProvenEvidence | VerifyRefusal {
   const { genesis, crypto } = context;
-  if (!equalBytes(piece.chainId, genesis.chainId)) return refuseVerify('chain-mismatch', 'evidence', 'chainId');
+  if (!equalBytes(piece.chainId, genesis.chainId)) return verificationRefusal('chain-mismatch', 'evidence', 'chainId');
 
-  const document = documentOf(context, piece.epoch);
-  if (document === undefined) return refuseVerify('evidence-epoch', 'evidence', 'epoch');
+  const document = epochDocumentOf(context, piece.epoch);
+  if (document === undefined) return verificationRefusal('evidence-epoch', 'evidence', 'epoch');
   const culprit = document.members.find(({ publicKey }) => equalBytes(publicKey, piece.key));
-  if (culprit === undefined) return refuseVerify('sender-unknown', 'evidence', 'key');
+  if (culprit === undefined) return verificationRefusal('sender-unknown', 'evidence', 'key');
 
   return piece.second instanceof Uint8Array
     ? verifyAfterEnd(piece, { control: piece.second, culprit, document, crypto })
@@ -265,19 +267,22 @@ function verifyPair(
   piece: EvidencePiece,
   { other, ...accused }: Accused & { readonly other: Statement },
 ): ProvenEvidence | VerifyRefusal {
-  if (compareStatements(piece.first, other) >= 0) return refuseVerify('evidence-order', 'evidence', 'second');
+  if (compareStatements(piece.first, other) >= 0) return verificationRefusal('evidence-order', 'evidence', 'second');
 
-  const first = openStatement(piece.first, 'first', accused);
+  const first = decodeStatement(piece.first, 'first', accused);
   if (isRefusal(first)) return first;
-  const second = openStatement(other, 'second', accused);
+  const second = decodeStatement(other, 'second', accused);
   if (isRefusal(second)) return second;
 
   // Headers prove only `two-chains`. Other pairs must have none, so that each pair has one encoding.
-  const links = linksOf(accused.crypto.sha256, piece.links);
-  const conflict = (piece.links.length === 0 ? conflictOf(first, second) : null) ?? splitOf(first, second, links);
-  if (conflict === null || links.length < piece.links.length) return refuseVerify('evidence-no-conflict', 'evidence');
+  const links = decodeLinks(accused.crypto.sha256, piece.links);
+  const conflict =
+    (piece.links.length === 0 ? findConflict(first, second) : null) ?? findTwoChainsConflict(first, second, links);
+  if (conflict === null || links.length < piece.links.length)
+    return verificationRefusal('evidence-no-conflict', 'evidence');
 
-  const forged = signatureProblem(first, 'first', accused) ?? signatureProblem(second, 'second', accused);
+  const forged =
+    verifyStatementSignature(first, 'first', accused) ?? verifyStatementSignature(second, 'second', accused);
   return forged ?? { culprit: accused.culprit, conflict, first, second };
 }
 
@@ -289,19 +294,19 @@ function verifyAfterEnd(
   { control, ...accused }: Accused & { readonly control: Bytes },
 ): ProvenEvidence | VerifyRefusal {
   const { culprit, document, crypto } = accused;
-  const vote = openStatement(piece.first, 'first', accused);
+  const vote = decodeStatement(piece.first, 'first', accused);
   if (isRefusal(vote)) return vote;
 
-  const links = linksOf(crypto.sha256, piece.links);
-  const conflict = afterEndOf(vote, links);
+  const links = decodeLinks(crypto.sha256, piece.links);
+  const conflict = findVoteAfterEnd(vote, links);
   const header = piece.links[0] === undefined ? undefined : decodeHeader(piece.links[0]);
   if (conflict === null || header === undefined || links.length < piece.links.length)
-    return refuseVerify('evidence-no-conflict', 'evidence');
+    return verificationRefusal('evidence-no-conflict', 'evidence');
 
   const { chainId, epoch, hash: memberSetHash } = document;
-  const foreign = verifyMarks(header, { chainId, epoch, memberSetHash }, 'evidence', 'links');
+  const foreign = verifyHeaderFields(header, { chainId, epoch, memberSetHash }, 'evidence', 'links');
   if (foreign !== null) return foreign;
-  const forged = signatureProblem(vote, 'first', accused);
+  const forged = verifyStatementSignature(vote, 'first', accused);
   if (forged !== null) return forged;
 
   const next = epochAfter(crypto, document, { header, hash: links[0]!.hash, control }); // a header was there
@@ -309,7 +314,7 @@ function verifyAfterEnd(
 }
 
 /** Decodes a statement without checking its signature. */
-function openStatement(
+function decodeStatement(
   { kind, payload, signature }: Statement,
   name: 'first' | 'second',
   { culprit, document, crypto }: Accused,
@@ -319,15 +324,15 @@ function openStatement(
   if (isRefusal(message)) return { ...message, kind: 'evidence', field: `${name}.payload.${message.field}` };
   // The cast is safe: a pledge kind decodes to a pledge.
   const pledge = message as PbftPledge;
-  if (pledge.epoch !== epoch) return refuseVerify('evidence-epoch', 'evidence', `${name}.payload.epoch`);
+  if (pledge.epoch !== epoch) return verificationRefusal('evidence-epoch', 'evidence', `${name}.payload.epoch`);
   return { sender: culprit.id, message: pledge, payload, signature };
 }
 
-function signatureProblem(
+function verifyStatementSignature(
   { message, payload, signature }: SignedMessage<PbftPledge>,
   name: 'first' | 'second',
   { culprit, document, crypto }: Accused,
 ): VerifyRefusal | null {
   const isValid = crypto.verify(culprit.publicKey, signingBytes(document.chainId, message, payload), signature);
-  return isValid ? null : refuseVerify('signature-invalid', 'evidence', `${name}.signature`);
+  return isValid ? null : verificationRefusal('signature-invalid', 'evidence', `${name}.signature`);
 }

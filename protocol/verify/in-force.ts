@@ -13,7 +13,7 @@
 // outdated, whatever a verifier learns later.
 //
 // Honest signatures can become false too: a recovery may drop blocks, and a patch executes blocks anew. So a statement
-// counts only below the `revokedFrom` of every later handover. A certificate needs an inclusion proof after a recovery.
+// counts only below the `revokedFromHeight` of every later handover. A certificate needs an inclusion proof after a recovery.
 //
 // Example: a, b and c of four members sign an outcome in epoch 0. Epoch 1 upgrades the ledger, and epoch 2 replaces the
 // key of d. The proof still counts. Epoch 3 replaces the key of c, or adds a fifth member, so that the quorum is 4. The
@@ -24,14 +24,15 @@ import type { Certificate } from '../base/certificate.ts';
 import { isByzantine, quorumsOf } from '../base/modes.ts';
 import type { Epoch } from '../base/types.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import { revokedFrom } from '../epoch/handover.ts';
+import { revokedFromHeight } from '../epoch/handover.ts';
 import type { EpochChain } from './epoch-chain.ts';
 
-type KnownEpochs = Pick<EpochChain, 'documents' | 'endOf'>;
+type KnownEpochs = Pick<EpochChain, 'documents' | 'endBlockOf'>;
 
 const quorumOf = (document: EpochDocument): number => quorumsOf(document).quorum;
 /** [CFT-PR-1] In crash-fault mode, one member's signature proves a block. */
-const blockSigners = (document: EpochDocument): number => (isByzantine(document.protocol) ? quorumOf(document) : 1);
+const blockSignersNeeded = (document: EpochDocument): number =>
+  isByzantine(document.protocol) ? quorumOf(document) : 1;
 
 /** [PRF-3] True if every later epoch has as many of these keys in force as `needed` returns for it. */
 function areInForce(epochs: KnownEpochs, epoch: Epoch, keys: readonly Bytes[], needed: typeof quorumOf): boolean {
@@ -46,11 +47,16 @@ function areInForce(epochs: KnownEpochs, epoch: Epoch, keys: readonly Bytes[], n
  * [PRF-3] [PRF-4] True if statements that these keys made in this epoch, about the state at this height, still count.
  * The caller verifies the signatures, and that they were a quorum in their own epoch.
  */
-export function statementsLast(epochs: KnownEpochs, epoch: Epoch, height: number, keys: readonly Bytes[]): boolean {
+export function areStatementsStillValid(
+  epochs: KnownEpochs,
+  epoch: Epoch,
+  height: number,
+  keys: readonly Bytes[],
+): boolean {
   const stillTrue = epochs.documents.slice(epoch, -1).every((ended) => {
     const next = epochs.documents[ended.epoch + 1]!; // the last epoch is left out
-    const isRecovery = epochs.endOf(ended.epoch)?.recovery !== undefined;
-    return height < revokedFrom(ended, { next, height: next.start.height, isRecovery });
+    const isRecovery = epochs.endBlockOf(ended.epoch)?.recovery !== undefined;
+    return height < revokedFromHeight(ended, { next, height: next.start.height, isRecovery });
   });
   return stillTrue && areInForce(epochs, epoch, keys, quorumOf);
 }
@@ -59,10 +65,10 @@ export function statementsLast(epochs: KnownEpochs, epoch: Epoch, height: number
  * [PRF-5] True if the certificate of a block or a checkpoint still counts without an inclusion proof.
  * The caller verifies the signatures, and that the height lies in the certificate's epoch.
  */
-export function certificateLasts(
+export function isCertificateStillValid(
   epochs: EpochChain,
   { epoch, signatures }: Pick<Certificate, 'epoch' | 'signatures'>,
-  needed = blockSigners,
+  needed = blockSignersNeeded,
 ): boolean {
   const keys = signatures.flatMap(({ replica }) => epochs.at(epoch)?.members[replica]?.publicKey ?? []);
   return epochs.lastRecovered <= epoch && areInForce(epochs, epoch, keys, needed);

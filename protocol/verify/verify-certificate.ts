@@ -12,13 +12,13 @@
 // In crash-fault mode, one member's signature takes the role of the quorum for a block.
 //
 // A valid certificate is not always a decision: a prepared certificate passes too. A caller that needs a decided block
-// must also check the phase (`canDecide`), and that the certificate names the block in question.
+// must also check the phase (`hasDecidingPhase`), and that the certificate names the block in question.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { type Certificate, type SignatureOf, voteSigningBytes } from '../base/certificate.ts';
-import { checkpointQuorum, isByzantine, type Protocol, proofOf } from '../base/modes.ts';
-import { type Seen, verifyOnce } from '../base/seen.ts';
+import { checkpointQuorum, isByzantine, type Protocol, proofKindOf } from '../base/modes.ts';
+import { type SignatureCache, verifyCached } from '../base/seen.ts';
 import { asHeight, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { type BlockHeader, type EpochInclusion, memberSetHash } from '../chain/block.ts';
 import type { Kind } from '../wire/kinds.ts';
@@ -60,7 +60,7 @@ export interface SignerSet {
   readonly memberSetHash?: Hash | undefined;
   /** The block that the epoch starts from. If absent, the caller must check the parent of the epoch's first block. */
   readonly start?: EpochStart | undefined;
-  readonly seen?: Seen | undefined;
+  readonly seen?: SignatureCache | undefined;
 }
 
 /** The stable codes of all refusals. docs/reference/wire.md explains each one. */
@@ -111,7 +111,7 @@ export interface VerifyRefusal {
   readonly field: string;
 }
 
-export function refuseVerify(refused: VerifyCode, kind: VerifyRefusal['kind'], field = ''): VerifyRefusal {
+export function verificationRefusal(refused: VerifyCode, kind: VerifyRefusal['kind'], field = ''): VerifyRefusal {
   return { refused, kind, field };
 }
 
@@ -135,11 +135,11 @@ export function verifyCertificate(
  * [CFT-PR-1] True if a certificate of this phase can show that its block is decided. [REC-22] A prepared certificate is
  * enough for the block at which a recovery ended the epoch.
  */
-export function canDecide(
+export function hasDecidingPhase(
   { phase, height }: Certificate,
   { protocol, span }: Pick<SignerSet, 'protocol' | 'span'>,
 ): boolean {
-  if (phase === proofOf({ protocol }).phase) return true;
+  if (phase === proofKindOf({ protocol }).phase) return true;
   return phase === 'prepare' && span.end?.recovery !== undefined && height === span.end.height;
 }
 
@@ -152,10 +152,10 @@ function verifySpan(
   { span: { start, end } }: Pick<SignerSet, 'span'>,
 ): VerifyRefusal | null {
   const isOutsideEpoch = height <= start || (end !== null && height > end.height);
-  if (isOutsideEpoch) return refuseVerify('certificate-span', 'certificate', 'height');
+  if (isOutsideEpoch) return verificationRefusal('certificate-span', 'certificate', 'height');
 
   const isRival = height === end?.height && !equalBytes(hash, end.hash);
-  return isRival ? refuseVerify('epoch-fork', 'certificate', 'hash') : null;
+  return isRival ? verificationRefusal('epoch-fork', 'certificate', 'hash') : null;
 }
 
 /** [EPO-28] Returns null if no end of the epoch is known, or if this block is proven to be the end or its ancestor. */
@@ -166,7 +166,7 @@ export function verifyEpochInclusion(
 ): VerifyRefusal | null {
   const problem = verifySpan(block, { span });
   if (problem !== null || span.end === null || isIncluded(crypto.sha256, block, inclusion, span.end)) return problem;
-  return refuseVerify('inclusion-unproven', 'certificate', 'inclusion');
+  return verificationRefusal('inclusion-unproven', 'certificate', 'inclusion');
 }
 
 /**
@@ -175,14 +175,15 @@ export function verifyEpochInclusion(
  */
 export function verifyVotes(certificate: Certificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, view, height, hash } = certificate;
-  if (!areCounts(epoch, view, height) || hash.length !== 32)
-    return refuseVerify('certificate-malformed', 'certificate');
-  if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'certificate', 'epoch');
+  if (!areNonNegativeIntegers(epoch, view, height) || hash.length !== 32)
+    return verificationRefusal('certificate-malformed', 'certificate');
+  if (epoch !== signers.epoch) return verificationRefusal('certificate-epoch', 'certificate', 'epoch');
 
   // [CFT-PR-1] Crash-fault mode accepts only `decided` statements, and Byzantine mode accepts only votes.
   const isCrashProof = certificate.phase === 'decided';
-  if (isCrashProof === isByzantine(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
-  if (isCrashProof && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
+  if (isCrashProof === isByzantine(signers.protocol))
+    return verificationRefusal('certificate-phase', 'certificate', 'phase');
+  if (isCrashProof && view !== 0) return verificationRefusal('certificate-malformed', 'certificate', 'view');
 
   const outsideSpan = verifySpan(certificate, signers);
   if (outsideSpan !== null) return outsideSpan;
@@ -201,32 +202,35 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
  */
 export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, height, hash, logRoot, memberSetHash, stateDigest } = checkpoint;
-  if (!areCounts(epoch, height) || [hash, logRoot, memberSetHash, stateDigest].some(({ length }) => length !== 32))
-    return refuseVerify('certificate-malformed', 'checkpoint-certificate');
+  if (
+    !areNonNegativeIntegers(epoch, height) ||
+    [hash, logRoot, memberSetHash, stateDigest].some(({ length }) => length !== 32)
+  )
+    return verificationRefusal('certificate-malformed', 'checkpoint-certificate');
 
-  if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'checkpoint-certificate', 'epoch');
+  if (epoch !== signers.epoch) return verificationRefusal('certificate-epoch', 'checkpoint-certificate', 'epoch');
   if (height < Math.max(1, signers.span.start) || signers.span.end !== null)
-    return refuseVerify('certificate-span', 'checkpoint-certificate', 'height');
+    return verificationRefusal('certificate-span', 'checkpoint-certificate', 'height');
 
   const needed = { ...signers, quorum: checkpointQuorum(signers, signers.quorum) };
   return verifySignatures(checkpoint.signatures, checkpointSigningBytes(signers.chainId, checkpoint), needed);
 }
 
 /** The fields that all headers of one epoch share, and the parent of the first one. */
-export type HeaderMarks = Pick<BlockHeader, 'chainId' | 'epoch' | 'memberSetHash'> & Pick<SignerSet, 'start'>;
+export type EpochHeaderFields = Pick<BlockHeader, 'chainId' | 'epoch' | 'memberSetHash'> & Pick<SignerSet, 'start'>;
 
 /**
  * Returns the fields that every header of this epoch must have. May hash the member list, so call it once for a chain
  * or a message, not for each header.
  */
-export function headerMarks({
+export function expectedHeaderFields({
   crypto,
   chainId,
   epoch,
   members,
   start,
   ...given
-}: Omit<SignerSet, 'quorum' | 'span'>): HeaderMarks {
+}: Omit<SignerSet, 'quorum' | 'span'>): EpochHeaderFields {
   return { chainId, epoch, start, memberSetHash: given.memberSetHash ?? memberSetHash(crypto.sha256, epoch, members) };
 }
 
@@ -234,23 +238,24 @@ export function headerMarks({
  * [WIRE-27] Returns null if the header has the expected chain, epoch and member set.
  * [EPO-29] An epoch's first block must extend its start.
  */
-export function verifyMarks(
+export function verifyHeaderFields(
   header: BlockHeader,
-  marks: HeaderMarks,
+  expected: EpochHeaderFields,
   kind: VerifyRefusal['kind'],
   field = 'header',
 ): VerifyRefusal | null {
-  if (!equalBytes(header.chainId, marks.chainId)) return refuseVerify('chain-mismatch', kind, `${field}.chainId`);
-  if (header.epoch !== marks.epoch) return refuseVerify('certificate-epoch', kind, `${field}.epoch`);
-  if (!equalBytes(header.memberSetHash, marks.memberSetHash))
-    return refuseVerify('certificate-epoch', kind, `${field}.memberSetHash`);
-  if (header.height - 1 === marks.start?.height && !equalBytes(header.parent, marks.start.hash))
-    return refuseVerify('chain-broken', kind, `${field}.parent`);
+  if (!equalBytes(header.chainId, expected.chainId))
+    return verificationRefusal('chain-mismatch', kind, `${field}.chainId`);
+  if (header.epoch !== expected.epoch) return verificationRefusal('certificate-epoch', kind, `${field}.epoch`);
+  if (!equalBytes(header.memberSetHash, expected.memberSetHash))
+    return verificationRefusal('certificate-epoch', kind, `${field}.memberSetHash`);
+  if (header.height - 1 === expected.start?.height && !equalBytes(header.parent, expected.start.hash))
+    return verificationRefusal('chain-broken', kind, `${field}.parent`);
   return null;
 }
 
 /** Decoders produce only such numbers, but an application may pass values that it built itself. */
-function areCounts(...numbers: readonly number[]): boolean {
+function areNonNegativeIntegers(...numbers: readonly number[]): boolean {
   return numbers.every((number) => Number.isSafeInteger(number) && number >= 0);
 }
 
@@ -262,19 +267,19 @@ function verifySignatures(
   // The ids must rise strictly, so that no member counts twice.
   let previousId = -1;
   for (const { replica } of signatures) {
-    if (!(replica > previousId)) return refuseVerify('certificate-order', 'certificate', 'signatures.replica');
+    if (!(replica > previousId)) return verificationRefusal('certificate-order', 'certificate', 'signatures.replica');
     if (members[replica] === undefined)
-      return refuseVerify('certificate-signer-unknown', 'certificate', 'signatures.replica');
+      return verificationRefusal('certificate-signer-unknown', 'certificate', 'signatures.replica');
     previousId = replica;
   }
 
-  if (signatures.length < quorum) return refuseVerify('certificate-below-quorum', 'certificate', 'signatures');
+  if (signatures.length < quorum) return verificationRefusal('certificate-below-quorum', 'certificate', 'signatures');
   // [PBFT-B-1] Refuse extra signatures, because the certificate must fit into the messages that relay it.
-  if (signatures.length > quorum) return refuseVerify('certificate-above-quorum', 'certificate', 'signatures');
+  if (signatures.length > quorum) return verificationRefusal('certificate-above-quorum', 'certificate', 'signatures');
 
   for (const { replica, signature } of signatures) {
-    if (!verifyOnce(crypto, seen, members[replica]!.publicKey, message, signature))
-      return refuseVerify('certificate-signature', 'certificate', `signatures.${replica}`);
+    if (!verifyCached(crypto, seen, members[replica]!.publicKey, message, signature))
+      return verificationRefusal('certificate-signature', 'certificate', `signatures.${replica}`);
   }
   return null;
 }

@@ -26,21 +26,21 @@ import { type BlockHeader, blockHash, decodeHeader, type EpochInclusion } from '
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import { own } from '../wire/bytes.ts';
+import { copyBytes } from '../wire/bytes.ts';
 import type { StreamedBlock } from '../wire/client-messages.ts';
-import { blockOf } from '../wire/encode-block.ts';
+import { decodeBlockParts } from '../wire/encode-block.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type { CertifiedBlock } from '../wire/replica-messages.ts';
 import { controlIn, type EpochChain } from './epoch-chain.ts';
 import {
-  canDecide,
-  type HeaderMarks,
-  headerMarks,
-  refuseVerify,
+  type EpochHeaderFields,
+  expectedHeaderFields,
+  hasDecidingPhase,
   type SignerSet,
   type VerifyRefusal,
+  verificationRefusal,
   verifyEpochInclusion,
-  verifyMarks,
+  verifyHeaderFields,
   verifyVotes,
 } from './verify-certificate.ts';
 
@@ -104,7 +104,7 @@ export class ChainVerifier {
   readonly #options: ChainOptions;
   /** The signers of the next block's epoch. */
   #signers: SignerSet & Pick<ChainOptions, 'parameters'>;
-  #marks: HeaderMarks;
+  #expectedFields: EpochHeaderFields;
   #head: TrustedHead | null;
   #pending: ProvenBlock[] = [];
   #lacksInclusion = false;
@@ -112,7 +112,7 @@ export class ChainVerifier {
   constructor(options: ChainOptions) {
     this.#options = options;
     this.#signers = options;
-    this.#marks = headerMarks(options);
+    this.#expectedFields = expectedHeaderFields(options);
     this.#head = options.trusted;
   }
 
@@ -151,21 +151,21 @@ export class ChainVerifier {
   feed(block: StreamedBlock | CertifiedBlock): readonly ProvenBlock[] | VerifyRefusal {
     const headerBytes = 'block' in block ? block.block.headerBytes : block.headerBytes;
     const header = decodeHeader(headerBytes);
-    if (header === undefined) return refuseVerify('payload-malformed', 'chain', 'header');
-    this.#enterEpochOf(header);
+    if (header === undefined) return verificationRefusal('payload-malformed', 'chain', 'header');
+    this.#maybeEnterEpochOf(header);
 
     const hash = 'block' in block ? block.block.hash : blockHash(this.#options.crypto.sha256, headerBytes);
     const inclusion = ('inclusion' in block ? block.inclusion : null) ?? null;
     const head: Head = { header, headerBytes, hash, certificate: block.certificate, inclusion };
 
-    const mismatch = this.#misfit(head);
+    const mismatch = this.#verifyPosition(head);
     if (mismatch !== null) return mismatch;
-    const status = this.#standingOf(head);
+    const status = this.#verifyProof(head);
     if (typeof status !== 'string') return { ...status, kind: 'chain' };
 
-    const decoded = this.#open(block, head);
+    const decoded = this.#decodeBody(block, head);
     if (isRefusal(decoded)) return decoded;
-    const nextEpoch = this.#endEpoch(decoded);
+    const nextEpoch = this.#maybeEndEpoch(decoded);
     if (nextEpoch !== null && isRefusal(nextEpoch)) return { ...nextEpoch, kind: 'chain' };
 
     this.#pending.push(decoded);
@@ -176,46 +176,48 @@ export class ChainVerifier {
     const proven = this.#pending;
     this.#pending = [];
     this.#head = { height: header.height, hash, epoch: header.epoch };
-    if (nextEpoch !== null) this.#enter(nextEpoch);
+    if (nextEpoch !== null) this.#enterEpoch(nextEpoch);
     return proven;
   }
 
   /** Returns null if the block follows the previous one and matches its certificate. */
-  #misfit({ header, hash, certificate }: Head): VerifyRefusal | null {
-    const foreign = this.#forked ?? verifyMarks(header, this.#marks, 'chain');
+  #verifyPosition({ header, hash, certificate }: Head): VerifyRefusal | null {
+    const foreign = this.#forkRefusal ?? verifyHeaderFields(header, this.#expectedFields, 'chain');
     if (foreign !== null) return foreign;
 
     const last = this.#pending.at(-1);
     const tip = last === undefined ? this.#head : { height: last.header.height, hash: last.hash };
-    if (tip !== null && header.height !== tip.height + 1) return refuseVerify('chain-broken', 'chain', 'header.height');
+    if (tip !== null && header.height !== tip.height + 1)
+      return verificationRefusal('chain-broken', 'chain', 'header.height');
 
     // If the epoch has ended, an inclusion proof will show whether this block or the trusted head is wrong.
-    const canTell = last === undefined && this.#signers.span.end !== null && !this.#options.inclusionLater;
-    if (tip !== null && !equalBytes(header.parent, tip.hash) && !canTell)
-      return refuseVerify('chain-broken', 'chain', 'header.parent');
+    const defersParentCheck = last === undefined && this.#signers.span.end !== null && !this.#options.inclusionLater;
+    if (tip !== null && !equalBytes(header.parent, tip.hash) && !defersParentCheck)
+      return verificationRefusal('chain-broken', 'chain', 'header.parent');
 
     if (certificate === null) {
       // Certified blocks that lack their inclusion proof are no fault of the source.
       const hasRoom = this.pending < this.#options.pendingMax || this.lacksInclusionProof;
-      return hasRoom ? null : refuseVerify('chain-uncertified', 'chain', 'certificate');
+      return hasRoom ? null : verificationRefusal('chain-uncertified', 'chain', 'certificate');
     }
 
-    if (!canDecide(certificate, this.#signers)) return refuseVerify('certificate-phase', 'chain', 'certificate.phase');
+    if (!hasDecidingPhase(certificate, this.#signers))
+      return verificationRefusal('certificate-phase', 'chain', 'certificate.phase');
     if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
-      return refuseVerify('certificate-position', 'chain', 'certificate');
+      return verificationRefusal('certificate-position', 'chain', 'certificate');
     return null;
   }
 
   /** [EPO-30] A refusal if the end of the head's epoch has become known, and rules the head out. */
-  get #forked(): VerifyRefusal | null {
+  get #forkRefusal(): VerifyRefusal | null {
     const { epoch, height, hash } = this.#head ?? {};
     if (epoch === undefined || height === undefined || hash === undefined) return null;
-    const isForked = this.#options.epochs?.rulesOut({ epoch, height, hash }) === true;
-    return isForked ? refuseVerify('history-fork', 'chain', 'header.parent') : null;
+    const isForked = this.#options.epochs?.rulesOutBlock({ epoch, height, hash }) === true;
+    return isForked ? verificationRefusal('history-fork', 'chain', 'header.parent') : null;
   }
 
   /** [EPO-28] Returns the proof status of this block and of all pending blocks. */
-  #standingOf({ header, hash, certificate, inclusion }: Head): ProofStatus | VerifyRefusal {
+  #verifyProof({ header, hash, certificate, inclusion }: Head): ProofStatus | VerifyRefusal {
     const { pendingMax, inclusionLater } = this.#options;
     const notIncluded = verifyEpochInclusion({ height: header.height, hash }, inclusion, this.#signers);
     if (notIncluded !== null && notIncluded.refused !== 'inclusion-unproven') return notIncluded;
@@ -226,20 +228,26 @@ export class ChainVerifier {
     // [LOG-22] An inclusion proof cannot replace the certificate, because a log stores only certificates.
     if (notIncluded !== null || certificate === null) {
       if (inclusionLater === true && certificate !== null) return 'lacks-inclusion';
-      return this.pending < pendingMax ? 'waits' : refuseVerify('inclusion-unproven', 'chain', 'inclusion');
+      return this.pending < pendingMax ? 'waits' : verificationRefusal('inclusion-unproven', 'chain', 'inclusion');
     }
 
     if (this.#signers.span.end === null) return 'proven';
     const { parent } = this.#pending[0]?.header ?? header;
     const isContinued = this.#head === null || equalBytes(parent, this.#head.hash);
-    return isContinued ? 'proven' : refuseVerify('history-fork', 'chain', 'header.parent');
+    return isContinued ? 'proven' : verificationRefusal('history-fork', 'chain', 'header.parent');
   }
 
   /**
    * [EPO-11] If the block ends its epoch, records the epoch proof and returns the next epoch.
    * Null if the epoch continues.
    */
-  #endEpoch({ header, headerBytes, hash, bundles, certificate }: ProvenBlock): EpochDocument | VerifyRefusal | null {
+  #maybeEndEpoch({
+    header,
+    headerBytes,
+    hash,
+    bundles,
+    certificate,
+  }: ProvenBlock): EpochDocument | VerifyRefusal | null {
     const { epochs, goesPastEnd } = this.#options;
     if (goesPastEnd === true) return null;
 
@@ -249,7 +257,7 @@ export class ChainVerifier {
     if (control === null && !isEnd) return null;
 
     // [EPO-9] No block of an epoch extends its last block, so that block needs its own certificate.
-    if (certificate === null) return refuseVerify('chain-uncertified', 'chain', 'certificate');
+    if (certificate === null) return verificationRefusal('chain-uncertified', 'chain', 'certificate');
     if (epochs !== undefined)
       return control === null || isEnd
         ? (epochs.at(asEpoch(header.epoch + 1)) ?? null)
@@ -265,28 +273,34 @@ export class ChainVerifier {
    * Enters an epoch that was learned from another source.
    * Needed if the blocks have no bodies, or if no block is trusted yet.
    */
-  #enterEpochOf({ epoch }: BlockHeader): void {
+  #maybeEnterEpochOf({ epoch }: BlockHeader): void {
     if (epoch === this.#signers.epoch || this.#pending.length > 0) return;
     const document = this.#options.epochs?.at(epoch);
     if (document === undefined) return;
     const { start } = document;
     const head = this.#head;
-    if (head === null || (head.height === start.height && equalBytes(head.hash, start.hash))) this.#enter(document);
+    if (head === null || (head.height === start.height && equalBytes(head.hash, start.hash)))
+      this.#enterEpoch(document);
   }
 
-  #enter({ epoch, parameters }: EpochDocument): void {
+  #enterEpoch({ epoch, parameters }: EpochDocument): void {
     const signers = this.#options.epochs?.signersOf(epoch);
     assert(signers !== undefined, 'the document came out of this chain of epochs');
     this.#signers = { ...signers, parameters };
-    this.#marks = headerMarks(signers);
+    this.#expectedFields = expectedHeaderFields(signers);
   }
 
   /** Decodes the body and checks it against the header. */
-  #open(block: StreamedBlock | CertifiedBlock, head: Head): ProvenBlock | VerifyRefusal {
+  #decodeBody(block: StreamedBlock | CertifiedBlock, head: Head): ProvenBlock | VerifyRefusal {
     if ('block' in block) return { ...head, bundles: block.block.bundles };
-    if (block.bundles === null) return { ...head, headerBytes: own(head.headerBytes), bundles: null };
+    if (block.bundles === null) return { ...head, headerBytes: copyBytes(head.headerBytes), bundles: null };
     const { crypto, parameters } = this.#signers;
-    const opened = blockOf(head.headerBytes, block.bundles, { sha256: crypto.sha256, parameters }, 'follow-blocks');
+    const opened = decodeBlockParts(
+      head.headerBytes,
+      block.bundles,
+      { sha256: crypto.sha256, parameters },
+      'follow-blocks',
+    );
     return isRefusal(opened) ? opened : { ...opened, certificate: head.certificate, inclusion: head.inclusion };
   }
 }

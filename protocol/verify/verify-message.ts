@@ -2,7 +2,7 @@
 // can count a message without checking a signature.
 //
 // Signatures are the expensive part, so the work has two steps:
-//   1. `openFrame` finds the sender among the members, and decodes the payload. The caller can now ask the core whether
+//   1. `decodePeerFrame` finds the sender among the members, and decodes the payload. The caller can now ask the core whether
 //      it wants the message, and drop a late vote at no further cost.
 //   2. `verifyMessage` checks the sender's signature, and then what is inside: certificates, the view-changes of a
 //      new-view, the parent hashes of fetched blocks, and in Byzantine mode the clients' signatures on new bundles.
@@ -13,20 +13,20 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/certificate.ts';
-import { isByzantine, proofOf } from '../base/modes.ts';
-import { verifyOnce } from '../base/seen.ts';
+import { isByzantine, proofKindOf } from '../base/modes.ts';
+import { verifyCached } from '../base/seen.ts';
 import type { Epoch, Hash, Member, ReplicaId } from '../base/types.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../chain/bundle.ts';
 import { storedParameters } from '../chain/genesis.ts';
 import { isGrantValid } from '../chain/grant.ts';
-import { unprovableIn } from '../chain/provable.ts';
+import { unprovableBlocksIn } from '../chain/provable.ts';
 import { controlVerdict } from '../epoch/control-verdict.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import { own } from '../wire/bytes.ts';
+import { copyBytes } from '../wire/bytes.ts';
 import type { WireContext } from '../wire/encode-bundle.ts';
 import { type Frame, frameSigningBytes } from '../wire/frame.ts';
-import { isKindOf, isReplicaKind } from '../wire/kinds.ts';
+import { isKindOfProtocol, isReplicaKind } from '../wire/kinds.ts';
 import type { Message } from '../wire/payload.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import {
@@ -45,13 +45,13 @@ import { decodeReplicaPayload } from '../wire/replica-payloads.ts';
 import { signedPart } from '../wire/signed-part.ts';
 import { checkpointSigningBytes } from './checkpoint-text.ts';
 import {
-  headerMarks,
-  refuseVerify,
+  expectedHeaderFields,
   type SignerSet,
   type VerifyRefusal,
+  verificationRefusal,
   verifyCertificate,
   verifyCheckpoint,
-  verifyMarks,
+  verifyHeaderFields,
 } from './verify-certificate.ts';
 
 /** The epoch against which a peer's or a client's frame is verified. */
@@ -99,19 +99,19 @@ const ownedPayloadBytesMax = 16_384;
  * Never throws. A refusal has the code `kind-not-allowed`, `sender-unknown`, `payload-malformed`, `field-out-of-range`,
  * `bundle-too-large` or `block-body-mismatch`.
  */
-export function openFrame(frame: Frame, context: OpenContext): SignedMessage<ReplicaMessage> | VerifyRefusal {
+export function decodePeerFrame(frame: Frame, context: OpenContext): SignedMessage<ReplicaMessage> | VerifyRefusal {
   const { kind, sender, signature } = frame;
-  if (!isReplicaKind(kind)) return refuseVerify('kind-not-allowed', kind);
-  if (!isKindOf(context.protocol, kind)) return refuseVerify('kind-not-allowed', kind);
+  if (!isReplicaKind(kind)) return verificationRefusal('kind-not-allowed', kind);
+  if (!isKindOfProtocol(context.protocol, kind)) return verificationRefusal('kind-not-allowed', kind);
 
-  const member = memberOf(sender, context.members);
-  if (member === undefined) return refuseVerify('sender-unknown', kind, 'sender');
+  const member = findMemberId(sender, context.members);
+  if (member === undefined) return verificationRefusal('sender-unknown', kind, 'sender');
 
   // Copy small payloads: votes are kept for long, and a small frame is often a slice of a large socket buffer (WIRE-5).
-  const payload = frame.payload.length <= ownedPayloadBytesMax ? own(frame.payload) : frame.payload;
+  const payload = frame.payload.length <= ownedPayloadBytesMax ? copyBytes(frame.payload) : frame.payload;
   const message = decodeReplicaPayload(kind, payload, wireContext(context));
   if (isRefusal(message)) return message;
-  return { sender: member, message, payload, signature: own(signature) };
+  return { sender: member, message, payload, signature: copyBytes(signature) };
 }
 
 /**
@@ -122,11 +122,11 @@ export function epochOfFrame({ kind, payload }: Frame, context: VerifyContext): 
   if (!isReplicaKind(kind)) return undefined;
   const message = decodeReplicaPayload(kind, payload, { ...wireContext(context), parameters: storedParameters });
   if (isRefusal(message)) return undefined;
-  return epochIn(message) ?? undefined;
+  return epochOfMessage(message) ?? undefined;
 }
 
 /** Returns the epoch that a message or its content names. Null if there is none. Never throws. */
-export function epochIn(message: ReplicaMessage): Epoch | null {
+export function epochOfMessage(message: ReplicaMessage): Epoch | null {
   if ('epoch' in message) return message.epoch;
   if (message.kind === 'blocks') return message.blocks[0]?.block.header.epoch ?? null;
   if (message.kind === 'block-data') return message.block.header.epoch;
@@ -137,11 +137,11 @@ export function epochIn(message: ReplicaMessage): Epoch | null {
  * [EPO-13] True if a message of epoch `named` counts in `epoch`. A large batch may travel for longer than a short epoch
  * lasts. Never throws.
  */
-export const countsIn = (epoch: Epoch, named: Epoch, kind: string): boolean =>
+export const countsInEpoch = (epoch: Epoch, named: Epoch, kind: string): boolean =>
   named === epoch || (named < epoch && (kind === 'batch' || kind === 'ack'));
 
 /**
- * [WIRE-19] Verifies a message from `openFrame`: the sender's signature, and the signatures and certificates inside. It
+ * [WIRE-19] Verifies a message from `decodePeerFrame`: the sender's signature, and the signatures and certificates inside. It
  * makes no check that needs protocol state. The expensive checks come last.
  *
  * Never throws. The codes of a refusal:
@@ -149,32 +149,33 @@ export const countsIn = (epoch: Epoch, named: Epoch, kind: string): boolean =>
  * - blocks and bundles: `chain-mismatch`, `chain-broken`, `chain-uncertified`, `bundle-signature`, `checkpoint-header`
  * - view-changes: `view-change-position`, `view-change-twice`, `view-change-signature`, `new-view-below-quorum`
  * - certificates, besides the codes of `verifyCertificate`: `certificate-position`
- * @param under the key that must have signed; by default the sender's key in `context.members`
+ * @param signerKey the key that must have signed; by default the sender's key in `context.members`
  */
 export function verifyMessage(
   signed: SignedMessage<ReplicaMessage>,
   context: VerifyContext,
-  under: Bytes | undefined = context.members[signed.sender]?.publicKey,
+  signerKey: Bytes | undefined = context.members[signed.sender]?.publicKey,
 ): Verified<ReplicaMessage> | VerifyRefusal {
   const { sender, message, payload, signature } = signed;
   const member = context.members[sender];
-  if (member === undefined || under === undefined) return refuseVerify('sender-unknown', message.kind, 'sender');
+  if (member === undefined || signerKey === undefined)
+    return verificationRefusal('sender-unknown', message.kind, 'sender');
 
   const { crypto, seen, chainId } = context;
-  if (!verifyOnce(crypto, seen, under, signingBytes(chainId, message, payload), signature))
-    return refuseVerify('signature-invalid', message.kind, 'signature');
+  if (!verifyCached(crypto, seen, signerKey, signingBytes(chainId, message, payload), signature))
+    return verificationRefusal('signature-invalid', message.kind, 'signature');
 
-  const problem = verifyInside(message, context);
+  const problem = verifyContent(message, context);
   return problem ?? asVerified(signed);
 }
 
 /**
- * Decodes and verifies a frame of another replica: `openFrame`, then `verifyMessage`.
+ * Decodes and verifies a frame of another replica: `decodePeerFrame`, then `verifyMessage`.
  *
  * Never throws. A refusal has one of the codes of those two functions.
  */
 export function verifyFrame(frame: Frame, context: VerifyContext): Verified<ReplicaMessage> | VerifyRefusal {
-  const signed = openFrame(frame, context);
+  const signed = decodePeerFrame(frame, context);
   return isRefusal(signed) ? signed : verifyMessage(signed, context);
 }
 
@@ -184,7 +185,7 @@ export function verifyFrame(frame: Frame, context: VerifyContext): Verified<Repl
  */
 export function verifyBundle(bundle: SignedBundle, { crypto, chainId, seen }: BundleVerification): boolean {
   const message = bundleSigningBytes(chainId, bundle.digest);
-  return verifyOnce(crypto, seen, bundle.client, message, bundle.signature) && isGrantValid(bundle, crypto, chainId);
+  return verifyCached(crypto, seen, bundle.client, message, bundle.signature) && isGrantValid(bundle, crypto, chainId);
 }
 
 export type BundleVerification = Pick<VerifyContext, 'crypto' | 'chainId' | 'seen'>;
@@ -197,30 +198,30 @@ export const dependsOnEpoch = ({ field }: VerifyRefusal): boolean => field === F
 
 const FORGED_CONTROL_FIELD = 'bundles.control';
 
-function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRefusal | null {
+function verifyContent(message: ReplicaMessage, context: VerifyContext): VerifyRefusal | null {
   switch (message.kind) {
     case 'batch':
       return verifyBundles(message.bundles, message.kind, context) ?? verifyControls(message.bundles, context);
     case 'pre-prepare':
     case 'block-data':
       if (!equalBytes(message.block.header.chainId, context.chainId))
-        return refuseVerify('chain-mismatch', message.kind, 'block.header.chainId');
+        return verificationRefusal('chain-mismatch', message.kind, 'block.header.chainId');
       return verifyBundles(message.block.bundles, message.kind, context);
     case 'compact-block':
       return equalBytes(message.header.chainId, context.chainId)
         ? null
-        : refuseVerify('chain-mismatch', message.kind, 'header.chainId');
+        : verificationRefusal('chain-mismatch', message.kind, 'header.chainId');
     case 'accept':
     case 'fast-accept': {
       const { header } = message.value;
       const isOwn = equalBytes(header.chainId, context.chainId) && header.epoch === context.epoch;
-      return isOwn ? null : refuseVerify('chain-mismatch', message.kind, 'value.header.chainId');
+      return isOwn ? null : verificationRefusal('chain-mismatch', message.kind, 'value.header.chainId');
     }
     case 'append-entries': {
       if (message.entry === null) return null;
       const { header } = message.entry.value;
       const isOwn = equalBytes(header.chainId, context.chainId) && header.epoch === message.epoch;
-      return isOwn ? null : refuseVerify('chain-mismatch', message.kind, 'entry.value.header');
+      return isOwn ? null : verificationRefusal('chain-mismatch', message.kind, 'entry.value.header');
     }
     case 'blocks':
       return verifyBlocks(message, context);
@@ -250,7 +251,7 @@ function verifyBundles(
 ): VerifyRefusal | null {
   if (!isByzantine(context.protocol)) return null; // CFT-W-2
   for (const bundle of bundles)
-    if (!verifyBundle(bundle, context)) return refuseVerify('bundle-signature', kind, 'bundles.signature');
+    if (!verifyBundle(bundle, context)) return verificationRefusal('bundle-signature', kind, 'bundles.signature');
   return null;
 }
 
@@ -264,13 +265,17 @@ function verifyControls(
 ): VerifyRefusal | null {
   if (!isByzantine(protocol)) return null; // CFT-W-2
   const isForged = bundles.some((bundle) => controlVerdict(bundle, crypto, document) === 'invalid');
-  return isForged ? refuseVerify('bundle-signature', 'batch', FORGED_CONTROL_FIELD) : null;
+  return isForged ? verificationRefusal('bundle-signature', 'batch', FORGED_CONTROL_FIELD) : null;
 }
 
 /** Checks a certificate and its phase. Accepts null, which the decoder allows only in optional fields. */
-function verifyOf(phase: ProofPhase, certificate: Certificate | null, context: VerifyContext): VerifyRefusal | null {
+function verifyCertificateOfPhase(
+  phase: ProofPhase,
+  certificate: Certificate | null,
+  context: VerifyContext,
+): VerifyRefusal | null {
   if (certificate === null) return null;
-  if (certificate.phase !== phase) return refuseVerify('certificate-phase', 'certificate', 'phase');
+  if (certificate.phase !== phase) return verificationRefusal('certificate-phase', 'certificate', 'phase');
   return verifyCertificate(certificate, context);
 }
 
@@ -279,19 +284,19 @@ function verifyOf(phase: ProofPhase, certificate: Certificate | null, context: V
  * The bundles need no check, because a quorum has voted for them.
  */
 function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): VerifyRefusal | null {
-  const marks = headerMarks(context);
-  const { phase } = proofOf(context);
+  const expected = expectedHeaderFields(context);
+  const { phase } = proofKindOf(context);
 
   // The blocks must form a chain, and each certificate must name its own block.
   let previous: { readonly height: number; readonly hash: Hash } | undefined;
   for (const { block, certificate } of blocks) {
     const { header, hash } = block;
-    const foreign = verifyMarks(header, marks, kind, 'block.header');
+    const foreign = verifyHeaderFields(header, expected, kind, 'block.header');
     if (foreign !== null) return foreign;
     if (previous !== undefined && (header.height !== previous.height + 1 || !equalBytes(header.parent, previous.hash)))
-      return refuseVerify('chain-broken', kind, 'block.header.parent');
+      return verificationRefusal('chain-broken', kind, 'block.header.parent');
     if (certificate !== null && (certificate.height !== header.height || !equalBytes(certificate.hash, hash)))
-      return refuseVerify('certificate-position', kind, 'certificate');
+      return verificationRefusal('certificate-position', kind, 'certificate');
     previous = { height: header.height, hash };
   }
 
@@ -305,22 +310,23 @@ function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): V
         header.height !== previous.height + 1 ||
         !equalBytes(header.parent, previous.hash)
       )
-        return refuseVerify('chain-broken', kind, 'tail.links');
-      const foreign = verifyMarks(header, marks, kind, 'tail.links');
+        return verificationRefusal('chain-broken', kind, 'tail.links');
+      const foreign = verifyHeaderFields(header, expected, kind, 'tail.links');
       if (foreign !== null) return foreign;
       previous = { height: header.height, hash: blockHash(context.crypto.sha256, bytes) };
     }
 
     const { height, hash } = tail.certificate;
     if (previous === undefined || previous.height !== height || !equalBytes(previous.hash, hash))
-      return refuseVerify('certificate-position', kind, 'tail.certificate');
-    const problem = verifyOf(phase, tail.certificate, context);
+      return verificationRefusal('certificate-position', kind, 'tail.certificate');
+    const problem = verifyCertificateOfPhase(phase, tail.certificate, context);
     if (problem !== null) return { ...problem, kind };
   }
 
-  if (unprovableIn({ blocks, tail }).length > 0) return refuseVerify('chain-uncertified', kind, 'certificate');
+  if (unprovableBlocksIn({ blocks, tail }).length > 0)
+    return verificationRefusal('chain-uncertified', kind, 'certificate');
   for (const { certificate } of blocks) {
-    const problem = verifyOf(phase, certificate, context);
+    const problem = verifyCertificateOfPhase(phase, certificate, context);
     if (problem !== null) return { ...problem, kind };
   }
   return null;
@@ -336,27 +342,28 @@ export function verifyCheckpointProof(
   context: VerifyContext,
 ): VerifyRefusal | null {
   const header = decodeHeader(headerBytes);
-  if (header === undefined) return refuseVerify('checkpoint-header', kind, 'headerBytes');
+  if (header === undefined) return verificationRefusal('checkpoint-header', kind, 'headerBytes');
 
   // An epoch's starting block belongs to the previous epoch.
   const isOfEpoch =
     header.height === context.span.start
       ? equalBytes(context.document.start.hash, checkpoint.hash)
-      : verifyMarks(header, headerMarks(context), kind) === null;
+      : verifyHeaderFields(header, expectedHeaderFields(context), kind) === null;
   const agrees =
     isOfEpoch &&
     equalBytes(blockHash(context.crypto.sha256, headerBytes), checkpoint.hash) &&
     header.height === checkpoint.height &&
     equalBytes(header.logRoot, checkpoint.logRoot);
-  if (!agrees) return refuseVerify('checkpoint-header', kind, 'headerBytes');
+  if (!agrees) return verificationRefusal('checkpoint-header', kind, 'headerBytes');
 
   const problem = verifyCheckpoint(checkpoint, context);
   return problem && { ...problem, kind };
 }
 
 function verifyViewChange({ commit, prepared, epoch, kind }: ViewChange, context: VerifyContext): VerifyRefusal | null {
-  if (epoch !== context.epoch) return refuseVerify('view-change-position', kind, 'epoch');
-  const problem = verifyOf('commit', commit, context) ?? verifyOf('prepare', prepared, context);
+  if (epoch !== context.epoch) return verificationRefusal('view-change-position', kind, 'epoch');
+  const problem =
+    verifyCertificateOfPhase('commit', commit, context) ?? verifyCertificateOfPhase('prepare', prepared, context);
   return problem && { ...problem, kind };
 }
 
@@ -365,12 +372,12 @@ function verifyNewView({ epoch, view, viewChanges, kind }: NewView, context: Ver
   const senders = new Set<ReplicaId>();
   for (const { sender, message } of viewChanges) {
     if (message.epoch !== epoch || message.view !== view)
-      return refuseVerify('view-change-position', kind, 'viewChanges.view');
-    if (context.members[sender] === undefined) return refuseVerify('sender-unknown', kind, 'viewChanges.sender');
-    if (senders.has(sender)) return refuseVerify('view-change-twice', kind, 'viewChanges.sender');
+      return verificationRefusal('view-change-position', kind, 'viewChanges.view');
+    if (context.members[sender] === undefined) return verificationRefusal('sender-unknown', kind, 'viewChanges.sender');
+    if (senders.has(sender)) return verificationRefusal('view-change-twice', kind, 'viewChanges.sender');
     senders.add(sender);
   }
-  if (senders.size < context.quorum) return refuseVerify('new-view-below-quorum', kind, 'viewChanges');
+  if (senders.size < context.quorum) return verificationRefusal('new-view-below-quorum', kind, 'viewChanges');
 
   for (const viewChange of viewChanges) {
     const problem = verifySignedViewChange(viewChange, context);
@@ -384,8 +391,8 @@ function verifySignedViewChange(
   context: VerifyContext,
 ): VerifyRefusal | null {
   const key = context.members[sender]!.publicKey;
-  if (!verifyOnce(context.crypto, context.seen, key, signingBytes(context.chainId, message, payload), signature))
-    return refuseVerify('view-change-signature', message.kind, 'signature');
+  if (!verifyCached(context.crypto, context.seen, key, signingBytes(context.chainId, message, payload), signature))
+    return verificationRefusal('view-change-signature', message.kind, 'signature');
   return verifyViewChange(message, context);
 }
 
@@ -395,14 +402,14 @@ function verifyStanding(
   context: VerifyContext,
 ): VerifyRefusal | null {
   const inside =
-    verifyOf('commit', commit, context) ??
-    verifyOf('prepare', prepared, context) ??
+    verifyCertificateOfPhase('commit', commit, context) ??
+    verifyCertificateOfPhase('prepare', prepared, context) ??
     (stable === null ? null : verifyCheckpoint(stable, context));
   if (inside !== null) return { ...inside, kind };
 
   if (asked === null) return null;
-  if (asked.message.epoch !== epoch) return refuseVerify('view-change-position', kind, 'asked.epoch');
-  if (context.members[asked.sender] === undefined) return refuseVerify('sender-unknown', kind, 'asked.sender');
+  if (asked.message.epoch !== epoch) return verificationRefusal('view-change-position', kind, 'asked.epoch');
+  if (context.members[asked.sender] === undefined) return verificationRefusal('sender-unknown', kind, 'asked.sender');
   const problem = verifySignedViewChange(asked, context);
   return problem && { ...problem, kind, field: `asked.${problem.field}` };
 }
@@ -414,11 +421,11 @@ function verifyShownVotes(
 ): VerifyRefusal | null {
   const { crypto, seen, chainId, members } = context;
   const key = members[signer]?.publicKey;
-  if (key === undefined) return refuseVerify('sender-unknown', kind, 'signer');
+  if (key === undefined) return verificationRefusal('sender-unknown', kind, 'signer');
 
   for (const { hash, signature } of votes)
-    if (!verifyOnce(crypto, seen, key, voteSigningBytes(chainId, { ...position, hash }), signature))
-      return refuseVerify('certificate-signature', kind, 'votes.signature');
+    if (!verifyCached(crypto, seen, key, voteSigningBytes(chainId, { ...position, hash }), signature))
+      return verificationRefusal('certificate-signature', kind, 'votes.signature');
   return null;
 }
 
@@ -431,6 +438,6 @@ function wireContext({ crypto, parameters }: OpenContext): WireContext {
  * Returns the id of the member with this key. A linear search is enough: there are at most 128 members, and most keys
  * differ in the first byte.
  */
-function memberOf(key: Bytes, members: readonly Member[]): ReplicaId | undefined {
+function findMemberId(key: Bytes, members: readonly Member[]): ReplicaId | undefined {
   return members.find(({ publicKey }) => equalBytes(publicKey, key))?.id;
 }

@@ -22,11 +22,11 @@ import * as z from 'zod';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
-import { half, leafHash, parents, verifyInclusion, verifyRange } from '../../crypto/merkle.ts';
+import { halveDown, hashParentLevel, leafHash, verifyInclusion, verifyRange } from '../../crypto/merkle.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { type OfProtocol, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
-import type { Seen } from '../base/seen.ts';
+import { type OfProtocol, proofKindOf, quorumsOf, type Trust } from '../base/modes.ts';
+import type { SignatureCache } from '../base/seen.ts';
 import {
   asEpoch,
   asHash,
@@ -55,19 +55,19 @@ import type { WireReceipt } from '../wire/client-messages.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/limits.ts';
 import type { EpochChain } from './epoch-chain.ts';
-import { certificateLasts } from './in-force.ts';
+import { isCertificateStillValid } from './in-force.ts';
 import { isIncluded } from './inclusion.ts';
 import { isProofTooLarge } from './proof-size.ts';
 import {
-  canDecide,
+  type EpochHeaderFields,
+  expectedHeaderFields,
   firstSpan,
-  type HeaderMarks,
-  headerMarks,
-  refuseVerify,
+  hasDecidingPhase,
   type SignerSet,
   type VerifyRefusal,
+  verificationRefusal,
   verifyEpochInclusion,
-  verifyMarks,
+  verifyHeaderFields,
   verifyVotes,
 } from './verify-certificate.ts';
 
@@ -76,7 +76,7 @@ export interface ReceiptContext {
   /** Without `createdAt` and `epochs`, the genesis block is unknown, so the parent of block 1 is not checked. */
   readonly genesis: Pick<Genesis, 'chainId' | 'initial'> & Partial<Pick<Genesis, 'createdAt'>>;
   readonly crypto: Crypto;
-  readonly seen?: Seen | undefined;
+  readonly seen?: SignatureCache | undefined;
   /**
    * The known epochs and their ends. A receipt may come from any of them. If absent, only the first epoch is known,
    * without an end. Omit this only if the caller cannot know more.
@@ -95,24 +95,25 @@ function verifyTransactions(
   transactions: readonly Bytes[],
   { crypto: { sha256 } }: Pick<ReceiptContext, 'crypto'>,
 ): VerifyRefusal | null {
-  if (transactions.length !== transactionCount) return refuseVerify('receipt-range', 'receipt', 'transactionCount');
+  if (transactions.length !== transactionCount)
+    return verificationRefusal('receipt-range', 'receipt', 'transactionCount');
 
   const leaves = transactions.map((transaction) => leafHash(sha256, transaction));
   const { transactionCount: size, transactionRoot: root } = header;
   if (!verifyRange({ sha256, leaves, start, size, proof, root }))
-    return refuseVerify('receipt-range', 'receipt', 'proof');
+    return verificationRefusal('receipt-range', 'receipt', 'proof');
 
-  return endFlaw(transactions, header, links);
+  return verifyControlPlacement(transactions, header, links);
 }
 
 /** [EPO-8] [EPO-9] Refuses a control transaction unless it is alone in its block and no header extends that block. */
-function endFlaw(
+function verifyControlPlacement(
   transactions: readonly Bytes[],
   { transactionCount }: BlockHeader,
   links: readonly unknown[],
 ): VerifyRefusal | null {
   if (!transactions.some(isControl) || (transactionCount === 1 && links.length === 0)) return null;
-  return refuseVerify('epoch-control', 'receipt', links.length === 0 ? 'header' : 'links');
+  return verificationRefusal('epoch-control', 'receipt', links.length === 0 ? 'header' : 'links');
 }
 
 /** A header, the headers from it to a certified one, and that one's certificate. */
@@ -143,22 +144,23 @@ export function verifyDecided(
   const { headerBytes, links, certificate, inclusion } = decided;
   const { crypto, epochs, isSaved } = context;
   const header = decodeHeader(headerBytes);
-  if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
+  if (header === undefined) return verificationRefusal('receipt-malformed', 'receipt', 'header');
 
   // All headers up to the certificate belong to one epoch, because an epoch's last block has its own certificate.
   const signers = epochs?.signersOf(header.epoch) ?? genesisSigners(context);
-  const marks = headerMarks(signers);
-  const foreign = verifyMarks(header, marks, 'receipt');
+  const expected = expectedHeaderFields(signers);
+  const foreign = verifyHeaderFields(header, expected, 'receipt');
   if (foreign !== null) return foreign;
 
   // The links must lead from the block to the block that the certificate names.
-  if (links.length > LINKS_MAX) return refuseVerify('receipt-malformed', 'receipt', 'links');
+  if (links.length > LINKS_MAX) return verificationRefusal('receipt-malformed', 'receipt', 'links');
   const hash = blockHash(crypto.sha256, headerBytes);
-  const tip = verifyLinks(crypto.sha256, { height: header.height, hash }, links, marks);
+  const tip = verifyLinks(crypto.sha256, { height: header.height, hash }, links, expected);
   if ('refused' in tip) return tip;
-  if (!canDecide(certificate, signers)) return refuseVerify('certificate-phase', 'receipt', 'certificate.phase');
+  if (!hasDecidingPhase(certificate, signers))
+    return verificationRefusal('certificate-phase', 'receipt', 'certificate.phase');
   if (certificate.height !== tip.height || !equalBytes(certificate.hash, tip.hash))
-    return refuseVerify('certificate-position', 'receipt', 'certificate');
+    return verificationRefusal('certificate-position', 'receipt', 'certificate');
 
   // The keys of an ended epoch may have been stolen. So a block below the end needs an inclusion proof, or links that
   // lead to the end itself (EPO-28).
@@ -168,12 +170,12 @@ export function verifyDecided(
   const isInEpoch = notIncluded === null || (isBelowEnd && (hasInclusion || !verifyEpochInclusion(tip, null, signers)));
 
   // A saved proof needs neither while the keys of its signers are in force (PRF-5).
-  const areKeysInForce = isBelowEnd && isSaved && epochs && certificateLasts(epochs, certificate);
+  const areKeysInForce = isBelowEnd && isSaved && epochs && isCertificateStillValid(epochs, certificate);
   if (!isInEpoch && !areKeysInForce) return { ...notIncluded, kind: 'receipt' };
 
   // A false inclusion proof is refused even if it is not needed yet, because the file's holder relies on it. [PRF-1]
   if (isSaved && inclusion && !hasInclusion)
-    return refuseVerify(signers.span.end ? 'inclusion-unproven' : 'certificate-epoch', 'receipt', 'inclusion');
+    return verificationRefusal(signers.span.end ? 'inclusion-unproven' : 'certificate-epoch', 'receipt', 'inclusion');
 
   // The signatures come last, because they cost the most.
   const problem = verifyVotes(certificate, signers);
@@ -188,17 +190,17 @@ function verifyLinks(
   sha256: Sha256,
   block: BlockPosition,
   links: readonly Bytes[],
-  marks: HeaderMarks,
+  expected: EpochHeaderFields,
 ): BlockPosition | VerifyRefusal {
   let tip = block;
   for (const bytes of links) {
     const link = decodeHeader(bytes);
-    if (link === undefined) return refuseVerify('receipt-malformed', 'receipt', 'links');
-    const foreign = verifyMarks(link, marks, 'receipt', 'links');
+    if (link === undefined) return verificationRefusal('receipt-malformed', 'receipt', 'links');
+    const foreign = verifyHeaderFields(link, expected, 'receipt', 'links');
     if (foreign !== null) return foreign;
 
     if (link.height !== tip.height + 1 || !equalBytes(link.parent, tip.hash))
-      return refuseVerify('chain-broken', 'receipt', 'links');
+      return verificationRefusal('chain-broken', 'receipt', 'links');
     tip = { height: link.height, hash: blockHash(sha256, bytes) };
   }
   return tip;
@@ -206,7 +208,7 @@ function verifyLinks(
 
 /** True if the epoch's end is known, and the inclusion proof puts the block or the certified block below that end. */
 function provesInclusion({ headerBytes, links, certificate, inclusion }: DecidedHeader, context: ReceiptBasis) {
-  const end = inclusion && context.epochs?.endOf(certificate.epoch);
+  const end = inclusion && context.epochs?.endBlockOf(certificate.epoch);
   if (!end) return false;
 
   const { sha256 } = context.crypto;
@@ -215,8 +217,8 @@ function provesInclusion({ headerBytes, links, certificate, inclusion }: Decided
 }
 
 /** [CFT-PR-1] Returns the trust in the members that this epoch's decisions require. */
-function trustOf({ genesis, epochs }: ReceiptContext, epoch: Epoch): Trust {
-  return epochs === undefined ? proofOf(genesis.initial).trust : epochs.trustUpTo(epoch);
+function requiredTrust({ genesis, epochs }: ReceiptContext, epoch: Epoch): Trust {
+  return epochs === undefined ? proofKindOf(genesis.initial).trust : epochs.trustUpTo(epoch);
 }
 
 /**
@@ -247,7 +249,7 @@ export const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly
   asEpoch(phase === 'prepare' ? epoch + 1 : epoch);
 
 /** [WIRE-26] Returns the certificate in the format of a receipt file. Never throws. */
-export const certificateForm = ({
+export const certificateToJson = ({
   epoch,
   phase,
   view,
@@ -264,26 +266,26 @@ export const certificateForm = ({
 });
 
 /** Returns the certificate of a receipt file, given the protocol of its epoch. Does not verify it, and never throws. */
-export function certificateOf(
+export function certificateFromJson(
   { certificate }: Pick<TransactionReceipt, 'certificate'>,
   protocol: OfProtocol,
 ): Certificate {
   const { epoch, phase, view, height, hash, signatures } = certificate;
   return {
-    phase: phase ?? proofOf(protocol).phase,
+    phase: phase ?? proofKindOf(protocol).phase,
     epoch: asEpoch(epoch),
     view: asView(view),
     height: asHeight(height),
-    hash: asHash(bytesOf(hash)),
+    hash: asHash(hexToBytes(hash)),
     signatures: signatures.map((each) => ({
       replica: asReplicaId(each.replica),
-      signature: bytesOf(each.signature),
+      signature: hexToBytes(each.signature),
     })),
   };
 }
 
 /** [WIRE-40] Returns the inclusion proof in the format of a receipt file. Never throws. */
-export const inclusionForm = ({ nextLeaf, path }: EpochInclusion): NonNullable<TransactionReceipt['inclusion']> => ({
+export const inclusionToJson = ({ nextLeaf, path }: EpochInclusion): NonNullable<TransactionReceipt['inclusion']> => ({
   nextLeaf: toHex(nextLeaf),
   path: path.map(toHex),
 });
@@ -294,18 +296,18 @@ export const inclusionForm = ({ nextLeaf, path }: EpochInclusion): NonNullable<T
  *
  * Never throws. A refusal has the code `receipt-malformed`, `receipt-range` or `epoch-control`.
  */
-export function transactionReceipt(
+export function buildTransactionReceipt(
   receipt: WireReceipt,
   context: ReceiptContext,
   transactions: readonly Bytes[],
   index: number,
 ): TransactionReceipt | VerifyRefusal {
   const header = decodeHeader(receipt.headerBytes);
-  if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
+  if (header === undefined) return verificationRefusal('receipt-malformed', 'receipt', 'header');
   const problem = verifyTransactions(receipt, header, transactions, context);
   if (problem !== null) return problem;
   const transaction = transactions[index];
-  if (transaction === undefined) return refuseVerify('receipt-range', 'receipt', 'index');
+  if (transaction === undefined) return verificationRefusal('receipt-range', 'receipt', 'index');
 
   const { sha256 } = context.crypto;
   const { firstTransaction, proof } = receipt;
@@ -341,14 +343,14 @@ export function receiptBase(decided: DecidedHeader, context: ReceiptBasis, known
     ...(trust === 'byzantine' ? {} : { trust }),
     header: toHex(headerBytes),
     links: links.map(toHex),
-    certificate: certificateForm(certificate),
+    certificate: certificateToJson(certificate),
     ...(proofs.length === 0 ? {} : { epochs: proofs.map(toHex) }),
     ...(recoveries.length === 0 ? {} : { recoveries: recoveries.map(toHex) }),
-    ...(inclusion ? { inclusion: inclusionForm(inclusion) } : {}),
+    ...(inclusion ? { inclusion: inclusionToJson(inclusion) } : {}),
   };
 }
 
-const hexOf = (bytes: number) => z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
+const hexSchema = (bytes: number) => z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
 /** Base64 of the largest transaction that any genesis allows. */
 const transactionCharsMax = Math.ceil(524_288 / 3) * 4;
@@ -357,10 +359,10 @@ const certificateSchema = z.strictObject({
   epoch: count,
   view: count,
   height: count,
-  hash: hexOf(32).describe('Hash of the block.'),
+  hash: hexSchema(32).describe('Hash of the block.'),
   phase: z.literal('prepare').optional().describe('Present only for the base of a recovery.'),
   signatures: z
-    .array(z.strictObject({ replica: count.max(MEMBERS_MAX - 1), signature: hexOf(64) }))
+    .array(z.strictObject({ replica: count.max(MEMBERS_MAX - 1), signature: hexSchema(64) }))
     .max(MEMBERS_MAX)
     .describe(
       'Ed25519 signatures of the commit vote. In crash-fault mode, of the statement that the block is decided.',
@@ -369,8 +371,13 @@ const certificateSchema = z.strictObject({
 
 const inclusionSchema = z
   .strictObject({
-    nextLeaf: hexOf(LOG_LEAF_BYTES).describe("The next block's leaf in the log tree, which names this block's hash."),
-    path: z.array(hexOf(32)).max(PROOF_HASHES_MAX).describe("RFC 6962 proof of that leaf under the epoch's last root."),
+    nextLeaf: hexSchema(LOG_LEAF_BYTES).describe(
+      "The next block's leaf in the log tree, which names this block's hash.",
+    ),
+    path: z
+      .array(hexSchema(32))
+      .max(PROOF_HASHES_MAX)
+      .describe("RFC 6962 proof of that leaf under the epoch's last root."),
   })
   .describe(
     'Proves that the block lies below the end of its epoch. After the end, a certificate alone proves nothing.',
@@ -378,16 +385,16 @@ const inclusionSchema = z
 
 export const receiptSchema = z.strictObject({
   kind: z.literal('receipt').describe('A file that proves that the transaction is in the log.'),
-  chainId: hexOf(32).describe('Hash of the genesis document, which is all that a verifier needs.'),
+  chainId: hexSchema(32).describe('Hash of the genesis document, which is all that a verifier needs.'),
   trust: z
     .literal('crash-fault')
     .optional()
     .describe('Present if this or an earlier epoch assumed that no member lies. If absent, a quorum has signed.'),
-  header: hexOf(HEADER_BYTES).describe("The block's header."),
-  links: z.array(hexOf(HEADER_BYTES)).max(LINKS_MAX).describe('The following headers, up to the certified one.'),
+  header: hexSchema(HEADER_BYTES).describe("The block's header."),
+  links: z.array(hexSchema(HEADER_BYTES)).max(LINKS_MAX).describe('The following headers, up to the certified one.'),
   certificate: certificateSchema,
   index: count.describe("The transaction's index in its block."),
-  proof: z.array(hexOf(32)).max(PROOF_HASHES_MAX).describe('RFC 6962 inclusion proof, from the leaf up.'),
+  proof: z.array(hexSchema(32)).max(PROOF_HASHES_MAX).describe('RFC 6962 inclusion proof, from the leaf up.'),
   transaction: z.string().max(transactionCharsMax).meta({ contentEncoding: 'base64' }),
   epochs: z
     .array(z.string().regex(/^(?:[0-9a-f]{2})+$/))
@@ -395,7 +402,7 @@ export const receiptSchema = z.strictObject({
     .optional()
     .describe('The epoch proofs that the receipt needs. Those that the verifier knows may be left out.'),
   recoveries: z
-    .array(hexOf(32))
+    .array(hexSchema(32))
     .min(1)
     .optional()
     .describe("The hashes of the recoveries up to the block. The receipt then rests on the operators' honesty too."),
@@ -408,18 +415,18 @@ export const receiptSchema = z.strictObject({
  * Never throws. A refusal has the code `receipt-malformed`.
  */
 export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
-  if (isProofTooLarge(text)) return refuseVerify('receipt-malformed', 'receipt', '(size)');
+  if (isProofTooLarge(text)) return verificationRefusal('receipt-malformed', 'receipt', '(size)');
 
   let json: unknown;
   try {
     json = parseExact(text);
   } catch {
-    return refuseVerify('receipt-malformed', 'receipt', '(json)');
+    return verificationRefusal('receipt-malformed', 'receipt', '(json)');
   }
 
   const parsed = receiptSchema.safeParse(json);
   if (parsed.success) return parsed.data;
-  return refuseVerify('receipt-malformed', 'receipt', parsed.error.issues[0]?.path.join('.') ?? '');
+  return verificationRefusal('receipt-malformed', 'receipt', parsed.error.issues[0]?.path.join('.') ?? '');
 }
 
 /** The facts that a transaction's receipt proves. */
@@ -449,27 +456,28 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
   const receipt = parseReceipt(text);
   if ('refused' in receipt) return receipt;
   const transaction = fromBase64(receipt.transaction);
-  if (transaction === undefined) return refuseVerify('receipt-malformed', 'receipt', 'transaction');
+  if (transaction === undefined) return verificationRefusal('receipt-malformed', 'receipt', 'transaction');
 
   // The proof below does not cover this field, but a receipt that names the wrong chain must not be passed on.
-  if (receipt.chainId !== toHex(context.genesis.chainId)) return refuseVerify('chain-mismatch', 'receipt', 'chainId');
+  if (receipt.chainId !== toHex(context.genesis.chainId))
+    return verificationRefusal('chain-mismatch', 'receipt', 'chainId');
   const epoch = asEpoch(receipt.certificate.epoch);
-  const foreign = learnEpochs(receipt, context.epochs);
+  const foreign = addEpochProofs(receipt, context.epochs);
   if (foreign !== null) return foreign;
 
   // [CFT-PR-1] A receipt must state exactly the trust that its chain requires.
-  const trust = trustOf(context, epoch);
-  if ((receipt.trust ?? 'byzantine') !== trust) return refuseVerify('receipt-trust', 'receipt', 'trust');
+  const trust = requiredTrust(context, epoch);
+  if ((receipt.trust ?? 'byzantine') !== trust) return verificationRefusal('receipt-trust', 'receipt', 'trust');
   const recoveries = context.epochs?.recoveriesUpTo(epochNeeded(receipt.certificate)) ?? [];
   if ((receipt.recoveries ?? []).join() !== recoveries.map(toHex).join())
-    return refuseVerify('receipt-trust', 'receipt', 'recoveries');
+    return verificationRefusal('receipt-trust', 'receipt', 'recoveries');
 
   const decided = verifyDecided(
     {
-      headerBytes: bytesOf(receipt.header),
-      links: receipt.links.map(bytesOf),
-      inclusion: receipt.inclusion === undefined ? null : inclusionOf(receipt.inclusion),
-      certificate: certificateOf(receipt, context.epochs?.at(epoch) ?? context.genesis.initial),
+      headerBytes: hexToBytes(receipt.header),
+      links: receipt.links.map(hexToBytes),
+      inclusion: receipt.inclusion === undefined ? null : inclusionFromJson(receipt.inclusion),
+      certificate: certificateFromJson(receipt, context.epochs?.at(epoch) ?? context.genesis.initial),
     },
     { ...context, isSaved: true },
   );
@@ -481,13 +489,13 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     leaf: leafHash(sha256, transaction),
     index: receipt.index,
     size,
-    proof: receipt.proof.map(bytesOf),
+    proof: receipt.proof.map(hexToBytes),
     root,
   };
-  if (!verifyInclusion({ sha256, ...claim })) return refuseVerify('receipt-range', 'receipt', 'proof');
+  if (!verifyInclusion({ sha256, ...claim })) return verificationRefusal('receipt-range', 'receipt', 'proof');
 
   const { header } = decided;
-  const flaw = endFlaw([transaction], header, receipt.links);
+  const flaw = verifyControlPlacement([transaction], header, receipt.links);
   if (flaw !== null) return flaw;
 
   return {
@@ -496,7 +504,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     index: receipt.index,
     transaction,
     blockHash: decided.hash,
-    trust: trustOf(context, decided.restsOn),
+    trust: requiredTrust(context, decided.restsOn),
     recoveries,
   };
 }
@@ -505,34 +513,38 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
  * [WIRE-40] Returns null if the receipt's epoch proofs lead up to the epoch that it needs, in order. A receipt may lack
  * the first ones or all, for verifiers that know those epochs.
  */
-function learnEpochs(
+function addEpochProofs(
   { epochs: links, certificate, inclusion }: TransactionReceipt,
   epochs: EpochChain | undefined,
 ): VerifyRefusal | null {
   if (links === undefined) return null;
   const first = (inclusion ? certificate.epoch + 1 : epochNeeded(certificate)) - links.length;
-  if (first < 0) return refuseVerify('receipt-malformed', 'receipt', 'epochs');
-  if (epochs === undefined) return refuseVerify('certificate-epoch', 'receipt', 'epochs');
+  if (first < 0) return verificationRefusal('receipt-malformed', 'receipt', 'epochs');
+  if (epochs === undefined) return verificationRefusal('certificate-epoch', 'receipt', 'epochs');
 
   for (const [index, link] of links.entries()) {
-    const bytes = bytesOf(link);
+    const bytes = hexToBytes(link);
     const isKnown = equalBytes(bytes, epochs.proofs[first + index] ?? new Uint8Array(0));
     if (isKnown) continue;
 
     const proven = epochs.add(bytes);
     if ('refused' in proven) return { ...proven, kind: 'receipt', field: `epochs.${proven.field}` };
-    if (proven.epoch !== first + index + 1) return refuseVerify('certificate-epoch', 'receipt', `epochs.${index}`);
+    if (proven.epoch !== first + index + 1)
+      return verificationRefusal('certificate-epoch', 'receipt', `epochs.${index}`);
   }
   return null;
 }
 
-export const inclusionOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['inclusion']>): EpochInclusion => ({
-  nextLeaf: bytesOf(nextLeaf),
-  path: path.map((hash) => asHash(bytesOf(hash))),
+export const inclusionFromJson = ({
+  nextLeaf,
+  path,
+}: NonNullable<TransactionReceipt['inclusion']>): EpochInclusion => ({
+  nextLeaf: hexToBytes(nextLeaf),
+  path: path.map((hash) => asHash(hexToBytes(hash))),
 });
 
 /** Hex that the schema has checked. */
-function bytesOf(hex: string): Bytes {
+function hexToBytes(hex: string): Bytes {
   return fromHex(hex) ?? new Uint8Array(0);
 }
 
@@ -559,33 +571,33 @@ export function inclusionFromRange({ sha256, leaves, start, size, proof, index }
 
   // Siblings on the left come first in the proof: one for each odd left edge.
   let nextRight = 0;
-  for (let lo = start; lo > 0; lo = half(lo)) nextRight += lo % 2;
+  for (let lo = start; lo > 0; lo = halveDown(lo)) nextRight += lo % 2;
   let nextLeft = 0;
 
   const path: Bytes[] = [];
   let level: readonly Bytes[] = leaves;
   let lo = start;
   let at = index;
-  for (let width = size; width > 1; width = half(width + 1)) {
+  for (let width = size; width > 1; width = halveDown(width + 1)) {
     // The proof supplies the missing sibling at each edge of the range.
     const hi = lo + level.length;
     const nodes = [...level];
-    if (lo % 2 === 1) nodes.unshift(taken(proof[nextLeft++]));
-    if (hi % 2 === 1 && hi < width) nodes.push(taken(proof[nextRight++]));
+    if (lo % 2 === 1) nodes.unshift(requireHash(proof[nextLeft++]));
+    if (hi % 2 === 1 && hi < width) nodes.push(requireHash(proof[nextRight++]));
 
     const first = lo - (lo % 2);
     const sibling = nodes[(at % 2 === 1 ? at - 1 : at + 1) - first];
     // The last node of an odd level has no sibling, and moves up unchanged.
     if (sibling !== undefined) path.push(sibling);
 
-    level = parents(sha256, nodes);
-    lo = half(lo);
-    at = half(at);
+    level = hashParentLevel(sha256, nodes);
+    lo = halveDown(lo);
+    at = halveDown(at);
   }
   return path;
 }
 
-function taken(hash: Bytes | undefined): Bytes {
+function requireHash(hash: Bytes | undefined): Bytes {
   if (hash === undefined) throw new RangeError('inclusionFromRange: proof');
   return hash;
 }

@@ -20,7 +20,7 @@
 // and `parse...` check only the form, and prove nothing.
 
 export { mainMembers } from '../base/modes.ts';
-export { type Seen, SeenSignatures } from '../base/seen.ts';
+export { SeenSignatures, type SignatureCache } from '../base/seen.ts';
 export {
   type Change,
   type Control,
@@ -52,11 +52,11 @@ export type { Conflict, Offence } from './conflict.ts';
 export { EpochChain } from './epoch-chain.ts';
 export { decodeEpochProof, type EpochProof, encodeEpochProof } from './epoch-proof.ts';
 export {
+  buildAfterEndEvidence,
+  buildEvidence,
   decodeEvidence,
   type EvidencePiece,
   encodeEvidence,
-  evidenceAfterEnd,
-  evidenceOf,
   type ProvenEvidence,
   type Statement,
   verifyEvidence,
@@ -71,11 +71,11 @@ export {
 } from './verify-certificate.ts';
 export { type ChainOptions, ChainVerifier, type ProvenBlock, type TrustedHead } from './verify-chain.ts';
 export {
-  countsIn,
+  countsInEpoch,
+  decodePeerFrame,
   dependsOnEpoch,
-  epochIn,
   epochOfFrame,
-  openFrame,
+  epochOfMessage,
   signingBytes,
   type VerifyContext,
   verifyBundle,
@@ -84,13 +84,13 @@ export {
   verifyMessage,
 } from './verify-message.ts';
 export {
-  certificateForm,
-  certificateOf,
-  inclusionForm,
+  buildTransactionReceipt,
+  certificateFromJson,
+  certificateToJson,
+  inclusionToJson,
   type ProvenTransaction,
   parseReceipt,
   type TransactionReceipt,
-  transactionReceipt,
   verifyDecided,
   verifyTransactionReceipt,
 } from './verify-receipt.ts';

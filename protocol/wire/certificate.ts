@@ -7,11 +7,11 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, ProofPhase, SignatureOf } from '../base/certificate.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';
-import { arrayBytes, binBytes, uintBytes, Writer } from './cursor.ts';
+import { arrayHeaderSize, encodedBinSize, encodedUintSize, Writer } from './cursor.ts';
 import { MEMBERS_MAX } from './fields.ts';
 import type { WireRefusal } from './refusal.ts';
 import type { CheckpointCertificate, CheckpointContent } from './replica-messages.ts';
-import { epoch, type Field, hash, height, Tuple, view } from './table.ts';
+import { epochField, type Field, hash, heightField, Tuple, viewField } from './table.ts';
 
 const numberOfPhase: Record<ProofPhase, number> = { prepare: 1, commit: 2, decided: 3 };
 const phases: readonly ProofPhase[] = ['prepare', 'commit', 'decided'];
@@ -29,26 +29,26 @@ const signatures: Field<readonly SignatureOf[]> = {
     let last = -1;
     return f.tuples(name, { min: 1, max: MEMBERS_MAX }, 2, (item) => {
       const replica = item.replica('replica');
-      if (replica <= last) item.problem.note('field-out-of-range', 'signatures.replica');
+      if (replica <= last) item.problem.record('field-out-of-range', 'signatures.replica');
       last = replica;
-      return { replica, signature: item.owned('signature', 64) };
+      return { replica, signature: item.copiedBytes('signature', 64) };
     });
   },
   write: (all) => all.map(({ replica, signature }) => [replica, signature]),
 };
 
 export const certificate = new Tuple<Certificate>({
-  epoch: epoch(),
+  epoch: epochField(),
   phase: { read: (f, name) => phases[f.uint(name, 3, 1) - 1] ?? 'prepare', write: (phase) => numberOfPhase[phase] },
-  view: view(),
-  height: height(1),
+  view: viewField(),
+  height: heightField(1),
   hash,
   signatures,
 });
 
 export const checkpointFields = {
-  epoch: epoch(),
-  height: height(1),
+  epoch: epochField(),
+  height: heightField(1),
   hash,
   logRoot: hash,
   memberSetHash: hash,
@@ -59,9 +59,10 @@ export const checkpointCertificate = new Tuple<CheckpointCertificate>({ ...check
 
 /** Encodes the same value as `certificate.write`. Written by hand, because it runs for every height. */
 export function encodeCertificate({ epoch, phase, view, height, hash, signatures }: Certificate): Bytes {
-  let size = 2 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(hash.length);
-  size += arrayBytes(signatures.length);
-  for (const { replica, signature } of signatures) size += 1 + uintBytes(replica) + binBytes(signature.length);
+  let size = 2 + encodedUintSize(epoch) + encodedUintSize(view) + encodedUintSize(height) + encodedBinSize(hash.length);
+  size += arrayHeaderSize(signatures.length);
+  for (const { replica, signature } of signatures)
+    size += 1 + encodedUintSize(replica) + encodedBinSize(signature.length);
 
   const writer = new Writer(size).array(certificate.length).uint(epoch).uint(numberOfPhase[phase]).uint(view);
   writer.uint(height).bin(hash).array(signatures.length);

@@ -331,7 +331,7 @@ export type GatewayMessage =
  * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs
  * only time. Signing a frame of blocks would take longer than all other work to send it.
  */
-export function provesItself(message: GatewayMessage): boolean {
+export function needsNoSignature(message: GatewayMessage): boolean {
   if (message.kind === 'receipts') return message.receipts.length > 0;
   if (message.kind === 'admissions') return message.admissions.every(({ code }) => code === 'pooled');
   return message.kind === 'follow-blocks';

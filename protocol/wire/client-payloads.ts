@@ -9,8 +9,8 @@ import { encodeMsgpack } from '../base/msgpack.ts';
 import { HEADER_BYTES } from '../chain/block.ts';
 import { certificate, encodeCertificate } from './certificate.ts';
 import type { FollowBlocks, StreamedBlock, Submit } from './client-messages.ts';
-import { arrayBytes, binBytes, Writer } from './cursor.ts';
-import { bodyBytes, readBundleItem, writeBody } from './encode-block.ts';
+import { arrayHeaderSize, encodedBinSize, Writer } from './cursor.ts';
+import { encodedBodySize, readBundleItem, writeBody } from './encode-block.ts';
 import { type BundleBytes, decodeBundle, type WireContext } from './encode-bundle.ts';
 import type { UnwrittenPayload } from './frame.ts';
 import { frameLimits, inclusion } from './layouts.ts';
@@ -21,16 +21,20 @@ import { decodeFields } from './table.ts';
 const encodeInclusion = (proof: StreamedBlock['inclusion']): Bytes => encodeMsgpack(inclusion.write(proof ?? null));
 
 /** The payload of a `follow-blocks`, for a frame (writeFrame). */
-export function followedPayload(blocks: readonly StreamedBlock[]): UnwrittenPayload {
+export function followBlocksPayload(blocks: readonly StreamedBlock[]): UnwrittenPayload {
   const nil = encodeMsgpack(null);
   const proofs = blocks.map(({ certificate, inclusion: proof }) => [
     certificate === null ? nil : encodeCertificate(certificate),
     proof ? encodeInclusion(proof) : nil,
   ]);
 
-  let size = 1 + arrayBytes(blocks.length);
+  let size = 1 + arrayHeaderSize(blocks.length);
   for (const [index, { bundles }] of blocks.entries())
-    size += 1 + binBytes(HEADER_BYTES) + (bundles === null ? 1 : bodyBytes(bundles)) + lengthOf(proofs[index]!);
+    size +=
+      1 +
+      encodedBinSize(HEADER_BYTES) +
+      (bundles === null ? 1 : encodedBodySize(bundles)) +
+      totalLength(proofs[index]!);
 
   return {
     bytes: size,
@@ -46,10 +50,10 @@ export function followedPayload(blocks: readonly StreamedBlock[]): UnwrittenPayl
   };
 }
 
-const lengthOf = (parts: readonly Bytes[]): number => parts.reduce((sum, { length }) => sum + length, 0);
+const totalLength = (parts: readonly Bytes[]): number => parts.reduce((sum, { length }) => sum + length, 0);
 
-export function encodeFollowed(blocks: readonly StreamedBlock[]): Bytes {
-  const payload = followedPayload(blocks);
+export function encodeFollowBlocks(blocks: readonly StreamedBlock[]): Bytes {
+  const payload = followBlocksPayload(blocks);
   const writer = new Writer(payload.bytes);
   payload.write(writer);
   return writer.done();
@@ -59,11 +63,11 @@ export function encodeFollowed(blocks: readonly StreamedBlock[]): Bytes {
  * Decodes a `follow-blocks`. Bodies are not copied, because they are most of the frame and the verifier decodes them
  * next.
  */
-export function decodeFollowed(payload: Bytes, { parameters }: WireContext): FollowBlocks | WireRefusal {
+export function decodeFollowBlocks(payload: Bytes, { parameters }: WireContext): FollowBlocks | WireRefusal {
   return decodeFields('follow-blocks', payload, frameLimits, 1, (f) => ({
     kind: 'follow-blocks',
     blocks: f.tuples('blocks', { max: BLOCKS_MAX }, 4, (item) => ({
-      headerBytes: item.owned('headerBytes', HEADER_BYTES),
+      headerBytes: item.copiedBytes('headerBytes', HEADER_BYTES),
       bundles: item.nullable(() => item.tuples('bundles', { max: parameters.blockBundlesMax }, 2, readBundleItem)),
       certificate: item.nullable(() => certificate.read(item, 'certificate')),
       inclusion: inclusion.read(item, 'inclusion', null),

@@ -36,13 +36,13 @@ export {
 } from './certificate.ts';
 export {
   blockBytesOnWire,
-  blockOf,
-  bodyBytes,
-  bodyOf,
   bundleItemBytes,
+  decodeBlockParts,
   decodeStoredBlock,
   encodeBody,
+  encodedBodySize,
   encodeStoredBlock,
+  reuseOrEncodeBody,
 } from './encode-block.ts';
 export { type BundleBytes, decodeBundle, encodeBundlePayload, type WireContext } from './encode-bundle.ts';
 export { MEMBERS_MAX } from './fields.ts';
@@ -64,7 +64,7 @@ export {
   isReplicaKind,
   type Kind,
   kindNumbers,
-  kindOf,
+  kindOfNumber,
   type ReplicaKind,
 } from './kinds.ts';
 export { admissionCodes } from './layouts.ts';

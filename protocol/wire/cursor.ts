@@ -19,7 +19,7 @@ export class Cursor {
   }
 
   /** Reads a canonical integer. Returns -1 on failure. */
-  uint(): number {
+  readUint(): number {
     const tag = this.#bytes[this.#at];
     if (tag !== undefined && tag < 0x80) {
       this.#at += 1;
@@ -27,13 +27,13 @@ export class Cursor {
     }
     switch (tag) {
       case 0xcc:
-        return this.#number(1, 0x80);
+        return this.#readNumber(1, 0x80);
       case 0xcd:
-        return this.#number(2, 0x100);
+        return this.#readNumber(2, 0x100);
       case 0xce:
-        return this.#number(4, 0x1_0000);
+        return this.#readNumber(4, 0x1_0000);
       case 0xcf:
-        return this.#number(8, 0x1_0000_0000);
+        return this.#readNumber(8, 0x1_0000_0000);
       default:
         return this.#fail();
     }
@@ -43,24 +43,24 @@ export class Cursor {
    * Reads a canonical array header and returns its count, which never exceeds the remaining bytes.
    * Returns -1 on failure.
    */
-  array(): number {
+  readArrayLength(): number {
     const tag = this.#bytes[this.#at];
     let count = -1;
     if (tag !== undefined && tag >= 0x90 && tag <= 0x9f) {
       this.#at += 1;
       count = tag & 0x0f;
-    } else if (tag === 0xdc) count = this.#number(2, 0x10);
-    else if (tag === 0xdd) count = this.#number(4, 0x1_0000);
+    } else if (tag === 0xdc) count = this.#readNumber(2, 0x10);
+    else if (tag === 0xdd) count = this.#readNumber(4, 0x1_0000);
     return count < 0 || count > this.#bytes.length - this.#at ? this.#fail() : count;
   }
 
   /** Reads a canonical bin, as a view. Returns undefined on failure. */
-  bin(): Bytes | undefined {
+  readBytes(): Bytes | undefined {
     const tag = this.#bytes[this.#at];
     let length = -1;
-    if (tag === 0xc4) length = this.#number(1, 0);
-    else if (tag === 0xc5) length = this.#number(2, 0x100);
-    else if (tag === 0xc6) length = this.#number(4, 0x1_0000);
+    if (tag === 0xc4) length = this.#readNumber(1, 0);
+    else if (tag === 0xc5) length = this.#readNumber(2, 0x100);
+    else if (tag === 0xc6) length = this.#readNumber(4, 0x1_0000);
     if (length < 0 || length > this.#bytes.length - this.#at) {
       this.#fail();
       return undefined;
@@ -72,12 +72,12 @@ export class Cursor {
   }
 
   /** True if all bytes were read without a failure. */
-  done(): boolean {
+  isFullyRead(): boolean {
     return !this.#failed && this.#at === this.#bytes.length;
   }
 
   /** Reads a number of `width` bytes after the tag. Returns -1 if it is truncated, below `least` or above 2^53 - 1. */
-  #number(width: number, least: number): number {
+  #readNumber(width: number, least: number): number {
     const start = this.#at + 1;
     const end = start + width;
     if (this.#failed || end > this.#bytes.length) return this.#fail();
@@ -99,7 +99,7 @@ export class Cursor {
 }
 
 /** Bytes of an integer in its canonical form. */
-export function uintBytes(value: number): number {
+export function encodedUintSize(value: number): number {
   if (value < 0x80) return 1;
   if (value < 0x100) return 2;
   if (value < 0x1_0000) return 3;
@@ -108,14 +108,14 @@ export function uintBytes(value: number): number {
 }
 
 /** Bytes of a bin of this length, header included. */
-export function binBytes(length: number): number {
+export function encodedBinSize(length: number): number {
   if (length < 0x100) return 2 + length;
   if (length < 0x1_0000) return 3 + length;
   return 5 + length;
 }
 
 /** Bytes of an array's header. */
-export function arrayBytes(count: number): number {
+export function arrayHeaderSize(count: number): number {
   if (count < 0x10) return 1;
   if (count < 0x1_0000) return 3;
   return 5;
@@ -136,17 +136,17 @@ export class Writer {
   uint(value: number): this {
     assert(Number.isSafeInteger(value) && value >= 0, 'an integer of the wire');
     if (value < 0x80) this.tag(value);
-    else if (value < 0x100) this.head(0xcc, 1, value);
-    else if (value < 0x1_0000) this.head(0xcd, 2, value);
-    else if (value < 0x1_0000_0000) this.head(0xce, 4, value);
-    else this.head(0xcf, 8, value);
+    else if (value < 0x100) this.writeTagged(0xcc, 1, value);
+    else if (value < 0x1_0000) this.writeTagged(0xcd, 2, value);
+    else if (value < 0x1_0000_0000) this.writeTagged(0xce, 4, value);
+    else this.writeTagged(0xcf, 8, value);
     return this;
   }
 
   array(count: number): this {
     if (count < 0x10) this.tag(0x90 | count);
-    else if (count < 0x1_0000) this.head(0xdc, 2, count);
-    else this.head(0xdd, 4, count);
+    else if (count < 0x1_0000) this.writeTagged(0xdc, 2, count);
+    else this.writeTagged(0xdd, 4, count);
     return this;
   }
 
@@ -156,15 +156,15 @@ export class Writer {
 
   /** Writes the header of a bin. The caller writes its bytes next. */
   binHeader(length: number): this {
-    if (length < 0x100) this.head(0xc4, 1, length);
-    else if (length < 0x1_0000) this.head(0xc5, 2, length);
-    else this.head(0xc6, 4, length);
+    if (length < 0x100) this.writeTagged(0xc4, 1, length);
+    else if (length < 0x1_0000) this.writeTagged(0xc5, 2, length);
+    else this.writeTagged(0xc6, 4, length);
     return this;
   }
 
   /** Writes bytes that are already encoded. */
   raw(bytes: Bytes): this {
-    this.room(bytes.length);
+    this.ensureCapacity(bytes.length);
     this.out.set(bytes, this.at);
     this.at += bytes.length;
     return this;
@@ -177,14 +177,14 @@ export class Writer {
 
   /** Writes a single MessagePack tag byte. */
   tag(tag: number): this {
-    this.room(1);
+    this.ensureCapacity(1);
     this.out[this.at] = tag;
     this.at += 1;
     return this;
   }
 
-  protected head(tag: number, width: number, value: number): void {
-    this.room(1 + width);
+  protected writeTagged(tag: number, width: number, value: number): void {
+    this.ensureCapacity(1 + width);
     this.tag(tag);
     let rest = value;
     for (let i = width - 1; i >= 0; i--) {
@@ -195,7 +195,7 @@ export class Writer {
   }
 
   /** Called before each write, so that a subclass can make room. */
-  protected room(_bytes: number): void {}
+  protected ensureCapacity(_bytes: number): void {}
 }
 
 const GROWING_BYTES = 4096;
@@ -208,7 +208,7 @@ export class GrowingWriter extends Writer {
   }
 
   /** Resets the writer. Reuses the buffer unless it has grown large. */
-  again(): this {
+  reset(): this {
     if (this.out.length > GROWING_BYTES_KEPT) this.out = new Uint8Array(GROWING_BYTES);
     this.at = 0;
     return this;
@@ -218,9 +218,9 @@ export class GrowingWriter extends Writer {
     const bytes = encodeUtf8(text);
     const { length } = bytes;
     if (length < 0x20) this.tag(0xa0 | length);
-    else if (length < 0x100) this.head(0xd9, 1, length);
-    else if (length < 0x1_0000) this.head(0xda, 2, length);
-    else this.head(0xdb, 4, length);
+    else if (length < 0x100) this.writeTagged(0xd9, 1, length);
+    else if (length < 0x1_0000) this.writeTagged(0xda, 2, length);
+    else this.writeTagged(0xdb, 4, length);
     return this.raw(bytes);
   }
 
@@ -228,7 +228,7 @@ export class GrowingWriter extends Writer {
     return this.out.slice(0, this.at);
   }
 
-  protected override room(bytes: number): void {
+  protected override ensureCapacity(bytes: number): void {
     if (this.at + bytes <= this.out.length) return;
     const larger = new Uint8Array(Math.max(2 * this.out.length, this.at + bytes));
     larger.set(this.out.subarray(0, this.at));

@@ -1,7 +1,7 @@
 // Encodes and decodes blocks, for the wire and for the log (docs/reference/wire.md, "Blocks"). A block is [header,
 // body], and a body is [[bundle payload, signature], ...].
 //
-// Votes sign only the hash of the header. So `blockOf` returns a block only if the header commits to exactly this body,
+// Votes sign only the hash of the header. So `decodeBlockParts` returns a block only if the header commits to exactly this body,
 // and code that holds a decoded block need not compare the two again. The checks run from cheap to expensive: sizes,
 // the body hash, the form of each bundle, and last the Merkle root. Signatures are not checked here.
 
@@ -13,16 +13,16 @@ import { type Block, type BlockHeader, blockHash, bodyHash, decodeHeader, HEADER
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import type { BlockBytes } from '../chain/log-records.ts';
-import { isSameMemory, own, plain } from './bytes.ts';
-import { arrayBytes, binBytes, Cursor, Writer } from './cursor.ts';
-import { type BundleBytes, bundleOf, type WireContext } from './encode-bundle.ts';
+import { asPlainBytes, copyBytes, isSameMemory } from './bytes.ts';
+import { arrayHeaderSize, Cursor, encodedBinSize, Writer } from './cursor.ts';
+import { type BundleBytes, decodeBundleInPlace, type WireContext } from './encode-bundle.ts';
 import type { Fields } from './fields.ts';
 import type { Kind } from './kinds.ts';
 import { isRefusal, refuse, type StoredKind, type WireCode, type WireRefusal } from './refusal.ts';
 
 /** Returns the exact length of `encodeBody(bundles)`. */
-export function bodyBytes(bundles: readonly BundleBytes[]): number {
-  let size = arrayBytes(bundles.length);
+export function encodedBodySize(bundles: readonly BundleBytes[]): number {
+  let size = arrayHeaderSize(bundles.length);
   for (const { payload } of bundles) size += bundleItemBytes(payload.length);
   return size;
 }
@@ -32,40 +32,40 @@ export function bodyBytes(bundles: readonly BundleBytes[]): number {
  * Used to keep frames within their limit.
  */
 export function bundleItemBytes(payloadBytes: number): number {
-  return 1 + binBytes(payloadBytes) + binBytes(64);
+  return 1 + encodedBinSize(payloadBytes) + encodedBinSize(64);
 }
 
 /** Returns a block's size inside a payload. */
 export function blockBytesOnWire(block: Block): number {
-  return 1 + binBytes(HEADER_BYTES) + bodyBytes(block.bundles);
+  return 1 + encodedBinSize(HEADER_BYTES) + encodedBodySize(block.bundles);
 }
 
 export function encodeBody(bundles: readonly BundleBytes[]): Bytes {
-  return writeBody(new Writer(bodyBytes(bundles)), bundles).done();
+  return writeBody(new Writer(encodedBodySize(bundles)), bundles).done();
 }
 
 /**
  * Returns the body of decoded bundles. If they are views into an encoded body, as in a stream's frame, returns those
  * verified bytes without a copy. Otherwise encodes the bundles.
  */
-export function bodyOf(bundles: readonly BundleBytes[]): Bytes {
-  return bodyAround(bundles) ?? encodeBody(bundles);
+export function reuseOrEncodeBody(bundles: readonly BundleBytes[]): Bytes {
+  return findEnclosingBody(bundles) ?? encodeBody(bundles);
 }
 
-function bodyAround(bundles: readonly BundleBytes[]): Bytes | undefined {
+function findEnclosingBody(bundles: readonly BundleBytes[]): Bytes | undefined {
   const last = bundles.at(-1)?.signature;
   if (last === undefined) return undefined;
 
-  const size = bodyBytes(bundles);
+  const size = encodedBodySize(bundles);
   const start = last.byteOffset + last.length - size;
   if (start < 0) return undefined;
 
   const body = new Uint8Array(last.buffer, start, size);
   const items = splitBody(body, bundles.length);
   if (isRefusal(items) || items.length !== bundles.length) return undefined;
-  const isThere = (item: BundleBytes, i: number) =>
+  const isSameBundle = (item: BundleBytes, i: number) =>
     isSameMemory(item.payload, bundles[i]!.payload) && isSameMemory(item.signature, bundles[i]!.signature);
-  return items.every(isThere) ? body : undefined;
+  return items.every(isSameBundle) ? body : undefined;
 }
 
 export function writeBody(writer: Writer, bundles: readonly BundleBytes[]): Writer {
@@ -83,8 +83,8 @@ export function writeBlock(writer: Writer, block: Block): Writer {
  * Checks it like a peer's block, because the disk is not trusted either.
  */
 export function decodeStoredBlock({ header, body }: BlockBytes, context: WireContext): Block | WireRefusal {
-  const items = splitBody(plain(body), context.parameters.blockBundlesMax);
-  return isRefusal(items) ? items : blockOf(header, items, context, 'block');
+  const items = splitBody(asPlainBytes(body), context.parameters.blockBundlesMax);
+  return isRefusal(items) ? items : decodeBlockParts(header, items, context, 'block');
 }
 
 export function encodeStoredBlock(block: Block): BlockBytes {
@@ -94,19 +94,19 @@ export function encodeStoredBlock(block: Block): BlockBytes {
 /** Returns the bundles of a body as bytes. Hashes nothing. */
 export function splitBody(body: Bytes, bundlesMax: number): readonly BundleBytes[] | WireRefusal {
   const cursor = new Cursor(body);
-  const count = cursor.array();
+  const count = cursor.readArrayLength();
   if (count > bundlesMax) return refuse('field-out-of-range', 'body', 'bundles');
 
   const items: BundleBytes[] = [];
   for (let i = 0; i < count; i++) {
-    const fields = cursor.array();
-    const payload = cursor.bin();
-    const signature = cursor.bin();
+    const fields = cursor.readArrayLength();
+    const payload = cursor.readBytes();
+    const signature = cursor.readBytes();
     if (fields !== 2 || payload === undefined || signature?.length !== 64)
       return refuse('payload-malformed', 'body', 'bundles');
     items.push({ payload, signature });
   }
-  return cursor.done() ? items : refuse('payload-malformed', 'body');
+  return cursor.isFullyRead() ? items : refuse('payload-malformed', 'body');
 }
 
 /** The two fields of a block inside a payload, not yet decoded. */
@@ -136,17 +136,17 @@ export function readBundleItem(item: Fields): BundleBytes {
  * (CFT-V-4). The bundles are views into the input, and the header is a copy.
  * An item that is already a decoded bundle is taken as it is.
  */
-export function blockOf(
+export function decodeBlockParts(
   headerPart: Bytes,
   items: readonly (BundleBytes | SignedBundle)[],
   context: WireContext,
   kind: Kind | StoredKind,
 ): Block | WireRefusal {
   const { sha256, parameters } = context;
-  const headerBytes = own(headerPart);
+  const headerBytes = copyBytes(headerPart);
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuse('payload-malformed', kind, 'block.header');
-  const sizeProblem = refusedSizes(header, items, parameters);
+  const sizeProblem = findSizeProblem(header, items, parameters);
   if (sizeProblem !== undefined) return refuse(sizeProblem.code, kind, sizeProblem.field);
 
   // Check the body hash first, so that a forged body costs no leaf hashes.
@@ -158,7 +158,7 @@ export function blockOf(
   const bundles: SignedBundle[] = [];
   let transactions = 0;
   for (const [index, item] of items.entries()) {
-    const bundle = 'digest' in item ? item : bundleOf(item, digests[index]!.digest, context);
+    const bundle = 'digest' in item ? item : decodeBundleInPlace(item, digests[index]!.digest, context);
     if (isRefusal(bundle)) return { ...bundle, kind, field: `block.bundles.${bundle.field}` };
     bundles.push(bundle);
     transactions += bundle.transactions.length;
@@ -189,7 +189,7 @@ function transactionRoot(sha256: Sha256, bundles: readonly SignedBundle[]): Byte
 }
 
 /** Checks the sizes against the header and the limits, before anything is hashed. */
-function refusedSizes(
+function findSizeProblem(
   header: BlockHeader,
   items: readonly BundleBytes[],
   parameters: Parameters,

@@ -12,8 +12,8 @@ import { assert } from '../base/assert.ts';
 import { asHash, asHeight, type Hash } from '../base/types.ts';
 import type { Bundle, SignedBundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
-import { own, plain } from './bytes.ts';
-import { arrayBytes, binBytes, Cursor, uintBytes, Writer } from './cursor.ts';
+import { asPlainBytes, copyBytes } from './bytes.ts';
+import { arrayHeaderSize, Cursor, encodedBinSize, encodedUintSize, Writer } from './cursor.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 
 /** The facts about the chain that decoding needs. */
@@ -41,9 +41,10 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, exp
     'at least one transaction, none empty',
   );
 
-  let size = 1 + binBytes(32) + uintBytes(session) + uintBytes(sequence) + uintBytes(validUntil);
-  size += arrayBytes(transactions.length) + (expiresAt === undefined ? 0 : uintBytes(expiresAt));
-  for (const transaction of transactions) size += binBytes(transaction.length);
+  let size =
+    1 + encodedBinSize(32) + encodedUintSize(session) + encodedUintSize(sequence) + encodedUintSize(validUntil);
+  size += arrayHeaderSize(transactions.length) + (expiresAt === undefined ? 0 : encodedUintSize(expiresAt));
+  for (const transaction of transactions) size += encodedBinSize(transaction.length);
 
   const writer = new Writer(size).array(expiresAt === undefined ? 5 : 6);
   writer.bin(client).uint(session).uint(sequence).uint(validUntil).array(transactions.length);
@@ -59,13 +60,21 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, exp
 export function decodeBundle({ payload, signature }: BundleBytes, context: WireContext): SignedBundle | WireRefusal {
   if (signature.length !== 64) return refuse('payload-malformed', 'bundle', 'signature');
   if (payload.length > context.parameters.bundleBytesMax) return refuse('bundle-too-large', 'bundle');
-  return bundleOf({ payload: own(payload), signature: own(signature) }, asHash(context.sha256(payload)), context);
+  return decodeBundleInPlace(
+    { payload: copyBytes(payload), signature: copyBytes(signature) },
+    asHash(context.sha256(payload)),
+    context,
+  );
 }
 
 /** Decodes a bundle as views into `bytes`. `digest` is the hash of the payload. */
-export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext): SignedBundle | WireRefusal {
-  const payload = plain(bytes.payload);
-  const bundle = parse(payload, context.parameters);
+export function decodeBundleInPlace(
+  bytes: BundleBytes,
+  digest: Hash,
+  context: WireContext,
+): SignedBundle | WireRefusal {
+  const payload = asPlainBytes(bytes.payload);
+  const bundle = parseBundlePayload(payload, context.parameters);
   if (isRefusal(bundle)) return bundle;
 
   const { client, session, sequence, validUntil, expiresAt, transactions } = bundle;
@@ -86,7 +95,7 @@ export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext)
     // object per hash would be most of the garbage collector's work.
     get leaves() {
       leaves ??= leafHashes(sha256, transactions);
-      return hashesIn(leaves);
+      return splitHashes(leaves);
     },
   };
 }
@@ -97,20 +106,23 @@ function leafHashes(sha256: Sha256, transactions: readonly Bytes[]): Bytes {
   return out;
 }
 
-function hashesIn(bytes: Bytes): Bytes[] {
+function splitHashes(bytes: Bytes): Bytes[] {
   const out: Bytes[] = [];
   for (let at = 0; at < bytes.length; at += HASH_BYTES) out.push(bytes.subarray(at, at + HASH_BYTES));
   return out;
 }
 
-function parse(payload: Bytes, { bundleTransactionsMax, transactionBytesMax }: Parameters): Bundle | WireRefusal {
+function parseBundlePayload(
+  payload: Bytes,
+  { bundleTransactionsMax, transactionBytesMax }: Parameters,
+): Bundle | WireRefusal {
   const cursor = new Cursor(payload);
-  const fields = cursor.array();
-  const client = cursor.bin();
-  const session = cursor.uint();
-  const sequence = cursor.uint();
-  const validUntil = cursor.uint();
-  const count = cursor.array();
+  const fields = cursor.readArrayLength();
+  const client = cursor.readBytes();
+  const session = cursor.readUint();
+  const sequence = cursor.readUint();
+  const validUntil = cursor.readUint();
+  const count = cursor.readArrayLength();
 
   // The cursor returns -1 for a number that it cannot read. The sixth field, `expiresAt`, is optional.
   const hasWrongLength = fields < 5 || fields > 6;
@@ -124,14 +136,14 @@ function parse(payload: Bytes, { bundleTransactionsMax, transactionBytesMax }: P
 
   const transactions: Bytes[] = [];
   for (let i = 0; i < count; i++) {
-    const transaction = cursor.bin();
+    const transaction = cursor.readBytes();
     if (transaction === undefined) return refuse('payload-malformed', 'bundle', 'transactions.transaction');
     if (transaction.length < 1 || transaction.length > transactionBytesMax)
       return refuse('field-out-of-range', 'bundle', 'transactions.transaction');
     transactions.push(transaction);
   }
 
-  const expiresAt = fields === 6 ? cursor.uint() : undefined;
-  if ((expiresAt ?? 0) < 0 || !cursor.done()) return refuse('payload-malformed', 'bundle', 'bundle');
+  const expiresAt = fields === 6 ? cursor.readUint() : undefined;
+  if ((expiresAt ?? 0) < 0 || !cursor.isFullyRead()) return refuse('payload-malformed', 'bundle', 'bundle');
   return { client, session, sequence, validUntil: asHeight(validUntil), expiresAt, transactions };
 }

@@ -18,7 +18,7 @@ import {
   type ReplicaId,
   type View,
 } from '../base/types.ts';
-import { own } from './bytes.ts';
+import { copyBytes } from './bytes.ts';
 import type { WireCode } from './refusal.ts';
 
 /** The largest member list (chain/genesis.ts). */
@@ -26,10 +26,10 @@ export const MEMBERS_MAX = 128;
 
 /** The first error, shared by all readers of one message. */
 export class FirstError {
-  found: { readonly code: WireCode; readonly field: string } | undefined;
+  first: { readonly code: WireCode; readonly field: string } | undefined;
 
-  note(code: WireCode, field: string): void {
-    this.found ??= { code, field };
+  record(code: WireCode, field: string): void {
+    this.first ??= { code, field };
   }
 }
 
@@ -51,7 +51,7 @@ export class Fields {
   /** The fields of an array of exactly `count` values. */
   static of(value: WireValue | undefined, count: number, path: string, problem: FirstError): Fields {
     if (isArray(value) && value.length === count) return new Fields(value, path, problem);
-    problem.note('payload-malformed', path);
+    problem.record('payload-malformed', path);
     return new Fields(nothing, path, problem);
   }
 
@@ -61,9 +61,9 @@ export class Fields {
 
   /** An integer from `min` to `max`, both allowed. */
   uint(name: string, max: number = Number.MAX_SAFE_INTEGER, min = 0): number {
-    const value = this.#next();
-    if (typeof value !== 'number') return this.#wrong('payload-malformed', name, 0);
-    return value < min || value > max ? this.#wrong('field-out-of-range', name, 0) : value;
+    const value = this.#readNextValue();
+    if (typeof value !== 'number') return this.#recordProblem('payload-malformed', name, 0);
+    return value < min || value > max ? this.#recordProblem('field-out-of-range', name, 0) : value;
   }
 
   height(name: string, min = 0): Height {
@@ -84,36 +84,36 @@ export class Fields {
   }
 
   flag(name: string): boolean {
-    const value = this.#next();
-    return typeof value === 'boolean' ? value : this.#wrong('payload-malformed', name, false);
+    const value = this.#readNextValue();
+    return typeof value === 'boolean' ? value : this.#recordProblem('payload-malformed', name, false);
   }
 
   /** Reads the next value only if it is `true`, for a last field that is otherwise absent. */
-  mark(): boolean {
+  optionalFlag(): boolean {
     return this.#values[this.#at] === true && this.flag('');
   }
 
   /** Returns a view into the payload. Copy it to keep it. */
   bytes(name: string, min: number, max: number): Bytes {
-    const value = this.#next();
-    if (!(value instanceof Uint8Array)) return this.#wrong('payload-malformed', name, zeros);
-    return value.length < min || value.length > max ? this.#wrong('field-out-of-range', name, zeros) : value;
+    const value = this.#readNextValue();
+    if (!(value instanceof Uint8Array)) return this.#recordProblem('payload-malformed', name, zeros);
+    return value.length < min || value.length > max ? this.#recordProblem('field-out-of-range', name, zeros) : value;
   }
 
   /** A copy of exactly `size` bytes. */
-  owned(name: string, size: number): Bytes {
-    return own(this.bytes(name, size, size));
+  copiedBytes(name: string, size: number): Bytes {
+    return copyBytes(this.bytes(name, size, size));
   }
 
   hash(name: string): Hash {
-    return asHash(this.owned(name, 32));
+    return asHash(this.copiedBytes(name, 32));
   }
 
   /** Reads a string that matches `pattern`. The pattern must be anchored at both ends and must limit the length. */
   text(name: string, pattern: RegExp): string {
-    const value = this.#next();
-    if (typeof value !== 'string') return this.#wrong('payload-malformed', name, '');
-    return pattern.test(value) ? value : this.#wrong('field-out-of-range', name, '');
+    const value = this.#readNextValue();
+    if (typeof value !== 'string') return this.#recordProblem('payload-malformed', name, '');
+    return pattern.test(value) ? value : this.#recordProblem('field-out-of-range', name, '');
   }
 
   /** True if the next value is bytes: some fields may be of two types. Reads nothing. */
@@ -123,25 +123,25 @@ export class Fields {
 
   /** Returns null for nil. Otherwise calls `read` for the next value. */
   nullable<T>(read: (fields: Fields) => T): T | null {
-    return this.#values[this.#at] === null ? this.#null() : read(this);
+    return this.#values[this.#at] === null ? this.#skipNull() : read(this);
   }
 
   /** One of these words. */
-  word<const W extends string>(name: string, words: readonly [W, ...W[]]): W {
-    const value = this.#next();
+  oneOf<const W extends string>(name: string, words: readonly [W, ...W[]]): W {
+    const value = this.#readNextValue();
     const word = words.find((candidate) => candidate === value);
     if (word !== undefined) return word;
-    return this.#wrong(typeof value === 'string' ? 'field-out-of-range' : 'payload-malformed', name, words[0]);
+    return this.#recordProblem(typeof value === 'string' ? 'field-out-of-range' : 'payload-malformed', name, words[0]);
   }
 
   /** A nested array of exactly `count` fields. */
   tuple(name: string, count: number): Fields {
-    return Fields.of(this.#next(), count, this.#name(name), this.#problem);
+    return Fields.of(this.#readNextValue(), count, this.#fieldPath(name), this.#problem);
   }
 
   /** Returns null for nil. Otherwise calls `read` for a nested array of `count` fields. */
   optional<T>(name: string, count: number, read: (fields: Fields) => T): T | null {
-    return this.#values[this.#at] === null ? this.#null() : read(this.tuple(name, count));
+    return this.#values[this.#at] === null ? this.#skipNull() : read(this.tuple(name, count));
   }
 
   /** A list of arrays of `count` fields each. */
@@ -151,11 +151,11 @@ export class Fields {
     count: number,
     read: (fields: Fields, index: number) => T,
   ): T[] {
-    const list = this.#list(name, min, max);
-    const path = this.#name(name);
+    const list = this.#readList(name, min, max);
+    const path = this.#fieldPath(name);
     const out: T[] = [];
     for (const [index, value] of list.entries()) {
-      if (this.#problem.found !== undefined) return out;
+      if (this.#problem.first !== undefined) return out;
       out.push(read(Fields.of(value, count, path, this.#problem), index));
     }
     return out;
@@ -164,46 +164,47 @@ export class Fields {
   /** A list of arrays, each with as many fields as `read` takes from it. */
   lists<T>(name: string, { max, min = 0 }: ListBounds, read: (fields: Fields, index: number) => T): T[] {
     const out: T[] = [];
-    for (const value of this.#list(name, min, max)) {
-      if (this.#problem.found !== undefined) return out;
-      const item = new Fields(isArray(value) ? value : nothing, this.#name(name), this.#problem);
+    for (const value of this.#readList(name, min, max)) {
+      if (this.#problem.first !== undefined) return out;
+      const item = new Fields(isArray(value) ? value : nothing, this.#fieldPath(name), this.#problem);
       out.push(read(item, out.length));
-      if (!isArray(value) || item.#at !== value.length) this.#problem.note('payload-malformed', this.#name(name));
+      if (!isArray(value) || item.#at !== value.length)
+        this.#problem.record('payload-malformed', this.#fieldPath(name));
     }
     return out;
   }
 
   /** A list of plain values, each read by one call. */
   values<T>(name: string, { max, min = 0 }: ListBounds, read: (fields: Fields) => T): T[] {
-    const list = this.#list(name, min, max);
+    const list = this.#readList(name, min, max);
     const items = new Fields(list, this.#path, this.#problem);
     const out: T[] = [];
-    while (out.length < list.length && this.#problem.found === undefined) out.push(read(items));
+    while (out.length < list.length && this.#problem.first === undefined) out.push(read(items));
     return out;
   }
 
-  #list(name: string, min: number, max: number): readonly WireValue[] {
-    const value = this.#next();
-    if (!isArray(value)) return this.#wrong('payload-malformed', name, nothing);
-    return value.length < min || value.length > max ? this.#wrong('field-out-of-range', name, nothing) : value;
+  #readList(name: string, min: number, max: number): readonly WireValue[] {
+    const value = this.#readNextValue();
+    if (!isArray(value)) return this.#recordProblem('payload-malformed', name, nothing);
+    return value.length < min || value.length > max ? this.#recordProblem('field-out-of-range', name, nothing) : value;
   }
 
-  #next(): WireValue | undefined {
+  #readNextValue(): WireValue | undefined {
     this.#at += 1;
     return this.#values[this.#at - 1];
   }
 
-  #null(): null {
+  #skipNull(): null {
     this.#at += 1;
     return null;
   }
 
-  #wrong<T>(code: WireCode, name: string, harmless: T): T {
-    this.#problem.note(code, this.#name(name));
-    return harmless;
+  #recordProblem<T>(code: WireCode, name: string, fallback: T): T {
+    this.#problem.record(code, this.#fieldPath(name));
+    return fallback;
   }
 
-  #name(name: string): string {
+  #fieldPath(name: string): string {
     return this.#path === '' ? name : `${this.#path}.${name}`;
   }
 }

@@ -11,9 +11,9 @@ import { assert } from '../base/assert.ts';
 import { domainTag, LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Hash } from '../base/types.ts';
 import { FRAME_BYTES_MAX } from '../chain/genesis.ts';
-import { plain } from './bytes.ts';
-import { binBytes, Cursor, uintBytes, Writer } from './cursor.ts';
-import { type Kind, kindNumbers, kindOf } from './kinds.ts';
+import { asPlainBytes } from './bytes.ts';
+import { Cursor, encodedBinSize, encodedUintSize, Writer } from './cursor.ts';
+import { type Kind, kindNumbers, kindOfNumber } from './kinds.ts';
 import { refuse, type WireRefusal } from './refusal.ts';
 
 export const FRAME_VERSION = 1;
@@ -29,7 +29,7 @@ export interface Frame {
 }
 
 /** The most bytes that a frame adds to its payload: array, version, kind, three bin headers, key and signature. */
-export const FRAME_OVERHEAD_BYTES = 1 + 1 + 2 + 5 + binBytes(32) + binBytes(64);
+export const FRAME_OVERHEAD_BYTES = 1 + 1 + 2 + 5 + encodedBinSize(32) + encodedBinSize(64);
 /** The largest payload that fits into any frame. */
 export const PAYLOAD_BYTES_MAX = FRAME_BYTES_MAX - FRAME_OVERHEAD_BYTES;
 
@@ -70,7 +70,9 @@ export function writeFrame(frame: Omit<Frame, 'payload'> & { readonly payload: U
   assert(payload.bytes <= PAYLOAD_BYTES_MAX, `a ${kind} of ${payload.bytes} bytes does not fit into a frame`);
 
   const number = kindNumbers[kind];
-  const writer = new Writer(2 + uintBytes(number) + binBytes(payload.bytes) + binBytes(32) + binBytes(64))
+  const writer = new Writer(
+    2 + encodedUintSize(number) + encodedBinSize(payload.bytes) + encodedBinSize(32) + encodedBinSize(64),
+  )
     .array(5)
     .uint(FRAME_VERSION)
     .uint(number)
@@ -81,35 +83,35 @@ export function writeFrame(frame: Omit<Frame, 'payload'> & { readonly payload: U
 
 /** Returns the kind that a frame claims, without checking the rest. */
 export function kindInFrame(bytes: Bytes): Kind | undefined {
-  if (bytes.length < 4 || bytes[0] !== FIVE || bytes[1] !== FRAME_VERSION) return undefined;
-  return kindOf(bytes[2] === UINT8 ? bytes[3]! : bytes[2]!);
+  if (bytes.length < 4 || bytes[0] !== ARRAY_OF_FIVE || bytes[1] !== FRAME_VERSION) return undefined;
+  return kindOfNumber(bytes[2] === UINT8 ? bytes[3]! : bytes[2]!);
 }
 
 /** The MessagePack tags for an array of five and for an integer from 128 to 255. */
-const FIVE = 0x95;
+const ARRAY_OF_FIVE = 0x95;
 const UINT8 = 0xcc;
 
 /** [WIRE-7] Decodes a frame that fills `bytes` exactly. Returns views, and does not check the payload. */
 export function decodeFrame(bytes: Bytes): Frame | WireRefusal {
   if (bytes.length > FRAME_BYTES_MAX) return refuse('frame-too-large', null);
 
-  const cursor = new Cursor(plain(bytes));
-  if (cursor.array() !== 5) return refuse('frame-malformed', null);
-  const version = cursor.uint();
+  const cursor = new Cursor(asPlainBytes(bytes));
+  if (cursor.readArrayLength() !== 5) return refuse('frame-malformed', null);
+  const version = cursor.readUint();
   // Check the version first, to distinguish a newer frame from garbage.
   if (version !== FRAME_VERSION) return refuse(version < 0 ? 'frame-malformed' : 'frame-version', null, 'version');
 
-  const number = cursor.uint();
-  const kind = kindOf(number);
+  const number = cursor.readUint();
+  const kind = kindOfNumber(number);
   if (kind === undefined) return refuse(number < 0 ? 'frame-malformed' : 'frame-kind-unknown', null, 'kind');
 
-  const payload = cursor.bin();
-  const sender = cursor.bin();
-  const signature = cursor.bin();
+  const payload = cursor.readBytes();
+  const sender = cursor.readBytes();
+  const signature = cursor.readBytes();
   if (payload === undefined) return refuse('frame-malformed', kind, 'payload');
   if (payload.length > PAYLOAD_BYTES_MAX) return refuse('frame-too-large', kind, 'payload');
   if (sender?.length !== 32) return refuse('frame-malformed', kind, 'sender');
   if (signature?.length !== 64) return refuse('frame-malformed', kind, 'signature');
-  if (!cursor.done()) return refuse('frame-malformed', kind);
+  if (!cursor.isFullyRead()) return refuse('frame-malformed', kind);
   return { kind, payload, sender, signature };
 }

@@ -23,7 +23,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Member, type ReplicaId } from '../base/types.ts';
-import { type Build, commonWire, thisBuild, VERSION_PATTERN } from '../base/versions.ts';
+import { type Build, commonWireVersion, thisBuild, VERSION_PATTERN } from '../base/versions.ts';
 import { Fields, FirstError } from './fields.ts';
 import { type Frame, frameSigningBytes } from './frame.ts';
 import type { HandshakeKind } from './kinds.ts';
@@ -113,7 +113,7 @@ export function decodeHandshakePayload(kind: HandshakeKind, payload: Bytes): Han
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
   const problem = new FirstError();
   const message = readers[kind](decoded.value, problem);
-  return problem.found === undefined ? message : refuse(problem.found.code, kind, problem.found.field);
+  return problem.first === undefined ? message : refuse(problem.first.code, kind, problem.first.field);
 }
 
 const readers = { hello: readHello, auth: readAuth, rekey: readRekey };
@@ -138,7 +138,7 @@ function readHello(value: Parameters<typeof Fields.of>[0], problem: FirstError):
     chainId: f.hash('chainId'),
     epoch: f.epoch('epoch'),
     role: f.uint('role', 2, 1) === 1 ? 'replica' : 'client',
-    nonce: f.owned('nonce', 32),
+    nonce: f.copiedBytes('nonce', 32),
     build: { wireMin, wireMax: f.uint('wireMax'), rules: f.uint('rules'), version: f.text('version', VERSION_PATTERN) },
     ...(boundTo && { boundTo }),
     ...(boundTo && passes instanceof Uint8Array && { passes: new Uint8Array(passes) }),
@@ -235,7 +235,7 @@ export class Handshake {
   readonly #options: HandshakeOptions;
   readonly #hello: Hello;
   #state: 'new' | 'hello' | 'auth' | 'done' = 'new';
-  #theirs: { readonly peer: Omit<RemoteEnd, 'session'>; readonly payload: Bytes } | undefined;
+  #peerHello: { readonly peer: Omit<RemoteEnd, 'session'>; readonly payload: Bytes } | undefined;
 
   constructor(options: HandshakeOptions) {
     this.#options = options;
@@ -253,29 +253,29 @@ export class Handshake {
 
   /** [WIRE-14] Handles the next frame. Refuses a frame that is out of order or arrives after the end. */
   receive(frame: Frame): HandshakeStep {
-    const step = this.#step(frame);
+    const step = this.#handleFrame(frame);
     if ('refused' in step) this.#state = 'done';
     return step;
   }
 
-  #step(frame: Frame): HandshakeStep {
+  #handleFrame(frame: Frame): HandshakeStep {
     const { kind, payload, sender, signature } = frame;
     if (kind !== this.#state || (kind !== 'hello' && kind !== 'auth')) return { refused: 'handshake-order' };
     const message = decodeHandshakePayload(kind, payload);
     if (isRefusal(message)) return { refused: message.refused };
     if (message.kind === 'rekey') return { refused: 'handshake-order' };
 
-    const refused = message.kind === 'hello' ? this.#judgeHello(message, sender) : this.#judgeAuth(message, sender);
+    const refused = message.kind === 'hello' ? this.#checkHello(message, sender) : this.#checkAuth(message, sender);
     if (refused !== undefined) return { refused };
 
     const { crypto, chainId } = this.#options;
     // The signature is checked last, since that is the only expensive part.
     if (!crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
       return { refused: 'handshake-signature' };
-    return message.kind === 'hello' ? this.#helloCame(message, frame) : this.#authCame();
+    return message.kind === 'hello' ? this.#onHello(message, frame) : this.#onAuth();
   }
 
-  #judgeHello({ chainId, role }: Hello, sender: Bytes): HandshakeCode | undefined {
+  #checkHello({ chainId, role }: Hello, sender: Bytes): HandshakeCode | undefined {
     const { key, members, side, expected, isRetired } = this.#options;
     if (!equalBytes(chainId, this.#options.chainId)) return 'handshake-chain';
     if (equalBytes(sender, key)) return 'handshake-self';
@@ -283,51 +283,51 @@ export class Handshake {
 
     // Clients dial replicas, and nobody dials a client.
     if (side === 'initiator' && role !== 'replica') return 'handshake-not-a-replica';
-    if (role !== 'replica' || members === null || memberWith(members, sender) !== undefined) return undefined;
+    if (role !== 'replica' || members === null || findMemberByKey(members, sender) !== undefined) return undefined;
     return isRetired?.(sender) === true ? 'handshake-key-retired' : 'handshake-not-a-member';
   }
 
-  #judgeAuth({ transcript: claimed }: Auth, sender: Bytes): HandshakeCode | undefined {
-    if (this.#theirs === undefined || !equalBytes(sender, this.#theirs.peer.key)) return 'handshake-key-changed';
+  #checkAuth({ transcript: claimed }: Auth, sender: Bytes): HandshakeCode | undefined {
+    if (this.#peerHello === undefined || !equalBytes(sender, this.#peerHello.peer.key)) return 'handshake-key-changed';
     const theirDirection = this.#options.side === 'initiator' ? 2 : 1;
-    return equalBytes(claimed, this.#transcript(theirDirection)) ? undefined : 'handshake-transcript';
+    return equalBytes(claimed, this.#transcriptHash(theirDirection)) ? undefined : 'handshake-transcript';
   }
 
-  #helloCame(hello: Hello, { payload, sender }: Frame): HandshakeStep {
+  #onHello(hello: Hello, { payload, sender }: Frame): HandshakeStep {
     const { role, epoch, build, passes } = hello;
-    const member = memberWith(this.#options.members ?? [], sender);
+    const member = findMemberByKey(this.#options.members ?? [], sender);
     const replica = role === 'replica' && member !== undefined ? member.id : null;
-    const wire = commonWire(this.#hello.build, build);
+    const wire = commonWireVersion(this.#hello.build, build);
     const client = [this.#hello, hello].find((each) => each.role === 'client');
     // [VER-3] Builds without a common format may bind differently, and must still finish the handshake.
     const boundTo = wire === null ? null : (client?.boundTo ?? null);
 
     // Copy the bytes, because they outlive the frame.
-    this.#theirs = {
+    this.#peerHello = {
       peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire, boundTo, ...(passes && { passes }) },
       payload: new Uint8Array(payload),
     };
     this.#state = 'auth';
-    return { send: [this.#options.side === 'initiator' ? this.#auth() : this.#hello], peer: null };
+    return { send: [this.#options.side === 'initiator' ? this.#buildAuth() : this.#hello], peer: null };
   }
 
-  #authCame(): HandshakeStep {
+  #onAuth(): HandshakeStep {
     this.#state = 'done';
-    const send = this.#options.side === 'initiator' ? [] : [this.#auth()];
-    const proved = { send, peer: { ...this.#theirs!.peer, session: this.#transcript(1) } }; // after their hello
+    const send = this.#options.side === 'initiator' ? [] : [this.#buildAuth()];
+    const proved = { send, peer: { ...this.#peerHello!.peer, session: this.#transcriptHash(1) } }; // after their hello
     // [VER-3] Refuse only now. A hello alone may be a replay, and would not show which build the peer runs today.
     return proved.peer.wire === null ? { refused: 'handshake-version', proved } : proved;
   }
 
-  #auth(): Auth {
-    return { kind: 'auth', transcript: this.#transcript(this.#options.side === 'initiator' ? 1 : 2) };
+  #buildAuth(): Auth {
+    return { kind: 'auth', transcript: this.#transcriptHash(this.#options.side === 'initiator' ? 1 : 2) };
   }
 
-  #transcript(direction: Direction): Hash {
+  #transcriptHash(direction: Direction): Hash {
     const { crypto, chainId, key, side, role, binding = null } = this.#options;
     // This runs only after the peer's hello, so both values are known.
-    const { key: theirKey, role: theirRole, boundTo } = this.#theirs!.peer;
-    const theirHello = this.#theirs!.payload;
+    const { key: theirKey, role: theirRole, boundTo } = this.#peerHello!.peer;
+    const theirHello = this.#peerHello!.payload;
     const ourHello = encodeHandshakePayload(this.#hello);
 
     const unbound = transcript(
@@ -343,5 +343,5 @@ export class Handshake {
   }
 }
 
-const memberWith = (members: readonly Member[], key: Bytes): Member | undefined =>
+const findMemberByKey = (members: readonly Member[], key: Bytes): Member | undefined =>
   members.find(({ publicKey }) => equalBytes(publicKey, key));

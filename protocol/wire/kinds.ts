@@ -92,7 +92,7 @@ export type Kind = keyof typeof kindNumbers;
 // The cast: Object.entries forgets the type of the keys, which is Kind by construction.
 const kindByNumber = new Map(Object.entries(kindNumbers).map(([kind, number]) => [number as number, kind as Kind]));
 
-export function kindOf(number: number): Kind | undefined {
+export function kindOfNumber(number: number): Kind | undefined {
   return kindByNumber.get(number);
 }
 
@@ -120,7 +120,7 @@ const familyOf: Record<Protocol, number> = {
 const CRASH_FAULT = 56;
 
 /** [CFT-W-1] True if this protocol uses the kind: a shared one (below 16), or one of its own. */
-export function isKindOf(protocol: Protocol | undefined, kind: ReplicaKind): boolean {
+export function isKindOfProtocol(protocol: Protocol | undefined, kind: ReplicaKind): boolean {
   if (kindNumbers[kind] >= CRASH_FAULT) return !isByzantine(protocol ?? 'pbft');
   const family = kindNumbers[kind] >> 4;
   return family === 0 || family === familyOf[protocol ?? 'pbft'];

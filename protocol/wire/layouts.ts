@@ -36,21 +36,21 @@ import type {
   WorkingSet,
 } from './replica-messages.ts';
 import {
-  bytes,
-  epoch,
+  bytesField,
+  enumField,
+  epochField,
   type Field,
   flag,
   hash,
-  height,
+  heightField,
   type Layout,
-  list,
+  listField,
   nullable,
   replica,
-  scalar,
+  scalarField,
   Tuple,
-  uint,
-  view,
-  word,
+  uintField,
+  viewField,
 } from './table.ts';
 
 /** In the order of docs/reference/wire.md; the compiler checks that the union has no other. */
@@ -76,7 +76,7 @@ export const admissionCodes = [
 ] as const satisfies readonly BundleAdmission['code'][];
 
 /** A list of tuples whose slots rise, starting above `cutoff`. */
-function slots<M extends { readonly slot: Height }, Before>(
+function risingSlotsField<M extends { readonly slot: Height }, Before>(
   layout: Layout<M>,
   bounds: ListBounds,
   cutoff: (before: Before) => number,
@@ -87,7 +87,7 @@ function slots<M extends { readonly slot: Height }, Before>(
       let last = cutoff(before);
       return f.tuples(name, bounds, tuple.length, (item) => {
         const value = tuple.readInline(item);
-        if (value.slot <= last) item.problem.note('field-out-of-range', `${name}.slot`);
+        if (value.slot <= last) item.problem.record('field-out-of-range', `${name}.slot`);
         last = value.slot;
         return value;
       });
@@ -97,7 +97,7 @@ function slots<M extends { readonly slot: Height }, Before>(
 }
 
 /** Member ids, strictly ascending. */
-const members = scalar((f, name): WorkingSet['members'] => {
+const members = scalarField((f, name): WorkingSet['members'] => {
   let last = -1;
   return f.values(name, { min: 1, max: MEMBERS_MAX }, (item) => {
     last = item.uint(name, MEMBERS_MAX - 1, last + 1);
@@ -105,15 +105,15 @@ const members = scalar((f, name): WorkingSet['members'] => {
   });
 });
 
-export const nonce = bytes(32);
-export const header = bytes(HEADER_BYTES);
-export const links = list(header, { max: limit.LINKS_MAX });
-const hashes = (max: number) => list(bytes(32), { max });
+export const nonce = bytesField(32);
+export const header = bytesField(HEADER_BYTES);
+export const links = listField(header, { max: limit.LINKS_MAX });
+const hashListField = (max: number) => listField(bytesField(32), { max });
 /** Batch names, without any gap between them. */
 export const names: Field<readonly BatchName[]> = {
   read(f, name) {
     const joined = f.bytes(name, 0, limit.NAME_BYTES * limit.NAMES_MAX);
-    if (joined.length % limit.NAME_BYTES !== 0) f.problem.note('payload-malformed', name);
+    if (joined.length % limit.NAME_BYTES !== 0) f.problem.record('payload-malformed', name);
     const nameAt = (at: number) => toHex(joined.subarray(at * limit.NAME_BYTES, (at + 1) * limit.NAME_BYTES));
     return Array.from({ length: joined.length / limit.NAME_BYTES }, (_, at) => nameAt(at));
   },
@@ -129,38 +129,41 @@ const report = nullable(
     newViewFrom: nullable(replica),
   }),
 );
-const time = scalar((f, name) => asWallTime(f.uint(name)));
-const ballot = { epoch: epoch(), ballot: view(1) };
-const term = { epoch: epoch(), term: view(1) };
-const vote = { epoch: epoch(), view: view(), height: height(1), hash };
-const chunkAt = { height: height(1), chunk: uint(0xffff_ffff) };
-const chunk = { bytes: bytes(0, limit.STATE_CHUNK_BYTES_MAX), proof: hashes(limit.PROOF_HASHES_MAX) };
+const time = scalarField((f, name) => asWallTime(f.uint(name)));
+const ballot = { epoch: epochField(), ballot: viewField(1) };
+const term = { epoch: epochField(), term: viewField(1) };
+const vote = { epoch: epochField(), view: viewField(), height: heightField(1), hash };
+const chunkAt = { height: heightField(1), chunk: uintField(0xffff_ffff) };
+const chunk = { bytes: bytesField(0, limit.STATE_CHUNK_BYTES_MAX), proof: hashListField(limit.PROOF_HASHES_MAX) };
 const checkpointProof = { checkpoint: checkpointCertificate, headerBytes: header };
-const working = { ballot: view(1), cutoff: height(), members };
+const working = { ballot: viewField(1), cutoff: heightField(), members };
 const accepted = {
   ...ballot,
-  positions: slots<AcceptedMessage['positions'][number], unknown>(
-    { slot: height(1), hash },
+  positions: risingSlotsField<AcceptedMessage['positions'][number], unknown>(
+    { slot: heightField(1), hash },
     { min: 1, max: limit.ACCEPTED_SLOTS_MAX },
     () => 0,
   ),
 };
-const question = { question: uint(undefined, 1), digest: hash };
+const question = { question: uintField(undefined, 1), digest: hash };
 export const inclusion = nullable(
-  new Tuple<EpochInclusion>({ nextLeaf: bytes(LOG_LEAF_BYTES), path: list(hash, { max: limit.PROOF_HASHES_MAX }) }),
+  new Tuple<EpochInclusion>({
+    nextLeaf: bytesField(LOG_LEAF_BYTES),
+    path: listField(hash, { max: limit.PROOF_HASHES_MAX }),
+  }),
 );
 const receipt = new Tuple<WireReceipt>({
   digest: hash,
   headerBytes: header,
   links,
   certificate,
-  firstTransaction: uint(0xffff_ffff),
-  transactionCount: uint(0xffff_ffff, 1),
-  proof: hashes(limit.RANGE_PROOF_HASHES_MAX),
+  firstTransaction: uintField(0xffff_ffff),
+  transactionCount: uintField(0xffff_ffff, 1),
+  proof: hashListField(limit.RANGE_PROOF_HASHES_MAX),
   inclusion,
 });
-const pushedReceipts = list(receipt, { min: 1, max: limit.RECEIPTS_MAX });
-const answeredReceipts = list(receipt, { max: 1 });
+const pushedReceipts = listField(receipt, { min: 1, max: limit.RECEIPTS_MAX });
+const answeredReceipts = listField(receipt, { max: 1 });
 
 type AnyMessage = ReplicaMessage | ClientMessage | GatewayMessage;
 /** replica-payloads.ts and client-payloads.ts have the code for these kinds. */
@@ -181,13 +184,13 @@ type FlatKind = Exclude<AnyMessage['kind'], NestingKind>;
 
 const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = {
   status: {
-    epoch: epoch(),
-    view: view(),
+    epoch: epochField(),
+    view: viewField(),
     active: flag,
-    height: height(),
+    height: heightField(),
     hash,
-    stable: height(),
-    lowest: height(),
+    stable: heightField(),
+    lowest: heightField(),
     time,
     voting: flag,
     diskLow: flag,
@@ -197,9 +200,9 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
       write: (value) => report.write(value ?? null),
     },
   },
-  ack: { epoch: epoch(), flight: uint() },
-  'fetch-blocks': { from: height(1), to: scalar((f, name, { from }) => f.height(name, from)) },
-  'fetch-block': { height: height(1), hash },
+  ack: { epoch: epochField(), flight: uintField() },
+  'fetch-blocks': { from: heightField(1), to: scalarField((f, name, { from }) => f.height(name, from)) },
+  'fetch-block': { height: heightField(1), hash },
   checkpoint: checkpointFields,
   'fetch-checkpoint': {},
   'checkpoint-proof': checkpointProof,
@@ -208,31 +211,36 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
 
   prepare: vote,
   commit: vote,
-  'view-change': { epoch: epoch(), view: view(1), commit: nullable(certificate), prepared: nullable(certificate) },
-  'fetch-standing': { epoch: epoch(), nonce },
+  'view-change': {
+    epoch: epochField(),
+    view: viewField(1),
+    commit: nullable(certificate),
+    prepared: nullable(certificate),
+  },
+  'fetch-standing': { epoch: epochField(), nonce },
   distances: {
-    epoch: epoch(),
+    epoch: epochField(),
     challenge: nonce,
-    tripsMs: list(uint(limit.TRIP_MS_UNKNOWN), { max: MEMBERS_MAX }),
-    load: uint(),
+    tripsMs: listField(uintField(limit.TRIP_MS_UNKNOWN), { max: MEMBERS_MAX }),
+    load: uintField(),
     mayLead: flag,
   },
-  echo: { epoch: epoch(), challenge: nonce },
+  echo: { epoch: epochField(), challenge: nonce },
   'shown-votes': {
-    epoch: epoch(),
+    epoch: epochField(),
     signer: replica,
-    phase: word(['prepare', 'commit']),
-    view: view(),
-    height: height(1),
-    votes: list(new Tuple<ShownVotes['votes'][number]>({ hash, signature: bytes(64) }), { min: 1, max: 2 }),
+    phase: enumField(['prepare', 'commit']),
+    view: viewField(),
+    height: heightField(1),
+    votes: listField(new Tuple<ShownVotes['votes'][number]>({ hash, signature: bytesField(64) }), { min: 1, max: 2 }),
   },
 
   'paxos-prepare': ballot,
   promise: {
     ...ballot,
-    decided: height(),
-    accepted: slots<AcceptedValue, { decided: Height }>(
-      { slot: height(1), ballot: view(1), hash },
+    decided: heightField(),
+    accepted: risingSlotsField<AcceptedValue, { decided: Height }>(
+      { slot: heightField(1), ballot: viewField(1), hash },
       { max: limit.PROMISED_SLOTS_MAX },
       ({ decided }) => decided,
     ),
@@ -241,83 +249,106 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   accepted,
   reject: ballot,
   'take-over': ballot,
-  'accept-again': { ...ballot, slot: height(1), hash, fast: flag },
-  'value-missing': { epoch: epoch(), slot: height(1), hash },
-  configure: { epoch: epoch(), ...working },
+  'accept-again': { ...ballot, slot: heightField(1), hash, fast: flag },
+  'value-missing': { epoch: epochField(), slot: heightField(1), hash },
+  configure: { epoch: epochField(), ...working },
   configured: ballot,
-  'open-round': { ...ballot, from: height(1) },
+  'open-round': { ...ballot, from: heightField(1) },
   'fast-accepted': accepted,
-  'read-query': { ...ballot, round: uint(undefined, 1) },
-  'read-reply': { ...ballot, round: uint(undefined, 1), height: height() },
+  'read-query': { ...ballot, round: uintField(undefined, 1) },
+  'read-reply': { ...ballot, round: uintField(undefined, 1), height: heightField() },
 
   'request-vote': {
     ...term,
-    decided: height(),
-    last: scalar((f, name, { decided }) => f.height(name, decided)),
-    lastTerm: view(),
+    decided: heightField(),
+    last: scalarField((f, name, { decided }) => f.height(name, decided)),
+    lastTerm: viewField(),
   },
   vote: { ...term, candidate: replica },
-  appended: { ...term, match: height() },
-  'raft-reject': { ...term, last: height() },
+  appended: { ...term, match: heightField() },
+  'raft-reject': { ...term, last: heightField() },
   'timeout-now': term,
 
   follow: {
-    from: height(),
-    to: scalar((f, name, { from }) => {
+    from: heightField(),
+    to: scalarField((f, name, { from }) => {
       const to = f.height(name);
-      if (to !== 0 && to < from) f.problem.note('field-out-of-range', name);
+      if (to !== 0 && to < from) f.problem.record('field-out-of-range', name);
       return to;
     }),
     headersOnly: flag,
-    credit: uint(limit.CREDIT_MAX, 1),
+    credit: uintField(limit.CREDIT_MAX, 1),
   },
-  credit: { blocks: uint(limit.CREDIT_MAX, 1) },
+  credit: { blocks: uintField(limit.CREDIT_MAX, 1) },
   'query-head': {},
   'query-bundle': question,
-  'query-epochs': { from: epoch(1) },
+  'query-epochs': { from: epochField(1) },
   'query-checkpoint': {},
   'query-state': chunkAt,
   'query-explain': { nonce },
-  'query-detail': { nonce, topic: bytes(1, 64) },
-  'query-proof': { path: bytes(0, 256), data: bytes(0, 8192), height: height(), challenge: nullable(nonce) },
+  'query-detail': { nonce, topic: bytesField(1, 64) },
+  'query-proof': {
+    path: bytesField(0, 256),
+    data: bytesField(0, 8192),
+    height: heightField(),
+    challenge: nullable(nonce),
+  },
   challenge: { root: hash },
-  'query-app': { what: word(['statement', 'snapshot', 'part', 'outcomes']), height: height(), part: uint() },
-  'follow-app': { from: height(), count: uint(STATEMENTS_DUE_MAX, 1) },
+  'query-app': {
+    what: enumField(['statement', 'snapshot', 'part', 'outcomes']),
+    height: heightField(),
+    part: uintField(),
+  },
+  'follow-app': { from: heightField(), count: uintField(STATEMENTS_DUE_MAX, 1) },
 
   admissions: {
-    admissions: list(new Tuple<BundleAdmission>({ digest: hash, code: word(admissionCodes), height: height() }), {
-      min: 1,
-      max: limit.ADMISSIONS_MAX,
-    }),
+    admissions: listField(
+      new Tuple<BundleAdmission>({ digest: hash, code: enumField(admissionCodes), height: heightField() }),
+      {
+        min: 1,
+        max: limit.ADMISSIONS_MAX,
+      },
+    ),
   },
   // An empty message must show which query it answers.
   // So an answer names its query, and a pushed message is never empty.
   receipts: {
-    answer: nullable(new Tuple<QueryAnswer>({ ...question, lowest: height(), height: height() })),
+    answer: nullable(new Tuple<QueryAnswer>({ ...question, lowest: heightField(), height: heightField() })),
     receipts: {
       read: (f, name, { answer }) => (answer === null ? pushedReceipts : answeredReceipts).read(f, name, null),
       write: pushedReceipts.write,
     },
   },
-  'follow-end': { code: word(['reached', 'pruned', 'draining']), lowest: height() },
+  'follow-end': { code: enumField(['reached', 'pruned', 'draining']), lowest: heightField() },
   head: {
-    epoch: epoch(),
-    view: view(),
+    epoch: epochField(),
+    view: viewField(),
     primary: replica,
-    height: height(),
-    lowest: height(),
+    height: heightField(),
+    lowest: heightField(),
     quarantined: flag,
     certificate: nullable(certificate),
     time: nullable(time),
   },
   // [WIRE-35] The proofs stay encoded. Verifying them needs the epoch before the first one.
-  epochs: { from: epoch(1), proofs: list(bytes(1, limit.EPOCH_PROOF_BYTES_MAX), { max: limit.EPOCH_PROOFS_MAX }) },
+  epochs: {
+    from: epochField(1),
+    proofs: listField(bytesField(1, limit.EPOCH_PROOF_BYTES_MAX), { max: limit.EPOCH_PROOFS_MAX }),
+  },
   'checkpoint-here': { proof: nullable(new Tuple(checkpointProof)) },
   'state-here': { ...chunkAt, found: nullable(new Tuple(chunk)) },
-  'explain-here': { nonce, report: bytes(0, REPORT_BYTES_MAX) },
-  'app-here': { found: nullable(bytes(0, APP_PART_BYTES)) },
-  'app-statement': { epoch: epoch(), epochHash: hash, epochStart: hash, height: height(), time, blockHash: hash, hash },
-  confirmation: { epoch: epoch(), height: height(), root: hash },
+  'explain-here': { nonce, report: bytesField(0, REPORT_BYTES_MAX) },
+  'app-here': { found: nullable(bytesField(0, APP_PART_BYTES)) },
+  'app-statement': {
+    epoch: epochField(),
+    epochHash: hash,
+    epochStart: hash,
+    height: heightField(),
+    time,
+    blockHash: hash,
+    hash,
+  },
+  confirmation: { epoch: epochField(), height: heightField(), root: hash },
 };
 
 /** Only the frame's size limits such a message. A signature is three values in 68 bytes, and a bundle three in 70. */
@@ -328,7 +359,7 @@ export const frameLimits: ScanLimits = {
 };
 
 /** Returns the scan limits for a kind, which are enough for its largest honest message. */
-function limitsOf(kind: FlatKind): ScanLimits {
+function scanLimitsOf(kind: FlatKind): ScanLimits {
   switch (kind) {
     case 'ack':
     case 'fetch-blocks':
@@ -409,5 +440,5 @@ export function encodeFlat(message: AnyMessage & { readonly kind: FlatKind }): B
 /** [WIRE-12] Requires exactly the fields of the kind, each within its bounds. */
 export function decodeFlat<K extends FlatKind>(kind: K, payload: Bytes): (AnyMessage & { kind: K }) | WireRefusal {
   const tuple = tuples.get(kind) as Tuple<AnyMessage & { kind: K }>; // `layouts` has this type
-  return tuple.decode(kind, payload, limitsOf(kind), { kind });
+  return tuple.decode(kind, payload, scanLimitsOf(kind), { kind });
 }

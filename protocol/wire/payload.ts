@@ -6,7 +6,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';
-import { decodeFollowed, decodeSubmit, encodeFollowed } from './client-payloads.ts';
+import { decodeFollowBlocks, decodeSubmit, encodeFollowBlocks } from './client-payloads.ts';
 import type { WireContext } from './encode-bundle.ts';
 import type { Frame } from './frame.ts';
 import { decodeHandshakePayload, encodeHandshakePayload, type HandshakeMessage } from './handshake.ts';
@@ -30,7 +30,7 @@ export function encodePayload(message: Message): Bytes {
       // The bundle as it was signed; the frame's sender and signature are the bundle's.
       return message.bundle.payload;
     case 'follow-blocks':
-      return encodeFollowed(message.blocks);
+      return encodeFollowBlocks(message.blocks);
     default:
       return isReplicaMessage(message) ? encodeReplicaPayload(message) : encodeFlat(message);
   }
@@ -45,7 +45,7 @@ export function decodePayload(
   context: WireContext,
 ): Message | WireRefusal {
   if (kind === 'hello' || kind === 'auth' || kind === 'rekey') return decodeHandshakePayload(kind, payload);
-  if (kind === 'follow-blocks') return decodeFollowed(payload, context);
+  if (kind === 'follow-blocks') return decodeFollowBlocks(payload, context);
   return isReplicaKind(kind) ? decodeReplicaPayload(kind, payload, context) : decodeFlat(kind, payload);
 }
 

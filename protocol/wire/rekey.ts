@@ -86,14 +86,14 @@ export class ConnectionKeys {
    * Returns the rekey to sign with the new key, and to send before any other use of that key.
    * Null if the key is unchanged.
    */
-  renew({ key, epoch }: SessionEnd): Rekey | null {
+  changeOwnKey({ key, epoch }: SessionEnd): Rekey | null {
     if (equalBytes(key, this.#own.key)) return null;
     const oldKey = this.#own.key;
     this.#own = { key, epoch };
     return {
       kind: 'rekey',
       epoch,
-      transcript: this.#transcript(this.#direction('own'), { epoch, oldKey, newKey: key }),
+      transcript: this.#transcriptHash(this.#directionOf('own'), { epoch, oldKey, newKey: key }),
     };
   }
 
@@ -113,7 +113,7 @@ export class ConnectionKeys {
     // Epochs must increase, so that no rekey can be replayed, even if an old key returns.
     if (epoch <= this.#peer.epoch) return { refused: 'rekey-epoch' };
 
-    const expected = this.#transcript(this.#direction('peer'), { epoch, oldKey: this.#peer.key, newKey: sender });
+    const expected = this.#transcriptHash(this.#directionOf('peer'), { epoch, oldKey: this.#peer.key, newKey: sender });
     if (!equalBytes(transcript, expected)) return { refused: 'rekey-transcript' };
     if (!crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
       return { refused: 'rekey-signature' };
@@ -122,11 +122,11 @@ export class ConnectionKeys {
     return null;
   }
 
-  #direction(speaker: 'own' | 'peer'): RekeyDirection {
+  #directionOf(speaker: 'own' | 'peer'): RekeyDirection {
     return (this.#options.side === 'initiator') === (speaker === 'own') ? 3 : 4;
   }
 
-  #transcript(direction: RekeyDirection, change: Omit<RekeyTranscript, 'chainId' | 'session'>): Hash {
+  #transcriptHash(direction: RekeyDirection, change: Omit<RekeyTranscript, 'chainId' | 'session'>): Hash {
     const { crypto, chainId } = this.#options;
     return rekeyTranscript(crypto.sha256, direction, { ...change, chainId, session: this.#id });
   }

@@ -12,13 +12,13 @@ import { asEpoch, asHash, asHeight, asView } from '../base/types.ts';
 import { type Block, blockHash, decodeHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
-import { own, plain } from './bytes.ts';
+import { asPlainBytes, copyBytes } from './bytes.ts';
 import { CERTIFICATE_VALUES_MAX, certificate, checkpointCertificate, encodeCertificate } from './certificate.ts';
-import { binBytes, Cursor, uintBytes, Writer } from './cursor.ts';
+import { Cursor, encodedBinSize, encodedUintSize, Writer } from './cursor.ts';
 import {
   blockBytesOnWire,
-  blockOf,
-  bodyBytes,
+  decodeBlockParts,
+  encodedBodySize,
   readBlockParts,
   readBundleItems,
   writeBlock,
@@ -44,35 +44,49 @@ import type {
   ViewChange,
   Vote,
 } from './replica-messages.ts';
-import { bytes, decodeFields, epoch, list, nullable, replica, Tuple, uint, view } from './table.ts';
+import {
+  bytesField,
+  decodeFields,
+  epochField,
+  listField,
+  nullable,
+  replica,
+  Tuple,
+  uintField,
+  viewField,
+} from './table.ts';
 
 /** A view-change inside another message, as it was signed. It is opened once the outer message is well formed. */
 type SignedPayload = Omit<SignedMessage<ViewChange>, 'message'>;
 
 const signedPayload = new Tuple<SignedPayload>({
   sender: replica,
-  payload: bytes(1, VIEW_CHANGE_BYTES_MAX),
-  signature: bytes(64),
+  payload: bytesField(1, VIEW_CHANGE_BYTES_MAX),
+  signature: bytesField(64),
 });
 const newView = new Tuple<Omit<NewView, 'viewChanges'> & { readonly viewChanges: readonly SignedPayload[] }>({
-  epoch: epoch(),
-  view: view(1),
-  viewChanges: list(signedPayload, { min: 1, max: MEMBERS_MAX }),
+  epoch: epochField(),
+  view: viewField(1),
+  viewChanges: listField(signedPayload, { min: 1, max: MEMBERS_MAX }),
 });
 const standing = new Tuple<Omit<StandingMessage, 'asked'> & { readonly asked: SignedPayload | null }>({
-  epoch: epoch(),
+  epoch: epochField(),
   nonce,
   commit: nullable(certificate),
   prepared: nullable(certificate),
   stable: nullable(checkpointCertificate),
   asked: nullable(signedPayload),
 });
-const batchHead = new Tuple<Omit<BundleBatch, 'bundles'>>({ epoch: epoch(), number: uint(), flight: uint() });
+const batchHead = new Tuple<Omit<BundleBatch, 'bundles'>>({
+  epoch: epochField(),
+  number: uintField(),
+  flight: uintField(),
+});
 const compactBlock = new Tuple<Pick<CompactBlock, 'view' | 'headerBytes' | 'batches' | 'picks'>>({
-  view: view(),
+  view: viewField(),
   headerBytes: header,
   batches: names,
-  picks: list(uint(NAMES_MAX * BATCH_BUNDLES_MAX), { max: NAMES_MAX }),
+  picks: listField(uintField(NAMES_MAX * BATCH_BUNDLES_MAX), { max: NAMES_MAX }),
 });
 const blocksTail = nullable(new Tuple<NonNullable<Blocks['tail']>>({ links, certificate }));
 
@@ -81,14 +95,14 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
     case 'prepare':
     case 'commit': {
       const { epoch, view, height, hash } = message;
-      const size = 1 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(32);
+      const size = 1 + encodedUintSize(epoch) + encodedUintSize(view) + encodedUintSize(height) + encodedBinSize(32);
       return new Writer(size).array(4).uint(epoch).uint(view).uint(height).bin(hash).done();
     }
     case 'compact-block':
       return encodeMsgpack(compactBlock.write(message));
     case 'batch': {
       const head = encodeMsgpack(batchHead.write(message));
-      const writer = new Writer(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head);
+      const writer = new Writer(1 + head.length + encodedBodySize(message.bundles)).array(2).raw(head);
       return writeBody(writer, message.bundles).done();
     }
     case 'blocks':
@@ -112,14 +126,14 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
 }
 
 function encodeProposal(view: number, block: Block): Bytes {
-  return writeBlock(new Writer(1 + uintBytes(view) + blockBytesOnWire(block)).array(2).uint(view), block).done();
+  return writeBlock(new Writer(1 + encodedUintSize(view) + blockBytesOnWire(block)).array(2).uint(view), block).done();
 }
 
 function encodeAppend({ epoch, term, prev, prevTerm, decided, entry }: AppendEntries): Bytes {
   if (entry === null) return encodeMsgpack([epoch, term, prev, prevTerm, decided, null]);
 
   const counts = [epoch, term, prev, prevTerm, decided];
-  const size = counts.reduce((sum: number, count) => sum + uintBytes(count), 2 + uintBytes(entry.term));
+  const size = counts.reduce((sum: number, count) => sum + encodedUintSize(count), 2 + encodedUintSize(entry.term));
   const writer = new Writer(size + blockBytesOnWire(entry.value)).array(6);
   for (const count of counts) writer.uint(count);
   return writeBlock(writer.array(2).uint(entry.term), entry.value).done();
@@ -174,7 +188,7 @@ export function decodeReplicaPayload(
   switch (kind) {
     case 'prepare':
     case 'commit':
-      return fastVote(kind, payload) ?? decodeFlat(kind, payload);
+      return tryDecodeVoteFast(kind, payload) ?? decodeFlat(kind, payload);
     case 'batch':
       return decodeFields(kind, payload, batchLimits, 2, (f) => readBatch(f, context));
     case 'compact-block':
@@ -216,16 +230,16 @@ export function decodeReplicaPayload(
  * The fast path for votes, the most frequent messages.
  * Returns undefined on any error, which the general decoder then identifies.
  */
-function fastVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
-  const cursor = new Cursor(plain(payload));
-  const fields = cursor.array();
-  const epoch = asEpoch(cursor.uint());
-  const view = asView(cursor.uint());
-  const height = asHeight(cursor.uint());
-  const hash = cursor.bin();
+function tryDecodeVoteFast(kind: Vote['kind'], payload: Bytes): Vote | undefined {
+  const cursor = new Cursor(asPlainBytes(payload));
+  const fields = cursor.readArrayLength();
+  const epoch = asEpoch(cursor.readUint());
+  const view = asView(cursor.readUint());
+  const height = asHeight(cursor.readUint());
+  const hash = cursor.readBytes();
 
-  if (fields !== 4 || height < 1 || hash?.length !== 32 || !cursor.done()) return undefined;
-  return { kind, epoch, view, height, hash: asHash(own(hash)) };
+  if (fields !== 4 || height < 1 || hash?.length !== 32 || !cursor.isFullyRead()) return undefined;
+  return { kind, epoch, view, height, hash: asHash(copyBytes(hash)) };
 }
 
 /**
@@ -239,7 +253,7 @@ function readBatch(f: Fields, context: WireContext): BundleBatch | WireRefusal {
 
   const bundles: SignedBundle[] = [];
   let transactions = 0;
-  for (const item of f.problem.found === undefined ? items : []) {
+  for (const item of f.problem.first === undefined ? items : []) {
     const bundle = decodeBundle(item, context);
     if (isRefusal(bundle)) return { ...bundle, kind, field: `bundles.${bundle.field}` };
     bundles.push(bundle);
@@ -272,11 +286,11 @@ function readBlocks(f: Fields, context: WireContext): ReplicaMessage | WireRefus
     certificate: item.nullable(() => certificate.read(item, 'certificate')),
   }));
   const tail = blocksTail.read(f, 'tail', null);
-  if (f.problem.found !== undefined) return { kind: 'blocks', blocks: [], tail: null };
+  if (f.problem.first !== undefined) return { kind: 'blocks', blocks: [], tail: null };
 
   const blocks: CertifiedBlock[] = [];
   for (const { header, bundles, certificate } of parts) {
-    const block = blockOf(header, bundles, context, 'blocks');
+    const block = decodeBlockParts(header, bundles, context, 'blocks');
     if (isRefusal(block)) return block;
     blocks.push({ block, certificate });
   }
@@ -285,8 +299,8 @@ function readBlocks(f: Fields, context: WireContext): ReplicaMessage | WireRefus
 
 function readBlock(f: Fields, kind: ReplicaKind, context: WireContext) {
   const { header, bundles } = readBlockParts(f, context.parameters.blockBundlesMax);
-  if (f.problem.found !== undefined) return refuse(f.problem.found.code, kind, f.problem.found.field);
-  return blockOf(header, bundles, context, kind);
+  if (f.problem.first !== undefined) return refuse(f.problem.first.code, kind, f.problem.first.field);
+  return decodeBlockParts(header, bundles, context, kind);
 }
 
 function readAppend(f: Fields, context: WireContext): AppendEntries | WireRefusal {
@@ -313,7 +327,7 @@ function decodeNewView(payload: Bytes): NewView | WireRefusal {
 
   const viewChanges: SignedMessage<ViewChange>[] = [];
   for (const item of message.viewChanges) {
-    const viewChange = openViewChange(item, 'new-view', 'viewChanges');
+    const viewChange = decodeNestedViewChange(item, 'new-view', 'viewChanges');
     if (isRefusal(viewChange)) return viewChange;
     viewChanges.push(viewChange);
   }
@@ -323,11 +337,11 @@ function decodeNewView(payload: Bytes): NewView | WireRefusal {
 function decodeStanding(payload: Bytes): StandingMessage | WireRefusal {
   const message = standing.decode('standing', payload, standingLimits, { kind: 'standing' });
   if (isRefusal(message)) return message;
-  const asked = message.asked && openViewChange(message.asked, 'standing', 'asked');
+  const asked = message.asked && decodeNestedViewChange(message.asked, 'standing', 'asked');
   return asked !== null && isRefusal(asked) ? asked : { ...message, asked };
 }
 
-function openViewChange(
+function decodeNestedViewChange(
   item: SignedPayload,
   kind: ReplicaKind,
   field: string,

@@ -9,7 +9,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { bodyBytes } from './encode-block.ts';
+import { encodedBodySize } from './encode-block.ts';
 import type { RemoteEnd } from './handshake.ts';
 import type { Message } from './payload.ts';
 
@@ -21,7 +21,10 @@ export function signedPart(message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
     case 'batch': {
       // The head is a whole MessagePack value, so its end is certain.
-      return withBundles(payload.subarray(0, payload.length - bodyBytes(message.bundles)), message.bundles);
+      return appendBundleDigests(
+        payload.subarray(0, payload.length - encodedBodySize(message.bundles)),
+        message.bundles,
+      );
     }
     case 'accept':
     case 'fast-accept':
@@ -38,7 +41,7 @@ export function signedPart(message: Message, payload: Bytes): Bytes {
   }
 }
 
-function withBundles(head: Bytes, bundles: readonly SignedBundle[]): Bytes {
+function appendBundleDigests(head: Bytes, bundles: readonly SignedBundle[]): Bytes {
   const layout = new LayoutWriter(head.length + bundles.length * 96, pooledBytes).bytes(head, head.length);
   for (const { digest, signature } of bundles) layout.bytes(digest, 32).bytes(signature, 64);
   return layout.done();
@@ -51,7 +54,7 @@ export type SignedPart = (payload: Bytes) => Bytes;
  * [WIRE-52] Begins the queries of a connection.
  * If they are bound to the session, each signature is valid once, and only there.
  */
-export function signedPartsOf({ boundTo, session }: RemoteEnd): SignedPart {
+export function createQueryBinder({ boundTo, session }: RemoteEnd): SignedPart {
   if (boundTo !== 'session') return (payload) => payload;
   let count = 0;
   return (payload) =>

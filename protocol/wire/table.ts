@@ -6,7 +6,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
-import { own } from './bytes.ts';
+import { copyBytes } from './bytes.ts';
 import { Fields, FirstError, type ListBounds } from './fields.ts';
 import { refuse, type WireRefusal } from './refusal.ts';
 
@@ -20,27 +20,29 @@ export interface Field<T, Before = unknown> {
 export type Layout<M> = { readonly [K in Exclude<keyof M, 'kind'>]: Field<M[K], M> };
 
 /** A field that is written as it is. */
-export const scalar = <T extends WireValue, B = unknown>(read: Field<T, B>['read']): Field<T, B> => ({
+export const scalarField = <T extends WireValue, B = unknown>(read: Field<T, B>['read']): Field<T, B> => ({
   read,
   write: (value) => value,
 });
 
-export const epoch = (min = 0) => scalar((f, name) => f.epoch(name, min));
-export const view = (min = 0) => scalar((f, name) => f.view(name, min));
-export const height = (min = 0) => scalar((f, name) => f.height(name, min));
-export const uint = (max?: number, min = 0) => scalar((f, name) => f.uint(name, max, min));
-export const replica = scalar((f, name) => f.replica(name));
-export const flag = scalar((f, name) => f.flag(name));
-export const hash = scalar((f, name) => f.hash(name));
-export const bytes = (min: number, max = min) => scalar<Bytes>((f, name) => own(f.bytes(name, min, max)));
-export const word = <const W extends string>(words: readonly [W, ...W[]]) => scalar((f, name) => f.word(name, words));
+export const epochField = (min = 0) => scalarField((f, name) => f.epoch(name, min));
+export const viewField = (min = 0) => scalarField((f, name) => f.view(name, min));
+export const heightField = (min = 0) => scalarField((f, name) => f.height(name, min));
+export const uintField = (max?: number, min = 0) => scalarField((f, name) => f.uint(name, max, min));
+export const replica = scalarField((f, name) => f.replica(name));
+export const flag = scalarField((f, name) => f.flag(name));
+export const hash = scalarField((f, name) => f.hash(name));
+export const bytesField = (min: number, max = min) =>
+  scalarField<Bytes>((f, name) => copyBytes(f.bytes(name, min, max)));
+export const enumField = <const W extends string>(words: readonly [W, ...W[]]) =>
+  scalarField((f, name) => f.oneOf(name, words));
 
 export const nullable = <T>(field: Field<T>): Field<T | null> => ({
   read: (f, name) => f.nullable((item) => field.read(item, name, null)),
   write: (value) => (value == null ? null : field.write(value)),
 });
 
-export const list = <T>(field: Field<T>, bounds: ListBounds): Field<readonly T[]> => ({
+export const listField = <T>(field: Field<T>, bounds: ListBounds): Field<readonly T[]> => ({
   read: (f, name) => f.values(name, bounds, (item) => field.read(item, name, null)),
   write: (values) => values.map((value) => field.write(value)),
 });
@@ -95,5 +97,5 @@ export function decodeFields<T>(
 
   const problem = new FirstError();
   const value = read(Fields.of(decoded.value, count, '', problem));
-  return problem.found === undefined ? value : refuse(problem.found.code, kind, problem.found.field);
+  return problem.first === undefined ? value : refuse(problem.first.code, kind, problem.first.field);
 }

@@ -15,28 +15,28 @@ import { existsSync, readdirSync } from 'node:fs';
 import { link, mkdir, rename, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { StorageError } from '../errors.ts';
-import { contentOf, syncDirectory } from '../files.ts';
+import { listFolderContent, syncDirectory } from '../files.ts';
 import { findEngine, isBackend } from '../open.ts';
 import { SEGMENTS_FOLDER } from '../segments/folder.ts';
 import { checkBeforeOpening, checkTables } from './check-files.ts';
 
 const DAMAGED = '.synod-damaged-';
-const needless = /^(LOCK|LOG(\.old.*)?)$/;
+const ignoredFiles = /^(LOCK|LOG(\.old.*)?)$/;
 
-const openingOf = (directory: string): string => join(directory, '.synod-opening');
+const openingFolderOf = (directory: string): string => join(directory, '.synod-opening');
 
 const entriesBesideSegments = (directory: string): string[] =>
-  contentOf(directory).filter((name) => name !== SEGMENTS_FOLDER);
+  listFolderContent(directory).filter((name) => name !== SEGMENTS_FOLDER);
 
 /** Returns the paths of a log's files except its segments, relative to its directory. */
 export const logFilesIn = (directory: string): string[] =>
   entriesBesideSegments(directory)
     .flatMap((name) => (isBackend(name) ? readdirSync(join(directory, name)).map((each) => join(name, each)) : name))
-    .filter((name) => !needless.test(basename(name)))
+    .filter((name) => !ignoredFiles.test(basename(name)))
     .sort();
 
 /** Checks the tables of a log that is not open. @throws StorageError */
-export async function demandSoundTables(directory: string): Promise<void> {
+export async function assertTablesIntact(directory: string): Promise<void> {
   const steps = checkTables((await findEngine(directory))?.folder ?? directory);
   let step = await steps.next();
   while (!step.done) step = await steps.next();
@@ -48,39 +48,39 @@ export async function demandSoundTables(directory: string): Promise<void> {
  * `isSuspect`, or the last process has ended early, the tables are checked first.
  * Returns false if an earlier call has not been released. @throws StorageError
  */
-export async function keepFiles(directory: string, isSuspect: boolean): Promise<boolean> {
+export async function checkAndHardLinkFiles(directory: string, isSuspect: boolean): Promise<boolean> {
   const engine = existsSync(directory) ? await findEngine(directory) : undefined;
   if (engine === undefined) return true;
 
   const why = await checkBeforeOpening(engine);
   if (why !== null) throw new StorageError('storage-damaged', { kind: 'engine', why });
-  if (isSuspect || existsSync(openingOf(directory))) await demandSoundTables(directory);
+  if (isSuspect || existsSync(openingFolderOf(directory))) await assertTablesIntact(directory);
 
-  const isFirst = contentOf(openingOf(directory)).length === 0;
+  const isFirst = listFolderContent(openingFolderOf(directory)).length === 0;
   // If the directory is not writable, the engine reports that.
-  await linkAll(directory).catch(() => undefined);
+  await hardLinkLogFiles(directory).catch(() => undefined);
   return isFirst;
 }
 
-async function linkAll(directory: string): Promise<void> {
-  await mkdir(openingOf(directory), { recursive: true, mode: 0o700 });
+async function hardLinkLogFiles(directory: string): Promise<void> {
+  await mkdir(openingFolderOf(directory), { recursive: true, mode: 0o700 });
   // An earlier start may have made the name, and some file systems have no links.
   for (const name of logFilesIn(directory))
-    await link(join(directory, name), join(openingOf(directory), basename(name))).catch(() => undefined);
+    await link(join(directory, name), join(openingFolderOf(directory), basename(name))).catch(() => undefined);
 }
 
 /** Removes the second names. If the engine `isStable`, the next start need not check the tables. */
-export async function releaseFiles(directory: string, isStable: boolean): Promise<void> {
-  const folder = openingOf(directory);
-  for (const name of isStable ? ['.'] : contentOf(folder))
+export async function removeHardLinks(directory: string, isStable: boolean): Promise<void> {
+  const folder = openingFolderOf(directory);
+  for (const name of isStable ? ['.'] : listFolderContent(folder))
     await rm(join(folder, name), { recursive: true, force: true });
 }
 
 /** Sets the files of a closed log aside, and leaves only its segments. After a crash, the call can be repeated. */
 export async function setLogAside(directory: string): Promise<void> {
   const aside = join(directory, `${DAMAGED}${new Date().toISOString().replaceAll(':', '')}`);
-  await linkAll(directory);
-  await rename(openingOf(directory), aside);
+  await hardLinkLogFiles(directory);
+  await rename(openingFolderOf(directory), aside);
 
   for (const name of logFilesIn(directory))
     if (!existsSync(join(aside, basename(name)))) await rename(join(directory, name), join(aside, basename(name)));
@@ -90,7 +90,7 @@ export async function setLogAside(directory: string): Promise<void> {
 }
 
 /** Returns the folders that `setLogAside` has made, the newest first. */
-export const asidesOf = (directory: string): string[] =>
+export const listDamagedCopies = (directory: string): string[] =>
   (existsSync(directory) ? readdirSync(directory) : [])
     .filter((name) => name.startsWith(DAMAGED))
     .map((name) => join(directory, name))

@@ -11,14 +11,14 @@ import { type Bytes, compareBytes } from '../../crypto/bytes.ts';
 import type { EngineLocation } from '../engine-location.ts';
 import { column } from '../layout.ts';
 import {
-  batchRecords,
   footerOf,
   isTable,
   isWriteAhead,
-  logUnits,
-  tableUnits,
+  parseBatchRecords,
+  parseLogUnits,
+  parseTableUnits,
+  parseWriteAheadNumber,
   type Unit,
-  writeAheadIn,
 } from './engine-files.ts';
 
 const STEP_BYTES = 1 << 20;
@@ -27,17 +27,17 @@ const STEP_BYTES = 1 << 20;
 export const readOrEmpty = (path: string): Promise<Buffer> =>
   readFile(path).catch((error) => (['ENOENT', 'EIO'].includes(error.code) ? Buffer.alloc(0) : Promise.reject(error)));
 
-const namesIn = (folder: string): Promise<string[]> =>
+const listFolder = (folder: string): Promise<string[]> =>
   readdir(folder).catch((error) => (error.code === 'ENOENT' ? [] : Promise.reject(error)));
 
-const manifestIn = async (folder: string) =>
+const readManifestName = async (folder: string) =>
   /^(MANIFEST-\d+)\n$/.exec(String(await readOrEmpty(join(folder, 'CURRENT'))))?.[1];
 
-function* areSound(units: Iterable<Unit>, see = (_: Unit) => {}): Generator<void, boolean> {
+function* checkUnits(units: Iterable<Unit>, onUnit = (_: Unit) => {}): Generator<void, boolean> {
   let bytes = STEP_BYTES;
   for (const unit of units) {
     if (!unit.isSound) return false;
-    see(unit);
+    onUnit(unit);
     for (bytes += unit.bytes.length; bytes >= STEP_BYTES; bytes -= STEP_BYTES) yield;
   }
   return true;
@@ -48,30 +48,30 @@ function* areSound(units: Iterable<Unit>, see = (_: Unit) => {}): Generator<void
  * `isComplete` is false if no write-ahead log has that entry, which is normal after the engine has written a table.
  */
 export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefined) {
-  const found = (damage: string) => ({ damage, isComplete: false });
+  const damageResult = (damage: string) => ({ damage, isComplete: false });
 
-  const manifest = await manifestIn(folder);
-  if (manifest === undefined) return found('CURRENT');
+  const manifest = await readManifestName(folder);
+  if (manifest === undefined) return damageResult('CURRENT');
   const edits = await readOrEmpty(join(folder, manifest));
-  if (edits.length === 0 || !(yield* areSound(logUnits(edits)))) return found(manifest);
+  if (edits.length === 0 || !(yield* checkUnits(parseLogUnits(edits)))) return damageResult(manifest);
 
-  const names = (await namesIn(folder)).filter(isWriteAhead).sort();
-  if (names.length === 0) return found('no write-ahead log');
+  const names = (await listFolder(folder)).filter(isWriteAhead).sort();
+  if (names.length === 0) return damageResult('no write-ahead log');
 
   let isComplete = lastKey === undefined;
   let batches = 0;
-  const see = (unit: Unit) => {
+  const onUnit = (unit: Unit) => {
     batches += 1;
-    for (const { key } of batchRecords(unit))
+    for (const { key } of parseBatchRecords(unit))
       isComplete ||= key[0] === column.journal && compareBytes(key, lastKey ?? key) >= 0;
   };
 
   for (const name of names) {
     batches = 0;
-    if (!(yield* areSound(logUnits(await readOrEmpty(join(folder, name))), see))) return found(name);
+    if (!(yield* checkUnits(parseLogUnits(await readOrEmpty(join(folder, name))), onUnit))) return damageResult(name);
   }
 
-  return batches > 0 && !isComplete ? found(`${names.at(-1)} ends early`) : { damage: null, isComplete };
+  return batches > 0 && !isComplete ? damageResult(`${names.at(-1)} ends early`) : { damage: null, isComplete };
 }
 
 /**
@@ -80,12 +80,12 @@ export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefine
  */
 export async function* checkTables(folder: string, inUse?: () => number[]): AsyncGenerator<void, string | null> {
   const wanted = inUse?.();
-  const names = new Map((await namesIn(folder)).filter(isTable).map((name) => [Number.parseInt(name, 10), name]));
+  const names = new Map((await listFolder(folder)).filter(isTable).map((name) => [Number.parseInt(name, 10), name]));
 
   for (const number of wanted ?? names.keys()) {
     const name = names.get(number) ?? `table ${number}`;
     const file = await readOrEmpty(join(folder, name));
-    if (yield* areSound(tableUnits(file))) continue;
+    if (yield* checkUnits(parseTableUnits(file))) continue;
     // A compaction may have replaced the table meanwhile.
     if (inUse?.().includes(number) ?? footerOf(file)) return name;
   }
@@ -97,19 +97,19 @@ export async function* checkTables(folder: string, inUse?: () => number[]): Asyn
  * end of its write-ahead log. With a truncated manifest, LevelDB would overwrite the table that it has forgotten.
  */
 export async function checkBeforeOpening({ folder, backend }: EngineLocation): Promise<string | null> {
-  const names = (await namesIn(folder)).filter(isWriteAhead);
+  const names = (await listFolder(folder)).filter(isWriteAhead);
   for (const name of names) {
     let isBroken = false;
-    for (const { isSound, bytes } of logUnits(await readOrEmpty(join(folder, name)))) {
+    for (const { isSound, bytes } of parseLogUnits(await readOrEmpty(join(folder, name)))) {
       isBroken ||= !isSound;
       // A power cut can only destroy the last unit.
       if (isBroken && bytes.length > 0) return name;
     }
   }
 
-  const manifest = backend === 'classic-level' ? await manifestIn(folder) : undefined;
-  const last = manifest && [...logUnits(await readOrEmpty(join(folder, manifest)))].at(-1);
-  const needed = last ? writeAheadIn(last) : 0;
+  const manifest = backend === 'classic-level' ? await readManifestName(folder) : undefined;
+  const last = manifest && [...parseLogUnits(await readOrEmpty(join(folder, manifest)))].at(-1);
+  const needed = last ? parseWriteAheadNumber(last) : 0;
   const isThere = needed === 0 || names.some((name) => Number.parseInt(name, 10) === needed);
   return isThere ? null : `${manifest} names a write-ahead log that is gone`;
 }

@@ -6,11 +6,11 @@
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { nextHeld } from '../../protocol/chain/gaps.ts';
+import { nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import { StorageError } from '../errors.ts';
-import { checkIndex } from '../journal.ts';
+import { checkBundleIndex } from '../journal.ts';
 import type { KvEntry } from '../kv.ts';
-import { checksum, crcOf, keys, parseKey } from '../layout.ts';
+import { checksum, keys, parseKey, storedCrcOf } from '../layout.ts';
 import { type ReaderContext, readDecidedRange } from '../reader.ts';
 import { RecentBlocks } from '../recent.ts';
 
@@ -26,7 +26,7 @@ export async function checkBlocks(
   toCertificate = true,
   last = Number.POSITIVE_INFINITY,
 ): Promise<number> {
-  const from = nextHeld(context.view, height);
+  const from = nextStoredHeight(context.view, height);
   const query = { from, to: asHeight(Math.min(last, from + STEP_RECORDS - 1)), bytesMax: STEP_BYTES, toCertificate };
   const { blocks } = await readDecidedRange({ ...context, recent: new RecentBlocks(0) }, query);
   return from + Math.max(1, blocks.length);
@@ -42,7 +42,8 @@ export async function checkRecords({ kv, view }: ReaderContext, gte: Bytes): Pro
     const kind = parseKey(key)?.kind ?? 'unknown';
     const payload = value.subarray(0, -4);
     // The error names no height, because the key itself may be damaged.
-    if (checksum(key, payload) !== crcOf(value)) throw new StorageError('storage-damaged', { kind, why: 'record' });
+    if (checksum(key, payload) !== storedCrcOf(value))
+      throw new StorageError('storage-damaged', { kind, why: 'record' });
 
     if (kind === 'bundles') lists.push({ key, value: payload });
     next = concat(key, Uint8Array.of(0));
@@ -50,6 +51,6 @@ export async function checkRecords({ kv, view }: ReaderContext, gte: Bytes): Pro
     if (bytes > STEP_BYTES) break;
   }
 
-  await checkIndex(kv, lists, view);
+  await checkBundleIndex(kv, lists, view);
   return next;
 }

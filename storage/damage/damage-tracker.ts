@@ -7,7 +7,7 @@
 // Without the option `onDamage`, nobody would heal the log, so all damage is thrown.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { type Extent, type Gap, withGap, without } from '../../protocol/chain/gaps.ts';
+import { type Extent, type Gap, gapsWithout, withGap } from '../../protocol/chain/gaps.ts';
 import { isDamage, StorageError } from '../errors.ts';
 import type { KeyValueStore } from '../kv.ts';
 import { keys } from '../layout.ts';
@@ -15,7 +15,7 @@ import type { LogOptions } from '../port.ts';
 import type { ReaderContext, ReadLog } from '../reader.ts';
 import type { SegmentCatalog } from '../segments/catalog.ts';
 import { type HeightRange, intersect, overlaps } from '../segments/names.ts';
-import { segmentDamage } from '../segments/segment-file.ts';
+import { segmentDamageError } from '../segments/segment-file.ts';
 import { checkBlocks, checkRecords } from './check-records.ts';
 
 /** The columns that a block from a peer replaces. */
@@ -48,8 +48,8 @@ export class DamageTracker {
 
   constructor(parts: TrackerParts) {
     this.#parts = parts;
-    if (parts.catalog !== undefined) parts.catalog.onDamagedTrailer = (file) => this.#reportFile(file);
-    if (parts.onDamage !== undefined) this.#findMissingFiles();
+    if (parts.catalog !== undefined) parts.catalog.onDamagedTrailer = (file) => this.#reportDamagedFile(file);
+    if (parts.onDamage !== undefined) this.#markMissingFiles();
   }
 
   /**
@@ -70,9 +70,9 @@ export class DamageTracker {
     if (heights === null || !isGap) throw error;
 
     // During the read, blocks of a segment may have been healed, pruned, or taken out of a gap for a new check.
-    const isNews = extentBefore.gaps.reduce(without, lost).length > 0;
+    const hasNewLoss = extentBefore.gaps.reduce(gapsWithout, lost).length > 0;
     const hasExtentChanged = extentBefore.lowest !== view.lowest || extentBefore.gaps !== view.gaps;
-    if (!isNews && !(isOfSegment && hasExtentChanged)) throw error;
+    if (!hasNewLoss && !(isOfSegment && hasExtentChanged)) throw error;
 
     this.blocks = lost.reduce(withGap, this.blocks);
     view.gaps = lost.reduce(withGap, view.gaps);
@@ -89,13 +89,13 @@ export class DamageTracker {
     // The damage is reported at once, because the engine may abort the process when it reads such a file.
     if (first !== null) onDamage?.(first, true);
 
-    this.#findMissingFiles();
-    catalog?.loadDamageNotes(await catalog.folder.list());
+    this.#markMissingFiles();
+    catalog?.loadDamageMarkers(await catalog.folder.list());
     for (const file of [...(catalog?.damaged ?? [])]) yield* this.scrubSegment(file.from);
-    for (const range of view.sealed.reduce(without, [{ from: 1, to: view.head }])) yield* this.#checkBlocks(range);
+    for (const range of view.sealed.reduce(gapsWithout, [{ from: 1, to: view.head }])) yield* this.#checkBlocks(range);
 
     // The remaining checks would find the same blocks again, and ask for a new log. Peers get one pause to supply them.
-    const hasDamagedBlocks = view.sealed.reduce(without, this.blocks).length > 0;
+    const hasDamagedBlocks = view.sealed.reduce(gapsWithout, this.blocks).length > 0;
     this.#futilePasses = hasDamagedBlocks ? this.#futilePasses + 1 : 0;
     if (this.#futilePasses === 1) return;
 
@@ -105,14 +105,14 @@ export class DamageTracker {
     }
 
     // A flush or a repaired block may have replaced the damaged file.
-    const lasting = first && (yield* this.#checkEngineFiles());
-    if (lasting) await read(() => Promise.reject(lasting));
+    const remainingDamage = first && (yield* this.#checkEngineFiles());
+    if (remainingDamage) await read(() => Promise.reject(remainingDamage));
   }
 
   /** Checks the first segment that ends at or above a height. Returns the next height, or null at the end. */
   async *scrubSegment(height: number): AsyncGenerator<void, number | null> {
     const { catalog, view, wakeSealer } = this.#parts;
-    const file = catalog?.fileFrom(Math.max(height, view.lowest));
+    const file = catalog?.firstFileFrom(Math.max(height, view.lowest));
     if (catalog === undefined || file === undefined) return null;
 
     const isInUse = () => file.to >= view.lowest && overlaps(view.sealed, file);
@@ -127,7 +127,7 @@ export class DamageTracker {
     } else {
       await catalog.closeFile(file);
       yield* this.#checkBlocks(file);
-      if (isInUse()) this.#reportFile(file);
+      if (isInUse()) this.#reportDamagedFile(file);
     }
 
     if (catalog.damaged.has(file)) wakeSealer();
@@ -135,17 +135,17 @@ export class DamageTracker {
   }
 
   /** [SEG-5] Makes a gap of the sealed heights that no file's name covers. */
-  #findMissingFiles(): void {
+  #markMissingFiles(): void {
     const { catalog, view } = this.#parts;
-    const expected = view.gaps.reduce(without, intersect(view.sealed, { from: view.lowest, to: view.head }));
+    const expected = view.gaps.reduce(gapsWithout, intersect(view.sealed, { from: view.lowest, to: view.head }));
     for (const missing of expected.flatMap((range) => catalog?.findUncovered(range) ?? []))
-      this.turnIntoGap(segmentDamage(missing, 'the file is missing'), view);
+      this.turnIntoGap(segmentDamageError(missing, 'the file is missing'), view);
   }
 
   /** Reports a file that must be written again, even if none of its blocks is lost. */
-  #reportFile(file: HeightRange): void {
+  #reportDamagedFile(file: HeightRange): void {
     const { catalog, onDamage, wakeSealer } = this.#parts;
-    const error = segmentDamage(file, 'the file is truncated, changed or foreign', file);
+    const error = segmentDamageError(file, 'the file is truncated, changed or foreign', file);
     if (onDamage === undefined) throw error;
 
     onDamage(error, true);

@@ -36,7 +36,7 @@ export interface Unit {
   readonly bytes: Buffer;
 }
 
-const lost: Unit = { isSound: false, bytes: Buffer.alloc(0) };
+const lostUnit: Unit = { isSound: false, bytes: Buffer.alloc(0) };
 const PUT = 1;
 
 export const isTable = (name: string): boolean => /\d\.(ldb|sst)$/.test(name);
@@ -46,19 +46,19 @@ export const isWriteAhead = (name: string): boolean => /\d\.log$/.test(name);
 
 /** The engines store a checksum rotated, and with this number added. */
 const MASK = 0xa282ead8;
-const rotated = (word: number, bits: number): number => (word >>> bits) | (word << (32 - bits));
-const masked = (crc: number): number => (rotated(crc, 15) + MASK) >>> 0;
+const rotateRight = (word: number, bits: number): number => (word >>> bits) | (word << (32 - bits));
+const maskCrc = (crc: number): number => (rotateRight(crc, 15) + MASK) >>> 0;
 
 /**
  * Compares bytes with their stored checksum. A CRC is linear, so if one bit has flipped, the difference between the two
  * checksums depends only on that bit's distance from the end. Trying each distance finds the bit.
  */
-function checked(bytes: Buffer, stored: number): Unit {
+function verifyOrCorrect(bytes: Buffer, stored: number): Unit {
   const crc = crc32c(bytes);
-  const wrongBits = masked(crc) ^ stored;
+  const wrongBits = maskCrc(crc) ^ stored;
   if ((wrongBits & (wrongBits - 1)) === 0) return { isSound: wrongBits === 0, bytes };
 
-  const difference = crc ^ rotated(stored - MASK, 17);
+  const difference = crc ^ rotateRight(stored - MASK, 17);
   for (let bit = 8 * bytes.length - 1, effect = 1; bit >= 0; bit--) {
     effect = effect & 1 ? CASTAGNOLI ^ (effect >>> 1) : effect >>> 1;
     if (effect !== difference) continue;
@@ -66,7 +66,7 @@ function checked(bytes: Buffer, stored: number): Unit {
     corrected[bit >> 3]! ^= 1 << (bit & 7);
     return { isSound: false, bytes: corrected };
   }
-  return lost;
+  return lostUnit;
 }
 
 /** Reads numbers and bytes in order. Beyond the end it gives zeros and empty bytes. */
@@ -78,7 +78,7 @@ class VarintReader {
     this.#bytes = bytes;
   }
 
-  number(): number {
+  readVarint(): number {
     let value = 0;
     for (let factor = 1; ; factor *= 128) {
       const byte = this.#bytes[this.at++] ?? 0;
@@ -87,7 +87,7 @@ class VarintReader {
     }
   }
 
-  bytes(length: number): Buffer {
+  readBytes(length: number): Buffer {
     this.at += length;
     return this.#bytes.subarray(this.at - length, this.at);
   }
@@ -104,56 +104,56 @@ const BATCH_HEADER_BYTES = 12;
 const LOG_NUMBER_TAG = 2;
 
 /** Yields the units of a write-ahead log or a manifest. An incomplete last unit is a write in progress. */
-export function* logUnits(file: Buffer): Generator<Unit> {
-  let parts = [lost];
+export function* parseLogUnits(file: Buffer): Generator<Unit> {
+  let parts = [lostUnit];
   for (let start = 0; start < file.length; start += PAGE_BYTES)
-    for (const part of fragmentsOf(file.subarray(start, start + PAGE_BYTES))) {
+    for (const part of parseFragments(file.subarray(start, start + PAGE_BYTES))) {
       const [type] = part.bytes;
       parts = type === fragment.whole || type === fragment.first ? [part] : [...parts, part];
-      if (part !== lost && type !== fragment.whole && type !== fragment.last) continue;
+      if (part !== lostUnit && type !== fragment.whole && type !== fragment.last) continue;
 
       const bytes = Buffer.concat(parts.map((each) => each.bytes.subarray(1)));
-      yield parts.includes(lost) ? lost : { isSound: parts.every(({ isSound }) => isSound), bytes };
-      parts = [lost];
+      yield parts.includes(lostUnit) ? lostUnit : { isSound: parts.every(({ isSound }) => isSound), bytes };
+      parts = [lostUnit];
     }
 }
 
-function* fragmentsOf(page: Buffer): Generator<Unit> {
+function* parseFragments(page: Buffer): Generator<Unit> {
   for (let at = 0; at + TYPE_AT < page.length; ) {
     const stored = page.readUInt32LE(at);
     const length = page.readUInt16LE(at + 4);
-    const withLength = (bytes: number) => page.subarray(at + TYPE_AT, at + TYPE_AT + 1 + bytes);
-    let found = withLength(length).length > length ? checked(withLength(length), stored) : lost;
+    const fragmentOfLength = (bytes: number) => page.subarray(at + TYPE_AT, at + TYPE_AT + 1 + bytes);
+    let unit = fragmentOfLength(length).length > length ? verifyOrCorrect(fragmentOfLength(length), stored) : lostUnit;
 
     // The checksum does not cover the length.
-    for (let bit = 0; found === lost && bit < 16; bit++) {
-      const bytes = withLength(length ^ (1 << bit));
-      if (masked(crc32c(bytes)) === stored) found = { isSound: false, bytes };
+    for (let bit = 0; unit === lostUnit && bit < 16; bit++) {
+      const bytes = fragmentOfLength(length ^ (1 << bit));
+      if (maskCrc(crc32c(bytes)) === stored) unit = { isSound: false, bytes };
     }
 
     const type = page[at + TYPE_AT]!;
-    at += TYPE_AT + (found.bytes.length || 1 + length);
+    at += TYPE_AT + (unit.bytes.length || 1 + length);
     if (at > page.length && at <= PAGE_BYTES) return;
-    yield found;
+    yield unit;
     // If the fragment's header is destroyed, the next known boundary is the end of the page.
-    if (found === lost && (type < fragment.whole || type > fragment.last)) return;
+    if (unit === lostUnit && (type < fragment.whole || type > fragment.last)) return;
   }
 }
 
-export function* batchRecords({ bytes }: Unit): Generator<EngineRecord> {
+export function* parseBatchRecords({ bytes }: Unit): Generator<EngineRecord> {
   if (bytes.length < BATCH_HEADER_BYTES) return;
   const reader = new VarintReader(bytes);
-  for (let sequence = reader.bytes(BATCH_HEADER_BYTES).readUIntLE(0, 6); reader.at < bytes.length; sequence++) {
-    const isPut = reader.number() === PUT;
-    const key = reader.bytes(reader.number());
-    if (isPut) yield { key, value: reader.bytes(reader.number()), sequence };
+  for (let sequence = reader.readBytes(BATCH_HEADER_BYTES).readUIntLE(0, 6); reader.at < bytes.length; sequence++) {
+    const isPut = reader.readVarint() === PUT;
+    const key = reader.readBytes(reader.readVarint());
+    if (isPut) yield { key, value: reader.readBytes(reader.readVarint()), sequence };
   }
 }
 
 /** Returns the number of the write-ahead log that an entry of LevelDB's manifest names. 0 if it names none. */
-export function writeAheadIn({ bytes }: Unit): number {
+export function parseWriteAheadNumber({ bytes }: Unit): number {
   const reader = new VarintReader(bytes);
-  return reader.number() === LOG_NUMBER_TAG ? reader.number() : 0;
+  return reader.readVarint() === LOG_NUMBER_TAG ? reader.readVarint() : 0;
 }
 
 // ---- tables ---------------------------------------------------------------------------------------------------------
@@ -174,52 +174,53 @@ const KEY_SUFFIX_BYTES = 8;
 export const footerOf = (file: Buffer) => footers.find(({ magic }) => file.subarray(-8).toString('hex') === magic);
 
 /** Yields the units of a table. The indexes and the filter are checked too, and come without their bytes. */
-export function* tableUnits(file: Buffer): Generator<Unit> {
+export function* parseTableUnits(file: Buffer): Generator<Unit> {
   const unitAt = (at: number, bytes: number): Unit =>
     at + bytes + TRAILER_BYTES > file.length
-      ? lost
-      : checked(file.subarray(at, at + bytes + 1), file.readUInt32LE(at + bytes + 1));
-  const located = (reader: VarintReader) => unitAt(reader.number(), reader.number());
+      ? lostUnit
+      : verifyOrCorrect(file.subarray(at, at + bytes + 1), file.readUInt32LE(at + bytes + 1));
+  const readReferencedUnit = (reader: VarintReader) => unitAt(reader.readVarint(), reader.readVarint());
 
   const footer = footerOf(file);
   const locations = new VarintReader(file.subarray(file.length - (footer?.bytes ?? 0)));
-  const meta = located(locations);
-  const index = located(locations);
-  const others = [...entriesOf(meta.bytes)].map(({ value }) => located(new VarintReader(value)));
-  yield { ...lost, isSound: [meta, index, ...others].every(({ isSound }) => isSound) };
+  const meta = readReferencedUnit(locations);
+  const index = readReferencedUnit(locations);
+  const others = [...parseTableEntries(meta.bytes)].map(({ value }) => readReferencedUnit(new VarintReader(value)));
+  yield { ...lostUnit, isSound: [meta, index, ...others].every(({ isSound }) => isSound) };
 
-  for (const { value } of entriesOf(index.bytes, footer?.hasIndexLengths)) yield located(new VarintReader(value));
+  for (const { value } of parseTableEntries(index.bytes, footer?.hasIndexLengths))
+    yield readReferencedUnit(new VarintReader(value));
 
-  for (let at = 0; index === lost; ) {
-    const entries = [...entriesOf(file.subarray(at))];
+  for (let at = 0; index === lostUnit; ) {
+    const entries = [...parseTableEntries(file.subarray(at))];
     const bytes = (entries.at(-1)?.end ?? 0) + 4 * Math.ceil(entries.length / RESTART_INTERVAL) + 4;
     const unit = unitAt(at, bytes);
-    if (unit === lost) return;
+    if (unit === lostUnit) return;
     yield unit;
     at += bytes + TRAILER_BYTES;
   }
 }
 
 /** Each key shares a prefix with the key before it. Without lengths, each value is two numbers. */
-function* entriesOf(bytes: Buffer, hasLengths = true) {
+function* parseTableEntries(bytes: Buffer, hasLengths = true) {
   const reader = new VarintReader(bytes);
-  for (let key: Bytes = lost.bytes; ; ) {
-    const shared = reader.number();
-    const own = reader.number();
+  for (let key: Bytes = lostUnit.bytes; ; ) {
+    const shared = reader.readVarint();
+    const own = reader.readVarint();
     // The list of offsets begins with zeros.
     if (own === 0 || shared > key.length) return;
 
-    const length = hasLengths ? reader.number() : 0;
-    key = concat(key.subarray(0, shared), reader.bytes(own));
+    const length = hasLengths ? reader.readVarint() : 0;
+    key = concat(key.subarray(0, shared), reader.readBytes(own));
     const start = reader.at;
-    if (hasLengths) reader.bytes(length);
-    else for (let numbers = 0; numbers < 2; numbers++) reader.number();
+    if (hasLengths) reader.readBytes(length);
+    else for (let numbers = 0; numbers < 2; numbers++) reader.readVarint();
     yield { key, value: bytes.subarray(start, reader.at), end: reader.at };
   }
 }
 
-export function* tableRecords({ bytes }: Unit): Generator<EngineRecord> {
-  for (const { key, value } of entriesOf(bytes)) {
+export function* parseTableRecords({ bytes }: Unit): Generator<EngineRecord> {
+  for (const { key, value } of parseTableEntries(bytes)) {
     if (key.at(-KEY_SUFFIX_BYTES) !== PUT) continue;
     const sequence = Buffer.from(key.subarray(-KEY_SUFFIX_BYTES)).readUIntLE(1, 6);
     yield { key: key.subarray(0, -KEY_SUFFIX_BYTES), value, sequence };

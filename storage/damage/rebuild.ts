@@ -29,12 +29,12 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, LogRecord } from '../../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
-import { known } from '../../protocol/engine/recover.ts';
+import { assertDecoded } from '../../protocol/engine/recover.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { decodeCertificate } from '../../protocol/wire/codec.ts';
-import { notePromises } from '../journal.ts';
-import { column, crcOf, decodeAccepted, keys, parseKey } from '../layout.ts';
+import { updatePromiseItems } from '../journal.ts';
+import { column, decodeAccepted, keys, parseKey, storedCrcOf } from '../layout.ts';
 import type { FilledBlock, LogStore } from '../port.ts';
 import type { Salvage, SalvagedBlock } from './salvage.ts';
 
@@ -47,7 +47,7 @@ interface RebuildContext {
   readonly epochs: Pick<EpochChain, 'recoveredAt'>;
 }
 
-const recordOf = ({ block: { header, hash }, bytes }: SalvagedBlock): LogRecord => ({
+const toBlockRecord = ({ block: { header, hash }, bytes }: SalvagedBlock): LogRecord => ({
   type: 'block',
   height: header.height,
   hash,
@@ -55,21 +55,21 @@ const recordOf = ({ block: { header, hash }, bytes }: SalvagedBlock): LogRecord 
 });
 
 /** Gives the log all decided data that it lacks and that the salvage has. Returns the epoch that continues the log. */
-export async function takeDecided(log: LogStore, salvage: Salvage, context: RebuildContext): Promise<EpochDocument> {
+export async function restoreDecided(log: LogStore, salvage: Salvage, context: RebuildContext): Promise<EpochDocument> {
   const { epochs } = context;
-  const { lowest, head } = await salvage.extent();
-  await log.write(await salvage.checkpointAbove(log.head));
+  const { lowest, head } = await salvage.readExtent();
+  await log.write(await salvage.readCheckpointAbove(log.head));
 
   const observer = new Observer(context, await log.recover());
   for (;;) {
-    await log.write(observer.recover(epochs));
-    const certifiedRun = await certifiedRunFrom(log, salvage, log.head + 1);
+    await log.write(observer.applyRecoveries(epochs));
+    const certifiedRun = await readCertifiedRun(log, salvage, log.head + 1);
     const first = certifiedRun[0]?.block.header;
     if (first?.epoch !== observer.document.epoch || !equalBytes(first.parent, observer.hash)) break;
     if (certifiedRun.at(-1)?.certificate === null) break;
 
     const records = certifiedRun.flatMap((next) => {
-      const certificate = next.certificate && known(decodeCertificate(next.certificate));
+      const certificate = next.certificate && assertDecoded(decodeCertificate(next.certificate));
       return observer.take(next.block, certificate, epochs.recoveredAt(first.epoch, next));
     });
     await log.write(records);
@@ -84,16 +84,19 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
     asHeight(log.head + observer.document.parameters.checkpointInterval),
     observer.document.parameters,
   );
-  for (const { key, number } of await salvage.records(keys.at('header', log.head + 1), keys.at('header', end + 1))) {
-    const found = await salvage.block(number, key.subarray(-32));
-    if (found !== undefined) await log.write([recordOf(found)]);
+  for (const { key, number } of await salvage.readRecords(
+    keys.at('header', log.head + 1),
+    keys.at('header', end + 1),
+  )) {
+    const salvaged = await salvage.readBlock(number, key.subarray(-32));
+    if (salvaged !== undefined) await log.write([toBlockRecord(salvaged)]);
   }
 
   return observer.document;
 }
 
 /** Returns the decided blocks from this height up to the next certified one, or up to the first that is lost. */
-async function certifiedRunFrom(
+async function readCertifiedRun(
   log: LogStore,
   salvage: Salvage,
   from: number,
@@ -101,9 +104,9 @@ async function certifiedRunFrom(
   const certifiedRun: (FilledBlock & SalvagedBlock)[] = [];
   while (certifiedRun.length < CERTIFIED_RUN_MAX && !certifiedRun.at(-1)?.certificate) {
     const height = asHeight(from + certifiedRun.length);
-    const found = (await salvage.decided(height)) ?? salvage.decode(await log.readFromSegment(height));
-    if (found === undefined) break;
-    certifiedRun.push({ ...found, bundles: found.block.bundles.map(({ digest }) => digest) });
+    const salvaged = (await salvage.readDecided(height)) ?? salvage.decodeBlock(await log.readFromSegment(height));
+    if (salvaged === undefined) break;
+    certifiedRun.push({ ...salvaged, bundles: salvaged.block.bundles.map(({ digest }) => digest) });
   }
   return certifiedRun;
 }
@@ -112,10 +115,10 @@ async function certifiedRunFrom(
 export async function fillGap(log: LogStore, salvage: Salvage, from: number, to: number): Promise<void> {
   const run: FilledBlock[] = [];
   for (let height = from, bytes = 0; height <= to; ) {
-    const certifiedRun = await certifiedRunFrom(log, salvage, height);
+    const certifiedRun = await readCertifiedRun(log, salvage, height);
     run.push(...certifiedRun);
     height += Math.max(1, certifiedRun.length);
-    for (const found of certifiedRun) bytes += found.bytes.body.length;
+    for (const salvaged of certifiedRun) bytes += salvaged.bytes.body.length;
 
     const isProven = Boolean(certifiedRun.at(-1)?.certificate);
     const hasRoom = bytes < WRITE_BYTES && run.length < WRITE_BLOCKS;
@@ -130,20 +133,20 @@ export async function fillGap(log: LogStore, salvage: Salvage, from: number, to:
  * [DMG-6] Gives the log the promises of the damaged one, all or none. `floors` are the positions that the damaged log
  * is known to have reached. A number is the height that the log must decide before the promises can be taken.
  */
-export async function takePromises(
+export async function restorePromises(
   log: LogStore,
   salvage: Salvage,
   floors: readonly LogPosition[],
 ): Promise<'taken' | 'lost' | number> {
-  const last = await salvage.lastEntry(floors);
+  const last = await salvage.readLastJournalEntry(floors);
   if (last === null) return 'lost';
 
   const records: LogRecord[] = [];
   let highest = last.head;
   // Above another head, an entry of Raft might not extend the decided blocks (RAFT-L-5).
   let isExact = log.head <= last.head;
-  for (const { key, crc } of notePromises(new Map(), last.items).values()) {
-    const stored = (await salvage.records(key)).find(({ value }) => crcOf(value) === crc);
+  for (const { key, crc } of updatePromiseItems(new Map(), last.items).values()) {
+    const stored = (await salvage.readRecords(key)).find(({ value }) => storedCrcOf(value) === crc);
     if (key[0] === column.hardState) {
       if (stored === undefined) return 'lost';
       records.push({ type: 'hard-state', bytes: stored.payload });
@@ -152,9 +155,9 @@ export async function takePromises(
 
     const height = asHeight(parseKey(key)?.number ?? 0);
     const accepted = stored && decodeAccepted(key, stored.value);
-    const found = accepted && (await salvage.block(height, accepted.hash));
-    if (found) records.push(recordOf(found), { type: 'accepted', height, ...accepted });
-    isExact &&= found !== undefined;
+    const salvaged = accepted && (await salvage.readBlock(height, accepted.hash));
+    if (salvaged) records.push(toBlockRecord(salvaged), { type: 'accepted', height, ...accepted });
+    isExact &&= salvaged !== undefined;
     highest = Math.max(highest, height);
   }
 

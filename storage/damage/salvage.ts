@@ -19,18 +19,17 @@ import type { Block } from '../../protocol/chain/block.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { BlockBytes, LogPosition, LogRecord, StoredBlock } from '../../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
-import { known } from '../../protocol/engine/recover.ts';
+import { assertDecoded } from '../../protocol/engine/recover.ts';
 import { decodeCheckpointContent, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
-import { readParts } from '../body-file.ts';
-import { bodyFileName, bodyKey, decodeLocation, isBody, isLocation } from '../bulk.ts';
+import { readFileSpans } from '../body-file.ts';
+import { bodyFileName, bodyKey, decodeLocation, isBodyKey, isLocationKey } from '../bulk.ts';
 import { openClassic } from '../classic.ts';
-import { decodeEntry, entryHash, type JournalEntry } from '../journal.ts';
+import { decodeJournalEntry, type JournalEntry, journalEntryHash } from '../journal.ts';
 import type { KeyValueStore, KvEntry, KvOp } from '../kv.ts';
 import {
   bodyHashIn,
   checksum,
   column,
-  crcOf,
   decodeBounds,
   decodeCheckpoint,
   decodeDecided,
@@ -38,17 +37,18 @@ import {
   encodeHeight,
   keys,
   parseKey,
+  storedCrcOf,
 } from '../layout.ts';
 import type { LogOptions } from '../port.ts';
 import { readOrEmpty } from './check-files.ts';
 import {
-  batchRecords,
   type EngineRecord,
   isTable,
   isWriteAhead,
-  logUnits,
-  tableRecords,
-  tableUnits,
+  parseBatchRecords,
+  parseLogUnits,
+  parseTableRecords,
+  parseTableUnits,
 } from './engine-files.ts';
 
 const SEQUENCE_BYTES = 8;
@@ -73,30 +73,30 @@ export async function openSalvage(folder: string, chain: Chain): Promise<Salvage
   for (const name of (await readdir(folder)).filter((each) => isTable(each) || isWriteAhead(each))) {
     const file = await readOrEmpty(join(folder, name));
     const records = isTable(name)
-      ? [...tableUnits(file)].flatMap((unit) => [...tableRecords(unit)])
-      : [...logUnits(file)].flatMap((unit) => [...batchRecords(unit)]);
+      ? [...parseTableUnits(file)].flatMap((unit) => [...parseTableRecords(unit)])
+      : [...parseLogUnits(file)].flatMap((unit) => [...parseBatchRecords(unit)]);
 
     // A corrected unit and a joined write batch are copies, and have no location in the file.
     const locate = ({ buffer, byteOffset, length }: Bytes) =>
       length > INLINE_BYTES_MAX && buffer === file.buffer ? `${name} ${byteOffset - file.byteOffset} ${length}` : null;
-    await index.write(records.flatMap((record) => indexed(record, locate(record.value))));
+    await index.write(records.flatMap((record) => toIndexOps(record, locate(record.value))));
   }
   return new Salvage(index, chain, folder);
 }
 
 /** Returns the write that adds a record to the index, if the record is sound and cannot be computed again. */
-export function indexed({ key, value, sequence }: EngineRecord, location: string | null): KvOp[] {
+export function toIndexOps({ key, value, sequence }: EngineRecord, location: string | null): KvOp[] {
   const put = (at: Bytes, bytes: Bytes): KvOp[] => [
     { type: 'put', key: concat(at, encodeHeight(sequence)), value: bytes },
   ];
-  const located = (text: string) => put(bodyKey(key), concat(Uint8Array.of(LOCATED), Buffer.from(text)));
+  const putLocation = (text: string) => put(bodyKey(key), concat(Uint8Array.of(LOCATED), Buffer.from(text)));
 
-  if (isBody(key)) return location === null ? put(key, concat(Uint8Array.of(INLINE), value)) : located(location);
-  if (key[0] === column.bundle || checksum(key, value.subarray(0, -4)) !== crcOf(value)) return [];
+  if (isBodyKey(key)) return location === null ? put(key, concat(Uint8Array.of(INLINE), value)) : putLocation(location);
+  if (key[0] === column.bundle || checksum(key, value.subarray(0, -4)) !== storedCrcOf(value)) return [];
 
-  if (!isLocation(key)) return put(key, value);
+  if (!isLocationKey(key)) return put(key, value);
   const { file, at, bytes } = decodeLocation(key, value);
-  return located(`${bodyFileName(file)} ${at} ${bytes}`);
+  return putLocation(`${bodyFileName(file)} ${at} ${bytes}`);
 }
 
 export class Salvage {
@@ -118,31 +118,34 @@ export class Salvage {
    * Returns the records with keys in [gte, lt), the highest key and its newest version first.
    * Without `lt`, returns the versions of one key.
    */
-  async records(gte: Bytes, lt = concat(gte, Uint8Array.of(1)), limit?: number) {
-    const found: (KvEntry & { readonly number: number; readonly payload: Bytes })[] = [];
+  async readRecords(gte: Bytes, lt = concat(gte, Uint8Array.of(1)), limit?: number) {
+    const salvaged: (KvEntry & { readonly number: number; readonly payload: Bytes })[] = [];
     for await (const entry of this.#index.range({ gte, lt, reverse: true, ...(limit && { limit }) })) {
       const key = entry.key.subarray(0, -SEQUENCE_BYTES);
-      found.push({ ...entry, key, number: parseKey(key)?.number ?? 0, payload: entry.value.subarray(0, -4) });
+      salvaged.push({ ...entry, key, number: parseKey(key)?.number ?? 0, payload: entry.value.subarray(0, -4) });
     }
-    return found;
+    return salvaged;
   }
 
   /** Returns the heights that the log held, as far as its records show. */
-  async extent() {
-    const [bounds] = await this.records(keys.bounds);
-    const [last] = await this.records(keys.start('decided'), keys.end('decided'), 1);
+  async readExtent() {
+    const [bounds] = await this.readRecords(keys.bounds);
+    const [last] = await this.readRecords(keys.start('decided'), keys.end('decided'), 1);
     return { lowest: 1, chunkFloor: 0, gaps: [], ...(bounds && decodeBounds(bounds.value)), head: last?.number ?? 0 };
   }
 
   /** Returns a block of this chain, decided or not, if its header and its body have their hashes. */
-  async block(height: number, hash: Bytes): Promise<SalvagedBlock | undefined> {
+  async readBlock(height: number, hash: Bytes): Promise<SalvagedBlock | undefined> {
     const { sha256, chainId } = this.#chain;
-    const [stored] = await this.records(keys.header(height, hash));
+    const [stored] = await this.readRecords(keys.header(height, hash));
     if (stored === undefined) return undefined;
 
     const { header } = decodeHeaderRecord(stored.key, stored.value);
-    for (const { value } of await this.records(keys.body(height, bodyHashIn(header)))) {
-      const bytes = { header, body: value[0] === INLINE ? value.subarray(1) : await this.#bodyAt(value.subarray(1)) };
+    for (const { value } of await this.readRecords(keys.body(height, bodyHashIn(header)))) {
+      const bytes = {
+        header,
+        body: value[0] === INLINE ? value.subarray(1) : await this.#readBodyAt(value.subarray(1)),
+      };
       const block = decodeStoredBlock(bytes, { sha256, parameters: storedParameters });
       if (!isRefusal(block) && equalBytes(block.hash, hash) && equalBytes(block.header.chainId, chainId))
         return { block, bytes };
@@ -150,48 +153,48 @@ export class Salvage {
     return undefined;
   }
 
-  async #bodyAt(location: Bytes): Promise<Bytes> {
+  async #readBodyAt(location: Bytes): Promise<Bytes> {
     const [name = '', at, bytes] = Buffer.from(location).toString().split(' ');
-    const parts = readParts(join(this.#folder, name), [{ at: Number(at), bytes: Number(bytes) }]);
+    const parts = readFileSpans(join(this.#folder, name), [{ at: Number(at), bytes: Number(bytes) }]);
     return (await parts.catch(() => undefined))?.[0] ?? new Uint8Array(0);
   }
 
-  async decided(height: number) {
-    const [stored] = await this.records(keys.decided(height));
+  async readDecided(height: number) {
+    const [stored] = await this.readRecords(keys.decided(height));
     const decision = stored && decodeDecided(stored.key, stored.value);
-    const found = decision && (await this.block(height, decision.hash));
-    return found && { ...found, ...decision, height: asHeight(height) };
+    const salvaged = decision && (await this.readBlock(height, decision.hash));
+    return salvaged && { ...salvaged, ...decision, height: asHeight(height) };
   }
 
-  /** Returns a block of another source in the form of `decided`, if its body has its hashes. */
-  decode(stored: StoredBlock | undefined): (StoredBlock & SalvagedBlock) | undefined {
+  /** Returns a block of another source in the form of `readDecided`, if its body has its hashes. */
+  decodeBlock(stored: StoredBlock | undefined): (StoredBlock & SalvagedBlock) | undefined {
     if (stored === undefined) return undefined;
     const block = decodeStoredBlock(stored.bytes, { sha256: this.#chain.sha256, parameters: storedParameters });
     return isRefusal(block) ? undefined : { ...stored, block };
   }
 
   /** Returns the records that install the newest whole checkpoint above a height. Empty if there is none. */
-  async checkpointAbove(head: number): Promise<LogRecord[]> {
+  async readCheckpointAbove(head: number): Promise<LogRecord[]> {
     const { sha256 } = this.#chain;
-    const { chunkFloor } = await this.extent();
-    for (const stored of await this.records(keys.checkpoint(head + 1), keys.end('checkpoint'), CHECKPOINTS_MAX)) {
+    const { chunkFloor } = await this.readExtent();
+    for (const stored of await this.readRecords(keys.checkpoint(head + 1), keys.end('checkpoint'), CHECKPOINTS_MAX)) {
       const height = asHeight(stored.number);
       const { header, content, certificate } = decodeCheckpoint(stored.key, stored.value);
 
       const chunks: Bytes[] = [];
       for (let chunk = 0; chunk < STATE_CHUNKS; chunk++) {
-        const [newest] = await this.records(keys.chunk(chunk, chunkFloor), keys.chunk(chunk, height + 1), 1);
+        const [newest] = await this.readRecords(keys.chunk(chunk, chunkFloor), keys.chunk(chunk, height + 1), 1);
         chunks.push(newest?.payload ?? new Uint8Array(0));
       }
 
       const leaves = chunks.map((bytes) => leafHash(sha256, bytes));
-      const { stateDigest } = known(decodeCheckpointContent(content));
+      const { stateDigest } = assertDecoded(decodeCheckpointContent(content));
       if (header === null || !equalBytes(merkleRoot(sha256, leaves), stateDigest)) continue;
 
       const records: LogRecord[] = [];
       for (const [chunk, bytes] of chunks.entries())
         if (bytes.length > 0) records.push({ type: 'state-chunk', height, chunk, bytes });
-      for (const { number, payload } of await this.records(keys.start('tree'), keys.tree(height + 1))) {
+      for (const { number, payload } of await this.readRecords(keys.start('tree'), keys.tree(height + 1))) {
         const hashes = Array.from({ length: payload.length / 32 }, (_, i) =>
           asHash(payload.subarray(32 * i, 32 * i + 32)),
         );
@@ -203,9 +206,9 @@ export class Salvage {
   }
 
   /** Returns the lowest sequence that the journal still kept, or 0 if that is unknown. */
-  async journalFirst(): Promise<number> {
-    const [last] = await this.records(keys.start('journal'), keys.end('journal'), 1);
-    return last === undefined ? 0 : decodeEntry(last.key, last.payload).first;
+  async readFirstSequence(): Promise<number> {
+    const [last] = await this.readRecords(keys.start('journal'), keys.end('journal'), 1);
+    return last === undefined ? 0 : decodeJournalEntry(last.key, last.payload).first;
   }
 
   /**
@@ -213,21 +216,21 @@ export class Salvage {
    * the journal contradicts none of them. Otherwise returns null: later write batches may be lost, or this is another
    * log.
    */
-  async lastEntry(floors: readonly LogPosition[]): Promise<JournalEntry | null> {
+  async readLastJournalEntry(floors: readonly LogPosition[]): Promise<JournalEntry | null> {
     const { sha256, chainId } = this.#chain;
     const [lowest] = floors;
     let position = floors.at(-1);
     if (lowest === undefined || position === undefined) return null;
 
-    const newestFirst = await this.records(keys.journal(lowest.sequence), keys.end('journal'));
+    const newestFirst = await this.readRecords(keys.journal(lowest.sequence), keys.end('journal'));
     let last: JournalEntry | null = null;
     for (const { key, number, payload } of newestFirst.reverse()) {
-      const hash = entryHash(sha256, chainId, number, payload);
+      const hash = journalEntryHash(sha256, chainId, number, payload);
       const same = [lowest, position].filter(({ sequence }) => sequence === number);
       if (same.some((each) => !equalBytes(each.hash, hash))) return null;
 
       if (number < position.sequence) continue;
-      last = decodeEntry(key, payload);
+      last = decodeJournalEntry(key, payload);
       if (number > position.sequence && !equalBytes(last.previous, position.hash)) return null;
       position = { sequence: number, hash };
     }

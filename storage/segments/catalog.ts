@@ -6,21 +6,21 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import { StorageError } from '../errors.ts';
-import { readError, UnderWay } from '../files.ts';
+import { PendingCalls, toReadError } from '../files.ts';
 import type { SegmentFolder } from './folder.ts';
 import { DRAFT_NAME, fileNameOf, type HeightRange, intersect, parseFileNames } from './names.ts';
-import { type SealedHead, type SegmentChain, SegmentFile, segmentDamage, verifySegment } from './segment-file.ts';
+import { type SealedHead, type SegmentChain, SegmentFile, segmentDamageError, verifySegment } from './segment-file.ts';
 
 const OPEN_FILES_MAX = 8;
 
 interface OpenSegment {
   /** Undefined if the file is missing. */
   readonly file: Promise<SegmentFile | undefined>;
-  readonly reads: UnderWay;
+  readonly reads: PendingCalls;
 }
 
 /** Creates an empty file, whose name is a note. */
-export async function writeNote(folder: SegmentFolder, name: string): Promise<void> {
+export async function createMarkerFile(folder: SegmentFolder, name: string): Promise<void> {
   await (await folder.create(name)).close();
   await folder.sync();
 }
@@ -37,7 +37,7 @@ export class SegmentCatalog {
   /** Rising. A file keeps its object for as long as it keeps its name. */
   readonly #files: HeightRange[];
   /** The least recently used file comes first. */
-  readonly #open = new Map<HeightRange, OpenSegment>();
+  readonly #openSegments = new Map<HeightRange, OpenSegment>();
   readonly #sizes = new WeakMap<HeightRange, number>();
   #prunable: HeightRange | undefined;
 
@@ -47,7 +47,7 @@ export class SegmentCatalog {
     this.#files = parseFileNames(names);
     this.pruned = parseFileNames(names, 'pruned');
     this.#prunable = parseFileNames(names, 'prunable')[0];
-    this.loadDamageNotes(names);
+    this.loadDamageMarkers(names);
   }
 
   get files(): readonly HeightRange[] {
@@ -55,7 +55,7 @@ export class SegmentCatalog {
   }
 
   /** Returns the position in `files` of the first file that ends at or above this height. */
-  indexFrom(height: number): number {
+  firstIndexFrom(height: number): number {
     let low = 0;
     let high = this.#files.length;
     while (low < high) {
@@ -67,19 +67,19 @@ export class SegmentCatalog {
   }
 
   /** Returns the first file that ends at or above this height. */
-  fileFrom(height: number): HeightRange | undefined {
-    return this.#files[this.indexFrom(height)];
+  firstFileFrom(height: number): HeightRange | undefined {
+    return this.#files[this.firstIndexFrom(height)];
   }
 
   fileAt(height: number): HeightRange | undefined {
-    const file = this.fileFrom(height);
+    const file = this.firstFileFrom(height);
     return file !== undefined && file.from <= height ? file : undefined;
   }
 
   /** Returns the parts of these heights that no file covers. */
   findUncovered({ from, to }: HeightRange): HeightRange[] {
     const uncovered: HeightRange[] = [];
-    for (let next = from, i = this.indexFrom(from); next <= to; i++) {
+    for (let next = from, i = this.firstIndexFrom(from); next <= to; i++) {
       const file = this.#files[i] ?? { from: to + 1, to };
       if (file.from > next) uncovered.push({ from: next, to: Math.min(to, file.from - 1) });
       next = file.to + 1;
@@ -89,8 +89,8 @@ export class SegmentCatalog {
 
   /** Returns the highest part of `heights` that has at most this many files, and their number. */
   limitToFiles({ from, to }: HeightRange, filesMax: number): HeightRange & { readonly segments: number } {
-    const end = this.indexFrom(to) + (this.fileAt(to) === undefined ? 0 : 1);
-    const segments = Math.max(0, end - this.indexFrom(from));
+    const end = this.firstIndexFrom(to) + (this.fileAt(to) === undefined ? 0 : 1);
+    const segments = Math.max(0, end - this.firstIndexFrom(from));
     if (segments <= filesMax) return { from, to, segments };
     return { from: this.#files[end - filesMax]!.from, to, segments: filesMax }; // more files lie below
   }
@@ -136,7 +136,7 @@ export class SegmentCatalog {
   async publishDraft(range: HeightRange): Promise<void> {
     await this.folder.rename(DRAFT_NAME, fileNameOf(range));
     const replaced = this.fileAt(range.from);
-    if (replaced === undefined) this.#files.splice(this.indexFrom(range.from), 0, range);
+    if (replaced === undefined) this.#files.splice(this.firstIndexFrom(range.from), 0, range);
     else await this.closeFile(replaced);
 
     await this.folder.sync();
@@ -146,7 +146,7 @@ export class SegmentCatalog {
   async remove(file: HeightRange): Promise<void> {
     await this.#clearDamage(file);
     await this.folder.remove(fileNameOf(file));
-    this.#files.splice(this.indexFrom(file.from), 1);
+    this.#files.splice(this.firstIndexFrom(file.from), 1);
     // The damage may have been reported again meanwhile.
     this.damaged.delete(file);
     await this.closeFile(file);
@@ -156,11 +156,11 @@ export class SegmentCatalog {
   async markDamaged(file: HeightRange): Promise<void> {
     if (this.damaged.has(file) || this.fileAt(file.from) !== file) return;
     this.damaged.add(file);
-    await writeNote(this.folder, fileNameOf(file, 'damaged')).catch(() => undefined);
+    await createMarkerFile(this.folder, fileNameOf(file, 'damaged')).catch(() => undefined);
   }
 
   /** Takes over the notes that an earlier process or a backup has left among these names. */
-  loadDamageNotes(names: readonly string[]): void {
+  loadDamageMarkers(names: readonly string[]): void {
     for (const { from, to } of parseFileNames(names, 'damaged')) {
       const file = this.fileAt(from);
       if (file?.from === from && file.to === to) this.damaged.add(file);
@@ -168,14 +168,14 @@ export class SegmentCatalog {
   }
 
   /** True if the note `prunable` names the last file below this height. */
-  isNotedAsPrunable(below: number): boolean {
-    return this.#prunable?.to === this.#files[this.indexFrom(below) - 1]?.to;
+  isMarkedPrunable(below: number): boolean {
+    return this.#prunable?.to === this.#files[this.firstIndexFrom(below) - 1]?.to;
   }
 
   /** [SEG-6] Notes that the files below this height may be deleted while the engine is closed. */
-  async noteAsPrunable(below: number): Promise<void> {
-    if (this.isNotedAsPrunable(below)) return;
-    const last = this.#files[this.indexFrom(below) - 1];
+  async markPrunable(below: number): Promise<void> {
+    if (this.isMarkedPrunable(below)) return;
+    const last = this.#files[this.firstIndexFrom(below) - 1];
     const [oldName, newName] = [this.#prunable, last].map((file) => file && fileNameOf(file, 'prunable'));
 
     // A rename never leaves the folder without a note, even if the volume is full.
@@ -198,14 +198,14 @@ export class SegmentCatalog {
 
   /** Closes a file after its reads, so that the next read sees the disk anew. Never rejects. */
   async closeFile(file: HeightRange): Promise<void> {
-    const open = this.#open.get(file);
-    this.#open.delete(file);
+    const open = this.#openSegments.get(file);
+    this.#openSegments.delete(file);
     this.#sizes.delete(file);
     await open?.reads.close(async () => (await open.file)?.close()).catch(() => undefined);
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#open.keys()].map((file) => this.closeFile(file)));
+    await Promise.all([...this.#openSegments.keys()].map((file) => this.closeFile(file)));
   }
 
   async #exists(name: string): Promise<boolean> {
@@ -223,29 +223,29 @@ export class SegmentCatalog {
   /** Throws `storage-damaged` if no file has some of the heights. */
   #splitByFile(heights: HeightRange): { readonly file: HeightRange; readonly part: HeightRange }[] {
     const [uncovered] = this.findUncovered(heights);
-    if (uncovered !== undefined) throw segmentDamage(uncovered, 'the file is missing');
+    if (uncovered !== undefined) throw segmentDamageError(uncovered, 'the file is missing');
     return this.#files
-      .slice(this.indexFrom(heights.from), this.indexFrom(heights.to) + 1)
+      .slice(this.firstIndexFrom(heights.from), this.firstIndexFrom(heights.to) + 1)
       .flatMap((file) => intersect([file], heights).map((part) => ({ file, part })));
   }
 
   async #withFile<Result>(file: HeightRange, read: (segment: SegmentFile) => Promise<Result>): Promise<Result> {
-    const open = this.#open.get(file) ?? { file: this.#openFile(file), reads: new UnderWay() };
-    this.#open.delete(file);
-    this.#open.set(file, open);
-    for (const oldest of [...this.#open.keys()].slice(0, -OPEN_FILES_MAX)) void this.closeFile(oldest);
+    const open = this.#openSegments.get(file) ?? { file: this.#openFile(file), reads: new PendingCalls() };
+    this.#openSegments.delete(file);
+    this.#openSegments.set(file, open);
+    for (const oldest of [...this.#openSegments.keys()].slice(0, -OPEN_FILES_MAX)) void this.closeFile(oldest);
 
     try {
       return await open.reads.track(async () => {
         const segment = await open.file;
-        if (segment === undefined) throw segmentDamage(file, 'the file is missing', file);
+        if (segment === undefined) throw segmentDamageError(file, 'the file is missing', file);
         return read(segment);
       });
     } catch (error) {
       if (error instanceof StorageError) throw error;
       // A system error may pass, so the next read opens the file again.
       void this.closeFile(file);
-      throw readError(error);
+      throw toReadError(error);
     }
   }
 

@@ -5,8 +5,8 @@ import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { crc32 } from '../../crypto/crc32.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
-import { noRoom } from '../errors.ts';
+import { isBlockMissing } from '../../protocol/chain/gaps.ts';
+import { noSpaceError } from '../errors.ts';
 import { computeFrontier } from '../log-tree.ts';
 import { type ReaderContext, type ReadLog, readBundleDigests, readDecidedRange } from '../reader.ts';
 import type { SegmentFolder } from './folder.ts';
@@ -60,7 +60,7 @@ export async function writeDraft({ folder, chainId, read }: DraftParts, plan: Dr
         break;
       }
 
-      await requireRoom(folder, 'writing a segment', builder.recordsBytes - bytesBefore);
+      await requireFreeSpace(folder, 'writing a segment', builder.recordsBytes - bytesBefore);
       await draft.append(parts);
     }
 
@@ -73,9 +73,9 @@ export async function writeDraft({ folder, chainId, read }: DraftParts, plan: Dr
 }
 
 /** Throws `storage-no-room` unless the volume can take this many bytes for `task`, and still serve the engine. */
-export async function requireRoom(folder: SegmentFolder, task: string, bytes: number): Promise<void> {
+export async function requireFreeSpace(folder: SegmentFolder, task: string, bytes: number): Promise<void> {
   const { free } = await folder.measureVolume();
-  if (free < bytes + ENGINE_ROOM_BYTES) throw noRoom(task, bytes + ENGINE_ROOM_BYTES, free);
+  if (free < bytes + ENGINE_ROOM_BYTES) throw noSpaceError(task, bytes + ENGINE_ROOM_BYTES, free);
 }
 
 /** Returns the first blocks of `heights`. The first block of the file gets a frontier, so it needs no lower file. */
@@ -101,5 +101,5 @@ async function readRecords(reader: ReaderContext, heights: HeightRange, firstOfF
   }
 
   // If retention has overtaken this read, a list of digests may have been deleted.
-  return lacks(reader.view, from) ? [] : records;
+  return isBlockMissing(reader.view, from) ? [] : records;
 }

@@ -49,11 +49,11 @@ const ignoreMissing = (error: unknown) => (hasCode(error, 'ENOENT') ? undefined 
 const EUCLEAN = 117;
 
 /** True if the disk or the file system has lost the data. */
-const isLost = (error: unknown): boolean =>
+const isDataLossError = (error: unknown): boolean =>
   hasCode(error, 'EIO') ||
   (error instanceof Error && 'errno' in error && [constants.errno.EBADMSG, EUCLEAN].includes(-Number(error.errno)));
 
-const ignoreMissingOrLost = (error: unknown) => (isLost(error) ? undefined : ignoreMissing(error));
+const ignoreMissingOrLost = (error: unknown) => (isDataLossError(error) ? undefined : ignoreMissing(error));
 
 /** Returns the segment folder of a log on disk. The first file creates the folder. */
 export function segmentFolderOf(logDirectory: string): SegmentFolder {
@@ -98,7 +98,7 @@ async function readAt(handle: FileHandle, at: number, bytes: number): Promise<By
       if (bytesRead === 0) break;
       filled += bytesRead;
     } catch (error) {
-      if (!isLost(error)) throw error;
+      if (!isDataLossError(error)) throw error;
       const sectorEnd = Math.min(bytes, filled + SECTOR_BYTES - ((at + filled) % SECTOR_BYTES));
       buffer.fill(0, filled, sectorEnd);
       filled = sectorEnd;

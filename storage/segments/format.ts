@@ -81,7 +81,7 @@ function fillChecksum(bytes: Bytes): Bytes {
   return bytes;
 }
 
-const hasChecksum = (bytes: Bytes): boolean =>
+const hasValidChecksum = (bytes: Bytes): boolean =>
   crc32(bytes.subarray(0, -4)) === new LayoutReader(bytes.subarray(-4)).u32();
 
 export function encodeHead({ header, certificate, digests, frontier, bodyBytes, bodyCrc }: RecordHead): Bytes {
@@ -106,7 +106,7 @@ export function decodeLengths(prefix: Bytes): { readonly headBytes: number; read
 
 /** Returns views of the bytes, or undefined if the head is damaged. */
 export function decodeHead(bytes: Bytes): RecordHead | undefined {
-  if (decodeLengths(bytes)?.headBytes !== bytes.length || !hasChecksum(bytes)) return undefined;
+  if (decodeLengths(bytes)?.headBytes !== bytes.length || !hasValidChecksum(bytes)) return undefined;
 
   const reader = new LayoutReader(bytes);
   const certificateBytes = reader.u32();
@@ -133,7 +133,7 @@ function encodeFooter(footer: Footer): Bytes {
 
 /** Returns undefined if the footer is damaged, or does not describe a file of this size. */
 export function decodeFooter(bytes: Bytes, fileBytes: number): Footer | undefined {
-  if (bytes.length !== FOOTER_BYTES || !hasChecksum(bytes) || fileBytes > SEGMENT_BYTES_MAX) return undefined;
+  if (bytes.length !== FOOTER_BYTES || !hasValidChecksum(bytes) || fileBytes > SEGMENT_BYTES_MAX) return undefined;
 
   const reader = new LayoutReader(bytes);
   if (!equalBytes(reader.bytes(16), footerTag)) return undefined;

@@ -18,10 +18,10 @@ export type FileKind = 'segment' | 'damaged' | 'prunable' | 'pruned';
 
 export const DRAFT_NAME = 'draft';
 
-const digitsOf = (height: number): string => String(height).padStart(16, '0');
+const padHeight = (height: number): string => String(height).padStart(16, '0');
 
 export const fileNameOf = ({ from, to }: HeightRange, kind: FileKind = 'segment'): string =>
-  `${digitsOf(from)}-${digitsOf(to)}.${kind}`;
+  `${padHeight(from)}-${padHeight(to)}.${kind}`;
 
 /** Returns the ranges of one kind of file, rising. Ignores a name that is impossible, or overlaps a lower one. */
 export function parseFileNames(names: readonly string[], kind: FileKind = 'segment'): HeightRange[] {

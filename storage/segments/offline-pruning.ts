@@ -4,7 +4,7 @@
 // the chain and the application still need. So the open log keeps the note `prunable` up to date (names.ts), and this
 // file deletes nothing above that note. The note `pruned` then tells the next start that no file was lost.
 
-import { writeNote } from './catalog.ts';
+import { createMarkerFile } from './catalog.ts';
 import type { SegmentFolder } from './folder.ts';
 import { DRAFT_NAME, fileNameOf, parseFileNames } from './names.ts';
 
@@ -46,7 +46,7 @@ async function freePrunedFiles(folder: SegmentFolder, prunableTo: number): Promi
     // The note is durable before any block is gone.
     await folder.sync();
     for (const file of lower) await folder.remove(fileNameOf(file));
-    await writeNote(folder, fileNameOf(note, 'pruned'));
+    await createMarkerFile(folder, fileNameOf(note, 'pruned'));
     files = files.slice(lower.length);
     freed += lower.length + 1;
   }

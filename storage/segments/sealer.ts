@@ -42,11 +42,11 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { asHeight } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { gapAt, withGap, without } from '../../protocol/chain/gaps.ts';
+import { gapAt, gapsWithout, withGap } from '../../protocol/chain/gaps.ts';
 import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
 import type { Batch } from '../batch.ts';
 import { StorageError } from '../errors.ts';
-import { writeError } from '../files.ts';
+import { toWriteError } from '../files.ts';
 import type { KeyValueStore } from '../kv.ts';
 import { encodeMeta, FORMAT_VERSION, keys } from '../layout.ts';
 import { computeFrontier, findSealedFrontiers } from '../log-tree.ts';
@@ -55,7 +55,7 @@ import { type ReaderContext, type ReadLog, readDecidedRange } from '../reader.ts
 import { findBlockKeys, findOutdatedCheckpoints } from '../retention.ts';
 import { type LogState, newestCheckpoint } from '../state.ts';
 import type { SegmentCatalog } from './catalog.ts';
-import { type DraftPlan, requireRoom, writeDraft } from './draft.ts';
+import { type DraftPlan, requireFreeSpace, writeDraft } from './draft.ts';
 import { SEGMENT_BLOCKS, SEGMENT_BYTES } from './format.ts';
 import { DRAFT_NAME, fileNameOf, type HeightRange, overlaps } from './names.ts';
 import { runSteps } from './segment-file.ts';
@@ -108,7 +108,7 @@ export class Sealer {
   readonly #host: SealerHost;
   #lastTask: Promise<unknown> = Promise.resolve();
   #background: Promise<void> | undefined;
-  #isWanted = false;
+  #isWakeRequested = false;
   #isClosed = false;
   #retryAt = 0;
   #hasRewriteFailed = false;
@@ -137,7 +137,7 @@ export class Sealer {
   get hasPrunedFiles(): boolean {
     const { catalog, view, prunableBelow } = this.#host;
     const below = prunableBelow();
-    return catalog.indexFrom(view.lowest) > 0 || (below !== null && !catalog.isNotedAsPrunable(below));
+    return catalog.firstIndexFrom(view.lowest) > 0 || (below !== null && !catalog.isMarkedPrunable(below));
   }
 
   /** Counts blocks that the engine has taken. */
@@ -147,7 +147,7 @@ export class Sealer {
 
   /** Runs the tasks that are due, in the background. */
   wake(): void {
-    this.#isWanted = true;
+    this.#isWakeRequested = true;
     if (this.#background !== undefined || this.#isClosed || performance.now() < this.#retryAt) return;
     this.#background = this.#runInBackground();
   }
@@ -175,13 +175,13 @@ export class Sealer {
   /** [LOG-8] Deletes the files below the log's lowest block. Call this only inside `runExclusively`. */
   async removePrunedFiles(): Promise<void> {
     const { catalog, state, view, commit, awaitReads, prunableBelow } = this.#host;
-    const files = catalog.files.slice(0, catalog.indexFrom(view.lowest));
+    const files = catalog.files.slice(0, catalog.firstIndexFrom(view.lowest));
 
     if (files.length + catalog.pruned.length > 0) {
       // The file with the lowest block stays sealed as a whole, because the log tree needs its first headers.
       const pruned = { from: 0, to: (catalog.fileAt(view.lowest)?.from ?? view.lowest) - 1 };
       await commit((batch) => {
-        state.sealed = { ...state.sealed, heights: without(state.sealed.heights, pruned) };
+        state.sealed = { ...state.sealed, heights: gapsWithout(state.sealed.heights, pruned) };
         batch.putSealed(state.sealed);
         batch.putBounds(state.bounds);
       });
@@ -192,15 +192,15 @@ export class Sealer {
     }
 
     const below = prunableBelow();
-    if (below !== null) await catalog.noteAsPrunable(below);
+    if (below !== null) await catalog.markPrunable(below);
   }
 
   /** [SEG-5] Records the heights of the log's gaps as sealed, as far as files cover them. Reads no file. */
   adoptFiles(lowest: number): Promise<void> {
     const { catalog, state, commit } = this.#host;
     const findCovered = () =>
-      without(state.bounds.gaps, { from: 0, to: lowest - 1 }).flatMap((gap) =>
-        catalog.findUncovered(gap).reduce(without, [gap]),
+      gapsWithout(state.bounds.gaps, { from: 0, to: lowest - 1 }).flatMap((gap) =>
+        catalog.findUncovered(gap).reduce(gapsWithout, [gap]),
       );
 
     return this.runExclusively(async () => {
@@ -209,7 +209,7 @@ export class Sealer {
         this.#inheritPruning(lowest);
         const covered = findCovered();
         state.sealed = { ...state.sealed, heights: covered.reduce(withGap, state.sealed.heights) };
-        state.bounds = { ...state.bounds, gaps: covered.reduce(without, state.bounds.gaps) };
+        state.bounds = { ...state.bounds, gaps: covered.reduce(gapsWithout, state.bounds.gaps) };
         batch.putSealed(state.sealed);
         batch.putBounds(state.bounds);
       });
@@ -226,7 +226,7 @@ export class Sealer {
     const from = catalog.fileAt(lowest)?.from ?? lowest;
     if (from === lowest || gapAt(bounds.gaps, lowest)?.from !== bounds.purged) return;
 
-    state.bounds = { ...bounds, lowest, purged: lowest, gaps: without(bounds.gaps, { from: 0, to: lowest - 1 }) };
+    state.bounds = { ...bounds, lowest, purged: lowest, gaps: gapsWithout(bounds.gaps, { from: 0, to: lowest - 1 }) };
     state.sealed = { ...sealed, heights: withGap(sealed.heights, { from, to: lowest - 1 }) };
   }
 
@@ -239,12 +239,12 @@ export class Sealer {
 
   async #runInBackground(): Promise<void> {
     try {
-      while (this.#isWanted && !this.#isClosed) {
-        this.#isWanted = false;
+      while (this.#isWakeRequested && !this.#isClosed) {
+        this.#isWakeRequested = false;
         const startedAt = performance.now();
         const growthBefore = this.#growth;
         if (!(await this.runExclusively(() => this.#runNextTask()))) continue;
-        this.#isWanted = true;
+        this.#isWakeRequested = true;
 
         // An idle log needs no rest. A growing log ends the rest early, so that sealing stays twice as fast.
         const restUntil = performance.now() + REST_FACTOR * (performance.now() - startedAt);
@@ -272,7 +272,7 @@ export class Sealer {
       this.#sealedGrowth = task === undefined ? this.#growth : Math.min(this.#growth, this.#sealedGrowth + 1);
       return task !== undefined;
     } catch (error) {
-      this.problem = writeError(error);
+      this.problem = toWriteError(error);
       throw this.problem;
     }
   }
@@ -301,7 +301,7 @@ export class Sealer {
   #findUnsealed(): readonly HeightRange[] {
     const { gaps, sealed } = this.#host.view;
     const sealable = this.#sealable;
-    return sealable.from > sealable.to ? [] : [...gaps, ...sealed].reduce(without, [sealable]);
+    return sealable.from > sealable.to ? [] : [...gaps, ...sealed].reduce(gapsWithout, [sealable]);
   }
 
   /** [SEG-3] Returns the task for a file that is damaged or outdated, if the log has all of that file's blocks. */
@@ -309,7 +309,9 @@ export class Sealer {
     const { catalog, view } = this.#host;
     const sealable = this.#sealable;
     const outdated = this.#findUnsealed().flatMap(({ from, to }) =>
-      catalog.files.slice(catalog.indexFrom(from), catalog.indexFrom(to) + 1).filter((file) => file.from <= to),
+      catalog.files
+        .slice(catalog.firstIndexFrom(from), catalog.firstIndexFrom(to) + 1)
+        .filter((file) => file.from <= to),
     );
 
     for (const file of [...catalog.damaged, ...outdated]) {
@@ -319,8 +321,8 @@ export class Sealer {
       // If the engine has all the blocks, the file only takes the room of its successor.
       if (!overlaps(view.sealed, file)) return () => this.#removeUnusedFile(file);
       return async () => {
-        await requireRoom(catalog.folder, 'healing a segment', await catalog.folder.sizeOf(fileNameOf(file)));
-        await this.#seal({ heights, bytesMax: null }, file.from);
+        await requireFreeSpace(catalog.folder, 'healing a segment', await catalog.folder.sizeOf(fileNameOf(file)));
+        await this.#sealSegment({ heights, bytesMax: null }, file.from);
       };
     }
     return undefined;
@@ -344,15 +346,15 @@ export class Sealer {
       const isBelowFile = catalog.fileAt(run.to + 1) !== undefined;
       const isLong = run.to - run.from + 1 >= SEGMENT_BLOCKS + CERTIFIED_RUN_MAX;
       let to = isBelowFile || isLong ? run.to : null;
-      if (to === null && isMeasurementDue) to = await this.#measureSegment(run);
+      if (to === null && isMeasurementDue) to = await this.#findSegmentEnd(run);
       if (to === null) continue;
 
       const plan = { heights: { ...run, to }, bytesMax: segmentBytes };
       return async () => {
         await this.#migrateFormat();
         // Step 5 makes the engine write its memory to a table.
-        await requireRoom(catalog.folder, 'sealing old blocks', segmentBytes + MEMORY_BUDGET.writeBuffer);
-        await this.#seal(plan, run.from);
+        await requireFreeSpace(catalog.folder, 'sealing old blocks', segmentBytes + MEMORY_BUDGET.writeBuffer);
+        await this.#sealSegment(plan, run.from);
       };
     }
 
@@ -361,7 +363,7 @@ export class Sealer {
   }
 
   /** Returns the first certified height up to which the run fills a segment, or null. Reads only headers. */
-  async #measureSegment(run: HeightRange): Promise<number | null> {
+  async #findSegmentEnd(run: HeightRange): Promise<number | null> {
     const { read, segmentBytes } = this.#host;
     let total = 0;
     for (let from = run.from; from <= run.to; ) {
@@ -385,7 +387,7 @@ export class Sealer {
     if (state.format === FORMAT_VERSION) return;
 
     const compactionBytes = Math.min((await kv.sizeBytes()) / 2, COMPACTION_BYTES_MAX);
-    await requireRoom(
+    await requireFreeSpace(
       catalog.folder,
       'migrating the log',
       2 * segmentBytes + MEMORY_BUDGET.writeBuffer + compactionBytes,
@@ -399,9 +401,9 @@ export class Sealer {
   }
 
   /** [SEG-2] Runs steps 1 to 3. Does nothing if a block turns out to be pruned or damaged. */
-  async #seal(plan: DraftPlan, fileFrom: number): Promise<void> {
+  async #sealSegment(plan: DraftPlan, fileFrom: number): Promise<void> {
     const { state, read, commit } = this.#host;
-    const to = await this.#publish(plan, fileFrom);
+    const to = await this.#writeAndPublishSegment(plan, fileFrom);
     if (to === null) return;
     this.#undeletedSegments += 1;
 
@@ -409,7 +411,7 @@ export class Sealer {
     const frontier = await read((reader) => computeFrontier(reader, to));
     await commit((batch) => {
       const { heights, undeleted } = state.sealed;
-      const moved = heights.reduce(without, [{ from: plan.heights.from, to }]);
+      const moved = heights.reduce(gapsWithout, [{ from: plan.heights.from, to }]);
       state.sealed = { heights: moved.reduce(withGap, heights), undeleted: moved.reduce(withGap, undeleted) };
       batch.putSealed(state.sealed);
       if (frontier !== null && gapAt(heights, to + 1) === undefined)
@@ -418,7 +420,7 @@ export class Sealer {
   }
 
   /** Runs steps 1 and 2, and returns the file's last height. */
-  async #publish(plan: DraftPlan, fileFrom: number): Promise<number | null> {
+  async #writeAndPublishSegment(plan: DraftPlan, fileFrom: number): Promise<number | null> {
     const { catalog, read } = this.#host;
     const { folder, chain } = catalog;
     try {
@@ -442,8 +444,10 @@ export class Sealer {
     const undeleted = countHeights(state.sealed.undeleted);
     if (undeleted === 0) return false;
 
-    const kept = countHeights([...view.gaps, ...view.sealed].reduce(without, [{ from: view.lowest, to: view.head }]));
-    const isCheap = undeleted >= 2 * kept;
+    const unsealed = countHeights(
+      [...view.gaps, ...view.sealed].reduce(gapsWithout, [{ from: view.lowest, to: view.head }]),
+    );
+    const isCheap = undeleted >= 2 * unsealed;
     const isOverdue = this.#undeletedSegments === 0 || this.#undeletedSegments >= UNDELETED_SEGMENTS_MAX;
     if (isCheap || isOverdue) return true;
 
@@ -471,10 +475,10 @@ export class Sealer {
         ]);
 
         await commit((batch) => {
-          for (const key of [...blocks.deletes, ...blocks.headers]) batch.delUnlisted(key);
+          for (const key of [...blocks.deletes, ...blocks.headers]) batch.delUnjournaled(key);
           // The journal must list these, because a healed block returns to the engine without them.
           for (const key of others.flat()) batch.del(key);
-          state.sealed = { ...state.sealed, undeleted: without(state.sealed.undeleted, heights) };
+          state.sealed = { ...state.sealed, undeleted: gapsWithout(state.sealed.undeleted, heights) };
           batch.putSealed(state.sealed);
         });
         from = blocks.to;

@@ -60,7 +60,7 @@ interface ByteRange {
 }
 
 /** Returns the error for lost blocks. Its fields `height` and `to` are their first and last height. */
-export function segmentDamage({ from, to }: HeightRange, why: string, file?: HeightRange): StorageError {
+export function segmentDamageError({ from, to }: HeightRange, why: string, file?: HeightRange): StorageError {
   const named = file === undefined ? {} : { file: fileNameOf(file) };
   return new StorageError('storage-damaged', { kind: 'segment', height: from, to, why, ...named });
 }
@@ -218,7 +218,7 @@ export class SegmentFile {
   async readHeads(heights: HeightRange): Promise<SealedHead[]> {
     return (await this.#readParts(heights, 'head')).map((bytes, i) => {
       const head = decodeSealedHead(bytes, this.#chain);
-      if (head?.height !== heights.from + i) throw this.#damageAt(heights.from + i);
+      if (head?.height !== heights.from + i) throw this.#damageErrorAt(heights.from + i);
       return head;
     });
   }
@@ -227,7 +227,7 @@ export class SegmentFile {
   async readBodies(heads: readonly SealedHead[]): Promise<Bytes[]> {
     const bodies = await this.#readParts({ from: heads[0]!.height, to: heads.at(-1)!.height }, 'body'); // never empty
     for (const [i, { height, bodyBytes, bodyCrc }] of heads.entries())
-      if (bodies[i]?.length !== bodyBytes || crc32(bodies[i]) !== bodyCrc) throw this.#damageAt(height);
+      if (bodies[i]?.length !== bodyBytes || crc32(bodies[i]) !== bodyCrc) throw this.#damageErrorAt(height);
     return bodies;
   }
 
@@ -295,13 +295,13 @@ export class SegmentFile {
   #requireHeights(tables: Tables, { from, to }: HeightRange): Tables {
     const range = this.#range;
     const { firstHeight, blocks } = tables.footer;
-    if (from < firstHeight) throw segmentDamage({ ...range, to: firstHeight - 1 }, 'not in its file', range);
+    if (from < firstHeight) throw segmentDamageError({ ...range, to: firstHeight - 1 }, 'not in its file', range);
     if (to >= firstHeight + blocks)
-      throw segmentDamage({ ...range, from: firstHeight + blocks }, 'the file is truncated or foreign', range);
+      throw segmentDamageError({ ...range, from: firstHeight + blocks }, 'the file is truncated or foreign', range);
     return tables;
   }
 
-  #damageAt(height: number): StorageError {
-    return segmentDamage({ from: height, to: height }, 'checksum', this.#range);
+  #damageErrorAt(height: number): StorageError {
+    return segmentDamageError({ from: height, to: height }, 'checksum', this.#range);
   }
 }

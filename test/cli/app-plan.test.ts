@@ -1,7 +1,7 @@
 // Where a patch of the application begins, and which proofs its plan says that it may revoke.
 
 import t from 'tap';
-import { appWarnings, patchHeight, type ReportedApp } from '../../cli/reconfigure/app-plan.ts';
+import { appWarnings, lowestPatchHeight, type ReportedApp } from '../../cli/reconfigure/app-plan.ts';
 
 const epoch = { epoch: 4, members: ['a', 'b', 'c', 'd'].map((name) => ({ name })) } as never;
 const report = (proved: number, settled: number, state: 'works' | 'stopped' | 'differs'): ReportedApp => ({
@@ -15,9 +15,9 @@ const warning = (from: number | null, reported: ReportedApp[] | null) =>
 
 t.test('the patch of a split begins above the certified states, and names those that it revokes', async (t) => {
   const three = [report(16, 20, 'differs'), report(12, 19, 'works'), report(16, 20, 'works')];
-  t.equal(patchHeight(epoch, three), null, 'one member may lie');
+  t.equal(lowestPatchHeight(epoch, three), null, 'one member may lie');
   const split = [...three, report(900, 900, 'differs')];
-  t.equal(patchHeight(epoch, split), 17);
+  t.equal(lowestPatchHeight(epoch, split), 17);
   t.match(warning(17, split), /from height 17 to 20 may already be certified.* knows epoch 5/);
   t.match(warning(17, null), /from height 17 on may/, 'without reports');
   t.equal(warning(null, split), undefined);
@@ -25,7 +25,7 @@ t.test('the patch of a split begins above the certified states, and names those 
 
 t.test('APP-32: the patch of stopped applications revokes nothing', async (t) => {
   const stopped = [90, 99, 99, 100].map((settled) => report(80, settled, 'stopped'));
-  t.same([patchHeight(epoch, stopped), warning(100, stopped)], [100, undefined]);
+  t.same([lowestPatchHeight(epoch, stopped), warning(100, stopped)], [100, undefined]);
   t.match(warning(99, stopped), /from height 99 to 99/);
 });
 

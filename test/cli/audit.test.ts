@@ -7,7 +7,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { ChainFileWriter } from '../../cli/shared/chain-file.ts';
-import { createNetwork, localReplicas } from '../../cli/shared/network-files.ts';
+import { createNetwork, planLocalReplicas } from '../../cli/shared/network-files.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { decodeEvidenceFile, encodeEvidenceFile, readEvidenceFile } from '../../client/proofs/evidence-file.ts';
 import { toHex } from '../../crypto/bytes.ts';
@@ -23,7 +23,7 @@ import type { Block } from '../../protocol/chain/block.ts';
 import { ChainState, type Extension } from '../../protocol/engine/chain-state.ts';
 import { genesisEpoch } from '../../protocol/epoch/document.ts';
 import { Audit } from '../../protocol/verify/audit.ts';
-import { encodeEvidence, evidenceOf, signingBytes, verifyEvidence } from '../../protocol/verify/verify.ts';
+import { buildEvidence, encodeEvidence, signingBytes, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload, frameSigningBytes, type Kind } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
 import { adding, EpochWorld, replicaKey } from '../support/core/epoch-world.ts';
@@ -90,7 +90,7 @@ class Forger {
   ): Promise<string> {
     const file = await ChainFileWriter.create(this.path(name), this.network.genesis);
     for (const { block } of chain.slice(from - 1))
-      await file.append({ ...block, certificate: certificates[block.header.height] ?? null });
+      await file.appendBlock({ ...block, certificate: certificates[block.header.height] ?? null });
     await file.commit();
     return this.path(name);
   }
@@ -336,8 +336,8 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
 /** The blocks of a history from a height on, preceded by these epoch proofs. */
 async function lateChain(path: string, world: EpochWorld, from: number, links: readonly Uint8Array[]): Promise<string> {
   const file = await ChainFileWriter.create(path, world.genesis);
-  for (const link of links) await file.proof(link);
-  for (const { block, certificate } of world.blocks.slice(from - 1)) await file.append({ ...block, certificate });
+  for (const link of links) await file.appendEpochProof(link);
+  for (const { block, certificate } of world.blocks.slice(from - 1)) await file.appendBlock({ ...block, certificate });
   await file.commit();
   return path;
 }
@@ -474,8 +474,8 @@ t.test('EVD-5: a pool of statements accuses nobody for what others have signed',
   const chain = forger.grow([], 'a');
   const commit = forger.certificate(chain[0]!.block, 0, [0, 1, 2]);
   const audit = new Audit({ genesis, crypto: native });
-  audit.certificate(commit);
-  audit.certificate(commit);
+  audit.addCertificate(commit);
+  audit.addCertificate(commit);
   t.match(audit.report(null), { verdict: 'clean', culprits: [] });
   // This view-change carries a forged certificate, whose votes accuse nobody.
   const rival = { ...forger.certificate(chain[0]!.block, 0, [3], 'commit'), hash: asHash(new Uint8Array(32).fill(7)) };
@@ -483,10 +483,10 @@ t.test('EVD-5: a pool of statements accuses nobody for what others have signed',
     forger.signed<ViewChange>(3, { kind: 'view-change', epoch, view: asView(2), commit: prepared, prepared: null });
   const first = asking(null);
   const second = asking({ ...rival, signatures: commit.signatures });
-  const piece = encodeEvidence(evidenceOf(genesisEpoch(native.sha256, genesis), first, second));
+  const piece = encodeEvidence(buildEvidence(genesisEpoch(native.sha256, genesis), first, second));
   const proven = verifyEvidence(piece, { genesis, crypto: native });
   if ('refused' in proven) return t.fail(proven.refused);
-  audit.evidence(piece, proven);
+  audit.addEvidence(piece, proven);
   const { culprits } = audit.report(null);
   t.strictSame(
     culprits.map(({ member, proofs }) => [member.name, proofs.map(({ conflict }) => conflict.offence)]),
@@ -523,7 +523,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   const { genesis, configs } = await createNetwork({
     directory: net,
     name: 'seen',
-    replicas: localReplicas(4, '127.0.0.1', base),
+    replicas: planLocalReplicas(4, '127.0.0.1', base),
     parameters: { viewTimeoutMs: 60_000 },
     passphrase: null,
     passphraseFile: null,
@@ -553,9 +553,9 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     },
     listen: { host: '127.0.0.1', port: 0 },
     peers: new Map([[asReplicaId(1), `ws://127.0.0.1:${base + 1}`]]),
-    events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
-    onClient: () => ({ frame: () => {}, closed: () => {}, drained: () => {} }),
-    overloaded: () => false,
+    events: { onFrame: () => {}, onConnected: () => {}, onDisconnected: () => {} },
+    onClient: () => ({ onFrame: () => {}, onClose: () => {}, onDrain: () => {} }),
+    isOverloaded: () => false,
     meter: { count: () => {}, gauge: () => {}, observe: () => {} },
     log: { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} },
   });

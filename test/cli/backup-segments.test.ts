@@ -4,7 +4,7 @@
 import { cpSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { newestIn, readManifest } from '../../cli/node/backup-folder.ts';
+import { findNewestBackup, readManifest } from '../../cli/node/backup-folder.ts';
 import { copySegments, hashFile, segmentPath } from '../../cli/node/backup-segments.ts';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { forgeBlocks, logDirOf } from '../../lab/bench/harness/forge.ts';
@@ -30,7 +30,7 @@ const synod = (...args: string[]) => run(args, { cwd });
 const grow = (blocks: number) => forgeBlocks(network, { blocks, transactionBytes: 100, segmentBytes: 50_000 });
 const backUp = () => synod('backup', 'net/node-0', '--out', 'backups', '--keep', '2', '--check');
 
-const newest = () => newestIn(join(cwd, 'backups'));
+const newest = () => findNewestBackup(join(cwd, 'backups'));
 const segmentsOf = (backup: string) => readManifest(join(backup, 'data'))!.segments!.files;
 const pathIn = (backup: string, file: HeightRange) => segmentPath(join(backup, 'data/log'), file);
 

@@ -16,7 +16,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../../cli/dev/demo/bitcoin.ts';
+import { bitcoinMerkleRoot, parseBitcoinBlock, toReversedHex } from '../../cli/dev/demo/bitcoin.ts';
 import { ChainFileWriter, readChainFile } from '../../cli/shared/chain-file.ts';
 import { concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -245,7 +245,7 @@ tap.test('a chain file is whole blocks, each in a record of its own', async (t) 
     return out;
   };
   const file = await ChainFileWriter.create(path, genesis);
-  for (const [i, block] of blocks.entries()) await file.append({ ...block, certificate: certificate(i) });
+  for (const [i, block] of blocks.entries()) await file.appendBlock({ ...block, certificate: certificate(i) });
   await file.commit();
   t.strictSame(await found(), [2, 3, 4]);
   const whole = readFileSync(path);
@@ -276,14 +276,14 @@ tap.test('the Bitcoin block folds to its Merkle root, and only in its order', as
   if ('problem' in block) return t.fail(block.problem);
   t.equal(block.hash, '0000000000000000025aff8be8a55df8f89c77296db6198f272d6577325d4069');
   t.equal(block.transactions.length, 1557);
-  const rootOf = (transactions: readonly Uint8Array[]) => displayed(bitcoinMerkleRoot(native.sha256, transactions));
+  const rootOf = (transactions: readonly Uint8Array[]) => toReversedHex(bitcoinMerkleRoot(native.sha256, transactions));
   t.equal(rootOf(block.transactions), '64a50c649fc816baaa2effda230c39cacf1504e4e616a2863685b72aaa7dce05');
-  t.equal(rootOf(block.transactions), displayed(block.merkleRoot));
+  t.equal(rootOf(block.transactions), toReversedHex(block.merkleRoot));
   const swapped = [...block.transactions];
   [swapped[10], swapped[11]] = [swapped[11]!, swapped[10]!];
-  t.not(rootOf(swapped), displayed(block.merkleRoot), 'two in the wrong order');
-  t.not(rootOf(block.transactions.slice(1)), displayed(block.merkleRoot), 'one lost');
-  t.not(rootOf([block.transactions[0]!, ...block.transactions]), displayed(block.merkleRoot), 'one doubled');
+  t.not(rootOf(swapped), toReversedHex(block.merkleRoot), 'two in the wrong order');
+  t.not(rootOf(block.transactions.slice(1)), toReversedHex(block.merkleRoot), 'one lost');
+  t.not(rootOf([block.transactions[0]!, ...block.transactions]), toReversedHex(block.merkleRoot), 'one doubled');
   for (const length of [0, 79, 80, 81, 5000, bytes.length - 1])
     t.match(parseBitcoinBlock(native.sha256, bytes.subarray(0, length)), { problem: String }, `cut at ${length}`);
   t.match(parseBitcoinBlock(native.sha256, Buffer.concat([bytes, Buffer.alloc(1)])), { problem: /after the last/ });

@@ -7,9 +7,9 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { describePlan, planOf } from '../../cli/reconfigure/epoch-plan.ts';
+import { describePlan, planEpochChange } from '../../cli/reconfigure/epoch-plan.ts';
 import { ChainFileWriter } from '../../cli/shared/chain-file.ts';
-import { combineControls, inOrder, writeControlFile } from '../../cli/shared/control-file.ts';
+import { combineControls, toWireOrder, writeControlFile } from '../../cli/shared/control-file.ts';
 import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import {
   decodeEvidenceFile,
@@ -21,8 +21,8 @@ import {
 import { concat, toHex } from '../../crypto/bytes.ts';
 import { inclusionProof } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
-import { keepEpochs } from '../../daemon/node/epoch-files.ts';
-import { addressesOf } from '../../daemon/nodes/nodes.ts';
+import { loadAndUpdateEpochs } from '../../daemon/node/epoch-files.ts';
+import { listOtherMembers } from '../../daemon/nodes/nodes.ts';
 import { formats } from '../../daemon/version.ts';
 import { Authority } from '../../keys/authority.ts';
 import { signJoin } from '../../keys/join.ts';
@@ -30,14 +30,14 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import {
+  buildEvidence,
+  buildTransactionReceipt,
   type Change,
   controlSigningBytes,
   EpochChain,
   encodeEvidence,
-  evidenceOf,
   joinSigningBytes,
   signingBytes,
-  transactionReceipt,
 } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
@@ -116,13 +116,16 @@ t.test('separately signed copies of a change are merged, and different changes a
   t.same(combined, opened(controlFor(epoch, { changes, by: abc, joins: { e: 8 } })));
   const other = opened(controlFor(epoch, { changes: [adding('f')], by: ['a'] }));
   t.strictSame(combineControls([copy(['a']), copy(['b']), other]), { differs: 2 });
-  t.same(inOrder(combined), combined);
+  t.same(toWireOrder(combined), combined);
 });
 
 t.test('a plan shows the result of a change before anybody signs', async (t) => {
   const { epoch } = new EpochWorld();
-  const plan = (draft: Parameters<typeof controlFor>[1], height = 1, reported: Parameters<typeof planOf>[3] = null) =>
-    planOf(epoch, opened(controlFor(epoch, draft)), asHeight(height), reported);
+  const plan = (
+    draft: Parameters<typeof controlFor>[1],
+    height = 1,
+    reported: Parameters<typeof planEpochChange>[3] = null,
+  ) => planEpochChange(epoch, opened(controlFor(epoch, draft)), asHeight(height), reported);
   const growing = plan({ changes: ['e', 'f', 'g'].map(adding), by: ['a'], joins: { e: 10 } }, 100, [
     { name: 'a', height: 99 },
     { name: 'b', height: 99 },
@@ -171,7 +174,7 @@ t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses
   const reportsOf = (heights: Heights) => Object.entries(heights).map(([name, height]) => ({ name, height }));
   const catchUp = (first: Heights | null, second: Heights | null = null, seconds = 2) => {
     const later = second === null ? null : { seconds, reported: reportsOf(second) };
-    const plan = planOf(epoch, adds, asHeight(5_000), first === null ? null : reportsOf(first), later);
+    const plan = planEpochChange(epoch, adds, asHeight(5_000), first === null ? null : reportsOf(first), later);
     t.equal(plan.catchUp.length, 1);
     const { name, ...rest } = plan.catchUp[0]!;
     t.equal(name, 'e');
@@ -213,7 +216,7 @@ t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses
   const quiet = opened(
     controlFor(epoch, { changes: [{ change: 'set-parameter', parameter: 'window', value: 4 }], by: abc }),
   );
-  t.strictSame(planOf(epoch, quiet, asHeight(1), reportsOf({ a: 1 })).catchUp, [], 'nobody comes');
+  t.strictSame(planEpochChange(epoch, quiet, asHeight(1), reportsOf({ a: 1 })).catchUp, [], 'nobody comes');
 });
 
 t.test('a plan shows how many operators must sign, before and after, and when they are too few', async (t) => {
@@ -223,7 +226,7 @@ t.test('a plan shows how many operators must sign, before and after, and when th
     const joins = Object.fromEntries(
       changes.flatMap((change) => (change.change === 'add-member' ? [[change.name, 1]] : [])),
     );
-    const made = planOf(epoch, opened(controlFor(epoch, { changes, by, joins })), asHeight(1), null);
+    const made = planEpochChange(epoch, opened(controlFor(epoch, { changes, by, joins })), asHeight(1), null);
     return { ...made, words: describePlan(made).join('\n') };
   };
   const takeOver =
@@ -382,14 +385,18 @@ t.test('[EPO-11] epoch proofs that the file still lacks are read from the log', 
   const path = join(testdir(t), 'epochs');
   for (const known of [0, 1, 2, 3]) {
     writeFileSync(path, encodeEpochsFile(chainId, links.slice(0, known)));
-    const chain = await keepEpochs({ path, genesis, log, document, logger });
+    const chain = await loadAndUpdateEpochs({ path, genesis, log, document, logger });
     t.same(chain.proofs, links, `${known} links in the file`);
     t.same(readFileSync(path), Buffer.from(encodeEpochsFile(chainId, links)));
   }
   t.strictSame(warnings, []);
   rmSync(path);
   const short = await logOf(world.blocks.slice(0, 3));
-  t.equal((await keepEpochs({ path, genesis, log: short, document, logger })).last.epoch, 0, 'what is nowhere is said');
+  t.equal(
+    (await loadAndUpdateEpochs({ path, genesis, log: short, document, logger })).last.epoch,
+    0,
+    'what is nowhere is said',
+  );
   t.match(warnings, [{ epoch: 0 }]);
 });
 
@@ -403,7 +410,7 @@ t.test('[EPO-25] the address of a config is good until an epoch names another on
   };
   const moving = (name: string, address: string | null): Change => ({ change: 'change-address', name, address });
   const positions = () =>
-    Object.fromEntries(addressesOf({ peers, member: 'a' }, epochs).map(({ name, url }) => [name, url]));
+    Object.fromEntries(listOtherMembers({ peers, member: 'a' }, epochs).map(({ name, url }) => [name, url]));
   const [b, c, d] = [2, 3, 4].map((i) => `ws://10.0.0.${i}:7000`);
   const tunnel = { b: 'ws://b.tunnel:1', e: 'ws://e.tunnel:1' };
   t.strictSame(positions(), { b: tunnel.b, c, d }, 'as long as it is the first epoch');
@@ -441,7 +448,7 @@ t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch verify if its m
       height: asHeight(2),
       hash: asHash(new Uint8Array(32).fill(hash)),
     }) as const;
-  const piece = encodeEvidence(evidenceOf({ chainId, members }, signedBy(1, vote(1)), signedBy(1, vote(2))));
+  const piece = encodeEvidence(buildEvidence({ chainId, members }, signedBy(1, vote(1)), signedBy(1, vote(2))));
   const { payload, signature } = signedBy(1, vote(1));
   const frame = encodeFrame({ kind: 'prepare', payload, sender: members[1]!.publicKey, signature });
   const file = encodeEvidenceFile(chainId, [
@@ -495,7 +502,7 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   const file = async (name: string, from: number) => {
     const writer = await ChainFileWriter.create(at(name), world.genesis);
     for (const { block, certificate } of world.blocks.slice(from - 1))
-      await writer.append({ headerBytes: block.headerBytes, bundles: block.bundles, certificate });
+      await writer.appendBlock({ headerBytes: block.headerBytes, bundles: block.bundles, certificate });
     await writer.commit();
   };
   await file('whole.chain', 1);
@@ -513,10 +520,10 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   const [link] = world.links;
   const withProofs = async (name: string, links: readonly Uint8Array[], more: readonly Uint8Array[] = []) => {
     const writer = await ChainFileWriter.create(at(name), world.genesis);
-    for (const each of links) await writer.proof(each);
+    for (const each of links) await writer.appendEpochProof(each);
     for (const [index, { block, certificate }] of world.blocks.slice(3).entries()) {
-      await writer.append({ headerBytes: block.headerBytes, bundles: block.bundles, certificate });
-      if (index === 0) for (const each of more) await writer.proof(each);
+      await writer.appendBlock({ headerBytes: block.headerBytes, bundles: block.bundles, certificate });
+      if (index === 0) for (const each of more) await writer.appendEpochProof(each);
     }
     await writer.commit();
     const run = await verify(at(name));
@@ -560,7 +567,12 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   };
   const epochs = new EpochChain({ genesis: world.genesis, crypto: native });
   for (const link of world.links) epochs.add(link);
-  const json = transactionReceipt(receipt, { genesis: world.genesis, crypto: native, epochs }, bundle!.transactions, 0);
+  const json = buildTransactionReceipt(
+    receipt,
+    { genesis: world.genesis, crypto: native, epochs },
+    bundle!.transactions,
+    0,
+  );
   t.notOk('refused' in json);
   writeFileSync(at('hello.receipt'), JSON.stringify(json));
   const proved = await verify(at('hello.receipt'));

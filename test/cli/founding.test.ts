@@ -5,21 +5,21 @@ import { cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } 
 import { join } from 'node:path';
 import t from 'tap';
 import { genesisCommand } from '../../cli/genesis/genesis.ts';
-import { chainWords, describeGenesis } from '../../cli/genesis/genesis-words.ts';
+import { chainIdToWords, describeGenesis } from '../../cli/genesis/genesis-words.ts';
 import { initCommand } from '../../cli/genesis/init.ts';
 import { createParty, readParty, signPartyFile } from '../../cli/genesis/party-files.ts';
 import { backupCommand } from '../../cli/node/backup.ts';
 import { checkPorts } from '../../cli/node/doctor/host.ts';
 import { repairCommand } from '../../cli/node/repair.ts';
-import { orComplain } from '../../cli/shared/errors.ts';
+import { unwrapOrThrow } from '../../cli/shared/errors.ts';
 import { openKeyFile } from '../../cli/shared/key-files.ts';
-import { ownFilesOf, whileLocked } from '../../cli/shared/own-keys.ts';
+import { loadNodeFiles, withSignStateLocks } from '../../cli/shared/own-keys.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../daemon/config.ts';
-import { bindFounder, hasGuard } from '../../daemon/node/node-keys.ts';
+import { maybeBindFounderKey, probeGuard } from '../../daemon/node/node-keys.ts';
 import { projectPath } from '../../daemon/own-files.ts';
-import { assertAtHome, homeFileOf } from '../../keys/guard/home.ts';
+import { identityNotePathOf, pinOrCheckFileIdentity } from '../../keys/guard/home.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { signParty } from '../../keys/party.ts';
 import { editorOf } from '../support/editor.ts';
@@ -29,7 +29,7 @@ const root = testdir(t);
 const at = (path: string) => join(root, path);
 const run = (...args: string[]) => genesisCommand().parseAsync(args, { from: 'user' });
 const read = (file: string) => JSON.parse(readFileSync(file, 'utf8'));
-const load = (file: string) => orComplain(loadGenesis(native, file)).genesis;
+const load = (file: string) => unwrapOrThrow(loadGenesis(native, file)).genesis;
 const accept = (file: string, chain = load(file).chainId) =>
   run('accept', file, '--party', at('north'), '--chain', toHex(chain));
 let copies = 0;
@@ -98,7 +98,7 @@ t.test("a party sees the assembler's choices, and every bit of the chain id", as
   t.match(shown(changed(honest, { policy: { signatures: 4 } })), /warning: .*unable to replace/);
   t.match(shown(changed(honest, { protocol: 'raft' })), /warning: .*fork/);
   t.match(shown(changed(honest, { createdAt: Number.MAX_SAFE_INTEGER })), /warning: .*future/);
-  const list = chainWords(Uint8Array.from({ length: 256 }, (_, byte) => byte));
+  const list = chainIdToWords(Uint8Array.from({ length: 256 }, (_, byte) => byte));
   t.equal(
     hash('sha256', list.join(' ')),
     'ebb1a99bda0f399614579b642ce6ae021a1aff5c62872ab0d4fa6a2aac5d39d2',
@@ -179,14 +179,14 @@ t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key
   await accept(honest);
   const written = at('north/config.json');
   t.ok(editorOf(written)(JSON.parse(readFileSync(written, 'utf8'))), 'an editor finds its schema');
-  const configIn = (directory: string) => orComplain(loadConfig(at(`${directory}/config.json`)));
+  const configIn = (directory: string) => unwrapOrThrow(loadConfig(at(`${directory}/config.json`)));
   const config = configIn('north');
   const key = { path: config.key, secret: await openKeyFile(config.key, undefined) };
-  const bind = (file: string) => bindFounder(config, [key], load(file));
+  const bind = (file: string) => maybeBindFounderKey(config, [key], load(file));
   cpSync(at('north'), at('copy'), { recursive: true });
-  await t.rejects(bindFounder(configIn('copy'), [key], load(honest)), { code: 'guard-copied' });
+  await t.rejects(maybeBindFounderKey(configIn('copy'), [key], load(honest)), { code: 'guard-copied' });
   t.equal(await bind(withOwn({ publicKey: thiefKey })), false);
-  await t.rejects(hasGuard(config, key, load(honest).chainId), { code: 'guard-unbound' });
+  await t.rejects(probeGuard(config, key, load(honest).chainId), { code: 'guard-unbound' });
 
   const results = await Promise.allSettled([bind(honest), bind(rival)]);
   t.strictSame(results.map(({ status }) => status).sort(), ['fulfilled', 'rejected'], 'one of two starts wins');
@@ -197,11 +197,11 @@ t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key
   await t.rejects(accept(loser), { code: 'guard-wrong-owner' });
   await t.rejects(accept(winner), { message: /already started/ });
   t.ok(readFileSync(config.signState).equals(bound));
-  t.equal(await hasGuard(config, key, load(winner).chainId), true);
+  t.equal(await probeGuard(config, key, load(winner).chainId), true);
 });
 
 await run('accept', honest, '--party', at('south'), '--chain', toHex(load(honest).chainId));
-const south = orComplain(loadConfig(at('south/config.json')));
+const south = unwrapOrThrow(loadConfig(at('south/config.json')));
 
 t.test('[FND-4] no repair makes an unbound sign-state usable once the replica has run', async (t) => {
   const repair = (...args: string[]) => repairCommand().parseAsync([south.file, ...args], { from: 'user' });
@@ -218,8 +218,8 @@ t.test("[REC-8] a new copy is refused even if it has the original's inode", asyn
   if (skip) return void t.pass('the copy is refused', { skip });
   const copy = at('reused');
   writeFileSync(copy, '');
-  writeFileSync(homeFileOf(copy), `${statSync(copy, { bigint: true }).ino} 1\n`);
-  await t.rejects(assertAtHome(copy), { code: 'guard-copied' });
+  writeFileSync(identityNotePathOf(copy), `${statSync(copy, { bigint: true }).ino} 1\n`);
+  await t.rejects(pinOrCheckFileIdentity(copy), { code: 'guard-copied' });
 });
 
 t.test('the doctor checks the ports of roles', async (t) => {
@@ -243,7 +243,7 @@ const joinAs = (name: string, file: string, ...more: string[]) =>
 
 t.test('a later node keeps all blocks unless its operator sets a limit', async (t) => {
   await joinAs('archive', honest);
-  t.equal(orComplain(loadConfig(at('new-archive/config.json'))).retainBlocks, 'all');
+  t.equal(unwrapOrThrow(loadConfig(at('new-archive/config.json'))).retainBlocks, 'all');
 });
 
 t.test('a later node gets all its files, or none', async (t) => {
@@ -254,19 +254,19 @@ t.test('a later node gets all its files, or none', async (t) => {
   t.notOk(existsSync(at('new-fifth')));
 
   await joinAs('fifth', honest, '--set', 'retainBlocks=5000', '--set', 'peers.west=ws://10.0.0.9:1');
-  const config = orComplain(loadConfig(at('new-fifth/config.json')));
+  const config = unwrapOrThrow(loadConfig(at('new-fifth/config.json')));
   t.strictSame([config.retainBlocks, config.http?.host, config.appSocket], [5000, '127.0.0.1', undefined]);
   t.strictSame([...config.peers.values()], ['ws://north:7000', 'ws://south:7000', 'ws://east:7000', 'ws://10.0.0.9:1']);
   const key = { path: config.key, secret: await openKeyFile(config.key, undefined) };
   await t.rejects(joinAs('fifth', honest), { code: 'directory-not-empty' });
-  t.equal(await hasGuard(config, key, load(honest).chainId), true);
+  t.equal(await probeGuard(config, key, load(honest).chainId), true);
 });
 
 t.test('[REC-7] a member that has joined later is backed up while it holds its sign-state', async (t) => {
   await joinAs('sixth', changed(honest, { protocol: 'raft' }));
   const config = at('new-sixth/config.json');
   const backUp = () => backupCommand().parseAsync([config, '--out', at('backup-sixth')], { from: 'user' });
-  await whileLocked((await ownFilesOf(config)).keys, backUp);
+  await withSignStateLocks((await loadNodeFiles(config)).keys, backUp);
   t.ok(existsSync(at('backup-sixth/data/sign-state')));
 });
 

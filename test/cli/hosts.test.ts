@@ -8,14 +8,14 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { demandRoom } from '../../cli/node/backup.ts';
-import { checkFamily, checkModes } from '../../cli/node/doctor/host.ts';
+import { requireFreeSpace } from '../../cli/node/backup.ts';
+import { checkAddressFamily, checkFilePermissions } from '../../cli/node/doctor/host.ts';
 import { inspectKeyFile, openKeyFile } from '../../cli/shared/key-files.ts';
-import { findNode } from '../../cli/shared/network.ts';
-import { createLocalNetwork, createSignState, remoteReplicas } from '../../cli/shared/network-files.ts';
+import { loadNodeConfigAsOwner } from '../../cli/shared/network.ts';
+import { createLocalNetwork, createSignState, planRemoteReplicas } from '../../cli/shared/network-files.ts';
 import { native } from '../../crypto/native.ts';
-import { writeSaved } from '../../daemon/app/saved-state.ts';
-import { bindingOf, loadGenesis } from '../../daemon/config.ts';
+import { writeSavedState } from '../../daemon/app/saved-state.ts';
+import { loadGenesis, toListenOptions } from '../../daemon/config.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import { synod } from '../support/program.ts';
@@ -52,7 +52,7 @@ t.test('text files from Windows', async (t) => {
     fs.writeFileSync(at('config.json'), fromWindows(config!, encoding));
     fs.writeFileSync(at('replica.key'), fromWindows(key!, encoding));
     fs.writeFileSync(at('recoveries'), fromWindows(`${'ab'.repeat(32)}\n`, encoding));
-    await t.resolves(loadKey({ path: findNode(node).key }));
+    await t.resolves(loadKey({ path: loadNodeConfigAsOwner(node).key }));
     t.match(loadGenesis(native, at('genesis.json')), { genesis: { recoveries: { length: 1 } } });
   }
   process.env.SYNOD_PASSPHRASE = '\uFEFFcórrect\r';
@@ -68,17 +68,20 @@ t.test('text files from Windows', async (t) => {
 t.test('a host name may have only IPv6 addresses', async (t) => {
   const hosts = ['10.0.0.1', 'fd00::1', 'north.example'].map((host) => ({ name: null, host, port: 7000 }));
   t.strictSame(
-    remoteReplicas(hosts).map(({ listen }) => listen.host),
+    planRemoteReplicas(hosts).map(({ listen }) => listen.host),
     ['0.0.0.0', '::', '::'],
   );
-  const server = createServer((socket) => socket.end()).listen(bindingOf({ host: '::', port: 0 }));
+  const server = createServer((socket) => socket.end()).listen(toListenOptions({ host: '::', port: 0 }));
   t.teardown(() => void server.close());
   await once(server, 'listening');
   for (const { address, internal } of Object.values(networkInterfaces()).flatMap((each) => each ?? []))
     if (internal) await t.resolves(once(connect((server.address() as AddressInfo).port, address).resume(), 'end'));
-  const config = { ...findNode((await newNode(testdir(t))).node), listen: { host: '0.0.0.0', port: 7000 } };
-  t.match(await checkFamily(config, 'ws://[::1]:7000'), { result: 'fail' });
-  t.equal(await checkFamily(config, 'ws://127.0.0.1:7000'), null);
+  const config = {
+    ...loadNodeConfigAsOwner((await newNode(testdir(t))).node),
+    listen: { host: '0.0.0.0', port: 7000 },
+  };
+  t.match(await checkAddressFamily(config, 'ws://[::1]:7000'), { result: 'fail' });
+  t.equal(await checkAddressFamily(config, 'ws://127.0.0.1:7000'), null);
 });
 
 const skip = process.geteuid?.() !== 0 && 'needs root rights';
@@ -86,9 +89,13 @@ const skip = process.geteuid?.() !== 0 && 'needs root rights';
 t.test("a pod's volume and its secrets", async (t) => {
   const { node, at } = await newNode(testdir(t));
   execFileSync('chmod', ['-R', 'g+rwX', node]);
-  t.match(checkModes(findNode(node)), { result: 'fail' }, "a shared folder is not a pod's volume");
+  t.match(
+    checkFilePermissions(loadNodeConfigAsOwner(node)),
+    { result: 'fail' },
+    "a shared folder is not a pod's volume",
+  );
   execFileSync('chmod', ['g+s', node, at('data')]);
-  t.match(checkModes(findNode(node)), { result: 'ok' });
+  t.match(checkFilePermissions(loadNodeConfigAsOwner(node)), { result: 'ok' });
   t.match(await loadKey({ path: at('replica.key') }), { wasShared: true });
   t.equal(fs.statSync(at('replica.key')).mode & 0o777, 0o600);
   await t.test('a group of strangers', { skip }, async (t) => {
@@ -146,9 +153,12 @@ t.test("a snapshot in a backup does not fill the node's volume", async (t) => {
     yield new Uint8Array(1);
     yield { length: 2 ** 60 } as Uint8Array;
   }
-  const roomFor = (bytes: number) => demandRoom({ ...findNode(node), diskReserveMiB: 0 }, node, bytes);
+  const roomFor = (bytes: number) =>
+    requireFreeSpace({ ...loadNodeConfigAsOwner(node), diskReserveMiB: 0 }, node, bytes);
   const state = { height: 1, epoch: 0, blockHash: '', hash: '', statements: [], chunks: 2 };
-  await t.rejects(writeSaved(join(node, 'saved'), state, chunks(), undefined, roomFor), { code: 'backup-no-room' });
+  await t.rejects(writeSavedState(join(node, 'saved'), state, chunks(), undefined, roomFor), {
+    code: 'backup-no-room',
+  });
   t.same(fs.readdirSync(join(node, 'saved')), ['0']);
 });
 
@@ -160,10 +170,10 @@ t.test('the old key may be deleted', async (t) => {
   await createSignState(at('new.key.sign-state'), secret, genesis);
   const config = JSON.parse(fs.readFileSync(at('config.json'), 'utf8'));
   fs.writeFileSync(at('config.json'), fromWindows(JSON.stringify({ ...config, nextKey: 'new.key' }), 'utf8'));
-  t.match(findNode(node), { key: at('replica.key'), nextKey: at('new.key') });
+  t.match(loadNodeConfigAsOwner(node), { key: at('replica.key'), nextKey: at('new.key') });
   fs.rmSync(at('replica.key'));
   t.match(await synod(['backup', node, '--out', join(dir, 'backup')]), { code: 0 });
-  const { key, nextKey } = findNode(join(dir, 'backup'));
+  const { key, nextKey } = loadNodeConfigAsOwner(join(dir, 'backup'));
   t.strictSame([inspectKeyFile(key), nextKey], [inspectKeyFile(at('new.key')), null]);
 });
 

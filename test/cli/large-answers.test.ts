@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
-import { askEpochs, askNode } from '../../client/ledger/ask-node.ts';
+import { fetchCertifiedAnswer, fetchEpochProofs } from '../../client/ledger/ask-node.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -136,9 +136,9 @@ t.test('WIRE-54: if an answer with all epoch proofs is too large, the SDK fetche
   const { signal } = new AbortController();
 
   const epochs = newChain();
-  await askEpochs({ url }, epochs, signal);
+  await fetchEpochProofs({ url }, epochs, signal);
   t.equal(epochs.last.epoch, 1);
 
   const question = { path: 'count', data: new Uint8Array(0), height: 0 };
-  t.same(await askNode({ url }, question, newChain(), signal), { refused: 'answered' });
+  t.same(await fetchCertifiedAnswer({ url }, question, newChain(), signal), { refused: 'answered' });
 });

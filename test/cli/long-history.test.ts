@@ -12,7 +12,7 @@ import { readControlFile, writeControlFile } from '../../cli/shared/control-file
 import { loadEpochs } from '../../cli/shared/epochs-file.ts';
 import { fetchEpochs } from '../../cli/shared/replica-http.ts';
 import { verifyProof } from '../../client/index.ts';
-import { blockRecord, CHAIN_TAG, proofRecord } from '../../client/proofs/chain-records.ts';
+import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../client/proofs/chain-records.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { type Bytes, concatAll, toHex } from '../../crypto/bytes.ts';
 import type { Change } from '../../protocol/epoch/control.ts';
@@ -109,11 +109,11 @@ if (runsIn('release'))
 
     const cwd = testdir(t);
     const { block, certificate } = world.blocks.at(-1)!;
-    const lastBlock = blockRecord({ ...block, certificate, inclusion: null });
+    const lastBlock = encodeChainBlockRecord({ ...block, certificate, inclusion: null });
     const files = {
       epochs,
       receipt: JSON.stringify(history.receipt(world.height, 0, { epochs: proofs.map(toHex) })),
-      chain: concatAll([CHAIN_TAG, chainId, ...proofs.map(proofRecord), lastBlock]),
+      chain: concatAll([CHAIN_TAG, chainId, ...proofs.map(encodeProofRecord), lastBlock]),
     };
     writeFileSync(join(cwd, 'genesis.json'), world.document);
     for (const [name, content] of Object.entries(files)) {

@@ -26,7 +26,7 @@ t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raf
   const epochs = new EpochChain({ genesis, crypto: native });
   must(epochs.addEnd({ headerBytes, certificate, control }));
 
-  const delivered = new ReceiptMaker(native.sha256, { ...world.idle(1).blocks[1]!, links: [] }).deliver(0)!;
+  const delivered = new ReceiptMaker(native.sha256, { ...world.idle(1).blocks[1]!, links: [] }).receiptAt(0)!;
   const directory = testdir(t);
   const receiptFile = join(directory, 'receipt');
   const genesisFile = join(directory, 'genesis.json');

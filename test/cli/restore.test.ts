@@ -5,21 +5,21 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { checkHistory } from '../../cli/node/backup-check.ts';
+import { checkBackupData } from '../../cli/node/backup-check.ts';
 import { MANIFEST_FILE, writeManifest } from '../../cli/node/backup-folder.ts';
-import { withOwnLog } from '../../cli/shared/own-keys.ts';
+import { withNodeLog } from '../../cli/shared/own-keys.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { CERTIFIED_FILE, writeRecord } from '../../daemon/app/certified.ts';
-import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
+import { CERTIFIED_FILE, writeSigningRecord } from '../../daemon/app/certified.ts';
+import { createQuarantinedSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { saveKey } from '../../keys/keystore.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
-import { checkpointOf } from '../../protocol/engine/checkpoints.ts';
+import { takeUnsignedCheckpoint } from '../../protocol/engine/checkpoints.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { Batch } from '../../storage/batch.ts';
-import { decidedParts, keys } from '../../storage/layout.ts';
+import { encodeDecidedParts, keys } from '../../storage/layout.ts';
 import { EpochWorld } from '../support/core/epoch-world.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -33,7 +33,7 @@ const state = { height: 2, epoch: 0, blockHash: toHex(world.blocks[1]!.block.has
 /** Writes a folder `data` with these blocks. The log skips to the checkpoint `after` below the last block. */
 async function history(dataDir: string, blocks = world.blocks, to = 3, after?: EpochWorld['state']) {
   mkdirSync(dataDir, { recursive: true });
-  await withOwnLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
+  await withNodeLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
     const observer = new Observer({ crypto: native, genesis }, own.recovered);
     for (const { block, certificate } of blocks) {
       if (after && block.header.height === to) await own.log.write(observer.install(after));
@@ -57,7 +57,7 @@ async function ownBackup(cwd: string) {
   const secret = SecretKey.generate();
   await saveKey({ path: join(cwd, 'own/replica.key'), secret, protection: 'none' });
   const owner = { publicKey: secret.publicKey, chainId: genesis.chainId };
-  await createQuarantined(join(cwd, 'own/data/sign-state'), owner, asEpoch(0));
+  await createQuarantinedSignState(join(cwd, 'own/data/sign-state'), owner, asEpoch(0));
   writeFileSync(join(cwd, 'own/genesis.json'), world.document);
   const net = { listen: { host: '127.0.0.1', port: 7000 }, peers: {}, http: null };
   write('own/config.json', { member: 'a', genesis: 'genesis.json', key: 'replica.key', dataDir: 'data', ...net });
@@ -71,18 +71,18 @@ const unsigned = world.blocks.map((each) => ({
 
 t.test('a log is as long as its description says, and a quorum has signed it', async (t) => {
   const dir = testdir(t);
-  t.equal(await checkHistory(await history(join(dir, 'true'))), 'blocks 1 to 3');
-  await t.rejects(checkHistory(await history(join(dir, 'short'), world.blocks, 9)), /ends at block 3, not at 9/);
-  await t.rejects(checkHistory(await history(join(dir, 'weak'), unsigned)), /no quorum has certified block 1/);
+  t.equal(await checkBackupData(await history(join(dir, 'true'))), 'blocks 1 to 3');
+  await t.rejects(checkBackupData(await history(join(dir, 'short'), world.blocks, 9)), /ends at block 3, not at 9/);
+  await t.rejects(checkBackupData(await history(join(dir, 'weak'), unsigned)), /no quorum has certified block 1/);
   const mixed = world.blocks.with(1, unsigned[1]!);
-  await t.rejects(checkHistory(await history(join(dir, 'mixed'), mixed)), /no quorum has certified block 2/);
+  await t.rejects(checkBackupData(await history(join(dir, 'mixed'), mixed)), /no quorum has certified block 2/);
 });
 
 t.test('[REC-29] the blocks below a gap need their certificates too', async (t) => {
   const dir = testdir(t);
   const after = new EpochWorld().idle(2).checkpoint();
   const check = async (name: string, [first]: typeof unsigned | typeof world.blocks) =>
-    checkHistory(await history(join(dir, name), [first!, world.blocks[2]!], 3, after));
+    checkBackupData(await history(join(dir, name), [first!, world.blocks[2]!], 3, after));
   await t.resolves(check('true', world.blocks));
   await t.rejects(check('weak', unsigned), /no quorum has certified block 1/);
 });
@@ -102,8 +102,8 @@ t.test("[REC-29] the sessions and grants are not taken on another member's word"
   t.match(await restore('weak'), refused, 'a checkpoint without a quorum');
 
   const { dataDir } = await history(join(cwd, 'forgetful'));
-  await withOwnLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
-    const records = checkpointOf(new Observer({ crypto: native, genesis }, own.recovered).chainState);
+  await withNodeLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
+    const records = takeUnsignedCheckpoint(new Observer({ crypto: native, genesis }, own.recovered).chainState);
     await own.log.write(records.filter((record) => record.type !== 'state-chunk' || record.chunk === 0));
   });
   await describeLog(dataDir, 3);
@@ -120,7 +120,7 @@ t.test('[LOG-22] the commands find a block that has its checksums, and no proof'
     put.call(
       this,
       key,
-      ...(equalBytes(key, keys.decided(3)) ? decidedParts(world.blocks[2]!.block.hash, null) : parts),
+      ...(equalBytes(key, keys.decided(3)) ? encodeDecidedParts(world.blocks[2]!.block.hash, null) : parts),
     );
   };
   await history(dataDir).finally(() => Object.assign(Batch.prototype, { put }));
@@ -132,14 +132,20 @@ t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a s
   const pruned = new EpochWorld().idle(2);
   const after = pruned.checkpoint();
   const found = await history(testdir(t), pruned.idle(1).blocks.slice(2), 3, after);
-  await t.rejects(checkHistory({ ...found, app: 'unused' }), /the state needs block 1/);
-  t.match(await checkHistory({ ...found, app: 'unused', pruneWithoutSnapshots: true }), /NOT the application's state/);
+  await t.rejects(checkBackupData({ ...found, app: 'unused' }), /the state needs block 1/);
+  t.match(
+    await checkBackupData({ ...found, app: 'unused', pruneWithoutSnapshots: true }),
+    /NOT the application's state/,
+  );
 });
 
 t.test("[REC-29] neither blocks nor a state are taken on another member's word", async (t) => {
   const cwd = testdir(t);
   const { write, secret } = await ownBackup(cwd);
-  const record = await writeRecord(join(cwd, 'own/data'), { ...EMPTY_RECORD, signed: [{ ...state, lowest: 1 }] });
+  const record = await writeSigningRecord(join(cwd, 'own/data'), {
+    ...EMPTY_RECORD,
+    signed: [{ ...state, lowest: 1 }],
+  });
   await writeManifest(join(cwd, 'own/data'), { chainId: toHex(genesis.chainId), member: 'a', log: null }, []);
   const restore = (from: string, ...more: string[]) =>
     synod(['restore', 'own', '--to', 'node', '--new-key', '--history', from, ...more], { cwd });
@@ -151,7 +157,7 @@ t.test("[REC-29] neither blocks nor a state are taken on another member's word",
   const forged = { ...state, hash: 'f'.repeat(64), statements: [] };
   write('other/app/snapshot.json', { ...forged, chunks: 0 });
   const signed = [{ ...state, lowest: 1, height: 1e15, epoch: 99 }];
-  await writeRecord(join(cwd, 'other'), { certified: forged, signed, doubted: [] });
+  await writeSigningRecord(join(cwd, 'other'), { certified: forged, signed, doubted: [] });
   t.match(await restore('other'), { code: 3, stderr: /is not certified/ });
   t.match(await restore('other', '--force'), { code: 0, stderr: /taken as it is: .* not certified/ });
   t.equal(readFileSync(join(cwd, 'node/data', CERTIFIED_FILE), 'utf8'), record, 'APP-33');

@@ -5,8 +5,8 @@ import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path';
 import type { CommandUnknownOpts } from 'commander';
 import t from 'tap';
-import { program } from '../../cli/program.ts';
-import { findEndpoints, findGenesis, findNode, readNetwork } from '../../cli/shared/network.ts';
+import { buildProgram } from '../../cli/program.ts';
+import { findEndpoints, findGenesis, loadNodeConfigAsOwner, readNetwork } from '../../cli/shared/network.ts';
 import { authorizationFor } from '../../cli/shared/replica-http.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -98,7 +98,7 @@ function leavesOf(command: CommandUnknownOpts, path: readonly string[] = []): [s
   return command.commands.flatMap((each) => leavesOf(each, [...path, each.name()]));
 }
 
-const leaves = leavesOf(await program());
+const leaves = leavesOf(await buildProgram());
 
 t.test('every command takes either [node] or --network, and shows no other way', async (t) => {
   t.strictSame(leaves.map(([name]) => name).sort(), [...nowhere, 'dev', ...Object.keys(lines)].sort());
@@ -120,7 +120,7 @@ const distrust = /which network\? A genesis document in the current folder/;
 t.test('every command looks in the current folder, and says so if no network is there', async (t) => {
   for (const [name, args] of Object.entries(lines))
     await t.rejects(
-      (await program()).parseAsync([...name.split(' '), ...args], { from: 'user' }),
+      (await buildProgram()).parseAsync([...name.split(' '), ...args], { from: 'user' }),
       { code: 'usage', exit: 2, message: ['verify', 'audit forks'].includes(name) ? distrust : nothingHere },
       name,
     );
@@ -176,7 +176,7 @@ t.test('a folder with two different genesis documents names no network', async (
   writeFileSync(join(copy, 'config.json'), JSON.stringify({ ...JSON.parse(readFileSync(config, 'utf8')), genesis }));
   writeFileSync(join(copy, 'genesis.json'), `${readFileSync(genesis, 'utf8')} `);
   t.throws(() => findGenesis({ network: copy }), /is not the genesis document that/);
-  t.equal(findNode(copy).member, 'node-1', 'the node itself goes by its config');
+  t.equal(loadNodeConfigAsOwner(copy).member, 'node-1', 'the node itself goes by its config');
 });
 
 t.test('a new key takes --network only with --sign-state', async (t) => {
@@ -189,18 +189,19 @@ t.test('the command line comes before SYNOD_NETWORK, and that before the current
     process.chdir(at('empty'));
   });
   process.chdir(at('net/node-0'));
-  t.equal(findNode(undefined).member, 'node-0');
+  t.equal(loadNodeConfigAsOwner(undefined).member, 'node-0');
   process.env.SYNOD_NETWORK = node;
-  t.equal(findNode(undefined).member, 'node-1');
-  t.equal(findNode('../node-2').member, 'node-2');
+  t.equal(loadNodeConfigAsOwner(undefined).member, 'node-1');
+  t.equal(loadNodeConfigAsOwner('../node-2').member, 'node-2');
 });
 
 t.test(
   'a node is its directory or its config; a network is also the directory of init, or a genesis file',
   async (t) => {
-    for (const path of [node, config]) t.equal(findNode(path).file, config);
-    for (const path of [net, genesis]) t.throws(() => findNode(path), /which node\? .* names a whole network/);
-    t.throws(() => findNode('none.json'), { code: 'config-unreadable' });
+    for (const path of [node, config]) t.equal(loadNodeConfigAsOwner(path).file, config);
+    for (const path of [net, genesis])
+      t.throws(() => loadNodeConfigAsOwner(path), /which node\? .* names a whole network/);
+    t.throws(() => loadNodeConfigAsOwner('none.json'), { code: 'config-unreadable' });
     t.throws(() => findGenesis({ network: 'none.json' }), { code: 'genesis-unreadable' });
     const asked = (network: string) => readNetwork({ network }).endpoints.map(({ name }) => name);
     for (const network of [net, node, config, genesis]) {
@@ -232,7 +233,7 @@ t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_F
   const { stdout } = await synod(['node', 'token', 'create', 'ops', node, '--role', 'read']);
   const [url, token] = stdout.trim().split(' ');
   writeFileSync(join(node, 'tokens'), stdout);
-  findNode(node);
+  loadNodeConfigAsOwner(node);
   t.strictSame(authorizationFor(`${url}/v1/why`), { authorization: `Bearer ${token}` });
   process.env.SYNOD_TOKEN_FILE = '/dev/null';
   t.strictSame(authorizationFor(`${url}/v1/why`), {});
@@ -240,6 +241,6 @@ t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_F
   writeFileSync(join(node, 'tokens'), 'malformed');
   t.throws(() => authorizationFor(`${url}/v1/why`), /line 1/);
   t.strictSame(authorizationFor(`${url}/healthz`), {}, 'a probe does not read the file');
-  findNode(at('net/node-2'));
+  loadNodeConfigAsOwner(at('net/node-2'));
   t.strictSame(authorizationFor(`${url}/v1/why`), {});
 });

@@ -1,25 +1,25 @@
 // The rule that all readers share. test/daemon/nodes/deadlines.test.ts tries each reader.
 
 import t from 'tap';
-import { askAll, Deadline } from '../../client/net/deadline.ts';
+import { AdaptiveDeadline, queryAllWithRetry } from '../../client/net/deadline.ts';
 
 /** Returns the deadline after each of so many misses. */
-function afterMisses(deadline: Deadline, count: number, sourceCount?: number): number[] {
+function afterMisses(deadline: AdaptiveDeadline, count: number, sourceCount?: number): number[] {
   return Array.from({ length: count }, () => {
-    deadline.noteMiss(sourceCount);
+    deadline.recordMiss(sourceCount);
     return deadline.ms;
   });
 }
 
 t.test('[NET-8] a missed deadline doubles, up to its cap', async (t) => {
-  t.same(afterMisses(new Deadline(100, 500), 4), [200, 400, 500, 500]);
-  t.equal(afterMisses(new Deadline(1_000), 30).at(-1), 600_000);
-  t.same(afterMisses(new Deadline(900, 500), 1), [900], "the cap does not shorten a caller's own timeout");
+  t.same(afterMisses(new AdaptiveDeadline(100, 500), 4), [200, 400, 500, 500]);
+  t.equal(afterMisses(new AdaptiveDeadline(1_000), 30).at(-1), 600_000);
+  t.same(afterMisses(new AdaptiveDeadline(900, 500), 1), [900], "the cap does not shorten a caller's own timeout");
 });
 
 t.test('[NET-8] in a network of any size, f liars in a row gain a factor of about 10 at most', async (t) => {
   for (let f = 1; 3 * f + 1 <= 128; f++) {
-    const deadline = new Deadline(1_000);
+    const deadline = new AdaptiveDeadline(1_000);
     afterMisses(deadline, f, 3 * f + 1);
     t.ok(deadline.factor < 10.1, `f = ${f}`);
   }
@@ -27,9 +27,9 @@ t.test('[NET-8] in a network of any size, f liars in a row gain a factor of abou
 
 t.test('[NET-8] only two fast turns in a row restore the first deadline', async (t) => {
   const afterTurns = (...waits: readonly (number | 'miss')[]) => {
-    const deadline = new Deadline(100);
+    const deadline = new AdaptiveDeadline(100);
     afterMisses(deadline, 3);
-    for (const wait of waits) wait === 'miss' ? deadline.noteMiss() : deadline.noteTurn(wait);
+    for (const wait of waits) wait === 'miss' ? deadline.recordMiss() : deadline.recordSuccess(wait);
     return deadline.ms;
   };
   t.equal(afterTurns(200, 200), 100);
@@ -46,7 +46,7 @@ t.test('[NET-8] nodes that are asked at once get a retry only while most of them
       had[index]!.push(timeoutMs);
       return timeoutMs < nodes[index]!;
     };
-    await askAll([...nodes.keys()], new Deadline(1, 8), ask, (isLate) => isLate);
+    await queryAllWithRetry([...nodes.keys()], new AdaptiveDeadline(1, 8), ask, (isLate) => isLate);
     return had.map((each) => each.join(' '));
   };
   t.same(await deadlinesOf(4, 4, 4, 1), ['1 2 4', '1 2 4', '1 2 4', '1']);

@@ -5,16 +5,16 @@ import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
 import Accounts from '../../apps/examples/accounts/ledger.ts';
 import { type Answer, Ledger, TestChain } from '../../apps/ledger/index.ts';
-import { checkSignatures, threads } from '../../apps/ledger/signature-threads.ts';
-import { seeded } from '../../cli/app/blocks.ts';
+import { startSignatureChecks, threads } from '../../apps/ledger/signature-threads.ts';
+import { seededRandom } from '../../cli/app/blocks.ts';
 import { ClientError } from '../../client/errors.ts';
 import { awaitFate } from '../../client/ledger/await-fate.ts';
 import type { CertifiedState } from '../../client/ledger/certified-state.ts';
-import { fateQuestion, type ReadTransaction, readTransaction } from '../../client/ledger/fate.ts';
-import { bucketIn, IDS } from '../../client/ledger/id-bucket.ts';
+import { fateQuestion, type ParsedTransaction, readTransaction } from '../../client/ledger/fate.ts';
+import { ID_KEY_PREFIX, parseIdBucket } from '../../client/ledger/id-bucket.ts';
 import { NodeList } from '../../client/ledger/node-list.ts';
-import { fateIn } from '../../client/ledger/proven-fate.ts';
-import { ProvedTime } from '../../client/ledger/sender.ts';
+import { extractProvenFate } from '../../client/ledger/proven-fate.ts';
+import { ChainTimeCache } from '../../client/ledger/sender.ts';
 import { readSigned, type Signed } from '../../client/ledger/user-transaction.ts';
 import { ChainTime } from '../../daemon/gateway/chain-time.ts';
 import { UserKey } from '../../keys/user-key.ts';
@@ -85,7 +85,8 @@ t.test('[FATE-2] ids leave in bounded steps, unless they were promised for ever'
   const ledger = new Lenient();
   const chain = new TestChain(ledger);
   const pay = (id: unknown) => json({ signer: 'a', id: `${id}`, start: chain.time, expires: chain.time, body: {} });
-  const sizes = () => ledger.state.scan({ prefix: IDS }).map(([, text]) => bucketIn(`"${text}"`).records.length);
+  const sizes = () =>
+    ledger.state.scan({ prefix: ID_KEY_PREFIX }).map(([, text]) => parseIdBucket(`"${text}"`).records.length);
   const kept = () => sizes().reduce((sum, size) => sum + size);
   chain.block([...Array(300).keys()].map(pay));
   ledger.safeRepeatMs = () => Number.POSITIVE_INFINITY;
@@ -96,7 +97,7 @@ t.test('[FATE-2] ids leave in bounded steps, unless they were promised for ever'
   t.ok(kept() < 301 && kept() >= 301 - 64);
   for (let left = 150; left > 0; left--) chain.block();
   t.same([sizes(), chain.block([pay('for ever')])], [[1], []]);
-  ledger.begin = () => ledger.state.delete(IDS);
+  ledger.begin = () => ledger.state.delete(ID_KEY_PREFIX);
   t.throws(() => chain.block(), { code: 'value-invalid' });
   t.throws(() => new TestChain(Object.assign(new Plain(), { safeRepeatMs: () => Number.NaN })).block(), {
     code: 'state-misused',
@@ -139,15 +140,15 @@ t.test(
   async (t) => {
     const seed = process.env.SYNOD_SEED ?? '1';
     t.comment(`SYNOD_SEED=${seed}`);
-    const random = seeded(seed);
+    const random = seededRandom(seed);
     const pick = <Item>(items: readonly Item[]) => items[random(items.length)]!;
     const SAFE_MS = 2 * HOUR_MS;
     const ledger = Object.assign(new Lenient(), { safeRepeatMs: () => SAFE_MS });
     const chainId = new Uint8Array(32);
     let height = 0;
     ledger.open({ chainId, name: 'test', directory: testdir(t), node: { lowest: () => height - 20 } as never });
-    const signed: ReadTransaction[] = [];
-    const paid: { sent: ReadTransaction; time: number; height: number }[] = [];
+    const signed: ParsedTransaction[] = [];
+    const paid: { sent: ParsedTransaction; time: number; height: number }[] = [];
     const answers: { id: string; state: CertifiedState }[] = [];
     // All times lie within a millisecond of a half hour, so that they meet at the edges.
     for (let time = DAY_MS; height < 150; time += pick([0, 0, 1, HOUR_MS / 2 - (time % (HOUR_MS / 2))])) {
@@ -175,14 +176,14 @@ t.test(
       for (const sent of ordered.slice(0, 4)) {
         const unverified = (await ledger.query('synod/fate', fateQuestion(sent))) as Required<Answer>;
         const state = { height, time, blockHash: chainId, hash, epoch: 0, trust: 'byzantine', unverified } as const;
-        assert.ok(fateIn(sent, state, {}).status !== 'unknown' || time <= sent.expires);
+        assert.ok(extractProvenFate(sent, state, {}).status !== 'unknown' || time <= sent.expires);
         answers.push({ id: sent.id, state });
       }
     }
     const seen = new Set<string>();
     for (const sent of signed)
       for (const { state } of [...answers.filter(({ id }) => id === sent.id), pick(answers)]) {
-        const fate = await (async () => fateIn(sent, state, {}))().catch((error: ClientError) => error.code);
+        const fate = await (async () => extractProvenFate(sent, state, {}))().catch((error: ClientError) => error.code);
         seen.add(typeof fate === 'string' ? fate : fate.status);
         if (typeof fate === 'string' || !('proof' in fate)) continue;
         const uses = paid.filter((each) => each.sent.id === sent.id && each.height <= state.height);
@@ -203,15 +204,15 @@ t.test('[MAP-3] signatures have the same verdicts with any number of threads, an
   const expected = Array.from({ length: 200 }, (_, at) => at % 7 > 0);
   const all = expected.map((isValid, at) => alice.sign(isValid ? chainId : chainId.with(0, 1), {}, { id: `${at}` }));
   const verdicts = (isValid: (position: number) => boolean) => [...all.keys()].map(isValid);
-  for (const count of [0, 1, 2]) t.same(verdicts(checkSignatures(all, chainId, count)), expected);
+  for (const count of [0, 1, 2]) t.same(verdicts(startSignatureChecks(all, chainId, count)), expected);
   const [thread] = threads;
   const posts = t.capture(thread!, 'postMessage', thread!.postMessage);
-  const byThreads = checkSignatures(all, chainId, 2);
+  const byThreads = startSignatureChecks(all, chainId, 2);
   const cells: Int32Array = posts()[0]!.args[0].verdicts;
   while (cells.includes(0)) await turn();
   t.same(verdicts(byThreads), expected);
   await Promise.all([...threads].map((each) => each.terminate()));
-  const afterDeath = checkSignatures(all, chainId, 2);
+  const afterDeath = startSignatureChecks(all, chainId, 2);
   // As if the dead threads had taken the first transactions.
   posts()[0]!.args[0].verdicts[all.length] = 2;
   t.same(verdicts(afterDeath), expected);
@@ -221,15 +222,15 @@ t.test("[FATE-6] payments share one proved time, whatever the user's clock says"
   let now = 5;
   let asked = 0;
   t.intercept(Date, 'now', { value: () => now });
-  const time = new ProvedTime(async () => ++asked * DAY_MS);
-  await Promise.all([time.span(1), time.span(1)]);
+  const time = new ChainTimeCache(async () => ++asked * DAY_MS);
+  await Promise.all([time.validityPeriod(1), time.validityPeriod(1)]);
   now += 20_000;
   t.same(
-    [await time.span(7), await time.span(HOUR_MS)],
+    [await time.validityPeriod(7), await time.validityPeriod(HOUR_MS)],
     [20_007, HOUR_MS].map((ms) => ({ start: DAY_MS, expires: DAY_MS + ms })),
   );
   now -= HOUR_MS;
-  t.has(await time.span(7), { start: 2 * DAY_MS });
+  t.has(await time.validityPeriod(7), { start: 2 * DAY_MS });
 });
 
 t.test('[FATE-7] a failure of any kind is the fate `unknown`, with its cause', async (t) => {
@@ -237,7 +238,7 @@ t.test('[FATE-7] a failure of any kind is the fate `unknown`, with its cause', a
   const sent = readTransaction(alice.sign(chainId, {}, { id: 'a' }), chainId);
   const error = new ClientError('state-uncertified');
   const fate = await awaitFate(sent, {
-    ask: () => Promise.reject(error),
+    queryFate: () => Promise.reject(error),
     nodes: new NodeList([{ url: 'http://a' }], 1),
   });
   t.has(fate, { status: 'unknown', id: 'a', until: sent.expires, bytes: sent.bytes, error });
@@ -249,10 +250,10 @@ t.test('a node makes a block only if a question needs it, and one serves many qu
     // The new block has the old time, as it would if this node's clock were ahead.
     let height = 0;
     let decided = () => {};
-    const subscribe = (events: { decided(): void }) => ({ decided } = events);
+    const subscribe = (events: { onDecided(): void }) => ({ onDecided: decided } = events);
     const chain = { head: () => ({ height }), chainTime: () => now - ageMs, quorumTime: () => Date.now(), subscribe };
     const time = new ChainTime(chain as never, () => void turn().then(() => ++height && decided()));
-    const ask = () => time.passFor(path, Buffer.from(`${now + expiresInMs} 0 a`));
+    const ask = () => time.maybeAdvanceForQuery(path, Buffer.from(`${now + expiresInMs} 0 a`));
     assert.deepEqual([...(await Promise.all([ask(), ask()])), await ask()], [height, height, 0]);
     return height;
   };

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import type { Client } from '../../client/index.ts';
-import { ByteWindow, Carriers } from '../../client/submit/flow.ts';
+import { ByteWindow, CarrierBalancer } from '../../client/submit/flow.ts';
 import { eventually } from '../support/eventually.ts';
 import { cluster, mine, type Replica, range } from '../support/sockets/fake-replicas.ts';
 import { text } from '../support/wire/fixtures.ts';
@@ -20,14 +20,14 @@ function flood(window: ByteWindow, bytesPerMs: number, pathMs: number) {
   let waitMs = 0;
   while (now < 60_000) {
     while (inFlight < window.bytesMax) {
-      const bytes = window.bundleBytes(true);
+      const bytes = window.targetBundleBytes(true);
       freeAt = Math.max(freeAt, now) + bytes / bytesPerMs;
       flight.push({ bytes, ahead: inFlight, sentAt: now, dueAt: freeAt + pathMs });
       inFlight += bytes;
     }
     const { bytes, ahead, sentAt, dueAt } = flight.shift()!;
     [now, inFlight, committed, waitMs] = [dueAt, inFlight - bytes, committed + bytes, dueAt - sentAt - pathMs];
-    window.committed(bytes, ahead, now - sentAt);
+    window.recordReceipt(bytes, ahead, now - sentAt);
   }
   return { used: committed / (now * bytesPerMs), waitMs };
 }
@@ -50,7 +50,7 @@ t.test('the window fills any link, and queues for about a second', async (t) => 
 t.test('the shares of the members follow their links', async (t) => {
   const members = [1, 1, 0.25, 1].map((rate, id) => ({ id, bytesPerMs: 800 * rate, freeAt: 0 }));
   type Member = (typeof members)[number];
-  const carriers = new Carriers<Member>();
+  const carriers = new CarrierBalancer<Member>();
   const flight: { member: Member; leavesAt: number; dueAt: number }[] = [];
   let now = 0;
   let settledAt = 0;
@@ -58,21 +58,21 @@ t.test('the shares of the members follow their links', async (t) => {
     flight.filter(({ member, leavesAt }) => member === at && leavesAt > now + 160).length;
   for (let sent = 0; sent < 4_000; sent++) {
     if (sent === 1_000) settledAt = now;
-    const member = carriers.pick(members, 40_000, queuedAt)!;
+    const member = carriers.pickCarrier(members, 40_000, queuedAt)!;
     const leavesAt = Math.max(member.freeAt, now);
     member.freeAt = leavesAt + 40_000 / member.bytesPerMs;
     if (flight.push({ member, leavesAt, dueAt: member.freeAt + 200 }) < 64) continue;
     const oldest = flight.shift()!;
-    carriers.waited(oldest.member, Math.max(0, oldest.dueAt - now), members);
+    carriers.recordWait(oldest.member, Math.max(0, oldest.dueAt - now), members);
     now = Math.max(now, oldest.dueAt);
   }
   const used = (3_000 * 40_000) / (now - settledAt) / 2_600;
   t.ok(used > 0.95, `all links are busy: ${used}`);
 
-  const picks = () => range(1, 100).filter(() => carriers.pick(members, 40_000)?.id === 0).length;
-  carriers.failed(members[0]!, 'kept');
+  const picks = () => range(1, 100).filter(() => carriers.pickCarrier(members, 40_000)?.id === 0).length;
+  carriers.penalize(members[0]!, 'kept');
   t.ok(picks() <= 1, 'a member that failed gets almost nothing');
-  for (const member of members.slice(1)) carriers.waited(member, 16_000, members);
+  for (const member of members.slice(1)) carriers.recordWait(member, 16_000, members);
   t.ok(picks() >= 10, 'until the client has waited as long for the others');
 });
 

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { type Answer, Ledger, openSqlite } from '../../apps/ledger/index.ts';
-import { entryOf, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
-import { seeded } from '../../cli/app/blocks.ts';
+import { encodeIndexEntry, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
+import { seededRandom } from '../../cli/app/blocks.ts';
 import type { Signed } from '../../client/index.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
-import { frontierIn, headOf, OWN_PATHS, outcomeLeaf } from '../../client/ledger/outcome-log.ts';
+import { encodeLogHead, OWN_PATHS, outcomeLeafHash, parseLogHead } from '../../client/ledger/outcome-log.ts';
 import { NOT_NOW } from '../../daemon/app/contract/values.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -114,7 +114,7 @@ t.test('[HEAL-1] no flipped bit changes an answer or a hash, and a scrub finds w
     return false;
   };
   const scrubFinds = async (bytes: Uint8Array) => (await Careless.from(bytes).scrub()) !== null;
-  const random = seeded('flips');
+  const random = seededRandom('flips');
   const filled = upTo(sound.length).filter((at) => sound[at] !== 0);
   const count = Number(process.env.SYNOD_FLIPS ?? 60);
   let found = 0;
@@ -147,7 +147,7 @@ t.test('[HEAL-1] a lost row, a changed format and a lost file are damage', async
   const database = openSqlite(':memory:');
   const index = new TransactionIndex(database);
   const name = sha('sha256', 'paid');
-  index.add(1, Array<string>(1 << 17).fill(entryOf(name, true, 1, 0, 0)), 0);
+  index.add(1, Array<string>(1 << 17).fill(encodeIndexEntry(name, true, 1, 0, 0)), 0);
   database.exec("UPDATE places SET text = ''");
   t.throws(() => index.find(name), DAMAGED, 'the index does not call a transaction unknown');
 });
@@ -180,8 +180,8 @@ t.test('a restored ledger takes only true outcomes, however a liar cuts them', a
   const [head = '', ...lines] = String(await source.batch(0))
     .split('\n\n')[1]!
     .split('\n');
-  const later = frontierIn(head);
-  later.append(outcomeLeaf(lines[0]!));
+  const later = parseLogHead(head);
+  later.append(outcomeLeafHash(lines[0]!));
   const lies = [
     [head, ...lines.toReversed()],
     [head, ...lines.slice(1)],
@@ -191,7 +191,7 @@ t.test('a restored ledger takes only true outcomes, however a liar cuts them', a
     ['{'],
   ];
   for (const lie of lies) t.same(await fill(...lie), { end: SIZE, isDamaged: false });
-  t.has(await fill(headOf(later.state()), ...lines.slice(1)), { end: later.size });
+  t.has(await fill(encodeLogHead(later.state()), ...lines.slice(1)), { end: later.size });
   t.equal(await ledger.healing.fill(await source.batch(later.size), 0), null);
   for (const serial of upTo(SIZE))
     assert.deepEqual(

@@ -13,7 +13,7 @@ import Tickets from '../../apps/examples/tickets/ledger.ts';
 import { Ledger, type OrderedBlock, type TracedStep, transactionHash } from '../../apps/ledger/index.ts';
 import { openSqlite } from '../../apps/ledger/sqlite.ts';
 import { TestChain } from '../../apps/ledger/test-chain.ts';
-import { seeded } from '../../cli/app/blocks.ts';
+import { seededRandom } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { moduleUrl, projectPath } from '../../daemon/own-files.ts';
@@ -36,7 +36,7 @@ const flips = (bytes: Uint8Array) => Array.from(bytes, (byte, at) => bytes.with(
 const { bank, alice, bob } = users;
 
 t.test('[MAP-1] the root depends only on the content, and only true claims have proofs', async (t) => {
-  const random = seeded('map');
+  const random = seededRandom('map');
   const keys = ['', '\ud800', '\ud801', '\ufffd', ...'abcdef'];
   const map = new MerkleMap();
   const model = new Map<string, string>();

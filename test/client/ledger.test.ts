@@ -10,8 +10,8 @@ import { inflateSync } from 'node:zlib';
 import t, { type Test } from 'tap';
 import { users } from '../../apps/examples/accounts/users.ts';
 import { type Effect, Ledger, openSqlite, TestChain } from '../../apps/ledger/index.ts';
-import { entryOf, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
-import { seeded } from '../../cli/app/blocks.ts';
+import { encodeIndexEntry, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
+import { seededRandom } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { OWN_PATHS, verifyOutcomes } from '../../client/ledger/outcome-log.ts';
 import { ProofPage } from '../../client/ledger/outcome-page.ts';
@@ -91,7 +91,7 @@ function rootOf(entries: Iterable<[string, string]>): string {
 }
 
 t.test('[MAP-1] a state agrees with a model through writes, refusals, scans, restarts and snapshots', async (t) => {
-  const random = seeded('state');
+  const random = seededRandom('state');
   const { newChain } = opener(t);
   const letters = ['\0', '\x01', ' ', '"', '\\', 'a', '\ud7ff', '\udc00', '\uffff', '😀'];
   const anyKey = (length = random(4)) => Array.from({ length }, () => letters[random(letters.length)]).join('');
@@ -210,7 +210,7 @@ t.test(
   '[OUT-2] every range of the log has a proof, after a restart, a snapshot and pruning too, and no changed byte passes',
   async (t) => {
     const { open, node } = opener(t);
-    const random = seeded('log');
+    const random = seededRandom('log');
     let { ledger, chain } = open();
     let size = 0;
     let height = 0;
@@ -276,17 +276,17 @@ t.test("a proof that is cut from a block's pages equals the one that the ledger 
   };
   const proofs = new BlockProofs({
     height: blocks.length,
-    prove: ({ path, data }) => (++queries && answer(path, data)) as never,
+    queryWithProof: ({ path, data }) => (++queries && answer(path, data)) as never,
   });
   for (const [at, transactions] of blocks.entries()) {
-    const [cut] = await Promise.all([proofs.of(at + 1), proofs.of(at + 1)]);
+    const [cut] = await Promise.all([proofs.proveBlock(at + 1), proofs.proveBlock(at + 1)]);
     assert.equal(cut?.size, transactions.length);
     for (const hash of transactions.map((bytes) => sha(bytes))) {
       // As in a request, the node cuts a part from the page, and the client cuts from that part.
       const { page, offset } = cut!.get(toHex(hash))!;
       const start = Math.max(0, offset - 3);
       const part = new ProofPage(page.slice(start, Math.min(page.outcomes.length, offset + 3)));
-      const { value, proof } = part.fileAt(offset - start, []);
+      const { value, proof } = part.proofFileAt(offset - start, []);
       assert.deepEqual({ value, proof }, await answer(OWN_PATHS.outcome, hash));
     }
   }
@@ -296,9 +296,9 @@ t.test("a proof that is cut from a block's pages equals the one that the ledger 
 t.test('a transaction is found in an earlier run, before later copies, until its run is pruned', async (t) => {
   const database = openSqlite(':memory:');
   const hash = toHex(sha('paid'));
-  const flood = (height: number) => Array<string>(1 << 17).fill(entryOf(hash, false, height, 0));
+  const flood = (height: number) => Array<string>(1 << 17).fill(encodeIndexEntry(hash, false, height, 0));
   let positions = new TransactionIndex(database);
-  positions.add(1, [entryOf(hash, true, 1, 2, 0)], 0);
+  positions.add(1, [encodeIndexEntry(hash, true, 1, 2, 0)], 0);
   positions = new TransactionIndex(database);
   for (const height of [2, 3]) positions.add(height, flood(height), 2);
   t.same(positions.find(hash), { height: 1, position: 2, number: 0 });

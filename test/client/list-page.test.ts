@@ -6,7 +6,7 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { openSqlite } from '../../apps/ledger/sqlite.ts';
-import { seeded } from '../../cli/app/blocks.ts';
+import { seededRandom } from '../../cli/app/blocks.ts';
 import {
   encodeListProof,
   LIST_LIMITS,
@@ -16,12 +16,12 @@ import {
 } from '../../client/ledger/list-page.ts';
 import {
   compareKeys,
-  leafOf,
+  encodeLeaf,
   type MapKey,
   MerkleMap,
-  pathOf,
   proveLeaves,
   SENTINEL,
+  treePathOf,
   updateTree,
 } from '../../client/ledger/merkle-map.ts';
 import { LOG_KEY, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
@@ -30,7 +30,7 @@ import { testdir } from '../support/testdir.ts';
 
 const chainId = new Uint8Array(32).fill(7);
 const LETTERS = ['\0', '\x01', '\t', '\n', '"', 'a', '\ud7ff', '\ud83d', '\ude00', '\ue000', '\ufeff', '\uffff', '😀'];
-const random = seeded('lists');
+const random = seededRandom('lists');
 const anyKey = (length = random(4)) => Array.from({ length }, () => LETTERS[random(LETTERS.length)]).join('');
 /** The order of the documents, without `compareKeys`. */
 const rank = (key: string) => Array.from(key, (char) => char.codePointAt(0)!.toString(16).padStart(6, '0')).join('');
@@ -136,16 +136,16 @@ t.test('[MAP-9] of all pages that a node can build from true leaves, only true o
     const keys = sorted(new Set(Array.from({ length: round % 7 }, () => anyKey(random(3)))));
     const all: MapKey[] = [LOG_KEY, SENTINEL, ...keys];
     const pages = new Map<number, Uint8Array>();
-    const nextOf = (at: number) => (at === 0 || at + 1 === all.length ? undefined : pathOf(all[at + 1]!));
+    const nextOf = (at: number) => (at === 0 || at + 1 === all.length ? undefined : treePathOf(all[at + 1]!));
     const root = updateTree(
       pages,
-      all.map((key, at) => leafOf(pathOf(key), '1', nextOf(at))),
+      all.map((key, at) => encodeLeaf(treePathOf(key), '1', nextOf(at))),
     );
     const ranges = [{}, { after: keys[1] }, { from: keys[1], to: keys[4] }, anyRange(), anyRange()];
     // Every subset of the leaves, with every key as the one that follows.
     for (let subset = 1; subset < 2 ** all.length; subset++) {
       const shown = all.filter((_, at) => (subset >> at) & 1);
-      const proof = encodeListProof('1', proveLeaves(pages, shown.map(pathOf)));
+      const proof = encodeListProof('1', proveLeaves(pages, shown.map(treePathOf)));
       const lines = shown.map((key, at) => JSON.stringify(key) + (at === 0 ? '' : '\t1'));
       for (const following of [...keys, null])
         for (const range of ranges) {

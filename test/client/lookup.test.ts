@@ -9,8 +9,8 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import t from 'tap';
-import { fetchAnswer } from '../../cli/shared/replica-http.ts';
-import { Names } from '../../client/net/lookup.ts';
+import { fetchJsonOrProblem } from '../../cli/shared/replica-http.ts';
+import { DnsCache } from '../../client/net/lookup.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import { knownAddresses } from '../../daemon/node/epoch-scout.ts';
 import { modulePath } from '../../daemon/own-files.ts';
@@ -24,7 +24,7 @@ const at = (address: string) => [{ address, family: 4 }];
 /** Returns lookups that the test answers by hand. */
 function byHand() {
   const asked: (ReturnType<typeof deferred<ReturnType<typeof at>>> & { signal: AbortSignal })[] = [];
-  const names = new Names((_, signal) => {
+  const names = new DnsCache((_, signal) => {
     asked.push({ ...deferred(), signal });
     return asked.at(-1)!.promise;
   });
@@ -34,7 +34,7 @@ function byHand() {
 t.test('callers share a lookup, which ends when the last of them has gone', async (t) => {
   const { names, asked } = byHand();
   const callers = [new AbortController(), new AbortController()];
-  const answers = callers.map(({ signal }) => names.addressesOf('a', signal));
+  const answers = callers.map(({ signal }) => names.resolveAddresses('a', signal));
   t.equal(asked.length, 1);
   callers[0]!.abort();
   t.notOk(asked[0]!.signal.aborted);
@@ -47,7 +47,7 @@ t.test('callers share a lookup, which ends when the last of them has gone', asyn
 t.test('a lookup ends after five seconds', async (t) => {
   const { names, asked } = byHand();
   mock.timers.enable({ apis: ['setTimeout'] });
-  void names.addressesOf('a');
+  void names.resolveAddresses('a');
   const ended = [4_999, 1].map((ms) => {
     mock.timers.tick(ms);
     return asked[0]!.signal.aborted;
@@ -59,7 +59,7 @@ t.test('a lookup ends after five seconds', async (t) => {
 t.test('the last good address serves until a lookup finds another', async (t) => {
   const { names, asked } = byHand();
   const ask = (answer: (lookup: (typeof asked)[number]) => void) => {
-    const found = names.addressesOf('a');
+    const found = names.resolveAddresses('a');
     answer(asked.at(-1)!);
     return found;
   };
@@ -87,12 +87,12 @@ t.test('a request follows no redirect, and closes its connection when its time i
   await once(server, 'listening');
   t.teardown(() => server.close());
   const base = `http://localhost:${(server.address() as AddressInfo).port}`;
-  t.same(await fetchAnswer(`${base}/moved`, 60_000), { problem: 'failed' });
+  t.same(await fetchJsonOrProblem(`${base}/moved`, 60_000), { problem: 'failed' });
   let isAsked = false;
   server.on('request', () => {
     isAsked = true;
   });
-  while (!isAsked) t.same(await fetchAnswer(base, 200), { problem: 'timeout' });
+  while (!isAsked) t.same(await fetchJsonOrProblem(base, 200), { problem: 'timeout' });
   await closed.promise;
 });
 

@@ -8,7 +8,7 @@ import t, { type Test } from 'tap';
 import { fetchOutcomeProof, LedgerClient, type Signer } from '../../client/index.ts';
 import { confirmationPayload, type FreshAnswer } from '../../client/ledger/freshness.ts';
 import { NodeList } from '../../client/ledger/node-list.ts';
-import { bytesOf } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
@@ -26,7 +26,7 @@ history.decide('noise');
 
 /** Returns the proof that these members have confirmed the challenge at this height. */
 function confirmed(challenge: string, height: number, by = ['a', 'b', 'c']) {
-  const root = leafHash(sha256, bytesOf(challenge));
+  const root = leafHash(sha256, hexToBytes(challenge));
   const at = { epoch: 0, height };
   const signed = frameSigningBytes(history.world.genesis.chainId, 'confirmation', confirmationPayload(root, at));
   const confirmations = by
@@ -41,7 +41,7 @@ async function nodeThat(t: Test, lie: (honest: FreshAnswer, challenge: string) =
     const { pathname, searchParams } = new URL(request.url!, 'http://node');
     if (pathname === '/v1/genesis') return response.end(genesis);
     const challenge = searchParams.get('challenge') ?? '';
-    const data = bytesOf(searchParams.get('data')!);
+    const data = hexToBytes(searchParams.get('data')!);
     const answer = await history.answer(pathname.replace('/v1/proofs/', ''), data, { height: 1 });
     return response.end(JSON.stringify(await lie({ ...answer, fresh: confirmed(challenge, 1) }, challenge)));
   }).listen(0, '127.0.0.1');
@@ -104,7 +104,7 @@ t.test(
 t.test('[NET-8] while a stream is behind, the nodes take turns', async (t) => {
   const nodes = new NodeList([{ url: 'http://liar' }, { url: 'http://honest' }], 60_000);
   const after = (waitedMs: number) => {
-    nodes.noteBacklog(nodes.current, waitedMs);
+    nodes.recordBacklogWait(nodes.current, waitedMs);
     return nodes.current.url;
   };
   t.same([19_000, 19_000, 19_000].map(after), ['http://liar', 'http://honest', 'http://honest']);
@@ -131,7 +131,7 @@ t.test('[PRF-3] a node cannot give a proof that passes today, and fails after an
 
 /** Returns the same question's true and fresh answer at block 4. */
 async function afterQuietDays({ path, data }: FreshAnswer, challenge: string): Promise<FreshAnswer> {
-  return { ...(await history.answer(path, bytesOf(data), { height: 4 })), fresh: confirmed(challenge, 4) };
+  return { ...(await history.answer(path, hexToBytes(data), { height: 4 })), fresh: confirmed(challenge, 4) };
 }
 
 /** Returns the envelope that `send` asks the user to sign, or the error that comes before that. Sends nothing. */

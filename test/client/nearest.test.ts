@@ -2,7 +2,7 @@
 // the rules with a clock of their own, and the whole client against fake replicas.
 
 import t from 'tap';
-import { Nearest } from '../../client/submit/nearest.ts';
+import { NearMemberSelector } from '../../client/submit/nearest.ts';
 import { eventually } from '../support/eventually.ts';
 import { cluster, mine } from '../support/sockets/fake-replicas.ts';
 import { text } from '../support/wire/fixtures.ts';
@@ -14,8 +14,8 @@ const at = (distanceMs: number | null, trusted = true) => ({ distanceMs, trusted
 
 t.test('the nearest trusted member is chosen, unless the primary is about as near', async (t) => {
   const chosen = (primary: ReturnType<typeof at>, ...others: ReturnType<typeof at>[]) => {
-    const nearest = new Nearest(settings);
-    nearest.choose(primary, [primary, ...others], 300, 0);
+    const nearest = new NearMemberSelector(settings);
+    nearest.maybeChooseMember(primary, [primary, ...others], 300, 0);
     return nearest.member?.distanceMs;
   };
   t.equal(chosen(at(100), at(30), at(2), at(10)), 2);
@@ -28,20 +28,20 @@ t.test('the nearest trusted member is chosen, unless the primary is about as nea
 t.test('a member that is slow, silent or gone is given up, for longer each time', async (t) => {
   const primary = at(100);
   const near = at(2);
-  const nearest = new Nearest(settings);
+  const nearest = new NearMemberSelector(settings);
   const isChosenAt = (now: number) => {
-    nearest.choose(primary, [near, at(3)], 300, now);
+    nearest.maybeChooseMember(primary, [near, at(3)], 300, now);
     return nearest.member !== null;
   };
   isChosenAt(0);
-  nearest.judge(375, 600, 0);
+  nearest.maybeDropMember(375, 600, 0);
   t.equal(nearest.member, near, 'within both limits');
-  nearest.judge(376, 0, 0);
+  nearest.maybeDropMember(376, 0, 0);
   t.same([59_999, 60_000].map(isChosenAt), [false, true], 'slow on average; no other member takes its place');
-  nearest.judge(300, 601, 61_000);
+  nearest.maybeDropMember(300, 601, 61_000);
   t.same([180_999, 181_000].map(isChosenAt), [false, true], 'one bundle is late');
   near.trusted = false;
-  nearest.judge(300, 0, 301_000);
+  nearest.maybeDropMember(300, 0, 301_000);
   t.same([360_999, 361_000].map(isChosenAt), [false, true], 'after good service the pause is short again');
 });
 

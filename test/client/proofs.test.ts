@@ -4,12 +4,12 @@
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { type ClientError, verifyProof } from '../../client/index.ts';
-import { bytesOf } from '../../client/ledger/state-statement.ts';
-import { blockRecord, CHAIN_TAG } from '../../client/proofs/chain-records.ts';
+import { hexToBytes } from '../../client/ledger/state-statement.ts';
+import { CHAIN_TAG, encodeChainBlockRecord } from '../../client/proofs/chain-records.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { concat, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { blockForm } from '../../daemon/http/forms.ts';
+import { blockToJson } from '../../daemon/http/forms.ts';
 import { projectPath } from '../../daemon/own-files.ts';
 import { asHash, asHeight, asReplicaId, asWallTime } from '../../protocol/base/types.ts';
 import { blockHash, encodeHeader, NO_HANDOVER } from '../../protocol/chain/block.ts';
@@ -33,7 +33,7 @@ function hasFacts(test: Test, found: object, facts: object, name: string) {
 t.test('[PRF-1] [PRF-3] [PRF-4] [PRF-5] the SDK agrees with every published vector', async (t) => {
   for (const { name, history, proof, facts, reason } of cases) {
     const { genesis, epochs, recoveries } = histories[history]!;
-    const known = { epochs: epochs.map(bytesOf), recoveries: recoveries.map(bytesOf) };
+    const known = { epochs: epochs.map(hexToBytes), recoveries: recoveries.map(hexToBytes) };
     const found = await verifyProof(JSON.stringify(proof), Buffer.from(genesis), known).catch(reasonOf);
     hasFacts(t, found, facts ?? { reason }, name);
   }
@@ -79,7 +79,7 @@ t.test("the example in Python judges Ed25519's edge cases by our rule", { skip: 
   );
   const differing = signed.filter(
     ([key, message, signature], at) =>
-      found[at] !== native.verify(bytesOf(key!), bytesOf(message!), bytesOf(signature!)),
+      found[at] !== native.verify(hexToBytes(key!), hexToBytes(message!), hexToBytes(signature!)),
   );
   t.strictSame(differing, []);
 });
@@ -88,10 +88,10 @@ t.test('[PRF-1] [PRF-5] blocks, chain files, checkpoints and epochs; and how lon
   const world = new EpochWorld().idle(4);
   const { chainId } = world.genesis;
   const { block, certificate } = world.blocks[0]!;
-  const served = blockForm({ block, certificate, links: [] }, 'base64');
+  const served = blockToJson({ block, certificate, links: [] }, 'base64');
   const files = {
     block: JSON.stringify(served),
-    chain: concat(CHAIN_TAG, chainId, blockRecord({ ...block, certificate, inclusion: null })),
+    chain: concat(CHAIN_TAG, chainId, encodeChainBlockRecord({ ...block, certificate, inclusion: null })),
     checkpoint: exportCheckpointNote(world.checkpoint().certificate, { ...world.epoch, crypto: native }),
   };
   const verdict = (file: string | Uint8Array) =>
@@ -117,7 +117,7 @@ t.test('[PRF-1] [PRF-5] blocks, chain files, checkpoints and epochs; and how lon
 
   world.end({ changes: [rekey('d', 'd2')], by, joins: { d2: 0 } });
   for (const [kind, file] of Object.entries(files)) t.has(await verdict(file), { kind }, 'no signer has left');
-  const misplaced = blockRecord({ ...block, certificate, inclusion: world.inclusionAt(2) });
+  const misplaced = encodeChainBlockRecord({ ...block, certificate, inclusion: world.inclusionAt(2) });
   t.has(await verdict(concat(CHAIN_TAG, chainId, misplaced)), { reason: 'inclusion-unproven' });
   world.end({ changes: [rekey('c', 'c2')], by, joins: { c2: 0 } });
   for (const file of Object.values(files))

@@ -4,10 +4,16 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { Ledger, TestChain } from '../../apps/ledger/index.ts';
-import { seeded } from '../../cli/app/blocks.ts';
+import { seededRandom } from '../../cli/app/blocks.ts';
 import { ClientError } from '../../client/errors.ts';
-import { bitsOf, bucketIn, IDS, type IdBucket, idName } from '../../client/ledger/id-bucket.ts';
-import { demandSafeAttempt } from '../../client/ledger/safe-repeat.ts';
+import {
+  hashSignerAndId,
+  ID_KEY_PREFIX,
+  type IdBucket,
+  parseIdBucket,
+  toBitString,
+} from '../../client/ledger/id-bucket.ts';
+import { requireSafeAttempt } from '../../client/ledger/safe-repeat.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { UserKey } from '../../keys/user-key.ts';
 
@@ -90,9 +96,9 @@ interface OldState {
 /** Returns the attempt's bytes, or the code of its refusal. */
 function attemptWith(order: SimulatedOrder, { time, buckets }: OldState, lifetimeMs: number): Buffer | string {
   const attempt = { ...order, signer: 'a', start: time, expires: time + lifetimeMs, body: {} };
-  const bits = bitsOf(idName(attempt));
+  const bits = toBitString(hashSignerAndId(attempt));
   try {
-    demandSafeAttempt(attempt, buckets.find(({ prefix }) => bits.startsWith(prefix))!);
+    requireSafeAttempt(attempt, buckets.find(({ prefix }) => bits.startsWith(prefix))!);
     return Buffer.from(JSON.stringify(attempt));
   } catch (error) {
     if (error instanceof ClientError) return error.code;
@@ -111,7 +117,7 @@ for (const [name, { ordersPerBlock, safeMs }] of Object.entries(LEDGERS))
   t.test(`[FATE-11] a simulation with wrong clocks, old states and attempts that are held back: ${name}`, async (t) => {
     const seed = process.env.SYNOD_SEED ?? '1';
     t.comment(`SYNOD_SEED=${seed}`);
-    const random = seeded(seed);
+    const random = seededRandom(seed);
     const pick = <Item>(items: readonly Item[]) => items[random(items.length)]!;
     const ledger = Object.assign(new Unsigned(), { safeRepeatMs: () => pick(safeMs) });
     const chain = new TestChain(ledger);
@@ -132,7 +138,7 @@ for (const [name, { ordersPerBlock, safeMs }] of Object.entries(LEDGERS))
         assert.ok(!paid.has(id!), `${id} is paid twice`);
         paid.add(id!);
       }
-      const buckets = ledger.state.scan({ prefix: IDS }).map(([, text]) => bucketIn(`"${text}"`));
+      const buckets = ledger.state.scan({ prefix: ID_KEY_PREFIX }).map(([, text]) => parseIdBucket(`"${text}"`));
       states.push({ time: chain.time, buckets });
 
       for (let left = ordersPerBlock; left > 0; left--) {

@@ -16,7 +16,7 @@ import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { ProofPage } from '../../client/ledger/outcome-page.ts';
 import { ascii, toHex } from '../../crypto/bytes.ts';
 import { ReceiptMaker } from '../../daemon/gateway/block-source.ts';
-import { committedForm } from '../../daemon/http/committed.ts';
+import { committedToJson } from '../../daemon/http/committed.ts';
 import { History } from '../references/proof-vectors.ts';
 import { sha256 } from '../support/core/epoch-world.ts';
 
@@ -28,13 +28,13 @@ const payments = [applied, refused, second, third];
 history.decide(...payments);
 const genesis = history.world.document;
 const epochs = chainOf(genesis, { epochs: history.world.links });
-const delivered = new ReceiptMaker(sha256, { ...history.world.blocks.at(-1)!, links: [] }).deliver(0)!;
+const delivered = new ReceiptMaker(sha256, { ...history.world.blocks.at(-1)!, links: [] }).receiptAt(0)!;
 const page = new ProofPage(await history.answer(OWN_PATHS.outcomes, ascii('0'), { height: 5, epoch: 1 }));
 const outcomes = payments.map((_, offset) => ({ page, offset }));
 
 function answerText(wanted: object): string {
   const usual = { epochs, outcomes, withReceipts: false, isShared: false };
-  return JSON.stringify(committedForm(delivered, { first: 0, count: 4 }, { ...usual, ...wanted }));
+  return JSON.stringify(committedToJson(delivered, { first: 0, count: 4 }, { ...usual, ...wanted }));
 }
 
 /** Returns a function that submits all payments to a node with these answers. */

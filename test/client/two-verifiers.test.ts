@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import t, { type Test } from 'tap';
-import { bytesOf } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/ledger/state-statement.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { verifyProof } from '../../client/proofs/index.ts';
 import { toHex } from '../../crypto/bytes.ts';
@@ -36,7 +36,7 @@ print(json.dumps([run(file) for file in files]))`;
 async function compare(t: Test, history: ProofVectors['histories'][string], samples: readonly Sample[]) {
   const files = samples.map(({ file }) => Buffer.from(file instanceof Uint8Array ? file : JSON.stringify(file)));
   const theirs = withExample(SCRIPT, JSON.stringify([history, files.map((file) => file.toString('hex'))]));
-  const known = { epochs: history.epochs.map(bytesOf), recoveries: history.recoveries.map(bytesOf) };
+  const known = { epochs: history.epochs.map(hexToBytes), recoveries: history.recoveries.map(hexToBytes) };
   const wrong: string[] = [];
   for (const [at, { name, isValid }] of samples.entries()) {
     const ours = await verifyProof(files[at]!, Buffer.from(history.genesis), known).catch((error) =>

@@ -16,7 +16,7 @@ import t from 'tap';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';
 import { ascii, type Bytes, concat, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
-import { encrypt, open } from '../../crypto/encrypt.ts';
+import { decryptEnvelope, encrypt } from '../../crypto/encrypt.ts';
 import {
   emptyRoot,
   Frontier,
@@ -40,7 +40,7 @@ import {
 } from '../../crypto/note.ts';
 import { portable } from '../../crypto/portable.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import { isCanonical, isSmallOrder, scalarHolds } from '../../crypto/rule.ts';
+import { isCanonical, isScalarInRange, isSmallOrder } from '../../crypto/rule.ts';
 import { MerkleTree } from '../../crypto/tree.ts';
 import { encodeUtf8, isWellFormed } from '../../crypto/utf8.ts';
 import { projectPath } from '../../daemon/own-files.ts';
@@ -249,8 +249,8 @@ t.test('canonical encodings: exactly what RFC 8032 section 5.1.3 decodes', async
 
 t.test('scalar bound: L - 1 passes, L and above do not', async (t) => {
   const withScalar = (s: bigint) => concat(new Uint8Array(32), littleEndian(s));
-  for (const s of [0n, 1n, L - 1n, L - 2n ** 128n]) t.ok(scalarHolds(withScalar(s)));
-  for (const s of [L, L + 1n, L + 2n ** 128n, 2n ** 253n, 2n ** 256n - 1n]) t.notOk(scalarHolds(withScalar(s)));
+  for (const s of [0n, 1n, L - 1n, L - 2n ** 128n]) t.ok(isScalarInRange(withScalar(s)));
+  for (const s of [L, L + 1n, L + 2n ** 128n, 2n ** 253n, 2n ** 256n - 1n]) t.notOk(isScalarInRange(withScalar(s)));
 });
 
 t.test('key admission: one key per verdict', async (t) => {
@@ -913,10 +913,10 @@ t.test('encryption at the default cost', async (t) => {
   t.same(envelope.kdf, { name: 'scrypt', n: 2 ** 17, r: 8, p: 1 });
   const text = JSON.stringify(envelope);
   t.notMatch(text, toBase64(secret));
-  t.same(await open(JSON.parse(text), { passphrase: 'correct horse', context: 'replica 1' }), {
+  t.same(await decryptEnvelope(JSON.parse(text), { passphrase: 'correct horse', context: 'replica 1' }), {
     secret: Buffer.from(secret),
   });
-  t.same(await open(JSON.parse(text), { passphrase: 'correct hors', context: 'replica 1' }), {
+  t.same(await decryptEnvelope(JSON.parse(text), { passphrase: 'correct hors', context: 'replica 1' }), {
     refused: 'decrypt-wrong-passphrase-or-damaged',
   });
 });
@@ -928,14 +928,18 @@ t.test('encryption: round trips, wrong passphrases and contexts', async (t) => {
   t.not(envelope.salt, again.salt);
   t.not(envelope.nonce, again.nonce);
   t.not(envelope.ciphertext, again.ciphertext);
-  const attempt = (p: string, context: string) => open(envelope, { passphrase: p, context, ...weak });
+  const attempt = (p: string, context: string) => decryptEnvelope(envelope, { passphrase: p, context, ...weak });
   t.same(await attempt(passphrase, 'c'), { secret: Buffer.from(secret) });
   t.same(await attempt('pa\u0308ss', 'c'), { secret: Buffer.from(secret) }, 'the same text, composed otherwise');
   const refusal = { refused: 'decrypt-wrong-passphrase-or-damaged' };
   for (const wrong of ['', 'pass', `${passphrase} `, '\uD800']) t.same(await attempt(wrong, 'c'), refusal);
   t.same(await attempt(passphrase, 'd'), refusal);
   t.same(await attempt(passphrase, ''), refusal);
-  t.same(await open(envelope, { passphrase, context: 'c' }), { refused: 'decrypt-cost' }, 'weak only where allowed');
+  t.same(
+    await decryptEnvelope(envelope, { passphrase, context: 'c' }),
+    { refused: 'decrypt-cost' },
+    'weak only where allowed',
+  );
 
   const options = { secret, passphrase, context: 'c', cost: weakCost };
   await t.rejects(encrypt(options), RangeError);
@@ -960,7 +964,7 @@ t.test('encryption: every flipped bit of the file is refused', async (t) => {
     } catch {
       continue;
     }
-    if (!('refused' in (await open(envelope, { passphrase: 'p', context: 'c', ...weak })))) opened += 1;
+    if (!('refused' in (await decryptEnvelope(envelope, { passphrase: 'p', context: 'c', ...weak })))) opened += 1;
   }
   t.equal(opened, 0);
 });
@@ -987,13 +991,15 @@ t.test('encryption: costs and forms out of bounds', async (t) => {
   ];
   for (const [n, r, p] of costs) {
     t.same(
-      await open(withCost(n, r, p), { passphrase: 'p', context: 'c' }),
+      await decryptEnvelope(withCost(n, r, p), { passphrase: 'p', context: 'c' }),
       { refused: 'decrypt-cost' },
       `${n} ${r} ${p}`,
     );
   }
   for (const [n, r, p] of costs.slice(1)) {
-    t.same(await open(withCost(n, r, p), { passphrase: 'p', context: 'c', ...weak }), { refused: 'decrypt-cost' });
+    t.same(await decryptEnvelope(withCost(n, r, p), { passphrase: 'p', context: 'c', ...weak }), {
+      refused: 'decrypt-cost',
+    });
   }
   const { salt: _, ...saltless } = envelope;
   const forms: readonly unknown[] = [
@@ -1022,7 +1028,7 @@ t.test('encryption: costs and forms out of bounds', async (t) => {
     { ...envelope, ciphertext: 7 },
   ];
   for (const form of forms) {
-    t.same(await open(form, { passphrase: 'p', context: 'c', ...weak }), { refused: 'decrypt-format' });
+    t.same(await decryptEnvelope(form, { passphrase: 'p', context: 'c', ...weak }), { refused: 'decrypt-format' });
   }
 });
 

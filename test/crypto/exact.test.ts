@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { parseExact, parsePortable } from '../../crypto/exact-json.ts';
-import { decodeUtf8, visible, visibleBytes, visibleJson } from '../../crypto/exact-text.ts';
+import { bytesForDisplay, decodeUtf8, escapeForDisplay, jsonForDisplay } from '../../crypto/exact-text.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { INEXACT_JSON, LOOKALIKES, UNPORTABLE_JSON } from '../support/wire/nasty.ts';
 
@@ -45,18 +45,18 @@ t.test('[EXACT-1] text has the very bytes that it came from', async (t) => {
 t.test('different inputs are shown differently, and a cut is marked', async (t) => {
   const texts = [...LOOKALIKES.flatMap((bytes) => decodeUtf8(bytes) ?? []), '\ud800', '\ud801'];
   for (const shown of [
-    LOOKALIKES.map((bytes) => visibleBytes(bytes)),
-    texts.map(visible),
-    texts.map((text) => visibleJson(text)),
+    LOOKALIKES.map((bytes) => bytesForDisplay(bytes)),
+    texts.map(escapeForDisplay),
+    texts.map((text) => jsonForDisplay(text)),
   ]) {
     t.equal(new Set(shown).size, shown.length);
     // Without the letters that have a shape, only ASCII is left, and no blank at an end.
     for (const line of shown) t.match(line.replace(/[üö\ufffd😀]/gu, '.'), /^[!-~]([ -~]*[!-~])?$/);
   }
-  t.strictSame(JSON.parse(visibleJson({ texts }, 2)), { texts });
-  t.equal(visibleBytes(Buffer.from('abcd'), 4), 'abcd');
-  t.equal(visibleBytes(Buffer.from('abcdü'), 4), 'abcd... (6 bytes)');
-  t.equal(visibleBytes(Buffer.of(255, 1), 4), '\\xff01');
-  t.equal(visibleBytes(Buffer.of(255, 1, 2), 4), '\\xff01... (3 bytes)');
+  t.strictSame(JSON.parse(jsonForDisplay({ texts }, 2)), { texts });
+  t.equal(bytesForDisplay(Buffer.from('abcd'), 4), 'abcd');
+  t.equal(bytesForDisplay(Buffer.from('abcdü'), 4), 'abcd... (6 bytes)');
+  t.equal(bytesForDisplay(Buffer.of(255, 1), 4), '\\xff01');
+  t.equal(bytesForDisplay(Buffer.of(255, 1, 2), 4), '\\xff01... (3 bytes)');
   t.strictSame(['abcdef', 'abcdefg'].map(printableUpTo(6)), ['abcdef', 'abc...']);
 });

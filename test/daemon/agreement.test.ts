@@ -4,10 +4,10 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { Agreement } from '../../daemon/app/agreement.ts';
+import { StateAgreement } from '../../daemon/app/agreement.ts';
 import { HighWaterMarks } from '../../daemon/app/certified.ts';
 import { ChildHost } from '../../daemon/app/host.ts';
-import { Recent } from '../../daemon/app/recent.ts';
+import { HeightCache } from '../../daemon/app/recent.ts';
 import { eventually } from '../support/eventually.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -24,7 +24,7 @@ const agrees: Member = () => 'own';
 /** Node 0 has executed 40 blocks. The caller may replace the other members. */
 function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} }), isLate = false) {
   const ending = new AbortController();
-  const states = new Recent<object>(100);
+  const states = new HeightCache<object>(100);
   const errors: object[] = [];
   const statement = async (url: string, height: number) => {
     const hash = await others[Number(url)]!(height);
@@ -37,14 +37,14 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} }), isL
   };
   const highWaterMarks = new HighWaterMarks(dataDir, { documents: [document] } as never);
   const app = { height: 40, states: new Map(), noted: 0, floor: 0 };
-  highWaterMarks.step({ type: 'sign', state: { height: 40, epoch: 0, hash: 'own' }, key: 'key', app });
-  const agreement = new Agreement({
+  highWaterMarks.tryApply({ type: 'sign', state: { height: 40, epoch: 0, hash: 'own' }, key: 'key', app });
+  const agreement = new StateAgreement({
     host: new ChildHost('', join(dataDir, 'app')),
     highWaterMarks,
     pauses: {},
     statements: { sign: (state: object) => state },
     replica: { self: 0, document },
-    peers: { urls: Object.keys(others), statement },
+    peers: { urls: Object.keys(others), fetchVerifiedStatement: statement },
     executor: { height: 40, states },
     logger: { info: () => {}, warn: t.fail, error: (fields: object) => errors.push(fields) },
     signal: ending.signal,
@@ -52,7 +52,7 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} }), isL
   } as never);
   for (let height = 0; height <= 40; height++) {
     states.set(height, { blockHash: 'block', hash: 'own' });
-    agreement.reached(height);
+    agreement.onHeightExecuted(height);
   }
   const stop = () => {
     ending.abort();
@@ -124,7 +124,7 @@ t.test('APP-7: a diverged node stays so after a restart, until a quorum signs it
   t.match(first.agreement.progress, { certified: 40, waitingMs: 0 }, 'the others certify without it');
   await first.stop();
   const { agreement, isMarked } = start(t, [agrees, agrees, () => null], first.dataDir);
-  await agreement.readMark();
+  await agreement.loadDivergedMark();
   t.strictSame(agreement.difference, { height: 17, isWrong: true });
   await eventually('the difference is gone', () => agreement.difference === null);
   t.notOk(isMarked());

@@ -6,16 +6,16 @@ import t from 'tap';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import {
   CERTIFIED_FILE,
+  findSigningRecordProblem,
   HighWaterMarks,
-  readCertified,
-  recordProblem,
+  readCertifiedState,
   WITNESS_FILE,
 } from '../../daemon/app/certified.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
-import { AppPauses, codePause } from '../../daemon/app/pauses.ts';
-import { Recent } from '../../daemon/app/recent.ts';
-import { adoptPending, pendingFolder, writeSaved } from '../../daemon/app/saved-state.ts';
-import { chunksOf } from '../../daemon/app/snapshots.ts';
+import { AppPauses, codePauseReason } from '../../daemon/app/pauses.ts';
+import { HeightCache } from '../../daemon/app/recent.ts';
+import { maybeAdoptPendingSnapshot, pendingSnapshotFolder, writeSavedState } from '../../daemon/app/saved-state.ts';
+import { streamChunks } from '../../daemon/app/snapshots.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -24,12 +24,12 @@ const open = (dataDir: string, ...starts: number[]) =>
   new HighWaterMarks(dataDir, { documents: [0, ...starts].map((height) => ({ start: { height } })) } as never);
 const heights = ({ all }: HighWaterMarks) => all.map(({ height }) => height);
 const certify = (marks: HighWaterMarks, height: number, epoch = 0) =>
-  marks.step({ type: 'certified', state: { ...at(height), epoch, statements: [] } });
+  marks.tryApply({ type: 'certified', state: { ...at(height), epoch, statements: [] } });
 
 /** Resolves to true when the statement may leave. */
 async function sign(marks: HighWaterMarks, height: number): Promise<boolean> {
   const app = { height: 99, states: { get: at }, noted: 0, floor: 0 };
-  const isSigned = marks.step({ type: 'sign', state: at(height), key: 'key', app });
+  const isSigned = marks.tryApply({ type: 'sign', state: at(height), key: 'key', app });
   await marks.flush();
   return isSigned;
 }
@@ -41,7 +41,7 @@ t.test('APP-33: the marks are kept, until a recovery drops their blocks', async 
   void sign(highWaterMarks, 9);
   await sign(highWaterMarks, 4);
   t.same(
-    [heights(open(dataDir)), readCertified(dataDir)?.height],
+    [heights(open(dataDir)), readCertifiedState(dataDir)?.height],
     [[5, 9], 5],
     'a lower state waits for the write too',
   );
@@ -52,14 +52,14 @@ t.test('APP-33: the marks are kept, until a recovery drops their blocks', async 
 t.test("a backup's snapshot is not restored if a recovery has dropped its block", async (t) => {
   const dataDir = testdir(t);
   const state = { ...at(9), statements: [], chunks: 0 };
-  await writeSaved(pendingFolder(dataDir), state, chunksOf(state, null as never));
+  await writeSavedState(pendingSnapshotFolder(dataDir), state, streamChunks(state, null as never));
   const host = { start: () => Promise.reject(new Error('the restore begins')) };
   const adoptAfter = (height: number) =>
-    adoptPending(host as never, {} as never, dataDir, { documents: [{}, { start: { height } }] } as never);
+    maybeAdoptPendingSnapshot(host as never, {} as never, dataDir, { documents: [{}, { start: { height } }] } as never);
   await t.rejects(adoptAfter(9), /the restore begins/);
   t.equal(await adoptAfter(8), null);
   const asHigh = { start: async () => ({ position: { height: 9 }, close: async () => null }) };
-  const adopted = await adoptPending(asHigh as never, {} as never, dataDir, { documents: [{}] } as never);
+  const adopted = await maybeAdoptPendingSnapshot(asHigh as never, {} as never, dataDir, { documents: [{}] } as never);
   t.equal(adopted, null, 'nor if the state is as high');
 });
 
@@ -81,7 +81,7 @@ t.test('SIGN-4: every flipped bit and every truncation is detected', async (t) =
   const passes = (bytes: Uint8Array) => {
     rmSync(join(dataDir, CERTIFIED_FILE));
     writeFileSync(join(dataDir, CERTIFIED_FILE), bytes);
-    return recordProblem(dataDir) === undefined;
+    return findSigningRecordProblem(dataDir) === undefined;
   };
   const damaged = [...sound.entries()].flatMap(([index, byte]) => [
     sound.subarray(0, index),
@@ -110,15 +110,20 @@ for (const problem of Object.keys(harms))
     const dataDir = testdir(t);
     const marks = await harmed(dataDir, problem);
     const damage = new DamageRecord(dataDir);
-    const found = t.capture(damage, 'found', damage.found);
-    await marks.check(damage, 'key');
+    const found = t.capture(damage, 'recordDamage', damage.recordDamage);
+    await marks.checkAndRepairFile(damage, 'key');
     t.same([heights(open(dataDir)), damage.has('signed-states')], [[5, 7], false]);
-    await Promise.all([sign(marks, 8), marks.check(damage, 'key'), sign(marks, 9), marks.check(damage, 'key')]);
+    await Promise.all([
+      sign(marks, 8),
+      marks.checkAndRepairFile(damage, 'key'),
+      sign(marks, 9),
+      marks.checkAndRepairFile(damage, 'key'),
+    ]);
     t.same(found.args(), [['signed-states', `${CERTIFIED_FILE}: ${problem}`]], 'a write is no damage');
     rmSync(join(dataDir, WITNESS_FILE));
-    await marks.check(damage, 'key');
+    await marks.checkAndRepairFile(damage, 'key');
     rmSync(join(dataDir, CERTIFIED_FILE));
-    t.match(recordProblem(dataDir), /missing/, 'the witness is written again');
+    t.match(findSigningRecordProblem(dataDir), /missing/, 'the witness is written again');
   });
 
 for (const problem of ['checksum', 'missing'])
@@ -126,10 +131,10 @@ for (const problem of ['checksum', 'missing'])
     const dataDir = testdir(t);
     await harmed(dataDir, problem);
     const marks = open(dataDir);
-    await marks.check(new DamageRecord(dataDir), 'key');
+    await marks.checkAndRepairFile(new DamageRecord(dataDir), 'key');
     certify(marks, 8);
     t.same([await sign(marks, 9), new DamageRecord(dataDir).has('signed-states')], [false, true]);
-    t.equal(recordProblem(dataDir), `${CERTIFIED_FILE}: ${problem}`);
+    t.equal(findSigningRecordProblem(dataDir), `${CERTIFIED_FILE}: ${problem}`);
   });
 
 /** A node that has signed height 5 before its start, on a chain that names no application. */
@@ -137,7 +142,7 @@ async function node(dataDir: string) {
   await sign(open(dataDir), 5);
   const documents: object[] = [{ epoch: 0, start: { height: 0 } }];
   const highWaterMarks = new HighWaterMarks(dataDir, { documents } as never);
-  const executor = { height: 0, states: new Recent<StateAtHeight>(99) };
+  const executor = { height: 0, states: new HeightCache<StateAtHeight>(99) };
   const notes = new Map<string, Uint8Array>();
   const pauses = new AppPauses({
     host: { readNote: async (name: string) => notes.get(name) ?? null, writeNote: notes.set.bind(notes) },
@@ -150,9 +155,10 @@ async function node(dataDir: string) {
     highWaterMarks,
     executor: () => executor,
   } as never);
-  const opened = () => pauses.opened({ code: { name: 'app', versions: [1, 2], hash: 'code' } });
+  const opened = () => pauses.onAppOpened({ code: { name: 'app', versions: [1, 2], hash: 'code' } });
   await opened();
-  const mayExecute = (height: number) => pauses.mayExecute({ header: { height, epoch: 0 }, bundles: [] } as never);
+  const mayExecute = (height: number) =>
+    pauses.tryPrepareToExecute({ header: { height, epoch: 0 }, bundles: [] } as never);
   const run = async (to: number, hash = at(0).hash) => {
     while (executor.height < to && (await mayExecute(executor.height + 1)))
       executor.states.set(++executor.height, { ...at(executor.height), time: 0, hash });
@@ -160,7 +166,7 @@ async function node(dataDir: string) {
   };
   const signable = () =>
     [4, 5, 6, 7].filter((height) =>
-      highWaterMarks.step({
+      highWaterMarks.tryApply({
         type: 'sign',
         state: { ...at(height), ...executor.states.get(height), epoch: documents.length - 1 },
         key: 'key',
@@ -251,7 +257,7 @@ t.test("APP-31: the named code runs, or the block's own, or the same application
     app: { name: 'app', version, code: `v${version}`, settings: '{}', from },
   });
   const at = (name: string, versions: number[], hash: string) =>
-    [9, 10].map((height) => codePause({ name, versions, hash }, [named(1, 1), named(2, 10)] as never, height));
+    [9, 10].map((height) => codePauseReason({ name, versions, hash }, [named(1, 1), named(2, 10)] as never, height));
   t.same(at('app', [1], 'v1'), [undefined, 'version']);
   t.same(at('app', [2], 'v2'), ['version', undefined]);
   t.same(at('app', [1, 2], 'edited'), ['code', 'code']);

@@ -82,7 +82,10 @@ t.test('only the second failure is reported, and only silence starts a search', 
   for (const executing of [undefined, null, 'ab']) {
     const failing = new FailingBlock(2, 0);
     t.equal(failing.report, undefined);
-    t.same([failing.failedAgain({ executing }), failing.failedAgain({ executing })], [executing === undefined, false]);
+    t.same(
+      [failing.recordRepeatedFailure({ executing }), failing.recordRepeatedFailure({ executing })],
+      [executing === undefined, false],
+    );
     t.strictSame(failing.report, { height: 2, transaction: executing ?? undefined });
   }
 });
@@ -90,9 +93,9 @@ t.test('only the second failure is reported, and only silence starts a search', 
 t.test('a search names only a transaction that makes the block fail, and leaves the state alone', async (t) => {
   const search = async ({ host, folder }: ReturnType<typeof hostOf>, texts: string[]) => {
     const failing = new FailingBlock(2, 0);
-    failing.failedAgain({ executing: undefined });
+    failing.recordRepeatedFailure({ executing: undefined });
     const blockAt = async (height: number) => blockOf(height, height === 2 ? texts : []);
-    await failing.search({ host, options, blockAt, isOver: () => false });
+    await failing.bisectForCulprit({ host, options, blockAt, isCancelled: () => false });
     t.same(readdirSync(folder), []);
     return failing.report?.transaction;
   };

@@ -4,14 +4,14 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { native } from '../../crypto/native.ts';
-import { lostBlocks, noteChainBinding, noteDurable } from '../../daemon/app/chain-binding.ts';
+import { detectLostBlocks, writeChainBinding, writeDurableHeight } from '../../daemon/app/chain-binding.ts';
 import { Executor } from '../../daemon/app/executor.ts';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { StorageError } from '../../storage/errors.ts';
-import { contentOf } from '../../storage/files.ts';
+import { listFolderContent } from '../../storage/files.ts';
 import { eventually } from '../support/eventually.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -22,7 +22,7 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
   const hash = new Uint8Array(32);
   const nothing = async () => {};
   let reads = 0;
-  t.capture(LogReader.prototype, 'certifiedChain', async () => {
+  t.capture(LogReader.prototype, 'readCertifiedBlock', async () => {
     if (++reads < 3) throw new StorageError('storage-damaged');
     if (log.head === 2) throw new StorageError('storage-read-failed');
     return { block: { header: { height: 1, time: 1 }, hash, bundles: [] } };
@@ -37,7 +37,7 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
   const closing = new AbortController();
   const executor = new Executor({
     ...{ host, damage, signal: closing.signal, config: { dataDir, limits: {} }, epochs: { documents: [] } },
-    ...{ opened: nothing, reached: nothing, submitter: {}, fairQueue: { executed: nothing } },
+    ...{ onAppOpened: nothing, onStateExecuted: nothing, submitter: {}, fairQueue: { onBlockExecuted: nothing } },
     meter: { count: nothing, gauge: nothing },
     logger: { info: nothing, warn: nothing, error: ({ error }: { error: string }) => errors.push(error) },
     replica: {
@@ -48,7 +48,7 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
       head: () => ({ height: log.head, hash }),
       subscribe: () => nothing,
     },
-    pauses: { opened: nothing, mayExecute: async () => true },
+    pauses: { onAppOpened: nothing, tryPrepareToExecute: async () => true },
     peers: { nodes: { all: [] } },
     fallback: { restore: async () => false },
   } as never);
@@ -56,7 +56,7 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
     closing.abort();
     return executor.ended;
   });
-  const reach = (height: number) => executor.reach(height, executor.ended);
+  const reach = (height: number) => executor.waitForHeight(height, executor.ended);
   await reach(0);
   const app = executor.process!;
   log.head = 1;
@@ -69,7 +69,7 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
   await eventually('the executor has a new process', () => executor.process !== app);
   await reach(1);
   t.same(
-    [damage.has('state'), contentOf(join(dataDir, 'app')).includes('witness'), Math.max(...pins)],
+    [damage.has('state'), listFolderContent(join(dataDir, 'app')).includes('witness'), Math.max(...pins)],
     [true, true, log.lowest],
   );
 
@@ -80,10 +80,11 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
 t.test('[HEAL-1] a lost folder is damage for any application, and a state in memory is none', async (t) => {
   const dataDir = testdir(t, { app: {} });
   const host = new ChildHost('', join(dataDir, 'app'));
-  const lost = (healing: boolean) => lostBlocks(dataDir, host, { has: { healing }, position: { height: 0 } } as never);
-  await noteDurable(dataDir, 5);
+  const lost = (healing: boolean) =>
+    detectLostBlocks(dataDir, host, { has: { healing }, position: { height: 0 } } as never);
+  await writeDurableHeight(dataDir, 5);
   t.match(await lost(false), /from height 5 to 0/);
-  await noteChainBinding(host, new Uint8Array(32), { height: 5, blockHash: '00'.repeat(32) });
+  await writeChainBinding(host, new Uint8Array(32), { height: 5, blockHash: '00'.repeat(32) });
   t.equal(await lost(false), undefined);
   t.match(await lost(true), /from height 5 to 0/);
 });

@@ -2,7 +2,7 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
-import { Owner } from '../../daemon/access/turns.ts';
+import { RequestScope } from '../../daemon/access/turns.ts';
 import { FAIR_QUEUE_LIMITS, FairQueue } from '../../daemon/app/fair-queue.ts';
 
 const account = (name: string, weight: number) => ({ share: { name, weight }, charge() {}, surcharge() {} });
@@ -36,10 +36,10 @@ function model() {
 
 t.test('[APP-37] a burst that is refused holds up another client for one call', async (t) => {
   const { fairQueue, order, call, work } = model();
-  for (let i = 0; i < 30; i++) void fairQueue.submit(small, bundle(1_024), call('flood', 100));
+  for (let i = 0; i < 30; i++) void fairQueue.enqueueSubmission(small, bundle(1_024), call('flood', 100));
   await work(2);
-  void fairQueue.submit(large, bundle(1), call('write', 1));
-  void fairQueue.query(large, call('read', 1));
+  void fairQueue.enqueueSubmission(large, bundle(1), call('write', 1));
+  void fairQueue.enqueueQuery(large, call('read', 1));
   await work();
   t.strictSame(order.slice(2, 5).sort(), ['flood', 'read', 'write']);
   t.equal(order.length, 32, 'the burst is served too');
@@ -48,7 +48,8 @@ t.test('[APP-37] a burst that is refused holds up another client for one call', 
 t.test('[APP-37] busy accounts get time in the ratio of their shares', async (t) => {
   const { fairQueue, order, call, work } = model();
   const four = account('four', 4);
-  for (let i = 0; i < 100; i++) for (const each of [small, four]) void fairQueue.query(each, call(each.share.name, 10));
+  for (let i = 0; i < 100; i++)
+    for (const each of [small, four]) void fairQueue.enqueueQuery(each, call(each.share.name, 10));
   await work();
   const had = order.slice(0, 100).filter((name) => name === 'four').length;
   t.ok(had >= 75 && had <= 85, `${had} of 100`);
@@ -56,7 +57,7 @@ t.test('[APP-37] busy accounts get time in the ratio of their shares', async (t)
 
 t.test('[APP-37] one account cannot take all the room', async (t) => {
   const { fairQueue, call, work } = model();
-  const submit = (by: typeof small) => fairQueue.submit(by, bundle(1, 1 << 20), call('', 1));
+  const submit = (by: typeof small) => fairQueue.enqueueSubmission(by, bundle(1, 1 << 20), call('', 1));
   const taken = (verdicts: unknown[]) => verdicts.filter((each) => each !== 'busy').length;
   t.equal(taken(Array.from({ length: 20 }, () => submit(small))), 4);
   t.equal(taken(Array.from({ length: 40 }, (_, i) => submit(account(`${i}`, 1)))), 28, 'nor do all exceed it');
@@ -67,10 +68,10 @@ t.test('submissions wait for execution, and the larger share goes first', async 
   const { fairQueue, clock, call, work } = model();
   const passed: string[] = [];
   const submit = (by: typeof small, count: number) =>
-    void Promise.resolve(fairQueue.submit(by, bundle(count), null)).then(() => passed.push(by.share.name));
+    void Promise.resolve(fairQueue.enqueueSubmission(by, bundle(count), null)).then(() => passed.push(by.share.name));
   const after = async (ms: number) => {
     clock.ms += ms;
-    void fairQueue.query(large, call('look', 0));
+    void fairQueue.enqueueQuery(large, call('look', 0));
     await turn();
     await work();
     return passed.splice(0);
@@ -78,24 +79,24 @@ t.test('submissions wait for execution, and the larger share goes first', async 
   for (let i = 0; i < 3; i++) submit(small, 2_000);
   t.strictSame(await after(0), ['small'], 'one bundle is 200 ms of work');
   const block = { transactionTotal: 2_000, transactionCount: 2_000 };
-  fairQueue.decided(block);
+  fairQueue.onBlockDecided(block);
   submit(small, 2_000);
   submit(large, 1);
   t.strictSame(await after(500), [], 'the block is not executed yet');
-  fairQueue.executed(block, 200_000);
+  fairQueue.onBlockExecuted(block, 200_000);
   t.strictSame(await after(0), ['large', 'small']);
-  fairQueue.decided({ transactionTotal: 1e6, transactionCount: 1 });
+  fairQueue.onBlockDecided({ transactionTotal: 1e6, transactionCount: 1 });
   t.strictSame(await after(FAIR_QUEUE_LIMITS.waitMsMax), ['small'], 'other members keep the application busy');
   t.strictSame(await after(FAIR_QUEUE_LIMITS.waitMsMax), ['small']);
-  t.equal(model().fairQueue.submit(small, bundle(1), null), 'valid', 'an idle application costs no wait');
+  t.equal(model().fairQueue.enqueueSubmission(small, bundle(1), null), 'valid', 'an idle application costs no wait');
 });
 
 t.test('[BUD-7] behind one token, a payment overtakes the bulk of another connection', async (t) => {
   const { fairQueue, order, call, work } = model();
-  const bulk = { ...small, owner: new Owner({}) };
+  const bulk = { ...small, owner: new RequestScope({}) };
   const sizes = [1_024, 1_000, 900, 1, 800];
-  for (const size of sizes) void fairQueue.submit(bulk, bundle(size), call(`${size}`, 1));
-  void fairQueue.submit({ ...small, owner: new Owner({}) }, bundle(1), call('payment', 1));
+  for (const size of sizes) void fairQueue.enqueueSubmission(bulk, bundle(size), call(`${size}`, 1));
+  void fairQueue.enqueueSubmission({ ...small, owner: new RequestScope({}) }, bundle(1), call('payment', 1));
   await work();
   t.strictSame(order, ['1024', 'payment', '1000', '900', '1', '800']);
 });

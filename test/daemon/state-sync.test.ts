@@ -4,11 +4,11 @@
 import { mkdtempSync, readdirSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { type ChunkEntry, decodeChunk, encodeChunk, verifyChunk, weightOf } from '../../apps/ledger/chunk.ts';
+import { type ChunkEntry, decodeChunk, encodeChunk, entryWeight, verifyChunk } from '../../apps/ledger/chunk.ts';
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
 import type { Position, Snapshot } from '../../daemon/app/contract/application.ts';
 import { downloadsFolder } from '../../daemon/app/download.ts';
-import { Offers } from '../../daemon/app/snapshots.ts';
+import { SnapshotOffers } from '../../daemon/app/snapshots.ts';
 import { StateSync } from '../../daemon/app/state-sync.ts';
 import { Transfer, type TransferOptions } from '../../daemon/nodes/transfer.ts';
 import { BareState } from '../support/bare-state.ts';
@@ -40,7 +40,7 @@ const chunks = await Promise.all(Array.from({ length: snapshot.chunks }, (_, i) 
 function recut(index: number, change: (entries: ChunkEntry[]) => ChunkEntry[]): Bytes {
   const entries = change(decodeChunk(chunks[index]!).entries);
   const start = index === 0 ? 0 : decodeChunk(chunks[index - 1]!).weight;
-  const weight = entries.reduce((sum, [name, , text]) => sum + weightOf(name, text), start);
+  const weight = entries.reduce((sum, [name, , text]) => sum + entryWeight(name, text), start);
   return encodeChunk(entries, weight, state.store.parts.map.prove(JSON.parse(entries.at(-1)![0])));
 }
 
@@ -127,8 +127,8 @@ class World {
     const nodes = {
       epochs,
       all: members.slice(0, 3),
-      visit: ({ id }: { id: number }, use: (line: object) => unknown) => use(this.#lineTo(id)),
-      transfer: (options: TransferOptions): Transfer =>
+      withConnection: ({ id }: { id: number }, use: (line: object) => unknown) => use(this.#lineTo(id)),
+      createTransfer: (options: TransferOptions): Transfer =>
         Object.defineProperty(new Transfer(nodes as never, options), 'pauseMs', {
           get() {
             if (this.futileRounds > 0) now += pauseMs;
@@ -140,7 +140,7 @@ class World {
     const app = {
       has: { verify: this.#verifies },
       close: nothing,
-      verify: opened().snapshots.verify,
+      verifyChunk: opened().snapshots.verify,
       restore: async (wanted: Snapshot, read: AsyncIterable<Bytes>) =>
         (position = await opened().snapshots.restore(wanted, read)),
     };
@@ -149,7 +149,7 @@ class World {
       config: { dataDir: this.dataDir },
       host: { clearDraft: nothing, start: async () => ({ ...app, position }) },
       replica: { log: { lowest: 5, head: 9, gaps: [], retainFrom: nothing } },
-      peers: { nodes, stateAt: async () => ({ hash: toHex(hash) }) },
+      peers: { nodes, fetchConfirmedState: async () => ({ hash: toHex(hash) }) },
       logger: { debug: nothing, info: nothing, warn: nothing },
     } as never);
     for (let tries = 0; tries < 20 && !signal.aborted; tries++, now += 1_000)
@@ -168,7 +168,7 @@ class World {
       this.sent[id]! += 1;
       return chunk(part / 2);
     };
-    return { askApp, isOpen: true, end: () => {} };
+    return { askApp, isOpen: true, close: () => {} };
   }
 }
 
@@ -251,17 +251,17 @@ t.test('a source keeps a snapshot while a peer reads it, but not for ever', asyn
     return { ...position, chunks: 100 };
   };
   const chunk = async (...call: (() => boolean)[]) => call.at(-1)!() && chainId;
-  const offers = new Offers({ position, take, chunk } as never);
-  const offer = offers.atLeast(1, 'peer');
+  const offers = new SnapshotOffers({ position, takeSnapshot: take, readChunk: chunk } as never);
+  const offer = offers.findOrTakeSnapshot(1, 'peer');
   for (; position.height < 40; position.height++) offers.app.afterBlock?.(position.height);
   t.match(await offer, { height: 32 }, 'all sources choose a round height');
   const readFor = async (minutes: number) => {
     for (let left = minutes; left > 0; left--) {
-      await offers.part(32, 0, 'peer');
+      await offers.readSnapshotPart(32, 0, 'peer');
       now += 60_000;
-      await offers.atLeast(++position.height, 'backup');
+      await offers.findOrTakeSnapshot(++position.height, 'backup');
     }
-    return [kept, offers.lowestRead, (await offers.atLeast(32, 'peer'))?.height];
+    return [kept, offers.lowestRead, (await offers.findOrTakeSnapshot(32, 'peer'))?.height];
   };
   t.same(await readFor(30), [[32], 32, 32]);
   now += 120_000;

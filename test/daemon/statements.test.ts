@@ -3,16 +3,16 @@
 
 import t, { type Test } from 'tap';
 import { type StateStatement, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
-import { Conversation } from '../../client/net/conversation.ts';
+import { QueryConnection } from '../../client/net/conversation.ts';
 import type { SocketEvents } from '../../client/net/socket.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { Budget } from '../../daemon/access/budget.ts';
-import { Certifier, Peers } from '../../daemon/app/peers.ts';
+import { TimeBudget } from '../../daemon/access/budget.ts';
+import { AppPeers, Certifier } from '../../daemon/app/peers.ts';
 import type { AppGate } from '../../daemon/gateway/app-gate.ts';
 import { Gateway } from '../../daemon/gateway/gateway.ts';
 import { StatementStream } from '../../daemon/gateway/statement-stream.ts';
-import { Nodes } from '../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../daemon/nodes/nodes.ts';
 import type { ClientSocket } from '../../daemon/transport/client.ts';
 import { Transport } from '../../daemon/transport/peers.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -84,12 +84,12 @@ class Member implements AppGate {
       credentials: { crypto: native, chainId, epoch: () => epoch, members: () => members, key, signStatement },
       listen: { host: '127.0.0.1', port: 0 },
       peers: new Map(),
-      events: { frame: nothing, connected: nothing, disconnected: nothing },
+      events: { onFrame: nothing, onConnected: nothing, onDisconnected: nothing },
       onClient: (socket) => {
         this.sockets.push(socket);
-        return gateway.accept(socket);
+        return gateway.acceptClient(socket);
       },
-      overloaded: () => false,
+      isOverloaded: () => false,
       meter,
       log: { debug: nothing, info: nothing, warn: nothing, error: nothing },
     });
@@ -106,12 +106,12 @@ class Member implements AppGate {
     for (const wake of this.watchers) wake();
   }
 
-  async statement(height: number) {
+  async signedStatementAt(height: number) {
     this.pushed.push(height);
     return this.push(height);
   }
 
-  async answer({ height }: { height: number }) {
+  async answerQuery({ height }: { height: number }) {
     this.questions += 1;
     return height > this.height ? null : Buffer.from(JSON.stringify(statementOf(this.id, height)));
   }
@@ -125,12 +125,12 @@ async function start(t: Test, pushMsMax = 600_000) {
   const epochs = { last: fx.document, documents: [fx.document] };
   const ending = new AbortController();
   t.teardown(() => ending.abort());
-  const peers = new Peers(
-    Nodes.of(config as never, epochs as never, () => SecretKey.fromSeed(fx.filled(1)), ending.signal),
+  const peers = new AppPeers(
+    RemoteNodes.fromConfig(config as never, epochs as never, () => SecretKey.fromSeed(fx.filled(1)), ending.signal),
   );
   const certifier = new Certifier(peers, pushMsMax);
-  peers.nodes.keepLines();
-  peers.subscribe(1);
+  peers.nodes.maintainConnections();
+  peers.subscribeToStatements(1);
   await eventually('every member has a subscriber', () => members.every(({ watchers }) => watchers.size === 1));
   /** Returns the members whose statements make the proof. */
   const certify = async (height: number) => {
@@ -146,8 +146,8 @@ t.test('200 proofs take no question, no new connection, and few subscriptions', 
   const { one, two, peers, certify, counts } = await start(t);
   const proofs = new Set<string>();
   for (let height = 1; height <= 200; height++) {
-    peers.subscribe(height);
-    peers.nodes.keepLines();
+    peers.subscribeToStatements(height);
+    peers.nodes.maintainConnections();
     const proof = certify(height);
     for (const member of [one, two]) member.execute(height);
     proofs.add(String(await proof));
@@ -162,7 +162,7 @@ t.test('pushes end with the subscription, and are checked only for a proof', asy
   const { members, one, peers, certify, counts } = await start(t);
   const checks = t.capture(native, 'verify', native.verify);
   for (const member of members) member.execute(100);
-  await Promise.all(members.map(({ url }) => peers.pushed(url, 80)));
+  await Promise.all(members.map(({ url }) => peers.awaitPushedStatement(url, 80)));
   t.equal(one.pushed.length, 80);
   t.equal(checks().length, 0);
   t.equal((await certify(50))?.length, 3);
@@ -181,9 +181,9 @@ t.test('pushes end with the subscription, and are checked only for a proof', asy
 t.test('a line forgets old pushes', async (t) => {
   const { one, peers } = await start(t);
   one.execute(1);
-  t.ok(await peers.pushed(one.url, 1));
-  for (let height = 100; height <= 400; height += 100) peers.subscribe(height);
-  t.equal(await peers.pushed(one.url, 1), null);
+  t.ok(await peers.awaitPushedStatement(one.url, 1));
+  for (let height = 100; height <= 400; height += 100) peers.subscribeToStatements(height);
+  t.equal(await peers.awaitPushedStatement(one.url, 1), null);
 });
 
 for (const [name, lie] of Object.entries({
@@ -196,7 +196,7 @@ for (const [name, lie] of Object.entries({
     const { one, two, peers, certify, counts } = await start(t);
     one.push = (height) => ({ ...statementOf(1, height), ...lie });
     one.execute(1);
-    await peers.pushed(one.url, 1);
+    await peers.awaitPushedStatement(one.url, 1);
     const proof = certify(1);
     two.execute(1);
     t.same([await proof, counts(({ questions }) => questions)], [[0, 1, 2], '1 0 0']);
@@ -214,12 +214,12 @@ t.test('CON-18: a member that floods loses its line, and is dialled again', asyn
   const payload = statementPayload(statementOf(1, 1_000));
   const frame = encodeFrame({ kind: 'app-statement', payload, sender: fx.filled(1), signature: fx.filled(1, 64) });
   for (let i = 0; i < 129; i++) one.sockets[0]!.send(frame);
-  t.equal(await peers.pushed(one.url, 1), null);
-  t.equal(await peers.pushed(one.url, 1_000), null);
+  t.equal(await peers.awaitPushedStatement(one.url, 1), null);
+  t.equal(await peers.awaitPushedStatement(one.url, 1_000), null);
   await eventually('the subscription has ended', () => one.watchers.size === 0);
   for (const member of [two, three]) member.execute(1);
   t.same(await certify(1), [0, 2, 3]);
-  await eventually('a new line is open', () => peers.nodes.keepLines() ?? one.sockets.length === 2);
+  await eventually('a new line is open', () => peers.nodes.maintainConnections() ?? one.sockets.length === 2);
 });
 
 t.test('the rest between dials doubles up to eight seconds', async (t) => {
@@ -231,9 +231,9 @@ t.test('the rest between dials doubles up to eight seconds', async (t) => {
   one.mayRead = false;
   const seconds: number[] = [];
   for (let second = 0; second < 25; second++, now += 1_001) {
-    peers.subscribe(100 * (second + 1));
-    await peers.pushed(one.url, 100 * (second + 1));
-    if (second > 0) peers.nodes.keepLines();
+    peers.subscribeToStatements(100 * (second + 1));
+    await peers.awaitPushedStatement(one.url, 100 * (second + 1));
+    if (second > 0) peers.nodes.maintainConnections();
     if (dials().length > 0) seconds.push(second);
   }
   t.same(seconds, [1, 2, 3, 5, 9, 17]);
@@ -243,32 +243,32 @@ t.test('lines follow addresses and epochs, and end with the node', async (t) => 
   const { members, one, two, peers, addresses, epochs, ending } = await start(t);
   const moved = await new Member(1).listen(t);
   addresses.set('replica-1', moved.url);
-  peers.nodes.keepLines();
+  peers.nodes.maintainConnections();
   await eventually('the line has moved', () => one.watchers.size === 0 && moved.sockets.length === 1);
   t.equal(two.sockets.length, 1);
   epochs.last = { ...fx.document, epoch: 1 as never };
-  peers.nodes.keepLines();
-  peers.subscribe(1);
+  peers.nodes.maintainConnections();
+  peers.subscribeToStatements(1);
   await eventually('a new line has subscribed', () => two.sockets.length === 2 && two.subscriptions === 2);
   ending.abort();
   await eventually('all subscriptions have ended', () => members.every(({ watchers }) => watchers.size === 0));
-  t.equal(await peers.asked(two.url, 0), null);
+  t.equal(await peers.requestStatement(two.url, 0), null);
 });
 
 t.test('AUTH-5: a revoked reader gets no further statement', async (t) => {
   const { one, peers } = await start(t);
   one.mayRead = false;
   one.execute(1);
-  t.equal(await peers.pushed(one.url, 1), null);
+  t.equal(await peers.awaitPushedStatement(one.url, 1), null);
 });
 
 t.test('a member owes a bounded range, and a subscriber in debt waits', async (t) => {
   const member = new Member(1);
   const clock = { now: 0 };
-  const budget = new Budget({ isBusy: () => false, now: () => clock.now });
-  const account = budget.ofAddress('a', 'strangers');
+  const budget = new TimeBudget({ isBusy: () => false, now: () => clock.now });
+  const account = budget.accountOfAddress('a', 'strangers');
   const stream = new StatementStream(member, account, () => {}, t.error);
-  for (let from = 0; from < 500; from += 50) stream.follow({ kind: 'follow-app', from: asHeight(from), count: 50 });
+  for (let from = 0; from < 500; from += 50) stream.subscribe({ kind: 'follow-app', from: asHeight(from), count: 50 });
   member.pushed = [];
   account.charge(1e6);
   member.execute(1_000);
@@ -290,7 +290,7 @@ t.test('CON-18: pings keep a line open, and a flood of pings ends it', async (t)
     return { send: () => {}, close: () => {}, bufferedBytes: 0 };
   };
   const request = { url: '', epochs: {} as never, crypto: native, openSocket, timeoutMs: 600_000, staysOpen: true };
-  const talk = new Conversation(request);
+  const talk = new QueryConnection(request);
   const timers = t.capture(globalThis, 'setTimeout', setTimeout);
   for (let i = 0; i < 300; i++, now += 2_000) sockets[0]!.pinged!();
   t.same([talk.isOpen, timers().length], [true, 300]);

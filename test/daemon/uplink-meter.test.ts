@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
-import { healthStatusOf, judge } from '../../daemon/inspect/why/health.ts';
+import { assessHealth, healthStatusOf } from '../../daemon/inspect/why/health.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
 import { UplinkMeter } from '../../daemon/telemetry/uplink-meter.ts';
 import { begin, T } from '../support/core/why-cluster.ts';
@@ -16,11 +16,11 @@ function metering() {
   let bytes = 0;
   return (seconds: number, changes: Partial<typeof thin> = {}) => {
     const { mbit, queueMs, isFull, lagMs, uplinkMbit } = { ...thin, ...changes };
-    const replica = { document: { parameters: { uplinkMbit } }, uplink: () => ({ isFull, lagMs }) };
+    const replica = { document: { parameters: { uplinkMbit } }, uplinkLoad: () => ({ isFull, lagMs }) };
     for (let i = 0; i < seconds; i++) {
       now += 1_000;
       bytes += 125_000 * mbit;
-      meter.note(now, { bytes, queueMs }, replica as ReplicaPort);
+      meter.recordSample(now, { bytes, queueMs }, replica as ReplicaPort);
     }
     return meter.slow;
   };
@@ -57,7 +57,7 @@ t.test('the health status gives the rate and the remedy, and the member stays re
     report: { explanation: core!.explain(), draining: false, writingMs: 0, ...(id === 1 && slow) },
   }));
   const names = asked.map(({ replica }) => `node-${replica}`);
-  t.match(healthStatusOf(judge({ protocol: 'pbft', names, timeoutMs: T, asked })), {
+  t.match(healthStatusOf(assessHealth({ protocol: 'pbft', names, timeoutMs: T, asked })), {
     level: 'warning',
     headline: /the uplink of node-1 carries only 2.0 Mbit\/s/,
     action: /give node-1 more bandwidth.*uplinkMbit/,

@@ -2,7 +2,7 @@
 
 import { EventEmitter, once } from 'node:events';
 import t from 'tap';
-import { acceptedOf } from '../../apps/drivers/abci/propose.ts';
+import { selectAcceptedTransactions } from '../../apps/drivers/abci/propose.ts';
 import { keepTime } from '../../apps/ledger/index.ts';
 
 const keyOf = (submitter: number) => new Uint8Array(32).fill(submitter);
@@ -40,7 +40,7 @@ t.test("a driver ticks by the quorum's clock, and never while that is unknown", 
 t.test('DRV-9: an ABCI liar loses only its own transactions, and buys few calls', async (t) => {
   const choose = async (submitters: number[], isBad: (position: number) => boolean) => {
     const calls: (readonly number[])[] = [];
-    const positions = await acceptedOf({ submitters: submitters.map(keyOf) }, async (tried) => {
+    const positions = await selectAcceptedTransactions({ submitters: submitters.map(keyOf) }, async (tried) => {
       calls.push(tried);
       return !tried.some(isBad);
     });
@@ -54,7 +54,7 @@ t.test('DRV-9: an ABCI liar loses only its own transactions, and buys few calls'
   const many = Array.from({ length: 2_000 }, (_, position) => position % 250);
   t.equal((await choose(many, () => true)).calls, 258);
   await t.rejects(
-    acceptedOf({ submitters: [] }, async () => false),
+    selectAcceptedTransactions({ submitters: [] }, async () => false),
     /rejects an empty block/,
   );
 });

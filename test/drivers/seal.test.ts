@@ -2,9 +2,9 @@
 // Suite: long, background, 30 s.
 
 import t from 'tap';
-import { doneMessageOf, QUEUE } from '../../apps/drivers/evm/backlog.ts';
+import { encodeDoneMessage, QUEUE } from '../../apps/drivers/evm/backlog.ts';
 import { debtKinds } from '../../apps/drivers/evm/debts.ts';
-import { bytesOf } from '../../apps/drivers/evm/geth.ts';
+import { fromPrefixedHex } from '../../apps/drivers/evm/geth.ts';
 import { Random, seedOf } from '../../lab/sim/random.ts';
 import { GAS_LIMIT, ModelChain, type ModelFields, RICH, WORK } from '../support/ledgers/model-geth.ts';
 import { behindObservers, type Move, play, search } from '../support/ledgers/seal-search.ts';
@@ -40,7 +40,7 @@ t.test('[DRV-4] junk closes its queue after 32 reads, and all non-members share 
 t.test('[DRV-4] copies of a valid transaction are no news, and close their queue too', async (t) => {
   const chain = new ModelChain();
   const { backlog } = chain;
-  const copies = Array(10_000).fill(bytesOf(many(chain, 1)[0]!));
+  const copies = Array(10_000).fill(fromPrefixedHex(many(chain, 1)[0]!));
   const news = await backlog.add(
     copies,
     copies.map(() => 'liar'),
@@ -127,7 +127,7 @@ t.test('[DRV-17] a list that overflows leaves a debt, which outlasts a restart a
     await chain.order('honest', many(chain, 3, { gas: HALF }));
     t.equal((await chain.seal()).length, 2);
     chain.restart();
-    const seconds = chain.backlog.debts.secondsOf('overflow', 'honest');
+    const seconds = chain.backlog.debts.remainingSeconds('overflow', 'honest');
     t.same([await modest('honest'), await modest('third')], [2, 10], 'only the debtor goes by declared gas');
     while (chain.backlog.debts.owes('overflow', 'honest')) await chain.seal();
     t.equal(await modest('honest'), 10);
@@ -201,12 +201,12 @@ t.test('[DRV-16] after a heavy block the chain rests for as long as a quorum has
   await chain.order('liar', many(chain, 1, { gas: HALF }));
   await chain.seal();
   const { head, backlog } = chain;
-  const restAfter = async (key: string, ms: number, message = doneMessageOf(head)) => {
+  const restAfter = async (key: string, ms: number, message = encodeDoneMessage(head)) => {
     await chain.order(key, [message], 1_000 * Number(head.timestamp) + ms);
-    return backlog.dueAt(1) - Number(head.timestamp);
+    return backlog.nextSealTime(1) - Number(head.timestamp);
   };
   for (const key of ['liar', 'liar', 'stranger', 'honest']) t.equal(await restAfter(key, 10), 15, key);
-  t.equal(await restAfter('third', 10, doneMessageOf({ ...head, hash: '0x00' })), 15, 'another block');
+  t.equal(await restAfter('third', 10, encodeDoneMessage({ ...head, hash: '0x00' })), 15, 'another block');
   t.equal(await restAfter('third', 2_100), 4);
   t.equal(await restAfter('fourth', 9_000), 4);
 });
@@ -221,7 +221,7 @@ t.test('[DRV-12] a user gets the hash only when the log has the transaction, and
   t.same(await chain.seal(), [first, second]);
 
   const [own, rival] = [21_000, 21_001].map((gas) => chain.sign({ from: 1, gas }));
-  chain.beforeOwn = () => chain.order('observer', [bytesOf(rival!)]);
+  chain.beforeOwn = () => chain.order('observer', [fromPrefixedHex(rival!)]);
   t.match(await Promise.all(await chain.send([own!])), [/underpriced/]);
   t.same(await chain.seal(), [rival]);
 });

@@ -6,14 +6,14 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { type RpcParts, serveRpc } from '../../apps/drivers/abci/rpc.ts';
-import { genesisOf as abciGenesis } from '../../apps/drivers/abci/setup.ts';
-import { genesisOf, readSettings } from '../../apps/drivers/evm/genesis.ts';
+import { loadAbciGenesis as abciGenesis } from '../../apps/drivers/abci/setup.ts';
+import { buildGethGenesis, readSettings } from '../../apps/drivers/evm/genesis.ts';
 import { checkGeth, GETH_VERSIONS } from '../../apps/drivers/evm/geth.ts';
 import { settingsReader } from '../../apps/drivers/shared/setup.ts';
 import { checkDriverSwitch } from '../../cli/shared/driver-trial.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { readOptions, sha256 } from '../../daemon/app/contract/driver.ts';
-import { appModule, projectPath } from '../../daemon/own-files.ts';
+import { projectPath, resolveAppModule } from '../../daemon/own-files.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 import { INEXACT_JSON, LOOKALIKES, UNPORTABLE_JSON } from '../support/wire/nasty.ts';
@@ -35,11 +35,11 @@ t.test('DRV-1: a genesis file must have its hash, and a wrong switch brings no e
   const file = join(testdir(t, { 'genesis.json': text }), 'genesis.json');
   const genesisSha256 = sha256(text).toString('hex');
   const alloc = { [ADDRESS]: { balance: '1' }, [`0x${'cd'.repeat(20)}`]: { balance: '0x2' } };
-  t.match(genesisOf(read({ genesisSha256 }), '0x01', file), { alloc, extraData: '0x01' }, 'DRV-2');
+  t.match(buildGethGenesis(read({ genesisSha256 }), '0x01', file), { alloc, extraData: '0x01' }, 'DRV-2');
   t.match(abciGenesis(JSON.stringify({ genesisSha256 }), file), { chain_id: 'large' });
-  t.throws(() => genesisOf(read({ genesisSha256 }), '0x', undefined), /give the file/);
-  t.throws(() => genesisOf(read({ genesisSha256: '0'.repeat(64) }), '0x', file), /give the file/);
-  t.throws(() => genesisOf(read({}), '0x', file), /leave out --genesis/);
+  t.throws(() => buildGethGenesis(read({ genesisSha256 }), '0x', undefined), /give the file/);
+  t.throws(() => buildGethGenesis(read({ genesisSha256: '0'.repeat(64) }), '0x', file), /give the file/);
+  t.throws(() => buildGethGenesis(read({}), '0x', file), /leave out --genesis/);
 
   const settingsOf = settingsReader(JSON.stringify(settings), readSettings);
   t.equal(settingsOf(JSON.stringify({ ...settings, idleSeconds: 9 })).idleSeconds, 9);
@@ -49,7 +49,10 @@ t.test('DRV-1: a genesis file must have its hash, and a wrong switch brings no e
 t.test('wrong settings are named by their field', async (t) => {
   t.throws(() => read({ gaslimit: 1 }), /gaslimit/);
   const rich = { balance: `0x${'f'.repeat(64)}` };
-  t.throws(() => genesisOf(read({ alloc: { [ADDRESS]: rich, ['cd'.repeat(20)]: rich } }), '0x', undefined), /2\^256/);
+  t.throws(
+    () => buildGethGenesis(read({ alloc: { [ADDRESS]: rich, ['cd'.repeat(20)]: rich } }), '0x', undefined),
+    /2\^256/,
+  );
   t.throws(() => read({ alloc: {} }), /settings.alloc: fund at least one/);
   t.throws(() => read({ alloc: { [ADDRESS]: { balance: 5 } } }), /alloc.0xab\w+.balance/);
   t.throws(
@@ -104,7 +107,7 @@ t.test('a command says what is missing before it writes anything', async (t) => 
     parameters: { timeDriftMsMax: 2_000 },
     app: { name: 'evm', code: sha256('synod/evm').toString('hex'), settings: JSON.stringify(settings) },
   });
-  t.not(codeHashOf(appModule('abci')), codeHashOf(appModule('evm')));
+  t.not(codeHashOf(resolveAppModule('abci')), codeHashOf(resolveAppModule('evm')));
 });
 
 t.test('[DRV-21] a fork needs a quorum whose geths know it', async (t) => {
@@ -113,7 +116,12 @@ t.test('[DRV-21] a fork needs a quorum whose geths know it', async (t) => {
   process.env.PATH = '';
   t.teardown(() => void Object.assign(process.env, { PATH }));
   t.capture(process.stderr, 'write');
-  const first = { name: 'evm', version: 1, code: codeHashOf(appModule('evm')), settings: JSON.stringify(settings) };
+  const first = {
+    name: 'evm',
+    version: 1,
+    code: codeHashOf(resolveAppModule('evm')),
+    settings: JSON.stringify(settings),
+  };
   const next = {
     ...first,
     version: 2,

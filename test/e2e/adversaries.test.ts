@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import WebSocket from 'ws';
 import { CONFIG_FILE } from '../../cli/shared/network-files.ts';
-import { freePortRange } from '../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { connect } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { dataPaths } from '../../daemon/config.ts';
@@ -206,7 +206,7 @@ attack('twins', 'A20 the key of a primary runs twice', {
   // Both processes run plain `synod start`. Together they are faulty.
   faulty: ['node-0'],
   async begin({ stage }) {
-    await makeTwin(stage, 'node-0', await freePortRange('127.0.0.1', 2));
+    await makeTwin(stage, 'node-0', await findFreePortRange('127.0.0.1', 2));
     stage.start('node-0-twin');
   },
   async act({ stage, more }) {

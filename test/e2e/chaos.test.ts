@@ -9,7 +9,7 @@
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap, { type Test } from 'tap';
-import { homeFileOf } from '../../keys/guard/home.ts';
+import { identityNotePathOf } from '../../keys/guard/home.ts';
 import { randomFrom } from '../../lab/sim/random.ts';
 import { type Damage, damages, signedFor } from '../support/chaos/damage.ts';
 import { type Habit, type Pace, Submitter } from '../support/chaos/load.ts';
@@ -235,7 +235,7 @@ function filesOf({ directory }: ChaosStage): Files {
 function restore({ data, whole }: Files): void {
   rmSync(data, { recursive: true });
   cpSync(whole, data, { recursive: true });
-  rmSync(homeFileOf(join(data, 'sign-state')));
+  rmSync(identityNotePathOf(join(data, 'sign-state')));
 }
 
 /** [A21] The replica reports the reason and exits before it sends anything. The others continue. */

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { freePortRange } from '../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { LedgerClient, UserKey } from '../../client/index.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
@@ -31,7 +31,7 @@ t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling res
   const order = (what: string) => net.ok('submit', '--network', 'net', what);
 
   clocks.setAhead(3_600_000);
-  const port = await freePortRange('127.0.0.1', 8);
+  const port = await findFreePortRange('127.0.0.1', 8);
   await net.ok('init', 'net', '--unencrypted', '--base-port', String(port), '--param', 'viewTimeoutMs=5000');
   for (const name of names) start(name);
   await allReady();

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import type { NetworkOverview, Update } from '../../daemon/inspect/reports/feed.ts';
-import type { ToldIncidents } from '../../daemon/inspect/reports/incidents.ts';
+import type { MergedIncidents } from '../../daemon/inspect/reports/incidents.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program, synod } from '../support/program.ts';
@@ -72,7 +72,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   await shows(new RegExp(`^degraded.*${primary}`), (overview) => overview.primary !== primary);
 
   // The members agree on the incident. An HTTP API alone gives a claim.
-  const isConfirmed = ({ who, accordingTo }: ToldIncidents['incidents'][number]) =>
+  const isConfirmed = ({ who, accordingTo }: MergedIncidents['incidents'][number]) =>
     `${who}` === primary && accordingTo.length === 0;
   await eventually('an incident', async () =>
     (await described(`${url}/v1/incidents`)).body.incidents.some(isConfirmed),

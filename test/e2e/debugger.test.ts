@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { WebSocket } from 'ws';
 import { findNetwork } from '../../cli/shared/network.ts';
-import { areFree, freePortRange, portsOf } from '../../cli/shared/ports.ts';
+import { arePortsFree, findFreePortRange, portsOf } from '../../cli/shared/ports.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { eventually } from '../support/eventually.ts';
 import { Program, program, synod } from '../support/program.ts';
@@ -64,7 +64,7 @@ async function setBreakpoint(t: Test, port: number, source: string, text: string
 }
 
 t.test('a command stops at a breakpoint', async (t) => {
-  const port = await freePortRange('127.0.0.1', 1);
+  const port = await findFreePortRange('127.0.0.1', 1);
   const command = runWithNodeOption(t, `--inspect-brk=${port}`, ['verify', '--help']);
 
   const waitForHit = await setBreakpoint(t, port, 'cli/audit/verify.ts', '.summary(');
@@ -83,16 +83,16 @@ t.test('[KEY-6] a command closes its debugger when it touches a key file', async
 });
 
 t.test("[KEY-6] a production node closes a debugger from Node's command line", async (t) => {
-  const port = await freePortRange('127.0.0.1', 1);
+  const port = await findFreePortRange('127.0.0.1', 1);
   const replica = runWithNodeOption(t, `--inspect=${port}`, ['start', 'net/node-0']);
 
   await replica.printed(/a debugger was open/);
 
-  t.ok(await areFree('127.0.0.1', port, 1));
+  t.ok(await arePortsFree('127.0.0.1', port, 1));
 });
 
 t.test('a replica of `synod dev --inspect` and its application stop at breakpoints', async (t) => {
-  const port = await freePortRange('127.0.0.1', 2, portsOf(findNetwork({ network: join(cwd, 'net') }).replicas));
+  const port = await findFreePortRange('127.0.0.1', 2, portsOf(findNetwork({ network: join(cwd, 'net') }).replicas));
   const app = 'test/support/counter-app.ts';
   const args = ['dev', '--network', 'net', '--app', modulePath(app), '--inspect-port', `${port}`];
   t.match(await synod([...args, '--inspect', 'nobody'], { cwd }), { code: 2, stderr: /Name one of node-0/ });

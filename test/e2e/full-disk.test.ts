@@ -7,12 +7,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap, { type Test } from 'tap';
 import { CONFIG_FILE } from '../../cli/shared/network-files.ts';
-import { ownFilesOf } from '../../cli/shared/own-keys.ts';
-import { fetchAnswer } from '../../cli/shared/replica-http.ts';
+import { loadNodeFiles } from '../../cli/shared/own-keys.ts';
+import { fetchJsonOrProblem } from '../../cli/shared/replica-http.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { decodeSignState } from '../../keys/guard/sign-state.ts';
-import { decodeFile, FILE_BYTES, SLOT_BYTES } from '../../keys/guard/slots.ts';
+import { decodeSlotFile, FILE_BYTES, SLOT_BYTES } from '../../keys/guard/slots.ts';
 import { randomFrom } from '../../lab/sim/random.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { openLogStore } from '../../storage/log-store.ts';
@@ -109,7 +109,7 @@ async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
     const { http } = stage.network.replicas.find((replica) => replica.name === name)!;
     const { height } = await eventually(`${name} answers`, () => stage.status(name));
     for (let at = Math.max(1, height - 4); at <= height + heightsAsked; at++) {
-      const answer = await fetchAnswer(`${http}/v1/explain/${at}`, 60_000);
+      const answer = await fetchJsonOrProblem(`${http}/v1/explain/${at}`, 60_000);
       if ('problem' in answer) throw new Error(answer.problem);
       const { candidates } = answer.json as { candidates: { hash: string; prepares: unknown; commits: unknown }[] };
       for (const { hash, prepares, commits } of candidates)
@@ -132,9 +132,9 @@ async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
 
 /** Reads the replica's files, which no process holds any more. */
 async function durableAt(configFile: string) {
-  const { config, keys } = await ownFilesOf(configFile);
+  const { config, keys } = await loadNodeFiles(configFile);
   const { owner } = keys[0]!; // its current key
-  const slot = decodeFile(readFileSync(config.signState));
+  const slot = decodeSlotFile(readFileSync(config.signState));
   const state = slot === undefined ? undefined : decodeSignState(slot.content);
   if (state === undefined) throw new Error('no whole sign-state');
   const marked = new Set<string>();

@@ -7,9 +7,9 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { checkBackup } from '../../cli/node/doctor/backup.ts';
-import { checkOpenFiles, checkSpace } from '../../cli/node/doctor/host.ts';
-import { orComplain } from '../../cli/shared/errors.ts';
-import { freePortRange } from '../../cli/shared/ports.ts';
+import { checkDiskSpace, checkOpenFiles } from '../../cli/node/doctor/host.ts';
+import { unwrapOrThrow } from '../../cli/shared/errors.ts';
+import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { postTransaction } from '../../cli/shared/replica-http.ts';
 import { loadConfig } from '../../daemon/config.ts';
 import { projectPath } from '../../daemon/own-files.ts';
@@ -25,7 +25,7 @@ const net = new EpochNet(t, dir);
 net.forbidExits();
 /** These remain after node-0 has left, so their numbers differ from their names. */
 const names = ['node-1', 'node-2', 'node-3', 'node-4'];
-const port = await freePortRange('127.0.0.1', 12);
+const port = await findFreePortRange('127.0.0.1', 12);
 await net.ok(
   'init',
   'net',
@@ -41,7 +41,7 @@ await net.ok(
 const configOf = (name: string) => join(dir, 'net', name, 'config.json');
 const edit = (name: string, fields: object) =>
   writeFileSync(configOf(name), JSON.stringify({ ...net.config(name), ...fields }));
-const config = orComplain(loadConfig(configOf('node-4')));
+const config = unwrapOrThrow(loadConfig(configOf('node-4')));
 const rules = projectPath('deploy/prometheus-alerts.yml');
 const states: Record<'healthy' | 'away' | 'stopped' | 'duplicate', Scrapes> = {
   healthy: [],
@@ -83,7 +83,7 @@ t.test('the doctor before a start', async (t) => {
   chmodSync(config.key, 0o600);
   t.equal(checkOpenFiles(config, 5, 256).result, 'warn');
   t.equal(checkOpenFiles(config, 5, 65_536).result, 'ok');
-  t.equal((await checkSpace({ ...config, diskReserveMiB: 2 ** 32 })).result, 'fail');
+  t.equal((await checkDiskSpace({ ...config, diskReserveMiB: 2 ** 32 })).result, 'fail');
   t.match(await net.synod('change', 'list', '--network', 'net'), { code: 4, stdout: /^$/ });
   await net.ok('backup', config.file, '--out', 'early');
 });

@@ -4,7 +4,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { orComplain } from '../../cli/shared/errors.ts';
+import { unwrapOrThrow } from '../../cli/shared/errors.ts';
 import { loadConfig } from '../../daemon/config.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
@@ -43,7 +43,7 @@ for (const [index, { title, edit, keeps, doctor }] of cases.entries())
     const file = join(net.dir, 'net', name, 'config.json');
     writeFileSync(file, JSON.stringify({ ...net.config(name), ...edit }));
 
-    t.equal(orComplain(loadConfig(file)).retainBlocks, keeps);
+    t.equal(unwrapOrThrow(loadConfig(file)).retainBlocks, keeps);
     t.match((await net.synod('doctor', file)).stdout, new RegExp(`^retention +${doctor}`, 'm'));
 
     net.start(name);

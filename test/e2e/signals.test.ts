@@ -71,7 +71,7 @@ t.test('[KEY-6] SIGUSR1 opens no debugger, from the first moment on', async (t) 
 /** Runs `code` in a new process that has a debugger, and returns its output. Throws unless the process exits with 0. */
 function withDebugger(code: string): string {
   const script = `import inspector from 'node:inspector';
-    import { takeSignals } from ${JSON.stringify(pathToFileURL(modulePath('daemon/signals.ts')))};
+    import { installSignalHandlers } from ${JSON.stringify(pathToFileURL(modulePath('daemon/signals.ts')))};
     ${code}`;
   const options = ['--inspect=0', '--heapsnapshot-signal=SIGUSR2', '--input-type=module'];
   return execFileSync(process.execPath, [...options, '-e', script], { cwd: dir, encoding: 'utf8', stdio: 'pipe' });
@@ -85,7 +85,7 @@ t.test('[KEY-6] a debugger is closed even if pending signals reopen it at once',
       close();
       if (pending-- > 0) inspector.open();
     };
-    takeSignals({ hold: true });
+    installSignalHandlers({ hold: true });
     console.log(inspector.url() ?? 'closed');`);
   t.equal(output, 'closed\n');
 });
@@ -93,7 +93,7 @@ t.test('[KEY-6] a debugger is closed even if pending signals reopen it at once',
 t.test('a signal does not end the process while its listener is replaced', async (t) => {
   const output = withDebugger(`
     process.on('removeListener', (name) => String(name).startsWith('SIG') && process.kill(process.pid, name));
-    takeSignals({ hold: true });
+    installSignalHandlers({ hold: true });
     console.log('alive');`);
   t.equal(output, 'alive\n');
 });

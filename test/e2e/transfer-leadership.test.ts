@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { loadConfig } from '../../daemon/config.ts';
-import { transferFiles } from '../../daemon/node/transfer-leadership.ts';
+import { leadershipTransferFiles } from '../../daemon/node/transfer-leadership.ts';
 import { ChaosStage } from '../support/chaos/stage.ts';
 import { synod } from '../support/program.ts';
 
@@ -35,7 +35,10 @@ for (const protocol of ['pbft', 'raft'] as const)
 
       t.match(await transferLeadership(leader, '1s'), { code: 1, stderr: /transfer-failed/ });
       const config = loadConfig(join(directory, leader, 'config.json'));
-      t.ok('dataDir' in config && !existsSync(transferFiles(config).request), 'no request is left for the next start');
+      t.ok(
+        'dataDir' in config && !existsSync(leadershipTransferFiles(config).request),
+        'no request is left for the next start',
+      );
       t.same(stage.troubles, []);
     },
   );

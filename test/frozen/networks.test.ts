@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { freePortRange } from '../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { patchedBuild } from '../support/hosts/builds.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { shortFolder } from '../support/ledgers/programs.ts';
@@ -22,7 +22,7 @@ const verifying = (file: string) => `verify ${file} --network net/genesis.json -
 async function settle(net: EpochNet): Promise<void> {
   const names = membersIn(net.dir);
   const ports = names.map(net.config).flatMap(({ listen, http }) => [listen.port, http.port]);
-  const base = await freePortRange('127.0.0.1', ports.length);
+  const base = await findFreePortRange('127.0.0.1', ports.length);
   for (const name of names) {
     const file = join(net.dir, 'net', name, 'config.json');
     const moved = (port: string) => String(base + ports.indexOf(Number(port)));

@@ -7,7 +7,7 @@ import { Convictions, EVIDENCE_PAUSE_MS } from '../../daemon/inspect/reports/con
 import { DISPUTE_MS, HealthChecker } from '../../daemon/inspect/reports/health-checker.ts';
 import { decodeReport, encodeReport, REPORTED_EVIDENCE_BYTES_MAX } from '../../daemon/inspect/reports/self-report.ts';
 import { asHeight, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
-import { encodeEvidence, evidenceOf } from '../../protocol/verify/verify.ts';
+import { buildEvidence, encodeEvidence } from '../../protocol/verify/verify.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
 const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
@@ -19,7 +19,7 @@ function piece(culprit: number, signer = culprit, at = 1): Bytes {
     const position = { epoch: fx.epoch, view: asView(0), height: asHeight(at), hash: fx.hashOf(block) };
     return { ...fx.signed({ kind: 'prepare', ...position }, signer), sender: asReplicaId(culprit) };
   });
-  return encodeEvidence(evidenceOf(fx.document, one!, other!));
+  return encodeEvidence(buildEvidence(fx.document, one!, other!));
 }
 
 function report(id: ReplicaId, proven: number[] = [], evidence?: Bytes[]) {

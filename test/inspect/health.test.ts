@@ -6,9 +6,9 @@
 import t from 'tap';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
-import { SETTLE_MS, Steady } from '../../daemon/inspect/reports/steady.ts';
+import { HeadlineDebouncer, SETTLE_MS } from '../../daemon/inspect/reports/steady.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
-import type { Judgement } from '../../daemon/inspect/why/health-types.ts';
+import type { HealthAssessment } from '../../daemon/inspect/why/health-types.ts';
 import { overdueMs } from '../../daemon/inspect/why/service.ts';
 import { Random, seedOf } from '../../lab/sim/random.ts';
 import { protocols, quorumsOf } from '../../protocol/base/modes.ts';
@@ -335,11 +335,11 @@ t.test('a heading holds still', async (t) => {
   const judged = (code: string, cause?: string) => {
     const causes = cause ? [{ code: cause, who: ['a'], words: cause, isClaim: false }] : [];
     const network = { state: cause === 'unreachable' ? cause : 'idle' };
-    return { code, isOutage: code === 'stopped', causes, network } as unknown as Judgement; // the rest is not read
+    return { code, isOutage: code === 'stopped', causes, network } as unknown as HealthAssessment; // the rest is not read
   };
   const shown = (...steps: [number, string, string?][]) => {
-    const steady = new Steady();
-    const all = steps.map(([now, code, cause]) => steady.next(judged(code, cause), now));
+    const steady = new HeadlineDebouncer();
+    const all = steps.map(([now, code, cause]) => steady.debounce(judged(code, cause), now));
     return all.map(({ code, causes }) => causes[0]?.words ?? code);
   };
   t.same(shown([0, 'idle'], [1, 'slow'], [SETTLE_MS, 'slow'], [SETTLE_MS + 1, 'slow']), [

@@ -7,20 +7,20 @@ import {
   INCIDENT_AGE_MS_MAX,
   INCIDENTS_MAX,
   type IncidentList,
-  Incidents,
+  IncidentTracker,
   incidentListSchema,
-  type KeptIncident,
+  mergeIncidentLists,
   QUIET_MS,
-  tellIncidents,
+  type StoredIncident,
 } from '../../daemon/inspect/reports/incidents.ts';
 import type { ServiceCode } from '../../daemon/inspect/why/health-types.ts';
-import { openIncidents } from '../../daemon/telemetry/incident-file.ts';
+import { openIncidentFile } from '../../daemon/telemetry/incident-file.ts';
 import { testdir } from '../support/testdir.ts';
 
 const START = 1_800_000_000_000;
 const QUIET_S = QUIET_MS / 1000 + 1;
 
-type Look = NonNullable<Parameters<Incidents['note']>[0]>;
+type Look = NonNullable<Parameters<IncidentTracker['recordOverview']>[0]>;
 
 function look(code: ServiceCode, cause?: string, figures = {}): Look {
   const causes =
@@ -41,17 +41,17 @@ const well = look('served');
 /** A node that looks once a second. */
 function nodeOf(stored: IncidentList = { at: START, incidents: [] }, wall = stored.at) {
   const logged: string[] = [];
-  const incidents = new Incidents('a', stored, (event, { code }) => logged.push(`${event} ${code}`));
+  const incidents = new IncidentTracker('a', stored, (event, { code }) => logged.push(`${event} ${code}`));
   const clock = { wall, mono: 0 };
-  incidents.note(well, clock.wall, clock.mono);
+  incidents.recordOverview(well, clock.wall, clock.mono);
   const see = (overview: Look, seconds: number) => {
     for (let i = 0; i < seconds; i++) {
       clock.wall += 1000;
       clock.mono += 1000;
-      incidents.note(overview, clock.wall, clock.mono);
+      incidents.recordOverview(overview, clock.wall, clock.mono);
     }
   };
-  const told = () => tellIncidents(new Map([['a', incidents.list]]), 1, clock.wall).incidents;
+  const told = () => mergeIncidentLists(new Map([['a', incidents.list]]), 1, clock.wall).incidents;
   return { incidents, clock, logged, see, told };
 }
 
@@ -126,17 +126,18 @@ t.test('a death, a pause and a clock that is set', async (t) => {
 
 t.test('an incident is confirmed by f+1 members, and a liar changes nothing in it', async (t) => {
   const now = START + 3_600_000;
-  const real: KeptIncident = {
+  const real: StoredIncident = {
     ...{ began: START, ended: START + 30_000, level: 'stopped', code: 'member-away', who: ['node-1'] },
     ...{ words: 'node-1 is away for 30.0 s', service: 'stopped', waitedMs: 30_000, unserved: 2 },
   };
-  const list = (change: Partial<KeptIncident>, at = now) => ({ at, incidents: [{ ...real, ...change }] });
+  const list = (change: Partial<StoredIncident>, at = now) => ({ at, incidents: [{ ...real, ...change }] });
   const hour = 3_600_000;
   const honest = {
     a: list({}),
     b: list({ began: real.began + hour, ended: real.ended + hour, words: 'node-1 is away for 2 min' }, now + hour),
   };
-  const tell = (lists: Record<string, IncidentList>) => tellIncidents(new Map(Object.entries(lists)), 2, now).incidents;
+  const tell = (lists: Record<string, IncidentList>) =>
+    mergeIncidentLists(new Map(Object.entries(lists)), 2, now).incidents;
   const { words, ...figures } = real;
   const confirmed = { ...figures, isOpen: false, accordingTo: { length: 0 } };
   t.match(tell(honest), { length: 1, 0: confirmed }, 'also with a wrong clock');
@@ -166,9 +167,9 @@ t.test('the file outlasts a restart, and its failures stop nothing', async (t) =
   const logger = { debug() {}, info() {}, error() {}, warn: (_: object, words: string) => void warnings.push(words) };
   const run = async (overview: Look) => {
     warnings.length = 0;
-    const { incidents, close } = await openIncidents(folder, 'a', logger);
+    const { incidents, close } = await openIncidentFile(folder, 'a', logger);
     const { at } = incidents.list;
-    for (let ms = 0; ms <= 4000; ms += 1000) incidents.note(overview, at + ms, ms);
+    for (let ms = 0; ms <= 4000; ms += 1000) incidents.recordOverview(overview, at + ms, ms);
     await close();
     return incidents.list;
   };
@@ -204,7 +205,7 @@ t.test('a kill and a rolling upgrade are two incidents', async (t) => {
       ...(name === by ? { code: 'not-running', service: null } : { code: 'member-away', service: 'served' }),
     })),
   });
-  const { incidents } = tellIncidents(new Map(names.map((by) => [by, listOf(by)])), 2, START + 3_000_000);
+  const { incidents } = mergeIncidentLists(new Map(names.map((by) => [by, listOf(by)])), 2, START + 3_000_000);
   t.strictSame(
     incidents.map(({ who, began, ended }) => `${who} ${(ended - began) / 1_000}`),
     ['a,b,c,d 99', 'b 900'],
@@ -226,7 +227,7 @@ t.test('a trouble that still lasts is not told as the end of a past one', async 
     });
     const incidents = [absence('d', 0, 10), absence('a', 20, 24, 'primary-silent'), absence('a', 24, 50)];
     const at = START + 1_000 * second;
-    const told = tellIncidents(new Map([...'bc'].map((by) => [by, { at, incidents }])), 2, at);
+    const told = mergeIncidentLists(new Map([...'bc'].map((by) => [by, { at, incidents }])), 2, at);
     return told.incidents.map(({ who, words, isOpen }) => [`${who}`, words, isOpen]);
   };
   t.strictSame(toldAt(50), [

@@ -1,13 +1,13 @@
 // The health status from what users get: four real meters in virtual time, on a network that orders well.
 
 import t from 'tap';
-import { judgeAtObserver } from '../../daemon/inspect/reports/own-observer.ts';
+import { assessHealthAtObserver } from '../../daemon/inspect/reports/own-observer.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
-import { healthStatusOf, judge } from '../../daemon/inspect/why/health.ts';
-import type { Judgement } from '../../daemon/inspect/why/health-types.ts';
+import { assessHealth, healthStatusOf } from '../../daemon/inspect/why/health.ts';
+import type { HealthAssessment } from '../../daemon/inspect/why/health-types.ts';
 import type { AppProgress, Report } from '../../daemon/inspect/why/schema.ts';
 import { isSlow, overdueMs, type RequestKind, serviceSchema } from '../../daemon/inspect/why/service.ts';
-import { ANONYMOUS, resultOfApp, SERVED, ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
+import { ANONYMOUS, classifyAppAnswer, SERVED, ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';
 
@@ -32,7 +32,7 @@ class Network {
   );
 
   answer(ids: number[], users: string[], result: string, kind: RequestKind = 'outcome'): this {
-    for (const id of ids) for (const user of users) this.meters[id]!.begin(user, kind).end(result);
+    for (const id of ids) for (const user of users) this.meters[id]!.beginRequest(user, kind).end(result);
     return this.wait(10);
   }
 
@@ -43,19 +43,19 @@ class Network {
 
   status(more: (id: number) => Partial<Report> = () => state()) {
     const asked = ALL.map(asReplicaId).map((replica) => {
-      const service = serviceSchema.parse(this.meters[replica]!.read(0, 0));
+      const service = serviceSchema.parse(this.meters[replica]!.collectFigures(0, 0));
       const explanation = calm(replica, asMillis(1e6));
       return { replica, report: { explanation, draining: false, writingMs: 0, service, ...more(replica) } };
     });
     const doubt = { localNode: asReplicaId(0), down: [], provenMsAgo: null };
-    const found = judge({ protocol: 'pbft', names: [...'abcd'], timeoutMs: T, asked, doubt });
+    const found = assessHealth({ protocol: 'pbft', names: [...'abcd'], timeoutMs: T, asked, doubt });
     return { ...found, ...healthStatusOf(found), ready: asked.map(({ report }) => diagnose(report).ready) };
   }
 }
 
 t.test('three failing users are an outage, which leaves all nodes ready and ends without traffic', async (t) => {
   const net = new Network().answer(ALL, many('earlier'), SERVED);
-  for (const [i, user] of three.entries()) net.answer([i + 1], [user], resultOfApp('app-threw'));
+  for (const [i, user] of three.entries()) net.answer([i + 1], [user], classifyAppAnswer('app-threw'));
   net.answer(ALL, three, SERVED, 'receipt');
   t.equal(net.status().level, 'well', 'a retry may still succeed');
   t.match(net.wait(10_000).status(), {
@@ -79,7 +79,7 @@ t.test('[WHY-23] one user, one member, or a few users among many cause amber, by
 
 t.test("a ledger's refusal, a retry, and an answer from other nodes are service", async (t) => {
   for (const net of [
-    new Network().answer(ALL, three, resultOfApp('no-funds')),
+    new Network().answer(ALL, three, classifyAppAnswer('no-funds')),
     new Network().answer(ALL, three, WITHDRAWN),
     new Network().answer(ALL, ['operator'], 'control-refused'),
     new Network().answer(ALL, [ANONYMOUS], 'body-empty'),
@@ -97,26 +97,26 @@ t.test("a ledger's refusal, a retry, and an answer from other nodes are service"
 
 t.test('a user whose credential ends becomes a stranger only later', async (t) => {
   const net = new Network();
-  const nameOf = (name?: string) => net.meters[0]!.nameOf('key', name);
+  const nameOf = (name?: string) => net.meters[0]!.resolveUserName('key', name);
   t.same([nameOf(), nameOf('ann'), nameOf(), net.wait(300_000) && nameOf()], [undefined, 'ann', 'ann', undefined]);
 });
 
 t.test('requests without an answer become overdue, also if their senders give up', async (t) => {
   const net = new Network();
-  const open = three.map((user) => net.meters[0]!.begin(user, 'value'));
+  const open = three.map((user) => net.meters[0]!.beginRequest(user, 'value'));
   t.equal(net.wait(overdueMs(T)).status().level, 'well');
   t.match(net.wait(1).status(), { level: 'stopped', headline: /got no value at a; the cause is unknown$/ });
   for (const request of open) request.end(WITHDRAWN);
   t.equal(net.wait(10_000).status().level, 'stopped');
   t.equal(net.answer([0], three, SERVED, 'value').status().level, 'well');
-  for (const user of three) net.meters[0]!.begin(user, 'value', net.now - 8_000).end(SERVED);
+  for (const user of three) net.meters[0]!.beginRequest(user, 'value', net.now - 8_000).end(SERVED);
   t.equal(net.status().level, 'stopped', 'a read that is answered too late has failed');
   t.same([100, 2_000, 60_000].map(overdueMs), [3_000, 6_000, 30_000]);
 });
 
 t.test('a user whose outcomes keep coming, but all too late, is not served', async (t) => {
   const net = new Network();
-  const [first, last] = [0, 1].map(() => net.meters[0]!.begin('ann', 'outcome'));
+  const [first, last] = [0, 1].map(() => net.meters[0]!.beginRequest('ann', 'outcome'));
   net.wait(12_000);
   first?.end(SERVED);
   t.equal(net.status().code, 'partial');
@@ -128,7 +128,7 @@ t.test('a meter knows the usual time, and a trouble does not soon become usual',
   const net = new Network();
   const meter = net.meters[0]!;
   const serve = (count: number, ms: number, pauseMs: number) => {
-    for (let i = 0; i < count; i++) meter.begin('ann', 'receipt', net.wait(pauseMs).now - ms).end(SERVED);
+    for (let i = 0; i < count; i++) meter.beginRequest('ann', 'receipt', net.wait(pauseMs).now - ms).end(SERVED);
     return net.status();
   };
   serve(80, 20, 250);
@@ -137,9 +137,9 @@ t.test('a meter knows the usual time, and a trouble does not soon become usual',
   t.match(serve(400, 900, 250).headline, /^slow, users of a wait 900 ms instead of 20 ms/);
   t.equal(net.wait(11_000).status().code, 'served');
   t.equal(serve(1, 20, 1).level, 'well');
-  t.equal(meter.read(0, 700).writeMs, 700);
+  t.equal(meter.collectFigures(0, 700).writeMs, 700);
   t.same(
-    [10_000, 1].map((ms) => net.wait(ms) && meter.read(0, 0).writeMs),
+    [10_000, 1].map((ms) => net.wait(ms) && meter.collectFigures(0, 0).writeMs),
     [700, 0],
   );
   const slowAt = (kind: RequestKind, ...times: number[]) => times.map((ms) => isSlow({ kind, ms, usualMs: 1 }));
@@ -215,7 +215,7 @@ t.test('[WHY-26] when successes stop, healthy becomes idle, without a warning', 
 
 t.test('[WHY-26] an idle status has the refusals since the last success at any node', async (t) => {
   const net = new Network();
-  for (const meter of net.meters) meter.refused('token-unknown');
+  for (const meter of net.meters) meter.recordRefusal('token-unknown');
   t.match(
     net.wait().status().headline,
     /^idle: .* since the last start; .*`token-unknown` \(at least 4 times, last 4.0 s/,
@@ -223,22 +223,25 @@ t.test('[WHY-26] an idle status has the refusals since the last success at any n
 
   net.answer([0], three, SERVED).wait(60_000);
   t.notMatch(net.status().headline, 'refused');
-  for (const meter of net.meters.slice(0, 2)) meter.refused('token-unknown');
+  for (const meter of net.meters.slice(0, 2)) meter.recordRefusal('token-unknown');
   t.match(net.wait(600_000).status().headline, /`token-unknown` \(at least 2 times, last 10 min ago\)$/);
 
-  for (const code of many('code')) net.meters[0]!.refused(code);
+  for (const code of many('code')) net.meters[0]!.recordRefusal(code);
   t.match(net.status().headline, '`code-99`', 'the report stays within its bounds');
 });
 
 t.test('[WHY-26] successes at members of release 0.4 count', async (t) => {
   const net = busy();
-  const asOlder = (id: number) => ({ ...state(), service: { ...net.meters[id]!.read(0, 0), activity: undefined } });
+  const asOlder = (id: number) => ({
+    ...state(),
+    service: { ...net.meters[id]!.collectFigures(0, 0), activity: undefined },
+  });
   t.match(net.status(asOlder).headline, /^healthy: /);
   t.match(net.wait(58_000).status(asOlder).headline, /^idle: .*last success was 60.0 s ago$/);
 });
 
 t.test('[WHY-23] a mild failure is no service, counts when it lasts, and is never red', async (t) => {
-  for (const result of [resultOfApp('no-funds'), 'hung-up', 'bad-request']) {
+  for (const result of [classifyAppAnswer('no-funds'), 'hung-up', 'bad-request']) {
     const net = new Network();
     t.match(net.answer(ALL, three, result).wait().status(), { code: 'idle', level: 'well', headline: result });
     for (let turn = 0; turn < 100; turn++) net.answer(ALL, three, result).wait();
@@ -256,15 +259,21 @@ t.test('no quorum is said to work while its applications start', async (t) => {
 t.test("[WHY-27] an observer's status begins with that observer", async (t) => {
   const own = new Network();
   const explanation = { ...calm(asReplicaId(0), asMillis(1e6)), self: asReplicaId(4), quorum: 0, peers: [] };
-  const statusAt = (network: Judgement, more: Partial<Report> | null = {}, problem = '') => {
-    const report = more && { explanation, draining: false, writingMs: 0, service: own.meters[0]!.read(0, 0), ...more };
-    return healthStatusOf(judgeAtObserver(network, { name: 'own', report, problem }, [...'abcd']));
+  const statusAt = (network: HealthAssessment, more: Partial<Report> | null = {}, problem = '') => {
+    const report = more && {
+      explanation,
+      draining: false,
+      writingMs: 0,
+      service: own.meters[0]!.collectFigures(0, 0),
+      ...more,
+    };
+    return healthStatusOf(assessHealthAtObserver(network, { name: 'own', report, problem }, [...'abcd']));
   };
   const serving = busy().status();
-  const hidden = judge({ protocol: 'pbft', names: [...'abcd'], timeoutMs: T, asked: [] });
+  const hidden = assessHealth({ protocol: 'pbft', names: [...'abcd'], timeoutMs: T, asked: [] });
   const reach = { have: 0, need: 3, of: 4, isCutOff: true };
 
-  own.meters[0]!.refused('token-unknown');
+  own.meters[0]!.recordRefusal('token-unknown');
   t.match(statusAt(serving), { level: 'well', headline: /^idle: own is ready.*`token-unknown`/ });
   own.answer([0], ['ann'], SERVED, 'block');
   t.match(statusAt(new Network().status()).headline, /^healthy: own is ready/, 'the members see no reads');

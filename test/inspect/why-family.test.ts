@@ -5,7 +5,7 @@
 import t from 'tap';
 import type { Cluster } from '../../lab/sim/world/cluster.ts';
 import { settingOf } from '../../lab/sim/world/setting.ts';
-import { hasLeader, isByzantine, mainsOf, type Protocol, protocols } from '../../protocol/base/modes.ts';
+import { hasLeader, isByzantine, mainMemberIds, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import * as why from '../support/core/why-cluster.ts';
 import { codesOf, give, network, order, own, T } from '../support/core/why-cluster.ts';
 
@@ -16,7 +16,7 @@ const family = protocols.filter((protocol) => !isByzantine(protocol));
 /** Returns a cluster that has ordered something, its client, and the replicas that serve clients. */
 function begin(protocol: Protocol, { n = 3, seed = 7 } = {}) {
   const { genesis } = settingOf(n, {}, { realSignatures: false, protocol });
-  const mains: readonly number[] = mainsOf(genesis.initial);
+  const mains: readonly number[] = mainMemberIds(genesis.initial);
   const { cluster, client } = why.begin({ n, seed, protocol }, mains);
   cluster.run(2 * T);
   return { cluster, client, mains };

@@ -5,9 +5,9 @@ import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { diagnoseNetwork, networkFormatter } from '../../daemon/inspect/why/network.ts';
-import { reasonCodes, reasonOf } from '../../daemon/inspect/why/reasons.ts';
+import { classifyConnectionError, reasonCodes } from '../../daemon/inspect/why/reasons.ts';
 import { type Report, reportSchema } from '../../daemon/inspect/why/schema.ts';
-import { describeAction, describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
+import { createFormatter, describeAction, describeCause } from '../../daemon/inspect/why/words.ts';
 import { projectPath } from '../../daemon/own-files.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import * as fx from '../support/wire/fixtures.ts';
@@ -40,7 +40,7 @@ function network(...all: (Failures | null)[]) {
 function own(failed: Failures) {
   const mine = report(0, failed);
   const { causes, action, ready } = diagnose(mine);
-  const formatter = formatterOf(mine.explanation, names);
+  const formatter = createFormatter(mine.explanation, names);
   return { ready, words: `${describeCause(causes[0]!, formatter)} | ${describeAction(action!, formatter)}` };
 }
 
@@ -60,7 +60,7 @@ t.test('errors and close codes have their reasons', async (t) => {
     'peer: certificate has expired': null,
     'peer: recovery-unknown': null,
   }))
-    t.equal(reasonOf(problem), code, problem);
+    t.equal(classifyConnectionError(problem), code, problem);
   const page = readFileSync(projectPath('docs/reference/causes.md'), 'utf8');
   for (const code of reasonCodes) t.match(page, `\n| \`${code}\` | `);
 });

@@ -5,12 +5,12 @@ import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { sampledHeights } from '../../daemon/inspect/why/hash-samples.ts';
 import { diagnoseNetwork } from '../../daemon/inspect/why/network.ts';
 import type { AppProgress, Report } from '../../daemon/inspect/why/schema.ts';
-import { describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
+import { createFormatter, describeCause } from '../../daemon/inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';
 
 const at = asMillis(1_000_000);
-const formatter = formatterOf(calm(asReplicaId(0), at), [...'abcd']);
+const formatter = createFormatter(calm(asReplicaId(0), at), [...'abcd']);
 const reportOf = (id: number, more: Partial<Report>): Report => ({
   explanation: calm(asReplicaId(id), at),
   draining: false,

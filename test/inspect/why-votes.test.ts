@@ -228,13 +228,13 @@ t.test('[LOOP-1] a vote that only this count needs is wanted once, and is not ur
   const solo = new Solo().connect();
   const block = solo.block();
   const commit = vote('commit', block);
-  const wants = (message: typeof commit, sender: number) => solo.core.wants(message, asReplicaId(sender));
+  const wants = (message: typeof commit, sender: number) => solo.core.isWorthVerifying(message, asReplicaId(sender));
   solo.step(heard(0, { kind: 'pre-prepare', epoch: commit.epoch, view: commit.view, block }));
   solo.all(heard(1, vote('prepare', block)), heard(2, vote('prepare', block)));
   solo.all(heard(0, commit), heard(1, commit));
   t.equal(solo.core.explain().height, 1, 'decided without the last one');
   t.ok(wants(commit, 2));
-  t.notOk(solo.core.presses(commit, asReplicaId(2), new Set()));
+  t.notOk(solo.core.needsStepNow(commit, asReplicaId(2), new Set()));
   t.ok(wants(commit, 2), 'who asks changes nothing');
   solo.step(heard(2, commit));
   t.notOk(wants(commit, 2), 'it is heard');

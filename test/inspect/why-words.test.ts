@@ -9,26 +9,26 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { RecentRefusals } from '../../daemon/gateway/refused.ts';
 import { openapiText } from '../../daemon/http/routes.ts';
-import { Why, type WhyParts } from '../../daemon/http/why.ts';
+import { DiagnosisRoutes, type DiagnosisRoutesParts } from '../../daemon/http/why.ts';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
-import { Overview } from '../../daemon/inspect/reports/overview.ts';
-import { Ring } from '../../daemon/inspect/reports/ring.ts';
-import { describeBundle, describeHeight, refusals } from '../../daemon/inspect/subject.ts';
+import { OverviewBuilder } from '../../daemon/inspect/reports/overview.ts';
+import { FeedRing } from '../../daemon/inspect/reports/ring.ts';
+import { admissionTexts, describeBundle, describeHeight } from '../../daemon/inspect/subject.ts';
 import type { Action, Cause, CauseCode } from '../../daemon/inspect/why/causes.ts';
-import { actionFor, diagnose } from '../../daemon/inspect/why/diagnosis.ts';
+import { actionForCause, diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../daemon/inspect/why/network.ts';
 import type { Report } from '../../daemon/inspect/why/schema.ts';
 import {
-  age,
+  createFormatter,
   describeAction,
   describeCause,
   describePeer,
   describePosition,
   describeWait,
   type Formatter,
-  formatterOf,
-  headline,
-  named,
+  formatDuration,
+  joinMemberNames,
+  replicaHeadline,
 } from '../../daemon/inspect/why/words.ts';
 import { projectPath } from '../../daemon/own-files.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
@@ -444,7 +444,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
   t.strictSame([...told].sort(), Object.keys(every).sort(), 'every code has its sentence here');
   for (const code of told) {
     const [cause] = sentences.find(([each]) => each.code === code)!;
-    t.equal(actionFor(cause)?.code ?? null, every[code as CauseCode], code);
+    t.equal(actionForCause(cause)?.code ?? null, every[code as CauseCode], code);
   }
   const ofSeveral: readonly CauseCode[] = [
     'app-missing',
@@ -498,7 +498,7 @@ t.test('each action in words', async (t) => {
 });
 
 t.test('[NET-8] an observer that is behind does not say that the members are silent', async (t) => {
-  const observer = formatterOf(report({ self: asReplicaId(4), peers: [] }).explanation, names);
+  const observer = createFormatter(report({ self: asReplicaId(4), peers: [] }).explanation, names);
   t.equal(
     describeCause(
       { code: 'behind', who: ids(4), from: [], since: null, height: h(0), to: h(60), chunks: null },
@@ -510,13 +510,13 @@ t.test('[NET-8] an observer that is behind does not say that the members are sil
 
 t.test('headlines, waits, peers, ages', async (t) => {
   const { explanation } = report({ height: h(9), view: asView(2), primary: asReplicaId(2) });
-  const mine = formatterOf(explanation, names);
+  const mine = createFormatter(explanation, names);
   t.equal(
-    headline(diagnose({ ...report(), explanation }), explanation, mine),
+    replicaHeadline(diagnose({ ...report(), explanation }), explanation, mine),
     'healthy: 4 of 4 vote; 1 more may fail; idle at height 9 in view 2 under east',
   );
   const draining = report({}, { draining: true });
-  t.equal(headline(diagnose(draining), draining.explanation, mine), 'shutting down: north is shutting down');
+  t.equal(replicaHeadline(diagnose(draining), draining.explanation, mine), 'shutting down: north is shutting down');
   const wait = (what: Wait['what']): Wait => ({
     what,
     height: h(7),
@@ -560,7 +560,7 @@ t.test('headlines, waits, peers, ages', async (t) => {
     'south: prepare 40 ms ago, at height 3 in view 0, 14 of 16 votes received',
   );
   t.equal(describePeer({ ...peer, heardAt: null }, formatter), 'south: no message was ever received');
-  t.strictSame([-5, 0, 999, 1_000, 119_900, 120_000, 7_200_000, 400_000_000].map(age), [
+  t.strictSame([-5, 0, 999, 1_000, 119_900, 120_000, 7_200_000, 400_000_000].map(formatDuration), [
     '0 ms',
     '0 ms',
     '999 ms',
@@ -571,14 +571,14 @@ t.test('headlines, waits, peers, ages', async (t) => {
     '5 days',
   ]);
   const many = Array.from({ length: 40 }, (_, id) => asReplicaId(id));
-  t.match(named(many, { nameOf: (id) => `n${id}` }), /^n0, n1, .*, n11 and 28 more$/, 'a list has its bound');
-  t.equal(named([], formatter), 'nobody');
+  t.match(joinMemberNames(many, { nameOf: (id) => `n${id}` }), /^n0, n1, .*, n11 and 28 more$/, 'a list has its bound');
+  t.equal(joinMemberNames([], formatter), 'nobody');
 });
 
 t.test('untrusted names and kinds are printed as printable ASCII, within bounds', async (t) => {
   const evil = `\u001b[31mred\r\n\u202eevil${'x'.repeat(500)}`;
   const { explanation } = report();
-  const hostile = formatterOf(explanation, [evil, evil, evil, evil]);
+  const hostile = createFormatter(explanation, [evil, evil, evil, evil]);
   for (const [cause] of sentences) t.match(describeCause(cause, hostile), /^[\x20-\x7e]*$/, cause.code);
   const words = describePeer({ ...explanation.peers[0]!, heard: evil }, hostile);
   t.match(words, /^[\x20-\x7e]{1,400}$/);
@@ -814,7 +814,7 @@ t.test('a bundle in words', async (t) => {
     words({ stage: 'proposed', height: h(7), block }),
     /^this bundle is in a block that is not decided yet: block 7 is proposed/,
   );
-  for (const [code, sentence] of Object.entries(refusals))
+  for (const [code, sentence] of Object.entries(admissionTexts))
     t.equal(
       words({ stage: 'refused', refused: { code: code as AdmissionCode, at: ago(60) } }),
       `this bundle was refused 60 ms ago: ${sentence}`,
@@ -829,24 +829,24 @@ t.test('the newest refusals are remembered until the bundle is accepted', async 
   let admission: (digest: Hash, code: AdmissionCode) => void = () => undefined;
   const memory = new RecentRefusals({
     subscribe: (events) => {
-      admission = (digest, code) => events.admission?.(digest, code);
+      admission = (digest, code) => events.onAdmission?.(digest, code);
       return () => undefined;
     },
   });
   const digest = (i: number) => asHash(native.sha256(Buffer.from(String(i))));
   admission(digest(1), 'mempool-full');
-  t.match(memory.of(digest(1)), { code: 'mempool-full', at: Number });
+  t.match(memory.find(digest(1)), { code: 'mempool-full', at: Number });
   admission(digest(1), 'pooled');
-  t.equal(memory.of(digest(1)), null);
+  t.equal(memory.find(digest(1)), null);
   for (let i = 0; i < 5_000; i++) admission(digest(i), 'sequence-gap');
-  t.equal(memory.of(digest(0)), null, 'the oldest are forgotten');
-  t.match(memory.of(digest(4_999)), { code: 'sequence-gap' });
+  t.equal(memory.find(digest(0)), null, 'the oldest are forgotten');
+  t.match(memory.find(digest(4_999)), { code: 'sequence-gap' });
 });
 
 // ---- the routes -----------------------------------------------------------------------------------------------------
 
 /** Returns the routes over a minimal fake replica. */
-function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {}): Why {
+function routes(change: Partial<ReplicaPort> = {}, more: Partial<DiagnosisRoutesParts> = {}): DiagnosisRoutes {
   const replica = {
     genesis: { ...fx.genesisWith(), name: 'x' },
     document: fx.document,
@@ -856,23 +856,23 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
     explain: () => calm(),
     explainHeight: (height: Height) => ({ height, stage: 'unknown', view: asView(0), candidates: [] }),
     explainBundle: () => ({ digest: null, transaction: null, height: null, mempool: null }),
-    writingMs: () => 0,
+    currentWriteMs: () => 0,
     head: () => ({ height: h(0), hash: fx.hashOf(9), certificate: null }),
     ...change,
   } as unknown as ReplicaPort; // the routes use nothing else
-  return new Why({
+  return new DiagnosisRoutes({
     replica,
-    tracker: { chain: async () => undefined, find: async () => null },
-    refusals: { of: () => null },
+    tracker: { getCertifiedBlock: async () => undefined, findReceipt: async () => null },
+    refusals: { find: () => null },
     report: () => ({ explanation: replica.explain(), draining: false, writingMs: 0 }),
     ...more,
   });
 }
 
-async function explained(why: Why, subject: string) {
+async function explained(why: DiagnosisRoutes, subject: string) {
   const account = { prices: { byte: 0 }, surcharge() {} };
   // No other field is read.
-  const reply = await why.explain({ path: new Map([['subject', subject]]), account } as never);
+  const reply = await why.serveExplanation({ path: new Map([['subject', subject]]), account } as never);
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
@@ -894,9 +894,9 @@ t.test('/v1/explain: an invalid subject is refused, and each stage has its answe
   const digest = fx.hashOf(3);
   const hex = toHex(digest);
   t.match(await explained(routes(), hex), { stage: 'unknown', digest: hex, bundle: null });
-  const refused = routes({}, { refusals: { of: () => ({ code: 'client-quota', at }) } });
+  const refused = routes({}, { refusals: { find: () => ({ code: 'client-quota', at }) } });
   t.match(await explained(refused, hex), { stage: 'refused', refused: { code: 'client-quota' } });
-  const expired = routes({}, { refusals: { of: () => ({ code: 'expired', at }) } });
+  const expired = routes({}, { refusals: { find: () => ({ code: 'expired', at }) } });
   t.match(await explained(expired, hex), { stage: 'expired', words: /has expired/ });
   const mempool = {
     since: at,
@@ -945,7 +945,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
       head: () => ({ height: head, hash: blocks[1]!.hash, certificate: null }),
       explainHeight: (height) => ({ height, stage: 'decided', view: asView(0), candidates: [] }),
     },
-    { tracker: { chain, find: async () => null } },
+    { tracker: { getCertifiedBlock: chain, findReceipt: async () => null } },
   );
   const first = blocks[0]!;
   t.match(await explained(why, String(first.header.height)), {
@@ -985,7 +985,12 @@ function healthText(change: Partial<NetworkOverview> = {}): string {
     ({ id, name }) =>
       [name, { problem: '', report: selfReport({ ...calm(id), hash: epochs.last.start.hash }) }] as const,
   );
-  const overview = new Overview({ genesis: context.genesis, epochs, localNode: 'replica-0', ring: new Ring() });
+  const overview = new OverviewBuilder({
+    genesis: context.genesis,
+    epochs,
+    localNode: 'replica-0',
+    ring: new FeedRing(),
+  });
   return JSON.stringify({ ...overview.update(new Map(answers), 0), ...change });
 }
 

@@ -8,7 +8,7 @@ import { inspect } from 'node:util';
 import t from 'tap';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { clientSigner } from '../../keys/client-key.ts';
-import { nameFirst } from '../../keys/first-file.ts';
+import { publishFileExclusively } from '../../keys/first-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
@@ -76,8 +76,8 @@ t.test('KEY-2: without hard links a file is still never overwritten', async (t) 
     const path = newPath();
     await writeFile(first, 'first');
     await writeFile(second, 'second');
-    await nameFirst(first, path, noLinks);
-    await t.rejects(nameFirst(second, path, noLinks), { code: 'EEXIST' });
+    await publishFileExclusively(first, path, noLinks);
+    await t.rejects(publishFileExclusively(second, path, noLinks), { code: 'EEXIST' });
     t.equal(await readFile(path, 'utf8'), 'first');
   }
 });

@@ -41,12 +41,12 @@ t.test(
     const submit = (bundle: SignedBundle) => submitted.push(bundle) > 0;
     carryOver.begin(bundles.slice(0, 5), 'raft', { to, crypto: slow, submit });
     t.equal(submitted.length, 1, 'the loop is free after one');
-    t.ok(carryOver.follow(bundles[5]!, to.protocol));
+    t.ok(carryOver.tryEnqueue(bundles[5]!, to.protocol));
     await turn();
-    t.ok(carryOver.isOpen);
+    t.ok(carryOver.hasWaitingBundles);
     // The next epoch ends, too, before all have been checked.
     carryOver.begin([], to.protocol, { to, crypto: slow, submit });
-    await eventually('all bundles are checked', () => !carryOver.isOpen);
+    await eventually('all bundles are checked', () => !carryOver.hasWaitingBundles);
     t.strictSame(
       submitted,
       [0, 1, 3, 4, 5].map((i) => bundles[i]),
@@ -73,5 +73,5 @@ t.test('[EPO-15] more bundles than fit in one turn are carried over, unless the 
   room = 0;
   await turn();
   t.strictSame(refused, ['mempool-full']);
-  t.notOk(carryOver.isOpen);
+  t.notOk(carryOver.hasWaitingBundles);
 });

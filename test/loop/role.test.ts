@@ -2,19 +2,19 @@
 
 import t from 'tap';
 import {
-  type Course,
-  type Goal,
-  goalWithoutFiles,
-  hasArrived,
+  forcedObserverGoal,
+  isObserverAtGoal,
   mayGiveUp,
   nextRole,
+  type ObserverGoal,
   type Role,
+  type RoleHistory,
 } from '../../daemon/loop/role.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 
 const inside = (epoch: number) => ({ epoch: asEpoch(epoch), isMember: true });
 const outside = (epoch: number) => ({ epoch: asEpoch(epoch), isMember: false });
-const goalOf = (goal: 'member' | 'latest' | number): Goal => (typeof goal === 'number' ? asEpoch(goal) : goal);
+const goalOf = (goal: 'member' | 'latest' | number): ObserverGoal => (typeof goal === 'number' ? asEpoch(goal) : goal);
 const observer = (until: Parameters<typeof goalOf>[0]): Role => ({ kind: 'observer', until: goalOf(until) });
 const MEMBER: Role = { kind: 'member' };
 const REFUSE: Role = { kind: 'refuse' };
@@ -23,7 +23,7 @@ type Listed = ReturnType<typeof inside>;
 type Row = [
   title: string,
   flag: '' | '--observe',
-  Course['last'],
+  RoleHistory['last'],
   own: Listed,
   latest: Listed,
   marks: number | null,
@@ -60,9 +60,9 @@ const ROWS: readonly Row[] = [
 t.test('EPO-35: the next role', async (t) => {
   for (const [title, flag, last, own, latest, marks, role] of ROWS) {
     const course = { mayObserve: flag === '--observe', last };
-    t.strictSame(nextRole({ ...course, own, latest, marks: marks === null ? null : asEpoch(marks) }), role, title);
+    t.strictSame(nextRole({ ...course, own, latest, guardEpoch: marks === null ? null : asEpoch(marks) }), role, title);
     const needsFiles = role.kind !== 'observer' || typeof role.until === 'number';
-    t.equal(goalWithoutFiles(course), needsFiles ? null : role.until, `${title}, before the files are open`);
+    t.equal(forcedObserverGoal(course), needsFiles ? null : role.until, `${title}, before the files are open`);
   }
 });
 
@@ -79,6 +79,6 @@ t.test('EPO-35: where an observer stops', async (t) => {
     [2, inside(2), 3, false],
   ] as const;
   for (const [goal, own, latest, expected] of rows)
-    t.equal(hasArrived(goalOf(goal), own, asEpoch(latest)), expected, JSON.stringify({ goal, own, latest }));
+    t.equal(isObserverAtGoal(goalOf(goal), own, asEpoch(latest)), expected, JSON.stringify({ goal, own, latest }));
   t.strictSame((['member', 'latest', 2] as const).map(goalOf).map(mayGiveUp), [false, true, true], 'EPO-32');
 });

@@ -12,9 +12,9 @@ import { native } from '../../crypto/native.ts';
 import type { TurnBill } from '../../daemon/loop/bill.ts';
 import { LOOP_LIMITS } from '../../daemon/loop/limits.ts';
 import { PeerShares, SHARE_LIMITS } from '../../daemon/loop/shares.ts';
-import { frameInbox } from '../../daemon/replica/frames.ts';
+import { createFrameInbox } from '../../daemon/replica/frames.ts';
 import { closeCode } from '../../daemon/transport/connection.ts';
-import { Context } from '../../daemon/transport/context.ts';
+import { TransportContext } from '../../daemon/transport/context.ts';
 import { defaultOptions } from '../../daemon/transport/options.ts';
 import { SimClient } from '../../lab/sim/users/clients.ts';
 import { settingOf } from '../../lab/sim/world/setting.ts';
@@ -79,7 +79,7 @@ class World {
     this.verify = { ...document, crypto: { ...native, verify }, epoch, span: firstSpan, quorum, document };
     this.shares = new PeerShares({ core, faultyMax: 1, now, stopwatch });
     const refused = (_: number, code: string) => this.refusals.push(code);
-    this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused });
+    this.inbox = createFrameInbox({ core, shares: this.shares, verify: this.verify, meter, now, onRefused: refused });
 
     const step = core.step.bind(core);
     core.step = (inputs, at) => {
@@ -94,7 +94,7 @@ class World {
         this.now += inputs.length > 0 ? this.coreMs.rules : 0;
         return ready;
       };
-      return bill?.chargeStep(inputs, slowStep) ?? slowStep();
+      return bill?.runStepAndCharge(inputs, slowStep) ?? slowStep();
     };
   }
 
@@ -119,7 +119,7 @@ class World {
       hash: other(1),
     } as const);
     const inputs: Input[] = votes ? [{ type: 'own', signed: own }] : [];
-    this.#bill = this.inbox.take(inputs);
+    this.#bill = this.inbox.drainInto(inputs);
     const messages = inputs.filter((input) => input.type === 'message');
     this.solo.all(...messages);
     return messages.map(({ signed }) => signed);
@@ -171,11 +171,11 @@ t.test('[SHARE-1] [SHARE-2] a member that floods gets its share, whatever it sen
     const frame = busy.frame(message.kind === 'compact-block' ? 0 : 1, message);
     const part = busy.flood(1, () => frame);
     t.ok(part > 0 && part <= SHARE_LIMITS.share.bulk, `${name}: ${part}`);
-    t.strictSame([busy.shares.throttled(), busy.refusals], [[one], []]);
+    t.strictSame([busy.shares.throttledPeers(), busy.refusals], [[one], []]);
     t.equal(busy.inbox.oldestAt, null, 'its backlog is no stall of this replica');
     t.notOk(busy.inbox.isBlocked(two, 'bulk'));
     t.ok(quiet.flood(1, () => frame, { votes: false }) > 0.9, 'no share binds without contention');
-    t.strictSame(quiet.shares.throttled(), []);
+    t.strictSame(quiet.shares.throttledPeers(), []);
   }
 });
 
@@ -187,11 +187,11 @@ t.test('[SHARE-1] the primary has the larger share, and a new primary owes nothi
   });
   t.equal(Math.round(ofPrimary! / ofBackup!), SHARE_LIMITS.primaryFactor);
   const { shares, solo } = new World(3);
-  shares.voted();
+  shares.recordOwnVote();
   shares.charge(one, 'bulk', 2 * SHARE_LIMITS.creditMs);
-  t.ok(shares.isThrottled(one, 'bulk'));
+  t.ok(shares.checkThrottled(one, 'bulk'));
   solo.hear(1, solo.newView(1));
-  t.notOk(shares.isThrottled(one, 'bulk'));
+  t.notOk(shares.checkThrottled(one, 'bulk'));
 });
 
 t.test('[SHARE-1] a peer pays for the core’s work, and its batches make no report free', async (t) => {
@@ -246,9 +246,9 @@ t.test('[SHARE-1] on a busy host, a share is a part of what the replica gets', a
     let now = 0;
     const parts = { core: {}, faultyMax: 1, now: () => now, stopwatch: () => () => 0, processorPart: () => part };
     const shares = new PeerShares(parts);
-    shares.voted();
+    shares.recordOwnVote();
     shares.charge(one, 'bulk', SHARE_LIMITS.creditMs + 14.9);
-    while (shares.isThrottled(one, 'bulk')) now += 50;
+    while (shares.checkThrottled(one, 'bulk')) now += 50;
     return now;
   };
   t.strictSame([1, 1 / 2, 1 / 8, 0].map(msUntilServed), [100, 100, 400, 800]);
@@ -301,14 +301,14 @@ t.test('[SHARE-5] f liars get twice what an honest peer costs, however much anyb
       for (let round = 0; round < rounds; round++) {
         for (const peer of honest) shares.charge(peer, 'vote', honestMs);
         for (const liar of liars)
-          for (let i = 0; i < 10 && !shares.isThrottled(liar, 'vote'); i++, ms++) shares.charge(liar, 'vote', 1);
+          for (let i = 0; i < 10 && !shares.checkThrottled(liar, 'vote'); i++, ms++) shares.charge(liar, 'vote', 1);
       }
       return ms / f;
     };
 
     // One honest peer has been very expensive, while nobody else wanted the time.
     for (let i = 0; i < 1_000; i++) shares.charge(honest[0]!, 'vote', 100);
-    shares.voted();
+    shares.recordOwnVote();
     const { creditMs, levelFactor, levelDistanceMs } = SHARE_LIMITS;
     t.ok(floodMs(1_000, 0) <= creditMs + levelFactor * levelDistanceMs.above + 1, 'beside idle peers');
     t.ok(Math.abs(floodMs(2_000, 1) - 2_000 * levelFactor) <= levelFactor, 'beside working peers');
@@ -403,8 +403,8 @@ t.test('[SHARE-4] decided bundles take all the time that no other source wants',
       return world.frame(sender, batch(sent.slice(-8)));
     };
     const beforeTurn = () => {
-      world.shares.offered(asReplicaId(self), others);
-      if (isDecided) world.shares.decided(sent.splice(0, sent.length - 8 * world.inbox.size));
+      world.shares.recordOfferedBundles(asReplicaId(self), others);
+      if (isDecided) world.shares.refundDecided(sent.splice(0, sent.length - 8 * world.inbox.size));
     };
     return world.flood(sender, next, { votes, beforeTurn });
   };
@@ -425,11 +425,11 @@ t.test('[SHARE-4] a copy takes nobody’s refund, and a small body refunds only 
   const primary = asReplicaId(0);
   const owing = () => [one, primary].map((peer) => shares.isInDebt(peer, 'bulk'));
   const small = world.bundles('small', 3);
-  shares.voted();
+  shares.recordOwnVote();
   pay(one, small);
   pay(primary, [...small, sized(world.solo, 120_000)]);
   t.strictSame(owing(), [true, true]);
-  shares.decided(small);
+  shares.refundDecided(small);
   t.strictSame(owing(), [false, true]);
 });
 
@@ -455,10 +455,10 @@ t.test('[SHARE-2] bytes that make no frame are bounded too', async (t) => {
     terminate: noted('terminate'),
   });
   const socket = new Socket();
-  const context = new Context({ options: defaultOptions, meter, log, now: () => 0, random: () => 0 });
+  const context = new TransportContext({ options: defaultOptions, meter, log, now: () => 0, random: () => 0 });
   // All that is used.
-  const connection = context.connection({ ws: ws as unknown as WebSocket, socket, traffic: 'bulk' });
-  connection.authenticated();
+  const connection = context.createConnection({ ws: ws as unknown as WebSocket, socket, traffic: 'bulk' });
+  connection.markAuthenticated();
   const frame = Buffer.from([0x82, 100, ...new Uint8Array(100)]);
   for (let i = 0; i < 10_000; i++) {
     ws.emit('message', frame, true);

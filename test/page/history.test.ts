@@ -2,7 +2,13 @@
 
 import t from 'tap';
 import type { FeedEntry, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
-import { advance, type History, MARKS_MAX, TRANSITIONS_MAX, timelineOf } from '../../daemon/page/console/history.ts';
+import {
+  applyFeedUpdate,
+  type History,
+  MARKS_MAX,
+  TRANSITIONS_MAX,
+  timelineOf,
+} from '../../daemon/page/console/history.ts';
 
 const overview = {
   at: 9000,
@@ -23,7 +29,7 @@ const block = (at: number, proposer = 'a'): FeedEntry => ({
 const commit = (at: number, ms = 5): FeedEntry => ({ type: 'commit', at, height: 1, ms });
 const change = (at: number): FeedEntry => ({ type: 'view-change', at, view: 4, reason: 'timeout' });
 const after = (history: History | null, entries: FeedEntry[], first = false) =>
-  advance(history, { first, overview, entries });
+  applyFeedUpdate(history, { first, overview, entries });
 
 t.test('a million events leave a history of fixed size, with the newest events', async (t) => {
   let history = after(null, []);

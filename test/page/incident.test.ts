@@ -93,9 +93,9 @@ t.test('stepping visits every step once, in order of time, in both directions', 
 t.test('every jump reaches the state of a straight replay, with bounded bookmarks', async (t) => {
   const track = tracks.length - 1;
   const recording = readRecording(paths[track]!) as Recording;
-  const replay = SegmentReplay.begin(recording, recording.keyframe) as SegmentReplay;
+  const replay = SegmentReplay.fromKeyframe(recording, recording.keyframe) as SegmentReplay;
   const states: string[] = [];
-  while (replay.next(recording) !== null) states.push(JSON.stringify(replay.explanation));
+  while (replay.replayNextStep(recording) !== null) states.push(JSON.stringify(replay.explanation));
   const player = new Player(tracks);
   const { done } = tracks[track]!.bookmarks[0]!;
   t.equal(await player.moment({ track, step: done }, (share) => share < 0.1), null);

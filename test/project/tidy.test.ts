@@ -95,7 +95,7 @@ t.test('folders are filled in one way', async (t) => {
   t.strictSame(
     product.flatMap((source) => otherWays(source).map((line) => `${source.path}:${line}`)),
     [],
-    'a mount point cannot be renamed, and an empty one holds lost+found: use storage/files.ts, or `writeWhole` for a file',
+    'a mount point cannot be renamed, and an empty one holds lost+found: use storage/files.ts, or `writeFileAtomically` for a file',
   );
   for (const text of ['await fs.rename(draft, to);', 'if ((await readdir(to)).length > 0) return;'])
     t.equal(otherWays({ path: 'cli/a.ts', text }).length, 1, text);

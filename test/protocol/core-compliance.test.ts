@@ -7,7 +7,7 @@ import { SimClient } from '../../lab/sim/users/clients.ts';
 import { Operators } from '../../lab/sim/users/operators.ts';
 import { Cluster, type ClusterOptions } from '../../lab/sim/world/cluster.ts';
 import type { CrashPoint } from '../../lab/sim/world/replica.ts';
-import { mainsOf, membersMin, protocols } from '../../protocol/base/modes.ts';
+import { mainMemberIds, membersMin, protocols } from '../../protocol/base/modes.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { text } from '../support/core/cluster-world.ts';
 
@@ -24,7 +24,7 @@ for (const protocol of protocols) {
     const cluster = new Cluster({ seed: 5, n, protocol, ...options });
     cluster.run(2_000);
     /** The replicas that keep the log. */
-    const mains = mainsOf(cluster.genesis.initial).map(Number);
+    const mains = mainMemberIds(cluster.genesis.initial).map(Number);
     const client = new SimClient(cluster.genesis, 'alice');
     const bundle = (what: string) => client.bundle([text(what)], { validUntil: 4_000 });
     /** Submits repeatedly to every replica, as a client does. True if all running replicas decide in time. */

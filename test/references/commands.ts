@@ -1,7 +1,7 @@
 // Generates docs/reference/commands.md from the program's tree of commands.
 
 import type { Argument, CommandUnknownOpts, Option } from 'commander';
-import { program } from '../../cli/program.ts';
+import { buildProgram } from '../../cli/program.ts';
 import { code, page, table } from './markdown.ts';
 
 /** An option with one meaning in this many commands is described once. */
@@ -23,7 +23,7 @@ const aboutOf = (command: CommandUnknownOpts): string =>
   text(command.description()).replace(/(?<=\.) (?=[A-Z`])/g, '\n');
 
 export async function commandsPage(): Promise<string> {
-  const all = await program();
+  const all = await buildProgram();
   const help = all.createHelp();
   const rowOf = (option: Option) => [code(option.flags), text(help.optionDescription(option))];
   const keyOf = (option: Option) => rowOf(option).join();

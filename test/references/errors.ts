@@ -1,7 +1,7 @@
 // Generates docs/reference/errors.md. It asks the command line for its messages and exit codes. The program never
 // prints the few descriptions in this file, and their types make the compiler ask for a missing one.
 
-import { complaints, EXIT, explainError } from '../../cli/shared/errors.ts';
+import { commandErrors, EXIT, explainError } from '../../cli/shared/errors.ts';
 import { clientErrors } from '../../client/errors.ts';
 import { problems } from '../../daemon/http/problem.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
@@ -114,7 +114,7 @@ export const errorsPage = (): string =>
     table(
       ['code', 'exit', 'meaning'],
       [
-        ...numbered(complaints),
+        ...numbered(commandErrors),
         ...codesOf(histories).map((name) => [
           code(name),
           String(explainError(new HistoryError(name, '', '')).exit),

@@ -12,11 +12,11 @@ import { NO_CLAIM, questionFields } from '../../client/ledger/answer-forms.ts';
 import { chainOf } from '../../client/ledger/certified-state.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { verifyOutcomes } from '../../client/ledger/outcome-log.ts';
-import { bytesOf, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
+import { hexToBytes, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { blockForm } from '../../daemon/http/forms.ts';
+import { blockToJson } from '../../daemon/http/forms.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
@@ -24,7 +24,7 @@ import { asHeight, asReplicaId } from '../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { transactionTree } from '../../protocol/chain/transaction-tree.ts';
 import { HANDOVER_PREFIX_BYTES } from '../../protocol/epoch/handover.ts';
-import { type Change, certificateForm, inclusionForm } from '../../protocol/verify/verify.ts';
+import { type Change, certificateToJson, inclusionToJson } from '../../protocol/verify/verify.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import {
   adding,
@@ -135,7 +135,7 @@ export class History {
       ...(epoch.protocol !== 'pbft' && { trust: 'crash-fault' }),
       header: toHex(block.headerBytes),
       links: [],
-      certificate: certificateForm(certificate),
+      certificate: certificateToJson(certificate),
       index,
       proof: transactionTree(sha256, block.bundles).inclusionProof(index).map(toHex),
       transaction: toBase64(block.bundles[0]!.transactions[index]!),
@@ -162,8 +162,8 @@ export class History {
     rmSync(directory, { recursive: true });
     if ('refused' in found) throw new Error(`${path}: ${found.refused}`);
     const chain = chainOf(this.world.document, {
-      epochs: this.epochs.map(bytesOf),
-      recoveries: this.recoveries.map(bytesOf),
+      epochs: this.epochs.map(hexToBytes),
+      recoveries: this.recoveries.map(hexToBytes),
     });
     const stated = { ...statedIn(chain.documents[epoch] ?? chain.last, state), epoch };
     const signed = frameSigningBytes(chainId, 'app-statement', statementPayload(stated));
@@ -184,7 +184,7 @@ export class History {
   value = (options?: Parameters<History['answer']>[2]) => this.answer('state', utf8('note/Müller'), options);
 
   block = (height: number, encoding: 'hex' | 'base64' = 'hex') =>
-    blockForm({ ...this.world.blocks[height - 1]!, links: [] }, encoding);
+    blockToJson({ ...this.world.blocks[height - 1]!, links: [] }, encoding);
 
   /** Returns a file that claims this fate of the bytes, with the ledger's answer about `id`. */
   async fate(bytes: Bytes, id: number, shown: object, options?: Parameters<History['answer']>[2]) {
@@ -218,7 +218,7 @@ async function vectors(): Promise<ProofVectors> {
   const ordered = { kind: 'receipt', height: 1, index: 2, transactionSha256: hashOf(sent.second), trust: 'byzantine' };
   const { certificate } = receipt;
   const above = plain.receipt(2, 0);
-  const prepared = certificateForm(world.prepare(world.blocks[0]!.block));
+  const prepared = certificateToJson(world.prepare(world.blocks[0]!.block));
   valid('a receipt', receipt, ordered);
   valid(
     'a receipt with a later certificate',
@@ -321,7 +321,7 @@ async function vectors(): Promise<ProofVectors> {
   invalid('a list after a byte order mark', { ...notes, value: `efbbbf${notes.value}` }, 'list-unproven');
   invalid('a list above its limit', { ...notes, data: asked({ prefix: 'note/', limit: 2 }) }, 'list-unproven');
   invalid('a list with an unknown bound', { ...notes, data: asked({ prefix: 'note/', upTo: 'a' }) }, 'list-unproven');
-  const { outcomes } = verifyOutcomes(bytesOf(outcome.hash), bytesOf(outcome.value!), bytesOf(outcome.proof))!;
+  const { outcomes } = verifyOutcomes(hexToBytes(outcome.hash), hexToBytes(outcome.value!), hexToBytes(outcome.proof))!;
   invalid('an outcome that also shows a list', { entries, next: null, outcomes, ...outcome }, 'proof-malformed');
 
   const applied = { status: 'applied' };
@@ -414,7 +414,7 @@ async function vectors(): Promise<ProofVectors> {
     'state-uncertified',
   );
   invalid('an epoch proof that is only prepared', { ...renewed, epochs: [toHex(undecided)] }, 'state-uncertified');
-  const inclusion = (height: number) => inclusionForm(replaced.world.inclusionAt(height)!);
+  const inclusion = (height: number) => inclusionToJson(replaced.world.inclusionAt(height)!);
   const included = { inclusion: inclusion(1) };
   valid('an inclusion proof with the end of its epoch', { ...receipt, ...included, epochs: [end] }, ordered);
   invalid('a receipt with an inclusion proof, and no known end', { ...receipt, ...included }, 'certificate-epoch');
@@ -473,7 +473,7 @@ async function vectors(): Promise<ProofVectors> {
 
   knowing('recovery at block 2', recovered);
   const base = {
-    certificate: certificateForm(world.prepare(world.blocks[1]!.block)),
+    certificate: certificateToJson(world.prepare(world.blocks[1]!.block)),
     recoveries: recovered.recoveries,
   };
   valid('a state after a recovery', afterRecovery, { ...first, epoch: 1 });

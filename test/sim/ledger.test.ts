@@ -47,20 +47,20 @@ t.test('SIGN-1: every run of the simulator tries the ledger', async (t) => {
   t.ok(lines.some((line) => /ledger: node-\d signs/.test(line)));
 });
 
-const { signingStep: step, mayContinue } = signing;
+const { stepSigningRecord: step, mayExecuteBlock } = signing;
 const planted: Record<string, Partial<typeof signing>> = {
   'a member forgets what it has signed': {
-    signingStep: (record, input, documents) => step({ ...record, signed: [] }, input, documents),
-    stillBinding: (record) => ({ ...record, signed: [] }),
+    stepSigningRecord: (record, input, documents) => step({ ...record, signed: [] }, input, documents),
+    withoutEndedMarks: (record) => ({ ...record, signed: [] }),
   },
   'a member keeps only its highest signed state': {
-    signingStep: (record, input, documents) => {
+    stepSigningRecord: (record, input, documents) => {
       const next = step(record, input, documents);
       return next && { ...next, signed: next.signed.slice(-1) };
     },
   },
   'every epoch ends the signed marks': {
-    signingStep: (record, input, documents) =>
+    stepSigningRecord: (record, input, documents) =>
       step(
         { ...record, signed: record.signed.filter(({ epoch }) => epoch === documents.length - 1) },
         input,
@@ -68,14 +68,14 @@ const planted: Record<string, Partial<typeof signing>> = {
       ),
   },
   'an older record is trusted': {
-    signingStep: (record, input, documents) => (input.type === 'doubt' ? record : step(record, input, documents)),
+    stepSigningRecord: (record, input, documents) => (input.type === 'doubt' ? record : step(record, input, documents)),
   },
   'any certified state ends a doubt': {
-    signingStep: (record, input, documents) =>
+    stepSigningRecord: (record, input, documents) =>
       step(record, input.type === 'fresh' ? { ...input, height: 0 } : input, documents),
   },
   'a rebuilt state passes the marks without a comparison': {
-    mayContinue: (_marks, ...rest) => mayContinue([], ...rest),
+    mayExecuteBlock: (_marks, ...rest) => mayExecuteBlock([], ...rest),
   },
 };
 
@@ -86,5 +86,5 @@ for (const [name, bug] of Object.entries(planted))
   });
 
 t.test('planted: a patch ends no mark', async (t) => {
-  t.ok(firstFailure(PLANTED_SEEDS_MAX, { stillBinding: (record) => record }, 'certified-again'));
+  t.ok(firstFailure(PLANTED_SEEDS_MAX, { withoutEndedMarks: (record) => record }, 'certified-again'));
 });

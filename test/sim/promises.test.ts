@@ -16,7 +16,7 @@ import { SimDisk } from '../../lab/sim/world/disk.ts';
 import { SimReplica } from '../../lab/sim/world/replica.ts';
 import { standInKey } from '../../lab/sim/world/signatures.ts';
 import { assert } from '../../protocol/base/assert.ts';
-import { grantIn } from '../../protocol/chain/grant.ts';
+import { grantChangeIn } from '../../protocol/chain/grant.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
 import { ChainState } from '../../protocol/engine/chain-state.ts';
 import { isNoOp } from '../../protocol/engine/no-op.ts';
@@ -76,7 +76,7 @@ class FirstConnectionsOnly extends Wrong {
 }
 
 const { write } = SimDisk.prototype;
-const { apply, succeed } = ChainState.prototype;
+const { apply, beginNextEpoch } = ChainState.prototype;
 
 interface Bug {
   readonly name: string;
@@ -124,7 +124,7 @@ const BUGS: readonly Bug[] = [
     fault: 'revocation',
     plant: patched(ChainState, {
       apply(this: ChainState, extension) {
-        const revokes = extension.block.bundles.some((bundle) => grantIn(bundle)?.share === 0);
+        const revokes = extension.block.bundles.some((bundle) => grantChangeIn(bundle)?.share === 0);
         apply.call(this, revokes ? { ...extension, grants: null } : extension);
       },
     }),
@@ -134,8 +134,8 @@ const BUGS: readonly Bug[] = [
     by: 'only-granted-write',
     fault: 'revocation',
     plant: patched(ChainState, {
-      succeed(this: ChainState, recovered) {
-        const next = succeed.call(this, recovered);
+      beginNextEpoch(this: ChainState, recovered) {
+        const next = beginNextEpoch.call(this, recovered);
         // The document keeps its hash and its bytes, but a search for a member finds no suspension.
         const plain = next.document.members.map(({ isSuspended: _, ...member }) => member);
         Object.defineProperty(next.document.members, 'find', { value: plain.find.bind(plain), configurable: true });

@@ -3,7 +3,7 @@
 // Suite: long, background, 10 s.
 
 import t, { type Test } from 'tap';
-import { nextRole, type Role, type Situation } from '../../daemon/loop/role.ts';
+import { nextRole, type Role, type RoleFacts } from '../../daemon/loop/role.ts';
 import { simulate } from '../../lab/sim/run.ts';
 import { Operators } from '../../lab/sim/users/operators.ts';
 import { Cluster } from '../../lab/sim/world/cluster.ts';
@@ -11,9 +11,9 @@ import { SimReplica } from '../../lab/sim/world/replica.ts';
 
 t.setTimeout(0);
 
-const seeing = (wrongly: (situation: Situation) => Partial<Situation>): typeof SimReplica =>
+const seeing = (wrongly: (situation: RoleFacts) => Partial<RoleFacts>): typeof SimReplica =>
   class extends SimReplica {
-    protected override roleIn(situation: Situation): Role {
+    protected override roleIn(situation: RoleFacts): Role {
       return nextRole({ ...situation, ...wrongly(situation) });
     }
   };
@@ -24,7 +24,7 @@ const SEEDS_MAX = 300;
 const BUGS = [
   {
     name: 'REC-10: a key goes back to an epoch whose marks it has dropped',
-    Replica: seeing(() => ({ marks: null })),
+    Replica: seeing(() => ({ guardEpoch: null })),
     known: { seed: 13, ms: 20_000 },
     failure: { check: 'no-invariant-breaks', message: /no earlier epoch than the file has seen/ },
   },

@@ -265,7 +265,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
     const { checks, nodes } = cluster;
     // Pretend that the vote is durable: the check under test comes after the durability check.
     const digest = new Uint8Array(32);
-    nodes[0]!.guard.rules.remember({
+    nodes[0]!.guard.rules.recordPledges({
       pledges: [{ pledge: { ...vote, stateDigest: hash }, payload: digest }],
       lock: null,
       log: nodes[0]!.disk.position,

@@ -53,7 +53,10 @@ t.test("blocks-are-served catches: catch-up forgets a tail's certificate, which 
     onBlocks(this: CatchUp, host, signed) {
       onBlocks.call(this, host, signed);
       const fields = this.dump();
-      this.load({ ...fields, certifiedRun: fields.certifiedRun.map(({ block }) => ({ block, later: null })) });
+      this.load({
+        ...fields,
+        certifiedRun: fields.certifiedRun.map(({ block }) => ({ block, tailCertificate: null })),
+      });
     },
   });
   t.teardown(plant());

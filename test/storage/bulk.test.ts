@@ -10,8 +10,8 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { BodyFile, type FileSpan, makeStage, readParts } from '../../storage/body-file.ts';
-import { withBulk } from '../../storage/bulk.ts';
+import { allocateWriteBuffer, BodyFile, type FileSpan, readFileSpans } from '../../storage/body-file.ts';
+import { wrapWithBodyFiles } from '../../storage/bulk.ts';
 import { openClassic } from '../../storage/classic.ts';
 import type { Backend } from '../../storage/engine-location.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
@@ -116,7 +116,7 @@ t.test('a file of bodies is the same if the system refuses direct I/O', async (t
   const values = [1, 5_000, 0, 3 << 20, 2 << 20, 77].map((length, i) => new Uint8Array(length).fill(i + 1));
   // This memory is not page-aligned, so systems that require alignment refuse it.
   const unfit = new Uint8Array((1 << 20) + 8).subarray(8);
-  for (const [number, stage] of [makeStage(), unfit].entries()) {
+  for (const [number, stage] of [allocateWriteBuffer(), unfit].entries()) {
     const path = `${await directory(t)}-bodies`;
     const file = await BodyFile.create(path, number, stage);
     const parts: FileSpan[] = [];
@@ -129,7 +129,7 @@ t.test('a file of bodies is the same if the system refuses direct I/O', async (t
       }
     }
     await file.close();
-    const read = await readParts(path, parts);
+    const read = await readFileSpans(path, parts);
     const wanted = [...values, ...values.slice(0, 2), ...values.slice(3)];
     t.ok(read?.length === wanted.length && read.every((body, i) => equalBytes(body, wanted[i]!)));
     await t.rejects(BodyFile.create(path, number, stage), { code: 'EEXIST' });
@@ -296,7 +296,7 @@ onDisk('a file that is written to while others go stays', async (t, backend) => 
       yield* engine.range(range);
     },
   };
-  const kv = await withBulk({ engine: slow, directory: path, bytesMin: 2 << 20 });
+  const kv = await wrapWithBodyFiles({ engine: slow, directory: path, bytesMin: 2 << 20 });
   const keyOf = (height: number) => keys.body(asHeight(height), asHash(new Uint8Array(32).fill(height)));
   const put = (height: number, bytes: number) => ({
     type: 'put' as const,

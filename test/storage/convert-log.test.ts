@@ -5,7 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { ownFilesOf, whileLocked } from '../../cli/shared/own-keys.ts';
+import { loadNodeFiles, withSignStateLocks } from '../../cli/shared/own-keys.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { asHash } from '../../protocol/base/types.ts';
@@ -112,7 +112,9 @@ t.test('the command converts the log of a stopped node, or says what to do', nee
   const config = join(net, 'node-0/config.json');
   const path = join(net, 'node-0/data/log');
   t.match(await synod(['node', 'convert-log', config]), { stderr: /\[no-log\]/ });
-  const whileRunning = await whileLocked((await ownFilesOf(config)).keys, () => synod(['node', 'convert-log', config]));
+  const whileRunning = await withSignStateLocks((await loadNodeFiles(config)).keys, () =>
+    synod(['node', 'convert-log', config]),
+  );
   t.match(whileRunning, { stderr: /\[guard-locked\]/ }, 'a replica excludes a conversion');
   const kv = await openStore(path);
   t.match(await synod(['node', 'convert-log', config]), { code: 1, stderr: /\[storage-locked\]/ });

@@ -9,20 +9,20 @@ import { Random } from '../../lab/sim/random.ts';
 import { simulate } from '../../lab/sim/run.ts';
 import { SimDisk } from '../../lab/sim/world/disk.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
+import { isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import { asidesOf, keepFiles, setLogAside } from '../../storage/damage/aside.ts';
+import { checkAndHardLinkFiles, listDamagedCopies, setLogAside } from '../../storage/damage/aside.ts';
 import { checkBlocks } from '../../storage/damage/check-records.ts';
 import {
-  batchRecords,
   isTable,
   isWriteAhead,
-  logUnits,
-  tableRecords,
-  tableUnits,
+  parseBatchRecords,
+  parseLogUnits,
+  parseTableRecords,
+  parseTableUnits,
 } from '../../storage/damage/engine-files.ts';
-import { takeDecided, takePromises } from '../../storage/damage/rebuild.ts';
+import { restoreDecided, restorePromises } from '../../storage/damage/rebuild.ts';
 import { openSalvage } from '../../storage/damage/salvage.ts';
 import type { Backend } from '../../storage/engine-location.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -98,21 +98,21 @@ async function testDamage(t: Test, backend: Backend): Promise<void> {
 
   /** Does what a start does: lets the engine try the files first, and then builds a new log. */
   async function rebuild(directory: string) {
-    await keepFiles(directory, true)
+    await checkAndHardLinkFiles(directory, true)
       .then(() => openStore(directory))
       .then(
         (kv) => kv.close(),
         () => {},
       );
     await setLogAside(directory);
-    const salvage = await openSalvage(asidesOf(directory)[0]!, chain);
+    const salvage = await openSalvage(listDamagedCopies(directory)[0]!, chain);
     const log = await open(directory);
-    await takeDecided(log, salvage, { crypto: native, genesis, epochs: { recoveredAt: () => null } });
-    const promises = await takePromises(log, salvage, [position]);
+    await restoreDecided(log, salvage, { crypto: native, genesis, epochs: { recoveredAt: () => null } });
+    const promises = await restorePromises(log, salvage, [position]);
     await scrub(log);
     const { hardState, accepted } = await log.recover();
     let saved = 0;
-    for (let height = 1; height <= head; height++) if (await salvage.decided(height)) saved += 1;
+    for (let height = 1; height <= head; height++) if (await salvage.readDecided(height)) saved += 1;
     await Promise.all([log.close(), salvage.close()]);
     return { promises, head: log.head, gaps: log.gaps, saved, hardState, accepted };
   }
@@ -120,8 +120,8 @@ async function testDamage(t: Test, backend: Backend): Promise<void> {
   t.test('a flipped bit anywhere in a file is noticed, and costs no record', async (t) => {
     const random = new Random(1);
     for (const [name, unitsOf, recordsOf] of [
-      [table, tableUnits, tableRecords],
-      [writeAhead, logUnits, batchRecords],
+      [table, parseTableUnits, parseTableRecords],
+      [writeAhead, parseLogUnits, parseBatchRecords],
     ] as const) {
       const file = readFileSync(join(whole, name));
       const read = (bytes: Buffer) => {
@@ -173,10 +173,10 @@ async function testDamage(t: Test, backend: Backend): Promise<void> {
 
   t.test('[DMG-4] a flipped bit in the last write does not pass for a power cut', async (t) => {
     harms.flip(join(copy(), writeAhead), 0.999);
-    await t.rejects(keepFiles(join(root, 'copy'), false), { code: 'storage-damaged' });
+    await t.rejects(checkAndHardLinkFiles(join(root, 'copy'), false), { code: 'storage-damaged' });
     for (const how of ['truncate', 'sector'] as const) {
       harms[how](join(copy(), writeAhead), 0.99999);
-      await t.resolves(keepFiles(join(root, 'copy'), false), how);
+      await t.resolves(checkAndHardLinkFiles(join(root, 'copy'), false), how);
     }
   });
 
@@ -247,7 +247,7 @@ async function testDamage(t: Test, backend: Backend): Promise<void> {
     t.same(log.gaps, [{ from: 2, to: 2 }]);
     await scrub(log);
     t.match(log.damaged, [{ from: 1 }]);
-    for (let height = 1; lacks(log, height); height++)
+    for (let height = 1; isBlockMissing(log, height); height++)
       await log.fill([{ ...(await peer.readDecided(asHeight(height)))!, bundles: [] }]);
     await scrub(log);
     t.same([log.gaps, [...areGaps]], [[], [true]]);

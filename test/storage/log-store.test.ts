@@ -8,10 +8,10 @@ import { leafHash } from '../../crypto/merkle.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
-import { contiguousFrom, describeLack } from '../../protocol/chain/gaps.ts';
+import { describeMissingBlock, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { isIncluded } from '../../protocol/verify/inclusion.ts';
-import { addChecksum, decidedParts, decodeBounds, encodeBounds, keys } from '../../storage/layout.ts';
+import { addChecksum, decodeBounds, encodeBounds, encodeDecidedParts, keys } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { journalEntriesMin } from '../../storage/retention.ts';
 import { PIN_LIMITS, RetentionPins } from '../../storage/retention-pins.ts';
@@ -100,7 +100,7 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
   const { disk, log: first } = await withGaps();
   const pins = async (log: LogStore) => {
     t.equal(await stored(log), '1-70 201-210 301-330');
-    t.same([log.lowest, contiguousFrom(log), log.head], [1, 301, 330]);
+    t.same([log.lowest, lowestContiguousHeight(log), log.head], [1, 301, 330]);
     t.same(log.gaps, [
       { from: 71, to: 200 },
       { from: 211, to: 300 },
@@ -113,8 +113,8 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
   await log.prune();
   await pins(log);
   t.equal(recovered.lowest, 301, 'peers are offered no block below a gap');
-  t.equal(describeLack(log, 80), 'blocks 71 to 200 are missing here');
-  t.equal(describeLack({ lowest: 9, gaps: [] }, 5), 'the lowest stored block is 9');
+  t.equal(describeMissingBlock(log, 80), 'blocks 71 to 200 are missing here');
+  t.equal(describeMissingBlock({ lowest: 9, gaps: [] }, 5), 'the lowest stored block is 9');
 });
 
 t.test('LOG-10: a short gap does not hide the frontier of its checkpoint', async (t) => {
@@ -202,7 +202,9 @@ t.test('LOG-22 DMG-8: a block with its checksums and without a proof is damage, 
     const { log, kv } = await open(new MemoryDisk(), heals ? { onDamage: () => {} } : {});
     await log.write(decideSparse(1, 150, 10, 50, 100, 150));
     const key = keys.decided(50);
-    await kv.write([{ type: 'put', key, value: addChecksum(key, concat(...decidedParts(at(50).hash, null))).value }]);
+    await kv.write([
+      { type: 'put', key, value: addChecksum(key, concat(...encodeDecidedParts(at(50).hash, null))).value },
+    ]);
     if (!heals) {
       await t.rejects(scrub(log), { code: 'storage-damaged', fields: { height: 35, why: 'unprovable' } });
       continue;
@@ -395,6 +397,6 @@ t.test('LOG-20: holds are bounded in number and length', async (t) => {
   const log = { head: 20, stable: 20, previousStable: 10 };
   for (let client = 0; client < 20; client++) pins.set(`client ${client}`, 10, log);
   for (const height of [10, 20]) pins.set(1, height, log);
-  t.same(pins.heights(20), [...Array(PIN_LIMITS.pinsMax).fill(10), 20]);
-  t.same(pins.heights(20 + PIN_LIMITS.blocksMax), [20]);
+  t.same(pins.expireAndListHeights(20), [...Array(PIN_LIMITS.pinsMax).fill(10), 20]);
+  t.same(pins.expireAndListHeights(20 + PIN_LIMITS.blocksMax), [20]);
 });

@@ -19,7 +19,7 @@ import type { Backend } from '../../storage/engine-location.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { keys } from '../../storage/layout.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { headersFrom } from '../../storage/log-tree.ts';
+import { firstNeededHeader } from '../../storage/log-tree.ts';
 import { openStore } from '../../storage/open.ts';
 import { backends } from '../support/backends.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
@@ -182,7 +182,7 @@ for (const [engine, fresh] of Object.entries(engines)) {
     t.same(await written.unproven(log, 280, 300), []);
     t.equal(await log.readInclusionProof(at(279), at(300)), undefined, 'a block that is pruned');
     t.equal(await log.readBlock(at(279), written.blocks[278]!.hash), undefined);
-    t.equal(await keysIn(kv, 'header'), 300 - headersFrom(280) + 1);
+    t.equal(await keysIn(kv, 'header'), 300 - firstNeededHeader(280) + 1);
     t.equal(await keysIn(kv, 'tree'), 1);
     const floor = log.position;
     await log.close();

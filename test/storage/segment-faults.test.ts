@@ -11,7 +11,7 @@ import { crc32 } from '../../crypto/crc32.ts';
 import { BundleSearch } from '../../daemon/gateway/bundle-search.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
+import { isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { StorageError } from '../../storage/errors.ts';
 import { addChecksum, encodeHeight, encodeSealed, keys } from '../../storage/layout.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -168,7 +168,10 @@ t.test('[SEG-1] [SEG-4] a flipped bit anywhere is noticed, hides no bundle, and 
 
     const log = await openLog(volume.open(), healing);
     for (let height = file.from; height <= file.to; height++)
-      ok((await log.findBundle(digestsOf(height)[0]!)) === height || lacks(log, height), `bundle of ${height}`);
+      ok(
+        (await log.findBundle(digestsOf(height)[0]!)) === height || isBlockMissing(log, height),
+        `bundle of ${height}`,
+      );
     // A damaged certificate also takes the proof of the block below.
     t.ok((await heal(log)) <= (at < recordsBytes ? 2 : 0), `byte ${at}`);
     t.ok(original.equals(volume.files.get(name)!.content) && !log.hasDamagedSegments);

@@ -8,7 +8,7 @@ import t from 'tap';
 import { ascii, equalBytes } from '../../crypto/bytes.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
+import { isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
@@ -150,9 +150,9 @@ class Run {
   async #search(log: LogStore): Promise<void> {
     if (log.head === 0) return;
     const height = this.#random.between(1, log.head);
-    const wasMissing = lacks(log, height);
+    const wasMissing = isBlockMissing(log, height);
     const found = await log.findBundle(digestsOf(height)[0]!);
-    ok(found === height || wasMissing || lacks(log, height), `the bundle of block ${height} is hidden`);
+    ok(found === height || wasMissing || isBlockMissing(log, height), `the bundle of block ${height} is hidden`);
   }
 
   /** Supplies a part of a gap, or a late certificate. */

@@ -14,13 +14,13 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join, relative } from 'node:path';
 import t from 'tap';
 import {
-  adoptDraft,
-  contentOf,
-  fillFolder,
-  newDraft,
+  createDraftFolder,
+  fillFolderAtomically,
+  finishPendingMoves,
+  listFolderContent,
+  replaceWithDraft,
   setContentAside,
-  settleFolder,
-  writeWhole,
+  writeFileAtomically,
 } from '../../storage/files.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -28,9 +28,11 @@ t.test('[EPO-11] writes of one file may overlap, and the last one stays', async 
   const dir = testdir(t);
   const path = join(dir, 'epochs');
   const spellings = [path, relative('.', path)];
-  const writes = Array.from({ length: 16 }, (_, i) => writeWhole(spellings[i % 2]!, Buffer.alloc(1 << (16 - i), i)));
+  const writes = Array.from({ length: 16 }, (_, i) =>
+    writeFileAtomically(spellings[i % 2]!, Buffer.alloc(1 << (16 - i), i)),
+  );
   await writes[0];
-  await Promise.all([...writes, writeWhole(path, Buffer.from('last'))]);
+  await Promise.all([...writes, writeFileAtomically(path, Buffer.from('last'))]);
   t.equal(readFileSync(path, 'utf8'), 'last');
   t.strictSame(readdirSync(dir), ['epochs']);
 });
@@ -38,7 +40,7 @@ t.test('[EPO-11] writes of one file may overlap, and the last one stays', async 
 t.test('a failed write does not fail the next one', async (t) => {
   const path = join(testdir(t), 'epochs');
   // A number is no content, so this write throws after it has opened the draft.
-  const writes = [writeWhole(path, 1 as never), writeWhole(path, Buffer.from('next'))];
+  const writes = [writeFileAtomically(path, 1 as never), writeFileAtomically(path, Buffer.from('next'))];
   t.match(await Promise.allSettled(writes), [{ status: 'rejected' }, { status: 'fulfilled' }]);
   t.equal(readFileSync(path, 'utf8'), 'next');
 });
@@ -49,7 +51,7 @@ const fillWith = (text: string) => async (folder: string) => {
   for (const name of ['config.json', 'data/file', 'z']) writeFileSync(join(folder, name), text);
 };
 const textsIn = (folder: string) =>
-  contentOf(folder)
+  listFolderContent(folder)
     .map((name) => readFileSync(join(folder, name, name === 'data' ? 'file' : ''), 'utf8'))
     .join(' ');
 
@@ -61,31 +63,31 @@ t.test('a folder is filled in its place, behind a link and beside lost+found', a
   symlinkSync(volume, link);
   const identity = () => [statSync(volume).ino, statSync(dir).mtimeMs];
   const before = identity();
-  await fillFolder(link, fillWith('new'));
+  await fillFolderAtomically(link, fillWith('new'));
   t.strictSame(readdirSync(volume), [...NAMES, 'lost+found'].sort());
   t.strictSame(identity(), before, 'neither the folder nor its parent was touched');
-  await t.rejects(fillFolder(link, fillWith('newer')), { code: 'ENOTEMPTY' });
+  await t.rejects(fillFolderAtomically(link, fillWith('newer')), { code: 'ENOTEMPTY' });
   t.equal(textsIn(volume), 'new new new');
-  await t.rejects(fillFolder(join(dir, 'missing'), () => Promise.reject(new Error('disk full'))));
+  await t.rejects(fillFolderAtomically(join(dir, 'missing'), () => Promise.reject(new Error('disk full'))));
   t.notOk(existsSync(join(dir, 'missing')));
 });
 
 t.test('of two that fill one folder, only the second succeeds', async (t) => {
   const folder = testdir(t);
-  const first = fillFolder(folder, async (draft) => {
-    await newDraft(folder);
+  const first = fillFolderAtomically(folder, async (draft) => {
+    await createDraftFolder(folder);
     await fillWith('the rest')(draft);
   });
   await t.rejects(first, { code: 'ENOENT' });
-  t.strictSame(contentOf(folder), []);
+  t.strictSame(listFolderContent(folder), []);
 });
 
 t.test('a crash at any step leaves the old content or the new one', async (t) => {
   const dir = testdir(t);
   const replace = async (folder: string) => {
-    const draft = await newDraft(folder);
+    const draft = await createDraftFolder(folder);
     await fillWith('new')(draft);
-    await adoptDraft(folder, draft);
+    await replaceWithDraft(folder, draft);
   };
   /** Returns false if the work ended in fewer steps. Otherwise the work hangs for ever before this step. */
   const crashes = (step: number, work: () => Promise<unknown>) => {
@@ -104,7 +106,7 @@ t.test('a crash at any step leaves the old content or the new one', async (t) =>
     });
   };
   for (const [name, before, work, after] of [
-    ['fill', '', (folder: string) => fillFolder(folder, fillWith('new')), 'new new new'],
+    ['fill', '', (folder: string) => fillFolderAtomically(folder, fillWith('new')), 'new new new'],
     ['replace', 'old old old', replace, 'new new new'],
     ['aside', 'old old old', setContentAside, ''],
   ] as const) {
@@ -113,8 +115,9 @@ t.test('a crash at any step leaves the old content or the new one', async (t) =>
       const folder = join(dir, `${name}-${seen.length}`);
       if (before !== '') await fillWith('old')(folder);
       crashed = await crashes(seen.length, () => work(folder));
-      if (name === 'fill' && contentOf(folder).includes('config.json')) t.strictSame(contentOf(folder), NAMES);
-      await settleFolder(folder);
+      if (name === 'fill' && listFolderContent(folder).includes('config.json'))
+        t.strictSame(listFolderContent(folder), NAMES);
+      await finishPendingMoves(folder);
       seen.push(textsIn(folder));
       if (name === 'aside') t.equal(textsIn(join(folder, readdirSync(folder)[0]!)), before);
     }

@@ -26,9 +26,9 @@ export class BareState<Value = unknown> extends State<Value> {
     const { store } = this;
     const step = () => {
       const result = apply();
-      if (result !== 'applied') store.undo(0);
+      if (result !== 'applied') store.undoWritesAfter(0);
       return result;
     };
-    return store.execute(block, () => block.transactions.map((_, position) => store.step(position, step)));
+    return store.executeBlock(block, () => block.transactions.map((_, position) => store.runStep(position, step)));
   }
 }

@@ -5,7 +5,7 @@ import { GuardRefusal } from '../../keys/errors.ts';
 import type { HeightMarks, Marks } from '../../keys/guard/marks.ts';
 import type { PledgeLayouts } from '../../keys/guard/pledges.ts';
 import { type PledgeBatch, type PledgePayload, VoteGuard } from '../../keys/guard/rules.ts';
-import { encodeSignState, firstState, type SignState } from '../../keys/guard/sign-state.ts';
+import { encodeSignState, initialSignState, type SignState } from '../../keys/guard/sign-state.ts';
 import { SlotFile } from '../../keys/guard/slot-file.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
@@ -39,7 +39,7 @@ export function outcome(ask: () => unknown): string {
 export class Bench {
   readonly guard: VoteGuard;
 
-  constructor(state = firstState(owner, epoch, false)) {
+  constructor(state = initialSignState(owner, epoch, false)) {
     this.guard = new VoteGuard(layouts, state);
     this.write();
   }
@@ -48,7 +48,7 @@ export class Bench {
   write(): boolean {
     if (!this.guard.isWriteDue) return false;
     this.guard.beginWrite();
-    this.guard.written();
+    this.guard.onWriteDurable();
     return true;
   }
 
@@ -60,7 +60,7 @@ export class Bench {
   }
 
   batch(batch: Partial<PledgeBatch>): string {
-    return this.change(() => this.guard.remember({ pledges: [], lock: null, log: start, ...batch }));
+    return this.change(() => this.guard.recordPledges({ pledges: [], lock: null, log: start, ...batch }));
   }
 
   remember(...pledges: PledgePayload[]): string {
@@ -68,15 +68,15 @@ export class Bench {
   }
 
   lead(view: number): string {
-    return this.change(() => this.guard.lead(asView(view)));
+    return this.change(() => this.guard.recordLead(asView(view)));
   }
 
   sign({ pledge, payload }: PledgePayload): string {
-    return outcome(() => this.guard.pledgeBytes(pledge, payload));
+    return outcome(() => this.guard.authorizePledge(pledge, payload));
   }
 
   propose(view: number, height: number, hash = A): string {
-    return outcome(() => this.guard.proposalBytes(proposal(view, height, hash)));
+    return outcome(() => this.guard.authorizeProposal(proposal(view, height, hash)));
   }
 
   get marks(): string[] {
@@ -85,7 +85,7 @@ export class Bench {
 }
 
 export function stateWith(marks: Partial<Marks>, more: Partial<SignState> = {}): SignState {
-  const first = firstState({ publicKey: Uint8Array.from(secret.publicKey), chainId }, epoch, false);
+  const first = initialSignState({ publicKey: Uint8Array.from(secret.publicKey), chainId }, epoch, false);
   return { ...first, marks: { ...first.marks, ...marks }, ...more };
 }
 

@@ -84,7 +84,7 @@ export const proposal = (view: number, height: number, hash: Hash) => ({
 });
 
 export const promise = (guard: Guard, ...pledges: PledgePayload[]): Promise<void> =>
-  guard.remember({ pledges, lock: null, log: start });
+  guard.recordPledges({ pledges, lock: null, log: start });
 export const sign = (guard: Guard, { pledge, payload }: PledgePayload): Bytes => guard.sign(pledge, payload);
 export async function promiseAndSign(guard: Guard, pledge: PledgePayload): Promise<Bytes> {
   await promise(guard, pledge);

@@ -19,7 +19,7 @@ import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asEpoch, asReplicaId, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Core } from '../../protocol/core.ts';
-import { firstSpan, openFrame, signingBytes } from '../../protocol/verify/verify.ts';
+import { decodePeerFrame, firstSpan, signingBytes } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { LIES, type LieName, LyingReplica } from './liars.ts';
@@ -70,8 +70,8 @@ class Mouth implements PeerTransport {
     this.#inner.send(to, frame, channelOf(message.kind));
   }
 
-  punish(peer: ReplicaId, code: string): void {
-    this.#inner.punish(peer, code);
+  banPeer(peer: ReplicaId, code: string): void {
+    this.#inner.banPeer(peer, code);
   }
   connectedPeers(): readonly ReplicaId[] {
     return this.#inner.connectedPeers();
@@ -86,7 +86,7 @@ function ownMessage(bytes: Uint8Array, { chainId, initial }: Genesis): ReplicaMe
   const frame = must(decodeFrame(bytes));
   const { quorum } = byzantineQuorums(members.length);
   const own = { crypto: native, chainId, epoch: asEpoch(0), span: firstSpan, members, quorum, parameters };
-  const signed = openFrame(frame, own);
+  const signed = decodePeerFrame(frame, own);
   return isRefusal(signed) || signed.sender !== self ? null : signed.message;
 }
 

@@ -6,7 +6,7 @@ import { native } from '../../crypto/native.ts';
 import type { Cluster, Tamper } from '../../lab/sim/world/cluster.ts';
 import { SimDisk } from '../../lab/sim/world/disk.ts';
 import type { SimGuard } from '../../lab/sim/world/guard.ts';
-import { denies } from '../../protocol/verify/conflict.ts';
+import { deniesCommit } from '../../protocol/verify/conflict.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 
@@ -54,7 +54,10 @@ export class Witness {
     if (before === undefined) this.#positions.set(position, word.digest);
     else this.doubles.push(position);
     const said = this.said.get(from) ?? [];
-    if (message.kind === 'view-change' && said.some((before) => before.kind === 'commit' && denies(message, before)))
+    if (
+      message.kind === 'view-change' &&
+      said.some((before) => before.kind === 'commit' && deniesCommit(message, before))
+    )
       this.doubles.push(`${from} denies a commit`);
     if (isPledge(message)) said.push(message);
     this.said.set(from, said);

@@ -4,7 +4,7 @@
 import type { Test } from 'tap';
 import { ascii, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight, type Hash } from '../../protocol/base/types.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
+import { isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -234,7 +234,7 @@ async function readBack(log: LogStore, model: Model, retain: number | 'all'): Pr
   for (let height = 1; height <= model.head; height++) {
     const found = await log.readDecided(asHeight(height));
     const wanted = model.decided.get(height)?.block;
-    same(lacks(log, height), found === undefined, `what the log says of block ${height}`);
+    same(isBlockMissing(log, height), found === undefined, `what the log says of block ${height}`);
     if (found === undefined && height < keptFrom) continue;
     same(
       found && `${toHex(found.hash)} ${toHex(found.bytes.body)}`,

@@ -10,7 +10,7 @@ import { BinaryReader, BinaryWriter } from 'cosmjs-types/binary';
 import type { DeepPartial } from 'cosmjs-types/helpers';
 import { Request, Response } from 'cosmjs-types/tendermint/abci/types';
 import type { AppContext } from '../../ledger/index.ts';
-import { connectTo, socketPath } from '../shared/program.ts';
+import { connectTo, createPrivateSocketPath } from '../shared/program.ts';
 
 type Method = keyof Request & keyof Response;
 export type Abci = <Name extends Method>(
@@ -24,14 +24,15 @@ export async function startProgram(chain: AppContext, command: readonly string[]
   await mkdir(dir, { recursive: true });
 
   const port = command.some((argument) => argument.includes('{port}')) ? await freePort() : undefined;
-  const path = socketPath();
+  const path = createPrivateSocketPath();
   const values: Record<string, unknown> = { socket: `unix://${path}`, port, dir };
   await chain.start(
     command.map((argument) => argument.replace(/\{(socket|port|dir)\}/g, (_, name) => `${values[name]}`)),
   );
 
-  const open = async () => callsOver(await connectTo(port ? { host: '127.0.0.1', port } : { path }, chain), chain);
-  return { consensus: await open(), mempool: await open(), query: await open() };
+  const openConnection = async () =>
+    createAbciClient(await connectTo(port ? { host: '127.0.0.1', port } : { path }, chain), chain);
+  return { consensus: await openConnection(), mempool: await openConnection(), query: await openConnection() };
 }
 
 async function freePort(): Promise<number> {
@@ -42,13 +43,13 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-const framed = (request: object): Uint8Array =>
+const encodeRequestFrame = (request: object): Uint8Array =>
   Request.encode(Request.fromPartial(request), new BinaryWriter().fork()).ldelim().finish();
 /** Servers in Go answer only after this. */
-const FLUSH = framed({ flush: {} });
+const FLUSH = encodeRequestFrame({ flush: {} });
 
 /** Answers come in the order of the requests. */
-function callsOver(socket: Socket, chain: AppContext): Abci {
+function createAbciClient(socket: Socket, chain: AppContext): Abci {
   const waiting: ((response: Response) => void)[] = [];
   readMessages(socket, (message) => {
     const response = Response.decode(message);
@@ -57,7 +58,7 @@ function callsOver(socket: Socket, chain: AppContext): Abci {
   });
 
   return async (method, request) => {
-    socket.write(Buffer.concat([framed({ [method]: request ?? {} }), FLUSH]));
+    socket.write(Buffer.concat([encodeRequestFrame({ [method]: request ?? {} }), FLUSH]));
     const answer = (await new Promise<Response>((resolve) => waiting.push(resolve)))[method];
     if (answer === undefined) throw new Error(`the program has not answered ${method}; it must speak ABCI 2.0`);
     return answer;

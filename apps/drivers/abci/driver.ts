@@ -29,10 +29,10 @@ import { IDLE_LAG_MS, keepTime, quorumTime } from '../../ledger/index.ts';
 import { settingsReader } from '../shared/setup.ts';
 import { type Abci, startProgram } from './connection.ts';
 import { AbciMempool, REPEATED } from './mempool.ts';
-import { acceptedOf, preparedOf } from './propose.ts';
-import { hashOf, ResultStore, upperHex } from './results.ts';
+import { maybeRewriteTransaction, selectAcceptedTransactions } from './propose.ts';
+import { ResultStore, txHashHex, upperHex } from './results.ts';
 import { NOBODY, serveRpc, VERSIONS } from './rpc.ts';
-import { type AbciGenesis, abciSetup, checkProgram, genesisOf, readSettings } from './setup.ts';
+import { type AbciGenesis, abciSetup, checkProgram, loadAbciGenesis, readSettings } from './setup.ts';
 
 /** CometBFT's limit for a `max_bytes` of -1. */
 const BLOCK_BYTES_MAX = 100n << 20n;
@@ -48,7 +48,7 @@ export default class AbciDriver implements Application {
   #consensus!: Abci;
   #mempool!: AbciMempool;
   #store!: ResultStore;
-  #settingsOf!: (text: string) => ReturnType<typeof readSettings>;
+  #parseSettings!: (text: string) => ReturnType<typeof readSettings>;
   /** Of the last block, or of the genesis document before the first block of this run. */
   #rules!: Pick<OrderedBlock, 'settings' | 'skipped'>;
   /** The time of the next tick. Cosmos SDK answers no query before block 1, so the first is due at once. */
@@ -57,27 +57,32 @@ export default class AbciDriver implements Application {
   async open(chain: AppContext) {
     const options = readOptions(chain.options, abciSetup.rpcPort);
     checkProgram(options);
-    const genesis = genesisOf(chain.settings, options.genesis);
+    const genesis = loadAbciGenesis(chain.settings, options.genesis);
     const chainId = genesis.chain_id ?? chain.name;
 
     const { consensus, mempool, query } = await startProgram(chain, options.command);
     const info = await query('info', VERSIONS);
     const height = Number(info.lastBlockHeight);
     const { appHash } =
-      height === 0 ? await consensus('initChain', initChainOf(genesis, chainId)) : { appHash: info.lastBlockAppHash };
+      height === 0
+        ? await consensus('initChain', initChainRequest(genesis, chainId))
+        : { appHash: info.lastBlockAppHash };
 
-    this.#settingsOf = settingsReader(chain.settings, readSettings);
+    this.#parseSettings = settingsReader(chain.settings, readSettings);
     this.#consensus = consensus;
     this.#rules = chain;
-    const { maxBytes } = initChainOf(genesis, chainId).consensusParams.block;
+    const { maxBytes } = initChainRequest(genesis, chainId).consensusParams.block;
     this.#mempool = new AbciMempool({
       abci: mempool,
-      prepare: (tx) => preparedOf(tx, (txs) => this.#prepare(chain, txs, maxBytes > 0n ? maxBytes : BLOCK_BYTES_MAX)),
-      problemOf: (tx, isPrepared) => this.#problemOf(tx, isPrepared),
+      prepare: (tx) =>
+        maybeRewriteTransaction(tx, (txs) =>
+          this.#prepareProposal(chain, txs, maxBytes > 0n ? maxBytes : BLOCK_BYTES_MAX),
+        ),
+      refusalReason: (tx, isPrepared) => this.#refusalReason(tx, isPrepared),
     });
 
     this.#store = new ResultStore(chain.directory, height);
-    const last = this.#store.block(height);
+    const last = this.#store.getBlock(height);
     // A backup's check, or a state that was set aside, would otherwise share the real state.
     if (height > 0 && last === undefined)
       throw new Error(`the program is at height ${height} of another chain; it must keep its state in {dir}`);
@@ -90,15 +95,15 @@ export default class AbciDriver implements Application {
     return { height, hash: sha256(appHash), blockHash: last && Buffer.from(last.orderedHash, 'hex') };
   }
 
-  async #prepare({ node }: AppContext, txs: Uint8Array[], maxTxBytes: bigint): Promise<Uint8Array[]> {
-    const time = (node && quorumTime(node)) ?? this.#store.block(this.#store.height)?.time ?? 0;
+  async #prepareProposal({ node }: AppContext, txs: Uint8Array[], maxTxBytes: bigint): Promise<Uint8Array[]> {
+    const time = (node && quorumTime(node)) ?? this.#store.getBlock(this.#store.height)?.time ?? 0;
     const next = { ...NO_VALIDATORS, height: BigInt(this.#store.height + 1), time: timestampOf(time) };
     return (await this.#consensus('prepareProposal', { ...next, txs, maxTxBytes, localLastCommit: {} })).txs;
   }
 
   /** Returns the error for a broadcast of these bytes, or undefined. The pattern is only for the bytes to order. */
-  #problemOf(tx: Uint8Array, isPrepared: boolean): string | undefined {
-    const hash = hashOf(tx);
+  #refusalReason(tx: Uint8Array, isPrepared: boolean): string | undefined {
+    const hash = txHashHex(tx);
     if (this.#store.hasSucceeded(hash)) return REPEATED;
     if (this.#rules.skipped?.some((each) => upperHex(each) === hash))
       return 'the operators have signed to skip this tx';
@@ -107,7 +112,7 @@ export default class AbciDriver implements Application {
 
   /** [DRV-32] */
   #isFiltered(tx: Uint8Array): boolean {
-    return this.#settingsOf(this.#rules.settings).refusePattern?.test(Buffer.from(tx).toString('latin1')) === true;
+    return this.#parseSettings(this.#rules.settings).refusePattern?.test(Buffer.from(tx).toString('latin1')) === true;
   }
 
   /**
@@ -117,25 +122,25 @@ export default class AbciDriver implements Application {
   async execute(block: OrderedBlock) {
     const { height, time, settings, skipped } = block;
     this.#rules = { settings, skipped };
-    const { hash, results } = await this.#mempool.commit(height, () => this.#finalize(block));
-    this.#dueAt = time + 1_000 * this.#settingsOf(settings).idleSeconds + IDLE_LAG_MS;
+    const { hash, results } = await this.#mempool.commit(height, () => this.#finalizeAndCommit(block));
+    this.#dueAt = time + 1_000 * this.#parseSettings(settings).idleSeconds + IDLE_LAG_MS;
     return { height, hash, results };
   }
 
-  async #finalize(block: OrderedBlock) {
+  async #finalizeAndCommit(block: OrderedBlock) {
     const { height, time, transactions } = block;
-    const hashes = transactions.map(hashOf);
+    const hashes = transactions.map(txHashHex);
     const refusals = transactions.map((tx, position) => {
       if (this.#isFiltered(tx)) return 'filtered';
       return this.#store.hasSucceeded(hashes[position]!) ? 'repeated' : undefined;
     });
 
     // [DRV-31] Copies are dropped from each tried list, so that a copy in a liar's queue does not hide an honest one.
-    const givenOf = (tried: readonly number[]) => {
+    const withoutRefusedOrRepeated = (tried: readonly number[]) => {
       const seen = new Set<string>();
       return tried.filter((at) => refusals[at] === undefined && !seen.has(hashes[at]!) && seen.add(hashes[at]!));
     };
-    const requestOf = (positions: readonly number[]) => ({
+    const blockRequestFor = (positions: readonly number[]) => ({
       ...NO_VALIDATORS,
       height: BigInt(height),
       // Two blocks may have the same millisecond, and ABCI's time must grow.
@@ -145,19 +150,19 @@ export default class AbciDriver implements Application {
       hash: sha256(block.hash, Buffer.from(positions.map((position) => hashes[position]).join(''), 'hex')),
     });
 
-    const accepted = await acceptedOf(block, async (tried) => {
-      const request = { ...requestOf(givenOf(tried)), proposedLastCommit: {} };
+    const accepted = await selectAcceptedTransactions(block, async (tried) => {
+      const request = { ...blockRequestFor(withoutRefusedOrRepeated(tried)), proposedLastCommit: {} };
       return (await this.#consensus('processProposal', request)).status === Status.ACCEPT;
     });
-    const positions = givenOf(accepted);
+    const positions = withoutRefusedOrRepeated(accepted);
 
-    const request = { ...requestOf(positions), decidedLastCommit: {} };
+    const request = { ...blockRequestFor(positions), decidedLastCommit: {} };
     const { appHash, txResults, events } = await this.#consensus('finalizeBlock', request);
     if (txResults.length !== positions.length)
       throw new Error('FinalizeBlock must return one result for each transaction');
 
     const names = { hash: upperHex(request.hash), orderedHash: upperHex(block.hash), appHash: upperHex(appHash) };
-    this.#store.put({ ...names, height, time, events }, request.txs, txResults);
+    this.#store.putBlock({ ...names, height, time, events }, request.txs, txResults);
     await this.#consensus('commit');
     this.#store.height = height;
 
@@ -173,7 +178,7 @@ export default class AbciDriver implements Application {
   }
 }
 
-function initChainOf(genesis: AbciGenesis, chainId: string) {
+function initChainRequest(genesis: AbciGenesis, chainId: string) {
   const { params, validators } = genesis.consensus ?? { ...genesis, params: genesis.consensus_params };
   // [EXACT-1] CometBFT writes nanoseconds, and `Date.parse` reads only milliseconds.
   const nanos = Number(/\.\d{3}(\d{1,6})/.exec(genesis.genesis_time)?.[1]?.padEnd(6, '0') ?? 0);

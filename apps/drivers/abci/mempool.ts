@@ -7,9 +7,9 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { CheckTxType, type ResponseCheckTx } from 'cosmjs-types/tendermint/abci/types';
 import type { AppNode } from '../../ledger/index.ts';
-import { inTurns } from '../shared/users.ts';
+import { createSerialQueue } from '../shared/users.ts';
 import type { Abci } from './connection.ts';
-import { hashOf } from './results.ts';
+import { txHashHex } from './results.ts';
 
 const PENDING_MAX = 5_000;
 const PENDING_BYTES_MAX = 24 << 20;
@@ -24,7 +24,7 @@ export interface MempoolParts {
   /** Returns the bytes to order for a transaction that has passed CheckTx. */
   prepare(tx: Uint8Array): Promise<Uint8Array>;
   /** Returns why no block would give these bytes to the program, or undefined. */
-  problemOf(tx: Uint8Array, isPrepared: boolean): string | undefined;
+  refusalReason(tx: Uint8Array, isPrepared: boolean): string | undefined;
 }
 
 export interface Added {
@@ -42,8 +42,8 @@ export class AbciMempool {
   #bytes = 0;
   #height = 0;
   /** Called at the next commit. */
-  readonly #waiting: (() => void)[] = [];
-  readonly #exclusively = inTurns();
+  readonly #commitWaiters: (() => void)[] = [];
+  readonly #runExclusively = createSerialQueue();
 
   constructor(parts: MempoolParts) {
     this.#parts = parts;
@@ -52,28 +52,28 @@ export class AbciMempool {
   /**
    * [DRV-31] Checks a transaction, and has it ordered if the code is 0. Throws for a repeat, or a user who has left.
    */
-  add(tx: Uint8Array, node: AppNode, demandUser: () => void): Promise<Added> {
-    const { abci, prepare, problemOf } = this.#parts;
-    const demandNew = (bytes: Uint8Array, isPrepared: boolean) => {
-      const hash = hashOf(bytes);
-      const problem = this.#pending.has(hash) ? REPEATED : problemOf(bytes, isPrepared);
+  add(tx: Uint8Array, node: AppNode, throwIfUserLeft: () => void): Promise<Added> {
+    const { abci, prepare, refusalReason } = this.#parts;
+    const checkNewAndHash = (bytes: Uint8Array, isPrepared: boolean) => {
+      const hash = txHashHex(bytes);
+      const problem = this.#pending.has(hash) ? REPEATED : refusalReason(bytes, isPrepared);
       if (problem !== undefined) throw new Error(problem);
       return hash;
     };
 
-    return this.#exclusively(async () => {
-      demandUser();
-      const given = demandNew(tx, false);
+    return this.#runExclusively(async () => {
+      throwIfUserLeft();
+      const given = checkNewAndHash(tx, false);
       if (this.#pending.size >= PENDING_MAX || this.#bytes > PENDING_BYTES_MAX) throw new Error('mempool is full');
 
       const check = await abci('checkTx', { tx });
       if (check.code !== 0) return { check, hash: given };
 
       const prepared = await prepare(tx);
-      const hash = demandNew(prepared, true);
+      const hash = checkNewAndHash(prepared, true);
       this.#pending.set(hash, tx);
       this.#bytes += tx.length;
-      return { check, hash, left: this.#deliver(hash, prepared, node) };
+      return { check, hash, left: this.#submitWithRetries(hash, prepared, node) };
     });
   }
 
@@ -82,35 +82,36 @@ export class AbciMempool {
    * Commit resets the state of CheckTx. So no check runs until the pending transactions are checked again, in order.
    */
   commit<Result extends { readonly done: readonly string[] }>(height: number, execute: () => Promise<Result>) {
-    return this.#exclusively(async () => {
+    return this.#runExclusively(async () => {
       const result = await execute();
-      for (const hash of result.done) this.#drop(hash);
+      for (const hash of result.done) this.#removePending(hash);
 
       const checks = [...this.#pending].map(async ([hash, tx]) => {
-        if ((await this.#parts.abci('checkTx', { tx, type: CheckTxType.RECHECK })).code !== 0) this.#drop(hash);
+        if ((await this.#parts.abci('checkTx', { tx, type: CheckTxType.RECHECK })).code !== 0)
+          this.#removePending(hash);
       });
       await Promise.all(checks);
 
       this.#height = height;
-      for (const wake of this.#waiting.splice(0)) wake();
+      for (const wake of this.#commitWaiters.splice(0)) wake();
       return result;
     });
   }
 
   /** Submits again if the transaction was not ordered, or left out of its block. */
-  async #deliver(hash: string, tx: Uint8Array, node: AppNode): Promise<string | null> {
+  async #submitWithRetries(hash: string, tx: Uint8Array, node: AppNode): Promise<string | null> {
     let reason = 'ProcessProposal rejects the transaction';
     for (let tries = 0; tries < TRIES_MAX && this.#pending.has(hash); tries++) {
       const height = await node.submit(tx).catch((error) => {
         reason = error.message;
         return pause(RETRY_MS, 0);
       });
-      while (this.#height < height) await new Promise<void>((wake) => this.#waiting.push(wake));
+      while (this.#height < height) await new Promise<void>((wake) => this.#commitWaiters.push(wake));
     }
-    return this.#drop(hash) ? reason : null;
+    return this.#removePending(hash) ? reason : null;
   }
 
-  #drop(hash: string): boolean {
+  #removePending(hash: string): boolean {
     this.#bytes -= this.#pending.get(hash)?.length ?? 0;
     return this.#pending.delete(hash);
   }

@@ -25,7 +25,7 @@ const BLOCK_TRIES_MAX = 256;
  * Otherwise each submitter has a queue, which is halved a bounded number of times. So a liar loses only its own
  * transactions. The last call of `accepts` is for the returned list, because a program may already execute that one.
  */
-export async function acceptedOf(
+export async function selectAcceptedTransactions(
   { submitters }: Pick<OrderedBlock, 'submitters'>,
   accepts: (positions: readonly number[]) => Promise<boolean>,
 ): Promise<readonly number[]> {
@@ -61,7 +61,7 @@ export async function acceptedOf(
  * and otherwise the transaction itself. A program may drop a transaction because it sees none of the earlier ones.
  * It may also answer with transactions of its own, or from a pool of its own; it then does so for an empty list too.
  */
-export async function preparedOf(tx: Uint8Array, prepare: (txs: Uint8Array[]) => Promise<Uint8Array[]>) {
+export async function maybeRewriteTransaction(tx: Uint8Array, prepare: (txs: Uint8Array[]) => Promise<Uint8Array[]>) {
   const [first, ...more] = await prepare([tx]);
   if (first === undefined || more.length > 0 || Buffer.compare(first, tx) === 0) return tx;
   return (await prepare([])).length === 0 ? first : tx;

@@ -22,7 +22,7 @@ const CONDITION = /^\s*(?:([\w./-]+)\s*=\s*'([^']*)'|tx\.height\s*(=|[<>]=?)\s*(
 
 export const upperHex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex').toUpperCase();
 export const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
-export const hashOf = (tx: Uint8Array): string => upperHex(sha256(tx));
+export const txHashHex = (tx: Uint8Array): string => upperHex(sha256(tx));
 
 export const resultJson = ({ data, gasWanted, gasUsed, ...rest }: ExecTxResult) => ({
   ...rest,
@@ -65,7 +65,7 @@ export class ResultStore {
   }
 
   /** Call this before Commit, so that no committed block lacks its results. */
-  put(block: AbciBlock, txs: readonly Uint8Array[], results: readonly ExecTxResult[]): void {
+  putBlock(block: AbciBlock, txs: readonly Uint8Array[], results: readonly ExecTxResult[]): void {
     const { height } = block;
     const insert = (table: string) => this.#database.prepare(`INSERT OR REPLACE INTO ${table}`);
     const putTx = insert('txs VALUES (?, ?, ?, ?, ?)');
@@ -75,7 +75,7 @@ export class ResultStore {
     insert('blocks VALUES (?, ?)').run(height, JSON.stringify(block));
     for (const [index, result] of results.entries()) {
       const tx = base64(txs[index]!);
-      const hash = hashOf(txs[index]!);
+      const hash = txHashHex(txs[index]!);
       const stored: StoredTx = { hash, height: String(height), index, tx, tx_result: resultJson(result) };
       putTx.run(height, index, hash, Number(result.code !== 0), JSON.stringify(stored));
       for (const { type, attributes } of result.events)
@@ -85,7 +85,7 @@ export class ResultStore {
     this.#database.exec('COMMIT');
   }
 
-  block(height: number): AbciBlock | undefined {
+  getBlock(height: number): AbciBlock | undefined {
     return this.#select<AbciBlock>('blocks', 'height = ?', [height])[0];
   }
 
@@ -94,7 +94,7 @@ export class ResultStore {
   }
 
   /** A transaction that has failed may be ordered again. So a success stands, or else the first failure. */
-  tx(hash: string): StoredTx | undefined {
+  getTx(hash: string): StoredTx | undefined {
     return this.#select<StoredTx>('txs', 'hash = ? ORDER BY failed, height, place LIMIT 1', [hash])[0];
   }
 
@@ -107,7 +107,7 @@ export class ResultStore {
   search(query: string, { from, count, isDescending }: { from: number; count: number; isDescending: boolean }) {
     const hash = /^\s*tx\.hash\s*=\s*'(\w+)'\s*$/.exec(query)?.[1];
     if (hash !== undefined) {
-      const txs = [this.tx(hash.toUpperCase()) ?? []].flat();
+      const txs = [this.getTx(hash.toUpperCase()) ?? []].flat();
       return { txs, total: txs.length };
     }
 

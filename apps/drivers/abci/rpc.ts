@@ -8,8 +8,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
 import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
 import { type AppNode, decodeUtf8, parseExact } from '../../ledger/index.ts';
-import { parse } from '../shared/setup.ts';
-import { Allowance, inTurns, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
+import { parseOrThrow } from '../shared/setup.ts';
+import { ConnectionWorkLimit, createSerialQueue, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Abci } from './connection.ts';
 import type { AbciMempool, Added } from './mempool.ts';
 import { type AbciBlock, base64, type ResultStore, resultJson, upperHex } from './results.ts';
@@ -36,11 +36,11 @@ export interface RpcParts {
 
 /** The parts as one connection sees them. */
 interface UserParts extends RpcParts {
-  add(tx: Uint8Array): Promise<Added>;
+  addToMempool(tx: Uint8Array): Promise<Added>;
 }
 
 /** [EXACT-1] GET gives bytes, and JSON gives text in this encoding. `Buffer.from` alone would skip wrong letters. */
-const bytes = (encoding: 'base64' | 'hex') =>
+const bytesSchema = (encoding: 'base64' | 'hex') =>
   z.union([z.instanceof(Buffer), z.string()], `bytes in ${encoding}`).transform((given, context) => {
     const found = typeof given === 'string' ? decodeExactly(given, encoding) : given;
     if (found === undefined) context.addIssue(`write the bytes in ${encoding}`);
@@ -56,21 +56,24 @@ function decodeExactly(text: string, encoding: 'base64' | 'hex'): Buffer | undef
   return found.toString(encoding) === (encoding === 'hex' ? text.toLowerCase() : text) ? found : undefined;
 }
 
-const whole = z.preprocess((value) => (value === null ? undefined : Number(String(value))), z.int().min(0).optional());
-const ofTx = z.object({ tx: bytes('base64') });
-const ofHeight = z.object({ height: whole.optional() });
+const wholeNumberSchema = z.preprocess(
+  (value) => (value === null ? undefined : Number(String(value))),
+  z.int().min(0).optional(),
+);
+const txParams = z.object({ tx: bytesSchema('base64') });
+const heightParams = z.object({ height: wholeNumberSchema.optional() });
 
-const method =
+const defineMethod =
   <Params>(schema: z.ZodType<Params>, answer: (params: Params, parts: UserParts) => unknown) =>
   (params: unknown, parts: UserParts) =>
-    answer(parse(schema, Array.isArray(params) && params.length === 0 ? {} : (params ?? {}), 'params'), parts);
+    answer(parseOrThrow(schema, Array.isArray(params) && params.length === 0 ? {} : (params ?? {}), 'params'), parts);
 
-async function broadcast({ tx }: z.output<typeof ofTx>, { add }: UserParts) {
-  const { check, hash } = await add(tx);
+async function broadcast({ tx }: z.output<typeof txParams>, { addToMempool }: UserParts) {
+  const { check, hash } = await addToMempool(tx);
   return { code: check.code, data: upperHex(check.data), log: check.log, codespace: check.codespace, hash };
 }
 
-const methods: Record<string, ReturnType<typeof method>> = {
+const methods: Record<string, ReturnType<typeof defineMethod>> = {
   health: () => ({}),
   status: (_, parts) => statusOf(parts),
   async abci_info(_, { query }) {
@@ -78,8 +81,8 @@ const methods: Record<string, ReturnType<typeof method>> = {
     const last = { last_block_height: lastBlockHeight, last_block_app_hash: base64(lastBlockAppHash) };
     return { response: { data, version, app_version: appVersion, ...last } };
   },
-  abci_query: method(
-    ofHeight.extend({ path: text.default(''), data: bytes('hex').optional(), prove: z.unknown().optional() }),
+  abci_query: defineMethod(
+    heightParams.extend({ path: text.default(''), data: bytesSchema('hex').optional(), prove: z.unknown().optional() }),
     async ({ path, data = new Uint8Array(0), height = 0, prove }, { query }) => {
       const found = await query('query', { path, data, height: BigInt(height), prove: String(prove) === 'true' });
       const ops = found.proofOps?.ops.map(({ type, key, data }) => ({ type, key: base64(key), data: base64(data) }));
@@ -88,10 +91,10 @@ const methods: Record<string, ReturnType<typeof method>> = {
       };
     },
   ),
-  broadcast_tx_sync: method(ofTx, broadcast),
-  broadcast_tx_async: method(ofTx, broadcast),
-  broadcast_tx_commit: method(ofTx, async ({ tx }, { add, store }) => {
-    const { check, hash, left } = await add(tx).catch(({ message }) => {
+  broadcast_tx_sync: defineMethod(txParams, broadcast),
+  broadcast_tx_async: defineMethod(txParams, broadcast),
+  broadcast_tx_commit: defineMethod(txParams, async ({ tx }, { addToMempool, store }) => {
+    const { check, hash, left } = await addToMempool(tx).catch(({ message }) => {
       throw new Error(`error on broadcastTxCommit: ${message}`);
     });
     const answer = { check_tx: resultJson(check), hash };
@@ -101,17 +104,22 @@ const methods: Record<string, ReturnType<typeof method>> = {
       left,
       pause(LIMITS.commitMs, 'timed out waiting for tx to be included in a block'),
     ]);
-    const found = reason === null ? store.tx(answer.hash) : undefined;
+    const found = reason === null ? store.getTx(answer.hash) : undefined;
     if (found === undefined) throw new Error(reason ?? 'the transaction has failed a later CheckTx');
     return { ...answer, tx_result: found.tx_result, height: found.height };
   }),
-  tx: method(z.object({ hash: bytes('base64') }), ({ hash }, { store }) => {
-    const found = store.tx(upperHex(hash));
+  tx: defineMethod(z.object({ hash: bytesSchema('base64') }), ({ hash }, { store }) => {
+    const found = store.getTx(upperHex(hash));
     if (found === undefined) throw new Error(`tx (${upperHex(hash)}) not found`);
     return found;
   }),
-  tx_search: method(
-    z.object({ query: text, page: whole.optional(), per_page: whole.optional(), order_by: text.optional() }),
+  tx_search: defineMethod(
+    z.object({
+      query: text,
+      page: wholeNumberSchema.optional(),
+      per_page: wholeNumberSchema.optional(),
+      order_by: text.optional(),
+    }),
     ({ query, page, per_page, order_by }, { store }) => {
       const count = Math.min(per_page || 30, LIMITS.perPage);
       const { txs, total } = store.search(query, {
@@ -122,8 +130,8 @@ const methods: Record<string, ReturnType<typeof method>> = {
       return { txs, total_count: String(total) };
     },
   ),
-  block: method(ofHeight, ({ height }, parts) => blockJson(blockAt(height, parts), parts)),
-  block_results: method(ofHeight, ({ height }, parts) => {
+  block: defineMethod(heightParams, ({ height }, parts) => blockJson(blockAt(height, parts), parts)),
+  block_results: defineMethod(heightParams, ({ height }, parts) => {
     const block = blockAt(height, parts);
     return {
       height: String(block.height),
@@ -135,13 +143,13 @@ const methods: Record<string, ReturnType<typeof method>> = {
 };
 
 function blockAt(height: number | undefined, { store }: UserParts): AbciBlock {
-  const block = store.block(height ?? store.height);
+  const block = store.getBlock(height ?? store.height);
   if (block === undefined) throw new Error(`height ${height} is not available; the current height is ${store.height}`);
   return block;
 }
 
 function statusOf({ chainId, store, node }: UserParts) {
-  const { hash = '00', appHash = '', time = 0 } = store.block(store.height) ?? {};
+  const { hash = '00', appHash = '', time = 0 } = store.getBlock(store.height) ?? {};
   const id = upperHex(NOBODY);
   const names = { id, listen_addr: 'none', network: chainId, moniker: 'synod', channels: '', other: {} };
   return {
@@ -164,8 +172,8 @@ function statusOf({ chainId, store, node }: UserParts) {
 
 /** The fields that only a light client reads are empty. */
 function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: UserParts) {
-  const idOf = (hash = '') => ({ hash, parts: { total: 1, hash } });
-  const before = store.block(height - 1);
+  const blockIdOf = (hash = '') => ({ hash, parts: { total: 1, hash } });
+  const before = store.getBlock(height - 1);
   const empty = ['last_commit', 'data', 'validators', 'next_validators', 'consensus', 'last_results', 'evidence'];
   const header = {
     ...Object.fromEntries(empty.map((name) => [`${name}_hash`, ''])),
@@ -173,18 +181,18 @@ function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: UserPa
     chain_id: chainId,
     height: String(height),
     time: new Date(time).toISOString(),
-    last_block_id: idOf(before?.hash),
+    last_block_id: blockIdOf(before?.hash),
     app_hash: before?.appHash ?? '',
     proposer_address: upperHex(NOBODY),
   };
 
   const data = { txs: store.txsAt(height).map(({ tx }) => tx) };
-  const last_commit = { height: String(height - 1), round: 0, block_id: idOf(before?.hash), signatures: [] };
-  return { block_id: idOf(hash), block: { header, data, evidence: { evidence: [] }, last_commit } };
+  const last_commit = { height: String(height - 1), round: 0, block_id: blockIdOf(before?.hash), signatures: [] };
+  return { block_id: blockIdOf(hash), block: { header, data, evidence: { evidence: [] }, last_commit } };
 }
 
 /** Returns one call, or a batch. In a URL, bytes are `0xHEX` or `"text"`. */
-async function callsIn(request: IncomingMessage): Promise<unknown> {
+async function readRpcCalls(request: IncomingMessage): Promise<unknown> {
   if (request.method === 'GET') {
     const { pathname, search } = new URL(request.url ?? '', 'http://host');
     const params: Record<string, Buffer> = Object.create(null);
@@ -215,66 +223,66 @@ async function callsIn(request: IncomingMessage): Promise<unknown> {
   return calls;
 }
 
-const failure = (id: unknown, code: number, message: string, data: unknown) => ({
+const rpcError = (id: unknown, code: number, message: string, data: unknown) => ({
   jsonrpc: '2.0',
   id,
   error: { code, message, data: data instanceof Error ? data.message : data },
 });
 
-async function answer(call: unknown, parts: UserParts) {
+async function handleCall(call: unknown, parts: UserParts) {
   const { id: given, method: name, params } = Object(call);
   const id = typeof given === 'string' || typeof given === 'number' ? given : null;
   if (typeof name !== 'string' || !Object.hasOwn(methods, name))
-    return failure(id, -32_601, 'Method not found', `the methods are ${Object.keys(methods).join(', ')}`);
+    return rpcError(id, -32_601, 'Method not found', `the methods are ${Object.keys(methods).join(', ')}`);
 
   try {
     if (isReplaying(parts.node)) throw new Error(REPLAYING);
     return { jsonrpc: '2.0', id, result: await methods[name]?.(params, parts) };
   } catch (error) {
-    return failure(id, -32_603, 'Internal error', error);
+    return rpcError(id, -32_603, 'Internal error', error);
   }
 }
 
-const jsonOf = (json: unknown): string =>
+const stringifyWithBigInts = (json: unknown): string =>
   JSON.stringify(json, (_, value) => (typeof value === 'bigint' ? String(value) : value));
 
-async function answerAll(calls: unknown, parts: UserParts): Promise<string> {
-  if (!Array.isArray(calls)) return jsonOf(await answer(calls, parts));
+async function handleCalls(calls: unknown, parts: UserParts): Promise<string> {
+  if (!Array.isArray(calls)) return stringifyWithBigInts(await handleCall(calls, parts));
   let text = '';
   for (const call of calls) {
     if (text.length > LIMITS.batchBytes) throw new Error('the answers are too large for one batch');
-    text += `,${jsonOf(await answer(call, parts))}`;
+    text += `,${stringifyWithBigInts(await handleCall(call, parts))}`;
   }
   return `[${text.slice(1)}]`;
 }
 
 /** The program answers one call at a time, so connections take turns, and a user who has left loses its turn. */
 export function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server> {
-  const inTurn = inTurns();
+  const runSerially = createSerialQueue();
   return serveUsers(options, parts.node, (socket) => {
-    const allowance = new Allowance();
+    const allowance = new ConnectionWorkLimit();
     let room: Promise<void> | undefined;
 
-    const demandUser = () => {
+    const throwIfUserLeft = () => {
       if (socket.destroyed) throw new Error('the user has left');
     };
     const query: Abci = (name, request) =>
-      inTurn(() => {
-        demandUser();
+      runSerially(() => {
+        throwIfUserLeft();
         return parts.query(name, request);
       });
 
     const add = async (tx: Uint8Array) => {
       await room;
-      const added = await parts.mempool.add(tx, parts.node, demandUser);
-      room = added.left && allowance.add(added.left, tx.length);
+      const added = await parts.mempool.add(tx, parts.node, throwIfUserLeft);
+      room = added.left && allowance.addAndWaitForRoom(added.left, tx.length);
       return added;
     };
 
     return async (request, response) => {
-      const text = await callsIn(request)
-        .then((calls) => answerAll(calls, { ...parts, query, add }))
-        .catch((error) => jsonOf(failure(null, -32_600, 'Invalid Request', error)));
+      const text = await readRpcCalls(request)
+        .then((calls) => handleCalls(calls, { ...parts, query, addToMempool: add }))
+        .catch((error) => stringifyWithBigInts(rpcError(null, -32_600, 'Invalid Request', error)));
       response.setHeader('content-type', 'application/json').end(text);
     };
   });

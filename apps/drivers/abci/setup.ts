@@ -7,17 +7,17 @@ import { delimiter, resolve } from 'node:path';
 import { z } from 'zod';
 import { type DriverSetup, type LocalOptions, readGenesisFile } from '../../../daemon/app/contract/driver.ts';
 import { parsePortable } from '../../ledger/index.ts';
-import { callRpc, commonSettings, parse } from '../shared/setup.ts';
+import { callRpc, commonSettings, parseOrThrow } from '../shared/setup.ts';
 
-const whole = z
+const int64Schema = z
   .union([z.int(), z.string().regex(/^-?\d{1,19}$/)])
   .transform((value) => BigInt(value))
   .pipe(z.int64());
 const consensusParams = z.object({
-  block: z.object({ max_bytes: whole.default(22_020_096n), max_gas: whole.default(-1n) }).prefault({}),
+  block: z.object({ max_bytes: int64Schema.default(22_020_096n), max_gas: int64Schema.default(-1n) }).prefault({}),
   abci: z.object({ vote_extensions_enable_height: z.literal(['0', 0], 'vote extensions cannot work') }).optional(),
 });
-const validators = z.array(z.object({ pub_key: z.object({ value: z.base64() }), power: whole })).nullish();
+const validators = z.array(z.object({ pub_key: z.object({ value: z.base64() }), power: int64Schema })).nullish();
 
 const genesisSchema = z.object({
   chain_id: z.string().min(1).max(50).optional(),
@@ -47,12 +47,12 @@ const settingsSchema = z.strictObject({
 
 export type AbciGenesis = z.output<typeof genesisSchema>;
 
-export const readSettings = (text: string) => parse(settingsSchema, parsePortable(text), 'settings');
+export const readSettings = (text: string) => parseOrThrow(settingsSchema, parsePortable(text), 'settings');
 
 /** [DRV-1] The fields in the settings outrank those in the file. */
-export function genesisOf(settings: string, file: string | undefined): AbciGenesis {
+export function loadAbciGenesis(settings: string, file: string | undefined): AbciGenesis {
   const stored = readGenesisFile(readSettings(settings).genesisSha256, file);
-  return parse(genesisSchema, { ...stored, ...JSON.parse(settings) }, 'genesis');
+  return parseOrThrow(genesisSchema, { ...stored, ...JSON.parse(settings) }, 'genesis');
 }
 
 export function checkProgram({ command }: LocalOptions): void {

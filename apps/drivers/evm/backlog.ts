@@ -21,20 +21,20 @@
 // proposes a thousand transactions with wrong nonces. The backlog reads 32 of them, and closes the liar's queue.
 
 import { Debts } from './debts.ts';
-import { baseFeeAfter, bytesOf, type EvmHead, hex, isAmsterdam } from './geth.ts';
+import { baseFeeAfter, type EvmHead, fromPrefixedHex, hex, isAmsterdam } from './geth.ts';
 import type { EvmAccount, Senders } from './senders.ts';
 import { outbids, readTransaction, type Transaction } from './transaction.ts';
 
 /** First bytes that no type of transaction has. */
 const ANNOUNCEMENT = 0x70;
 const DONE = 0x71;
-export const announcementOf = ({ raw }: Transaction): Uint8Array =>
-  Buffer.concat([Buffer.of(ANNOUNCEMENT), bytesOf(raw)]);
-export const doneMessageOf = ({ hash }: EvmHead): Buffer => Buffer.concat([Buffer.of(DONE), bytesOf(hash)]);
+export const encodeAnnouncement = ({ raw }: Transaction): Uint8Array =>
+  Buffer.concat([Buffer.of(ANNOUNCEMENT), fromPrefixedHex(raw)]);
+export const encodeDoneMessage = ({ hash }: EvmHead): Buffer => Buffer.concat([Buffer.of(DONE), fromPrefixedHex(hash)]);
 
 /** A queue admits `count` proposals whatever gas they declare. `announced` and `wasted` are in reads. */
 export const QUEUE = { count: 64, bytes: 2 << 20, announced: 64, wasted: 32 };
-export const readsFor = (bytes: number): number => 1 + Math.floor(bytes / 4_096);
+export const readCostOf = (bytes: number): number => 1 + Math.floor(bytes / 4_096);
 /** One slot of geth's pool. Larger transactions that only wait could fill the pool of every node for free. */
 export const ANNOUNCED_BYTES_MAX = 32 << 10;
 /** In reads. A queue repeats a proposal if a seal came between the proposal and its block. */
@@ -43,15 +43,16 @@ const OTHERS = 'non-members';
 /** [DRV-16] A full block has at most this long, and a smaller one its part of that. */
 export const FULL_BLOCK_SECONDS = 30;
 
-export interface Sent extends Transaction {
+export interface RecoveredTransaction extends Transaction {
   readonly sender: string;
 }
 
 /** A sender has one transaction for each nonce. */
-export const slotOf = ({ sender, nonce }: Pick<Sent, 'sender' | 'nonce'>): string => `${sender} ${nonce}`;
+export const senderNonceKey = ({ sender, nonce }: Pick<RecoveredTransaction, 'sender' | 'nonce'>): string =>
+  `${sender} ${nonce}`;
 
 export interface Entry {
-  readonly transaction: Sent;
+  readonly transaction: RecoveredTransaction;
   readonly account: EvmAccount;
   /** For each queue that has proposed the transaction: the gas that the queue had declared, with this one. */
   readonly claims: Map<string, number>;
@@ -83,7 +84,7 @@ export class Backlog {
   readonly #funds = new Map<string, Pick<EvmAccount, 'nonce' | 'balance'>>();
   readonly #used = new Map<string, Record<keyof typeof QUEUE | 'gas', number>>();
   #gas = 0;
-  readonly #done = new Set<string>();
+  readonly #doneMembers = new Set<string>();
   /** The time in ms at which a quorum had executed the head. */
   #doneAt = Number.POSITIVE_INFINITY;
 
@@ -110,7 +111,7 @@ export class Backlog {
    * as a quorum has worked on it, up to `headSeconds`. So a member keeps up if it is half as fast as that quorum.
    * `synod doctor` checks that it also needs less than `headSeconds`.
    */
-  dueAt(idleSeconds: number): number {
+  nextSealTime(idleSeconds: number): number {
     const sealedAt = Number(this.head.timestamp);
     const rest = Math.min(this.headSeconds, Math.floor(2 * (this.#doneAt / 1_000 - sealedAt)));
     return sealedAt + Math.max(this.isBusy ? 1 : idleSeconds, rest);
@@ -119,8 +120,8 @@ export class Backlog {
   /** Takes the messages of one block of synod, each with its submitter's key. Returns the news for the pool. */
   async add(messages: readonly Uint8Array[], keys: readonly string[], time: number, { members, quorum }: Membership) {
     this.queues = [...members, OTHERS];
-    const done = doneMessageOf(this.head);
-    const news: Sent[] = [];
+    const done = encodeDoneMessage(this.head);
+    const news: RecoveredTransaction[] = [];
 
     for (let at = 0; at < messages.length; ) {
       const key = keys[at]!;
@@ -130,18 +131,18 @@ export class Backlog {
       for (let reads = this.#readsLeft(queue); keys[at] === key && (slice.length === 0 || reads > 0); at++) {
         const message = messages[at]!;
         if (message[0] === DONE) {
-          if (queue === key && done.equals(message)) this.#done.add(key);
-        } else if (this.#mayRead(message, queue)) {
+          if (queue === key && done.equals(message)) this.#doneMembers.add(key);
+        } else if (this.#tryChargeRead(message, queue)) {
           slice.push(message);
-          reads -= readsFor(message.length);
+          reads -= readCostOf(message.length);
         }
       }
 
-      news.push(...(await this.#read(slice, queue)));
+      news.push(...(await this.#decodeAndAdmit(slice, queue)));
       if (this.#readsLeft(queue) <= 0 && slice.some(([first]) => first !== ANNOUNCEMENT)) this.blamed.add(key);
     }
 
-    if (this.#done.size >= quorum) this.#doneAt = Math.min(this.#doneAt, time);
+    if (this.#doneMembers.size >= quorum) this.#doneAt = Math.min(this.#doneAt, time);
     return news;
   }
 
@@ -152,7 +153,7 @@ export class Backlog {
   }
 
   /** True if the next block can have the transaction, after the sender's earlier ones. */
-  permits(transaction: Sent, { kind, nonce, balance }: EvmAccount): boolean {
+  canInclude(transaction: RecoveredTransaction, { kind, nonce, balance }: EvmAccount): boolean {
     const { sender, gas, feeCap, cost } = transaction;
     // Like geth's pool, a block takes one transaction of a delegated account.
     const maySend = kind === 'plain' || (kind === 'delegated' && transaction.nonce === nonce);
@@ -160,7 +161,7 @@ export class Backlog {
     return maySend && fits && feeCap >= this.baseFee && cost <= balance && !this.isSkipped(transaction);
   }
 
-  #usedBy(queue: string) {
+  #usageOf(queue: string) {
     if (!this.#used.has(queue)) this.#used.set(queue, { count: 0, bytes: 0, announced: 0, wasted: 0, gas: 0 });
     return this.#used.get(queue)!; // set above
   }
@@ -171,23 +172,23 @@ export class Backlog {
   }
 
   /** True if the queue's budget allows reading this message. An announcement is charged to that budget here. */
-  #mayRead(message: Uint8Array, queue: string): boolean {
+  #tryChargeRead(message: Uint8Array, queue: string): boolean {
     if (this.debts.owes('invalid', queue)) return false;
-    const used = this.#usedBy(queue);
+    const used = this.#usageOf(queue);
     if (message[0] !== ANNOUNCEMENT) return this.#readsLeft(queue) > 0 && this.#hasRoom(queue);
-    used.announced += readsFor(message.length);
+    used.announced += readCostOf(message.length);
     return used.announced <= QUEUE.announced && message.length <= ANNOUNCED_BYTES_MAX;
   }
 
   /** [DRV-6] A queue may always fill its share of the block, and more while the backlog is below a whole block. */
   #hasRoom(queue: string): boolean {
-    const { count, bytes, gas } = this.#usedBy(queue);
+    const { count, bytes, gas } = this.#usageOf(queue);
     const limit = Number(this.head.gasLimit);
     const hasSpare = this.#gas < limit && !this.debts.owes('unused', queue);
     return bytes < QUEUE.bytes && (count < QUEUE.count || gas < limit / this.queues.length || hasSpare);
   }
 
-  async #read(slice: readonly Uint8Array[], queue: string): Promise<Sent[]> {
+  async #decodeAndAdmit(slice: readonly Uint8Array[], queue: string): Promise<RecoveredTransaction[]> {
     const read = slice.map((message) => {
       const bytes = message[0] === ANNOUNCEMENT ? message.subarray(1) : message;
       return this.#byRaw.get(hex(bytes))?.transaction ?? readTransaction(bytes, this.#chainId);
@@ -204,17 +205,17 @@ export class Backlog {
       if (!this.#hasRoom(queue)) return [];
 
       const isRepeat = sent !== null && this.#byRaw.get(sent.raw)?.claims.has(queue);
-      if (sent && account && !isRepeat && this.#admit(sent, account, queue)) return sent;
-      this.#usedBy(queue).wasted += readsFor(message.length) * (isRepeat ? REPEAT : 1);
+      if (sent && account && !isRepeat && this.#tryAdmit(sent, account, queue)) return sent;
+      this.#usageOf(queue).wasted += readCostOf(message.length) * (isRepeat ? REPEAT : 1);
       return [];
     });
   }
 
-  #admit(transaction: Sent, account: EvmAccount, queue: string): boolean {
-    const entry = this.#byRaw.get(transaction.raw) ?? this.#enter(transaction, account, queue);
+  #tryAdmit(transaction: RecoveredTransaction, account: EvmAccount, queue: string): boolean {
+    const entry = this.#byRaw.get(transaction.raw) ?? this.#tryAddEntry(transaction, account, queue);
     if (entry === null) return false;
 
-    const used = this.#usedBy(queue);
+    const used = this.#usageOf(queue);
     used.bytes += transaction.bytes;
     used.count += 1;
     used.gas += transaction.gas;
@@ -223,22 +224,22 @@ export class Backlog {
   }
 
   /** Returns null unless the transaction follows or replaces an admitted one of its sender, or is its first. */
-  #enter(transaction: Sent, account: EvmAccount, queue: string): Entry | null {
+  #tryAddEntry(transaction: RecoveredTransaction, account: EvmAccount, queue: string): Entry | null {
     const { sender, nonce, gas, cost, raw } = transaction;
     const funds = this.#funds.get(sender) ?? account;
-    const held = this.entries.get(slotOf(transaction))?.transaction;
+    const held = this.entries.get(senderNonceKey(transaction))?.transaction;
     const balance = funds.balance + (held?.cost ?? 0n) - cost;
     const hasTurn = held === undefined ? nonce === funds.nonce : outbids(transaction, held);
-    if (!hasTurn || balance < 0n || !this.permits(transaction, account)) return null;
+    if (!hasTurn || balance < 0n || !this.canInclude(transaction, account)) return null;
 
     this.#funds.set(sender, { balance, nonce: held === undefined ? nonce + 1n : funds.nonce });
     // Nobody pays for the replaced one. It has counted as admitted, and has earned half a read.
-    if (held !== undefined) this.#usedBy(queue).wasted += 1.5;
+    if (held !== undefined) this.#usageOf(queue).wasted += 1.5;
     this.#gas += gas - (held?.gas ?? 0);
     this.#byRaw.delete(held?.raw ?? '');
 
     const entry = { transaction, account, claims: new Map() };
-    this.entries.set(slotOf(transaction), entry);
+    this.entries.set(senderNonceKey(transaction), entry);
     this.#byRaw.set(raw, entry);
     return entry;
   }

@@ -14,7 +14,7 @@
 // would let any user silence an honest member.
 
 import { sha256 } from '../../../daemon/app/contract/driver.ts';
-import { type EvmHead, hex, quantity, type Withdrawal } from './geth.ts';
+import { type EvmHead, hex, toHexQuantity, type Withdrawal } from './geth.ts';
 
 const EARNING_SECONDS = 300;
 /** For each block of gas by which the record is below this many, a debt is an eighth as long. */
@@ -46,50 +46,50 @@ export class Debts {
   }
 
   /** Returns the seconds that remain at this timestamp, by default at the head's. */
-  secondsOf(entry: DebtEntry, queue: string, timestamp = Number(this.#head.timestamp)): number {
+  remainingSeconds(entry: DebtEntry, queue: string, timestamp = Number(this.#head.timestamp)): number {
     if (this.#seconds.size === 0) return 0;
-    return Math.max(0, (this.#seconds.get(this.#addressOf(entry, queue)) ?? 0) - this.#passed(timestamp));
+    return Math.max(0, (this.#seconds.get(this.#addressOf(entry, queue)) ?? 0) - this.#secondsSinceHead(timestamp));
   }
 
   owes(risk: DebtKind, queue: string, timestamp?: number): boolean {
-    return this.secondsOf(risk, queue, timestamp) > 0;
+    return this.remainingSeconds(risk, queue, timestamp) > 0;
   }
 
   /** Returns the longest debt of these queues, in seconds. */
-  longest(queues: readonly string[]): number {
-    return Math.max(...queues.flatMap((queue) => debtKinds.map((risk) => this.secondsOf(risk, queue))));
+  longestSeconds(queues: readonly string[]): number {
+    return Math.max(...queues.flatMap((queue) => debtKinds.map((risk) => this.remainingSeconds(risk, queue))));
   }
 
   /** `timestamp` is that of the next block, and `queues` the number of all queues. */
   charge(risk: DebtKind, queue: string, gas: number, queues: number, timestamp: number): void {
-    const add = (entry: DebtEntry, seconds: number) => {
-      const sum = seconds + this.secondsOf(entry, queue, timestamp);
-      this.#seconds.set(this.#addressOf(entry, queue), sum + this.#passed(timestamp));
+    const addSeconds = (entry: DebtEntry, seconds: number) => {
+      const sum = seconds + this.remainingSeconds(entry, queue, timestamp);
+      this.#seconds.set(this.#addressOf(entry, queue), sum + this.#secondsSinceHead(timestamp));
       return sum;
     };
 
     const full = Math.ceil((EARNING_SECONDS * queues * gas) / Number(this.#head.gasLimit));
-    const blocks = Math.ceil(add(`record ${risk}`, full) / (EARNING_SECONDS * queues));
+    const blocks = Math.ceil(addSeconds(`record ${risk}`, full) / (EARNING_SECONDS * queues));
     // Only a faulty node proposes invalid transactions.
     const eighths = risk === 'invalid' ? 0 : Math.max(0, FULL_DEBT_BLOCKS - blocks);
-    const seconds = add(risk, Math.ceil(full / (1 << (3 * eighths))));
+    const seconds = addSeconds(risk, Math.ceil(full / (1 << (3 * eighths))));
     this.charged.push(`the queue ${queue} has a debt of the kind ${risk}, for ${seconds} s`);
   }
 
   /** Returns the debts for the next block. */
   withdrawalsAt(timestamp: number): Withdrawal[] {
-    const passed = this.#passed(timestamp);
+    const passed = this.#secondsSinceHead(timestamp);
     return [...this.#seconds]
       .filter(([, seconds]) => seconds > passed)
       .map(([address, seconds], index) => ({
-        index: quantity((Number(this.#head.number) + 1) * INDEXES_PER_BLOCK + index),
-        validatorIndex: quantity(seconds - passed),
+        index: toHexQuantity((Number(this.#head.number) + 1) * INDEXES_PER_BLOCK + index),
+        validatorIndex: toHexQuantity(seconds - passed),
         address,
         amount: '0x0',
       }));
   }
 
-  #passed(timestamp: number): number {
+  #secondsSinceHead(timestamp: number): number {
     return timestamp - Number(this.#head.timestamp);
   }
 

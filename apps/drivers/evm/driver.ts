@@ -39,15 +39,30 @@ import { type LocalOptions, readOptions } from '../../../daemon/app/contract/dri
 import type { AppContext, Application, AppNode, OrderedBlock, Position } from '../../ledger/index.ts';
 import { IDLE_LAG_MS, keepTime, quorumTime, transactionHash } from '../../ledger/index.ts';
 import { settingsReader } from '../shared/setup.ts';
-import { Backlog, doneMessageOf } from './backlog.ts';
-import { worstBlockSeconds } from './cost.ts';
+import { Backlog, encodeDoneMessage } from './backlog.ts';
+import { measureWorstBlockSeconds } from './cost.ts';
 import { checkHeaders } from './export-file.ts';
-import { serveFront } from './front.ts';
-import { AMSTERDAM_GAS_LIMIT, type EvmSettings, genesisOf, readSettings, versionOf } from './genesis.ts';
-import { bytesOf, type EvmHead, GethProcess, heightOf, hex, isAmsterdam, quantity, type Withdrawal } from './geth.ts';
+import { serveEvmRpc } from './front.ts';
+import {
+  AMSTERDAM_GAS_LIMIT,
+  buildGethGenesis,
+  type EvmSettings,
+  readSettings,
+  requiredDriverVersion,
+} from './genesis.ts';
+import {
+  type EvmHead,
+  fromPrefixedHex,
+  GethProcess,
+  hex,
+  isAmsterdam,
+  synodHeightOf,
+  toHexQuantity,
+  type Withdrawal,
+} from './geth.ts';
 import { PendingPool } from './pool.ts';
 import { chooseBlock } from './seal.ts';
-import { type Senders, sendersAt } from './senders.ts';
+import { createSenderLookup, type Senders } from './senders.ts';
 import { evmSetup } from './setup.ts';
 
 /** geth keeps the states of 128 blocks only in memory, and its database buffers a few more. */
@@ -75,7 +90,7 @@ export default class EvmDriver implements Application {
   #chain!: AppContext;
   #geth!: GethProcess;
   #senders!: Senders;
-  #settingsOf!: (text: string) => EvmSettings;
+  #parseSettings!: (text: string) => EvmSettings;
   #settings!: EvmSettings;
   #backlog!: Backlog;
   #pool: PendingPool | undefined;
@@ -90,22 +105,22 @@ export default class EvmDriver implements Application {
   async open(chain: AppContext) {
     const options = readOptions(chain.options, evmSetup.rpcPort);
     this.#chain = chain;
-    this.#settingsOf = settingsReader(chain.settings, readSettings);
-    this.#settings = this.#settingsOf(chain.settings);
+    this.#parseSettings = settingsReader(chain.settings, readSettings);
+    this.#settings = this.#parseSettings(chain.settings);
 
-    this.#geth = new GethProcess(chain, options, genesisOf(this.#settings, hex(chain.chainId), options.genesis));
-    this.#senders = sendersAt(this.#geth.call);
+    this.#geth = new GethProcess(chain, options, buildGethGenesis(this.#settings, hex(chain.chainId), options.genesis));
+    this.#senders = createSenderLookup(this.#geth.call);
     await this.#geth.open();
     const capabilities = await this.#geth.call<string[]>('engine_exchangeCapabilities', []);
     if (capabilities.includes('engine_newPayloadV5')) this.versions = [1, 2];
 
     // After a crash geth still knows later blocks.
     // It ignores a choice of one of them until it has been told a head once.
-    await this.#choose((await this.#block('latest')).hash);
-    if (chain.node !== undefined) await this.#serve(chain.node, options);
+    await this.#setFinalHead((await this.#fetchBlock('latest')).hash);
+    if (chain.node !== undefined) await this.#startServingUsers(chain.node, options);
 
-    const position = this.#sealed;
-    const blockHash = position.height === 0 ? undefined : bytesOf(this.#head.mixHash);
+    const position = this.#sealedPosition;
+    const blockHash = position.height === 0 ? undefined : fromPrefixedHex(this.#head.mixHash);
     return { ...position, blockHash, durable: this.#durable };
   }
 
@@ -116,22 +131,23 @@ export default class EvmDriver implements Application {
     // The seal names a failing transaction itself, so the node need not search on copies of geth's folder.
     this.#chain.executing?.(null);
 
-    this.#settings = this.#settingsOf(block.settings);
-    if (versionOf(this.#settings) > block.version) throw new Error('the settings have a fork that the version lacks');
+    this.#settings = this.#parseSettings(block.settings);
+    if (requiredDriverVersion(this.#settings) > block.version)
+      throw new Error('the settings have a fork that the version lacks');
 
     const skipped = new Set(block.skipped?.map(hex));
-    backlog.isSkipped = ({ raw }) => skipped.size > 0 && skipped.has(hex(transactionHash(bytesOf(raw))));
+    backlog.isSkipped = ({ raw }) => skipped.size > 0 && skipped.has(hex(transactionHash(fromPrefixedHex(raw))));
     const keys = submitters.map((key) => hex(key).slice(2));
     const news = await backlog.add(transactions, keys, time, membership);
-    await this.#pool?.learn(news);
+    await this.#pool?.addFromLog(news);
 
-    if (Math.floor(time / 1_000) >= backlog.dueAt(this.#settings.idleSeconds)) await this.#seal(block);
+    if (Math.floor(time / 1_000) >= backlog.nextSealTime(this.#settings.idleSeconds)) await this.#sealBlock(block);
     this.#height = height;
     return {
       height,
-      hash: bytesOf(this.#head.hash),
+      hash: fromPrefixedHex(this.#head.hash),
       durable: this.#durable,
-      debtSeconds: this.#backlog.debts.longest(backlog.queues),
+      debtSeconds: this.#backlog.debts.longestSeconds(backlog.queues),
     };
   }
 
@@ -143,7 +159,7 @@ export default class EvmDriver implements Application {
     const { call } = this.#geth;
     // Only a command can ask a copy without a node.
     if (path === 'cost' && this.#chain.node === undefined)
-      return { value: Buffer.from(String(await worstBlockSeconds(call, this.#settings.gasLimit))) };
+      return { value: Buffer.from(String(await measureWorstBlockSeconds(call, this.#settings.gasLimit))) };
 
     const count = (data.length - 20) / 32;
     if (path !== 'account' || !Number.isInteger(count) || count > SLOTS_MAX) return { refused: 'query-unknown' };
@@ -155,22 +171,22 @@ export default class EvmDriver implements Application {
     const header = await call<string>('debug_getRawHeader', number);
 
     const parts = [[header], found.accountProof, ...found.storageProof.map(({ proof }) => proof)];
-    return { value: data, proof: RLP.encode(parts.map((nodes) => nodes.map(bytesOf))) };
+    return { value: data, proof: RLP.encode(parts.map((nodes) => nodes.map(fromPrefixedHex))) };
   }
 
   /** [DRV-7] The file has all EVM blocks. The backlog is left out, since no hash covers it. */
   async export(file: string): Promise<Position> {
-    await this.#patiently(this.#geth.call('admin_exportChain', file), async () => (await stat(file)).size);
-    return this.#sealed;
+    await this.#awaitWithProgress(this.#geth.call('admin_exportChain', file), async () => (await stat(file)).size);
+    return this.#sealedPosition;
   }
 
   async import(file: string, certified: Position): Promise<Position> {
     const { call } = this.#geth;
     const amsterdamTime = await checkHeaders(file, certified.hash, this.#chain.progress);
     if (amsterdamTime !== this.#geth.amsterdamTime) await this.#geth.start(amsterdamTime);
-    await this.#patiently(call('admin_importChain', file), () => call('eth_blockNumber'));
-    await this.#choose(hex(certified.hash));
-    return this.#sealed;
+    await this.#awaitWithProgress(call('admin_importChain', file), () => call('eth_blockNumber'));
+    await this.#setFinalHead(hex(certified.hash));
+    return this.#sealedPosition;
   }
 
   async close(): Promise<void> {
@@ -181,7 +197,7 @@ export default class EvmDriver implements Application {
     );
   }
 
-  async #serve(node: AppNode, options: LocalOptions): Promise<void> {
+  async #startServingUsers(node: AppNode, options: LocalOptions): Promise<void> {
     const geth = this.#geth;
     const backlog = () => (this.#isSealing || BEHIND.test(node.whyNotReady?.() ?? '') ? null : this.#backlog);
     const pool = new PendingPool({
@@ -196,10 +212,10 @@ export default class EvmDriver implements Application {
     const saved = await readFile(join(this.#chain.directory, POOL_FILE), 'latin1').catch(() => '');
     await this.#watchPool(saved.split('\n'));
 
-    await serveFront({ options, node, geth, pool, catchUp: () => this.#catchUp(node) });
+    await serveEvmRpc({ options, node, geth, pool, catchUp: () => this.#catchUp(node) });
     void pool.run();
     void keepTime(node, () => ({ height: this.#height, dueAt: this.#tickAt }));
-    setInterval(() => this.#sync().catch(() => undefined), SYNC_MS);
+    setInterval(() => this.#syncToDisk().catch(() => undefined), SYNC_MS);
     setInterval(() => this.#blamed.clear(), BLAME_MS);
   }
 
@@ -213,8 +229,8 @@ export default class EvmDriver implements Application {
     return this.#backlog.head;
   }
 
-  get #sealed(): Position {
-    return { height: heightOf(this.#head), hash: bytesOf(this.#head.hash) };
+  get #sealedPosition(): Position {
+    return { height: synodHeightOf(this.#head), hash: fromPrefixedHex(this.#head.hash) };
   }
 
   /** The quorum's clock. While that is unknown, every block counts as old. */
@@ -224,7 +240,7 @@ export default class EvmDriver implements Application {
 
   get #tickAt(): number {
     if (this.#isSealing) return Number.POSITIVE_INFINITY;
-    return 1_000 * this.#backlog.dueAt(this.#settings.idleSeconds) + (this.#backlog.isBusy ? 0 : IDLE_LAG_MS);
+    return 1_000 * this.#backlog.nextSealTime(this.#settings.idleSeconds) + (this.#backlog.isBusy ? 0 : IDLE_LAG_MS);
   }
 
   /** A tick is ordered after all that any node has already executed. A node that cannot tick answers as it is. */
@@ -238,31 +254,33 @@ export default class EvmDriver implements Application {
     while (this.#height < height && performance.now() < end) await pause(CATCH_UP_MS.look);
   }
 
-  #block(number: string): Promise<EvmHead> {
+  #fetchBlock(number: string): Promise<EvmHead> {
     return this.#geth.call('eth_getBlockByNumber', number, false);
   }
 
   /** Makes a block the head, and final. */
-  async #choose(hash: string): Promise<void> {
+  async #setFinalHead(hash: string): Promise<void> {
     const choice = { headBlockHash: hash, safeBlockHash: hash, finalizedBlockHash: hash };
     await this.#geth.call('engine_forkchoiceUpdatedV3', choice, null);
-    const head = await this.#block('latest');
+    const head = await this.#fetchBlock('latest');
     if (head.hash !== hash) throw new Error(`geth has not made ${hash} its head`);
     this.#backlog = new Backlog(head, this.#settings.chainId, this.#senders);
   }
 
   /** Syncs geth's files, and raises the durable height. If this fails, synod's log only keeps more blocks. */
-  async #sync(): Promise<void> {
-    const safe = await this.#block(quantity(Math.max(0, Number(this.#head.number) - UNSAFE_BLOCKS)));
+  async #syncToDisk(): Promise<void> {
+    const safe = await this.#fetchBlock(toHexQuantity(Math.max(0, Number(this.#head.number) - UNSAFE_BLOCKS)));
     await this.#geth.sync();
-    this.#durable = heightOf(safe);
+    this.#durable = synodHeightOf(safe);
   }
 
-  async #seal(block: OrderedBlock): Promise<void> {
+  async #sealBlock(block: OrderedBlock): Promise<void> {
     const backlog = this.#backlog;
     this.#isSealing = true;
     // [DRV-16] The gas limit bounds the work, so a seal may take any time while geth still answers.
-    await this.#patiently(this.#build(block), () => this.#geth.call('eth_blockNumber').then(() => performance.now()));
+    await this.#awaitWithProgress(this.#buildAndImportBlock(block), () =>
+      this.#geth.call('eth_blockNumber').then(() => performance.now()),
+    );
     this.#isSealing = false;
 
     for (const key of [...backlog.blamed].filter((each) => !this.#blamed.has(each))) {
@@ -271,49 +289,49 @@ export default class EvmDriver implements Application {
     }
     for (const line of backlog.debts.charged) console.error(line);
 
-    const isAwaited = this.#backlog.headSeconds > 1 && this.#now < 1_000 * this.#backlog.dueAt(1);
-    if (isAwaited) this.#chain.node?.submit(doneMessageOf(this.#head)).catch(() => undefined);
-    this.#pool?.sealed(backlog);
+    const isAwaited = this.#backlog.headSeconds > 1 && this.#now < 1_000 * this.#backlog.nextSealTime(1);
+    if (isAwaited) this.#chain.node?.submit(encodeDoneMessage(this.#head)).catch(() => undefined);
+    this.#pool?.onBlockSealed(backlog);
   }
 
   /** Builds the next block, and makes it the head. No member has a say in any attribute. */
-  async #build(block: OrderedBlock): Promise<void> {
+  async #buildAndImportBlock(block: OrderedBlock): Promise<void> {
     const { call } = this.#geth;
     const head = this.#head;
     const timestamp = Math.floor(block.time / 1_000);
-    const hasFork = await this.#followFork(timestamp);
+    const hasFork = await this.#maybeActivateFork(timestamp);
 
     const { feeRecipient } = this.#settings;
     const gasLimit = Math.max(this.#settings.gasLimit, hasFork ? AMSTERDAM_GAS_LIMIT : 0);
     const attributes = (withdrawals: readonly Withdrawal[]) => ({
-      ...{ timestamp: quantity(timestamp), suggestedFeeRecipient: feeRecipient, withdrawals },
+      ...{ timestamp: toHexQuantity(timestamp), suggestedFeeRecipient: feeRecipient, withdrawals },
       ...{ prevRandao: hex(block.hash), parentBeaconBlockRoot: hex(block.hash) },
-      ...(hasFork && { slotNumber: quantity(Number(head.number) + 1) }),
+      ...(hasFork && { slotNumber: toHexQuantity(Number(head.number) + 1) }),
     });
     const extraData = `0x${block.height.toString(16).padStart(16, '0')}`;
 
     // Otherwise a local flag would decide the gas limit, and so the hash.
-    await call('miner_setGasLimit', quantity(gasLimit));
+    await call('miner_setGasLimit', toHexQuantity(gasLimit));
     const lowest = Number(head.gasLimit) - Math.floor(Number(head.gasLimit) / GAS_LIMIT_STEP);
     const { executionPayload: payload, executionRequests } = await chooseBlock<BuiltBlock>({
       ...{ backlog: this.#backlog, senders: this.#senders, timestamp, isAmsterdam: hasFork, seed: hex(block.hash) },
       gasLimit: Math.min(Number(head.gasLimit), Math.max(gasLimit, lowest)),
       build: (raws, withdrawals) => call('testing_buildBlockV1', head.hash, attributes(withdrawals), raws, extraData),
-      suspect: (raw) => this.#chain.executing?.(bytesOf(raw)),
+      suspect: (raw) => this.#chain.executing?.(fromPrefixedHex(raw)),
     });
 
     type PayloadStatus = { status: string; validationError: string | null };
     const method = hasFork ? 'engine_newPayloadV5' : 'engine_newPayloadV4';
     const answer = await call<PayloadStatus>(method, payload, [], hex(block.hash), executionRequests);
     if (answer.status !== 'VALID') throw new Error(`geth's own block is ${answer.status}: ${answer.validationError}`);
-    await this.#choose(payload.blockHash);
+    await this.#setFinalHead(payload.blockHash);
   }
 
   /**
    * [DRV-21] Returns true if the next block has Amsterdam's rules. geth reads a fork's time only at its start, so it
    * starts again at the first such block. A later switch cannot take the fork back.
    */
-  async #followFork(timestamp: number): Promise<boolean> {
+  async #maybeActivateFork(timestamp: number): Promise<boolean> {
     const isTime = 1_000 * timestamp >= Date.parse(this.#settings.forks.amsterdam ?? '');
     // The limit follows its setting only slowly.
     const isDue = isAmsterdam(this.#head) || (isTime && Number(this.#head.gasLimit) >= AMSTERDAM_GAS_LIMIT);
@@ -326,7 +344,7 @@ export default class EvmDriver implements Application {
   }
 
   /** Reports progress for as long as the measure changes. */
-  async #patiently(work: Promise<unknown>, measure: () => Promise<unknown>): Promise<void> {
+  async #awaitWithProgress(work: Promise<unknown>, measure: () => Promise<unknown>): Promise<void> {
     let last: unknown;
     const timer = setInterval(async () => {
       const now = await measure().catch(() => last);

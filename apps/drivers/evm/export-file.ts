@@ -12,7 +12,7 @@ const HEAD_BYTES = 1_024;
 const field = { parent: 0, timestamp: 11, slotNumber: 22 };
 
 /** Returns the span of the content of the RLP list at `at` (Yellow Paper, appendix B). It may lie beyond the bytes. */
-function listAt(bytes: Buffer, at: number): { start: number; end: number } {
+function rlpListSpanAt(bytes: Buffer, at: number): { start: number; end: number } {
   const short = bytes.readUInt8(at) - 0xc0;
   if (short <= 55) throw new Error('the blocks do not form a chain');
   const start = at + 1 + short - 55;
@@ -28,8 +28,8 @@ export async function checkHeaders(file: string, last: Uint8Array, progress?: ()
 
   try {
     for (let at = 0; (await handle.read(head, 0, HEAD_BYTES, at)).bytesRead > 0; progress?.()) {
-      const block = listAt(head, 0);
-      const header = head.subarray(block.start, listAt(head, block.start).end);
+      const block = rlpListSpanAt(head, 0);
+      const header = head.subarray(block.start, rlpListSpanAt(head, block.start).end);
       const fields = RLP.decode(header) as Uint8Array[]; // anything else has another hash
       if (hex(fields[field.parent]!) !== hash) throw new Error('the blocks do not form a chain');
       if (field.slotNumber in fields) amsterdamTime ??= Number(hex(fields[field.timestamp]!));

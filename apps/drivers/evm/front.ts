@@ -19,9 +19,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws';
 import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
 import type { AppNode } from '../../ledger/index.ts';
-import { Allowance, inTurns, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
+import { ConnectionWorkLimit, createSerialQueue, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Ipc } from './geth.ts';
-import { errorTail, flagOf, GethError, type GethProcess, isArchive, quantity } from './geth.ts';
+import { errorTail, GethError, type GethProcess, gethFlagValue, isArchive, toHexQuantity } from './geth.ts';
 import type { PendingPool } from './pool.ts';
 
 /** The first three are geth's own limits: for a request, a batch, and the answers to a batch. */
@@ -46,33 +46,38 @@ export interface FrontParts {
 
 const resultTail = (result: unknown): string => JSON.stringify({ result }).slice(1);
 /** `id` is JSON. */
-const answerTo = (id: string, tail: string): string => `{"jsonrpc":"2.0","id":${id},${tail}`;
-const invalid = (message = 'invalid request', code = -32_600): string => errorTail(new GethError(message, code));
+const formatResponse = (id: string, tail: string): string => `{"jsonrpc":"2.0","id":${id},${tail}`;
+const invalidRequestTail = (message = 'invalid request', code = -32_600): string =>
+  errorTail(new GethError(message, code));
 /** geth closes its socket after input that is nested too deeply. */
 const isShallow = (value: unknown, depth = LIMITS.depth): boolean =>
   typeof value !== 'object' || (depth > 0 && Object.values(value ?? {}).every((each) => isShallow(each, depth - 1)));
 
 /** Replaces the tag of the pending block. */
-function settled(value: unknown): unknown {
+function replacePendingTag(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value === 'pending' ? 'latest' : value;
   return Array.isArray(value)
-    ? value.map(settled)
-    : Object.fromEntries(Object.entries(value).map(([name, each]) => [name, settled(each)]));
+    ? value.map(replacePendingTag)
+    : Object.fromEntries(Object.entries(value).map(([name, each]) => [name, replacePendingTag(each)]));
 }
 
 /** Returns the JSON of each call's id, with all digits of a number. `text` is valid JSON. */
-function idsIn(text: string, calls: readonly Record<string, unknown>[]): string[] {
+function extractCallIds(text: string, calls: readonly Record<string, unknown>[]): string[] {
   const quoted = [JSON.parse(text.replace(/("id"\s*:\s*)(-?\d[\d.eE+-]*)/g, '$1"$2"'))].flat();
   return calls.map(({ id = null }, index) => (typeof id === 'number' ? quoted[index].id : JSON.stringify(id)));
 }
 
 /** Programs send no origin, and a wallet's is that of a browser extension. The patterns are geth's. */
-function allows(options: LocalOptions, flag: 'http.corsdomain' | 'ws.origins', { headers }: IncomingMessage): boolean {
+function isOriginAllowed(
+  options: LocalOptions,
+  flag: 'http.corsdomain' | 'ws.origins',
+  { headers }: IncomingMessage,
+): boolean {
   const origin = headers.origin?.toLowerCase();
   if (origin === undefined || /^\w+-extension:/.test(origin)) return true;
 
   const spellings = [origin, origin.replace(/^\w+:\/\//, '')].flatMap((each) => [each, each.replace(/:\d+$/, '')]);
-  return (flagOf(options, flag)?.toLowerCase().split(/ *, */) ?? []).some((pattern) => {
+  return (gethFlagValue(options, flag)?.toLowerCase().split(/ *, */) ?? []).some((pattern) => {
     if (flag === 'ws.origins') return pattern === '*' || spellings.includes(pattern);
     const [start = '', end] = pattern.split('*');
     return end === undefined ? origin === start : origin.startsWith(start) && origin.slice(start.length).endsWith(end);
@@ -80,12 +85,12 @@ function allows(options: LocalOptions, flag: 'http.corsdomain' | 'ws.origins', {
 }
 
 /** @throws the system's error if the port is taken */
-export async function serveFront(parts: FrontParts): Promise<void> {
-  const server = await serveUsers(parts.options, parts.node, (socket) => new Session(parts, socket).serve);
+export async function serveEvmRpc(parts: FrontParts): Promise<void> {
+  const server = await serveUsers(parts.options, parts.node, (socket) => new Session(parts, socket).serveHttp);
   const verifyClient = ({ req }: { req: IncomingMessage }, done: (isAllowed: boolean, status: number) => void) =>
-    done(allows(parts.options, 'ws.origins', req), 403);
+    done(isOriginAllowed(parts.options, 'ws.origins', req), 403);
   new WebSocketServer({ server, maxPayload: LIMITS.bytes, verifyClient })
-    .on('connection', (web, { socket }) => new Session(parts, socket).converse(web).catch(() => web.terminate()))
+    .on('connection', (web, { socket }) => new Session(parts, socket).serveWebSocket(web).catch(() => web.terminate()))
     .on('error', () => undefined);
 }
 
@@ -93,7 +98,7 @@ export async function serveFront(parts: FrontParts): Promise<void> {
 class Session {
   readonly #parts: FrontParts;
   readonly #socket: Socket;
-  readonly #inTurn = inTurns();
+  readonly #runSerially = createSerialQueue();
   #geth: Ipc | undefined;
   #web: WebSocket | undefined;
   #subscriptions = 0;
@@ -103,9 +108,9 @@ class Session {
     this.#socket = socket.on('close', () => this.#geth?.socket.destroy());
   }
 
-  readonly serve = async (request: IncomingMessage, response: ServerResponse): Promise<unknown> => {
+  readonly serveHttp = async (request: IncomingMessage, response: ServerResponse): Promise<unknown> => {
     const { method, headers } = request;
-    if (!allows(this.#parts.options, 'http.corsdomain', request))
+    if (!isOriginAllowed(this.#parts.options, 'http.corsdomain', request))
       return response.writeHead(403).end("geth's flag --http.corsdomain does not name this origin\n");
     if (headers.origin !== undefined)
       response.setHeader('access-control-allow-origin', headers.origin).setHeader('access-control-allow-headers', '*');
@@ -121,15 +126,17 @@ class Session {
       chunks.push(chunk);
     }
 
-    return response.setHeader('content-type', 'application/json').end(await this.#answer(`${Buffer.concat(chunks)}`));
+    return response
+      .setHeader('content-type', 'application/json')
+      .end(await this.#handleMessage(`${Buffer.concat(chunks)}`));
   };
 
   /** The stream pauses the socket while this loop waits. A call is open until its answer has left. */
-  async converse(web: WebSocket): Promise<void> {
+  async serveWebSocket(web: WebSocket): Promise<void> {
     this.#web = web.on('error', () => undefined);
-    const allowance = new Allowance();
+    const allowance = new ConnectionWorkLimit();
     for await (const message of createWebSocketStream(web, { readableObjectMode: true, highWaterMark: 1 }))
-      await allowance.add(this.#answer(`${message}`).then(this.#send), message.length);
+      await allowance.addAndWaitForRoom(this.#handleMessage(`${message}`).then(this.#send), message.length);
   }
 
   /** A user who does not read loses the connection. */
@@ -139,28 +146,28 @@ class Session {
   };
 
   /** Returns the answer to one call or to a batch, whose calls run in turn as in geth. Never throws. */
-  async #answer(text: string): Promise<string> {
+  async #handleMessage(text: string): Promise<string> {
     let message: unknown;
     try {
       message = JSON.parse(text);
     } catch {
-      return answerTo('null', invalid('parse error', -32_700));
+      return formatResponse('null', invalidRequestTail('parse error', -32_700));
     }
 
     const calls = [message].flat().map(Object);
-    if (calls.length === 0) return answerTo('null', invalid('empty batch'));
-    if (!isShallow(message)) return answerTo('null', invalid());
-    const ids = idsIn(text, calls.slice(0, LIMITS.batch));
-    if (calls.length > LIMITS.batch) return `[${answerTo(ids[0]!, invalid('batch too large'))}]`;
+    if (calls.length === 0) return formatResponse('null', invalidRequestTail('empty batch'));
+    if (!isShallow(message)) return formatResponse('null', invalidRequestTail());
+    const ids = extractCallIds(text, calls.slice(0, LIMITS.batch));
+    if (calls.length > LIMITS.batch) return `[${formatResponse(ids[0]!, invalidRequestTail('batch too large'))}]`;
 
     const answers: Promise<string>[] = [];
     let bytes = 0;
     for (const [index, { id, method, params }] of calls.entries()) {
-      const tail = this.#call(method, params ?? [], bytes).catch((error) =>
-        error instanceof GethError ? errorTail(error) : invalid('internal error', -32_603),
+      const tail = this.#handleCall(method, params ?? [], bytes).catch((error) =>
+        error instanceof GethError ? errorTail(error) : invalidRequestTail('internal error', -32_603),
       );
       const isNotification = id === undefined && typeof method === 'string';
-      answers.push(tail.then((text) => (isNotification ? '' : answerTo(ids[index]!, text))));
+      answers.push(tail.then((text) => (isNotification ? '' : formatResponse(ids[index]!, text))));
       // The transactions of a batch wait for the log together.
       if (method !== 'eth_sendRawTransaction') bytes += (await tail).length;
     }
@@ -169,21 +176,21 @@ class Session {
     return Array.isArray(message) && all !== '' ? `[${all}]` : all;
   }
 
-  async #call(method: unknown, params: unknown, answeredBytes: number): Promise<string> {
+  async #handleCall(method: unknown, params: unknown, answeredBytes: number): Promise<string> {
     const { node, pool, options } = this.#parts;
     if (isReplaying(node)) throw new GethError(REPLAYING);
-    if (answeredBytes > LIMITS.answerBytes) return invalid('response too large', -32_003);
-    if (typeof method !== 'string' || this.#socket.destroyed) return invalid();
+    if (answeredBytes > LIMITS.answerBytes) return invalidRequestTail('response too large', -32_003);
+    if (typeof method !== 'string' || this.#socket.destroyed) return invalidRequestTail();
 
     if (!OFFERED.test(method) && !(TRACES.test(method) && isArchive(options))) {
       const hint = TRACES.test(method) ? ': ask an archive node' : '';
       throw new GethError(`the method ${method} does not exist/is not available${hint}`, -32_601);
     }
-    if (!Array.isArray(params)) return invalid('non-array args', -32_602);
+    if (!Array.isArray(params)) return invalidRequestTail('non-array args', -32_602);
 
     const [first, second] = params;
     if (method === 'eth_sendRawTransaction') return resultTail(await pool.send(first));
-    if (method === 'eth_sendRawTransactionSync') return this.#receiptOf(await pool.send(first), second);
+    if (method === 'eth_sendRawTransactionSync') return this.#waitForReceipt(await pool.send(first), second);
     if (method === 'eth_getTransactionCount' && second === 'pending') return resultTail(await this.#nextNonce(first));
     if (method.endsWith('subscribe')) return this.#subscribe(method, params);
 
@@ -192,11 +199,11 @@ class Session {
     for (const config of TRACES.test(method) ? params.filter((each) => typeof each === 'object') : [])
       for (const name in config) if (/^timeout$/i.test(name) && !SHORT_TIMEOUT.test(config[name])) config[name] = '10s';
 
-    const request = () => this.#request(method, params.map(settled));
-    return EXECUTES.test(method) ? this.#inTurn(request) : request();
+    const request = () => this.#forwardToGeth(method, params.map(replacePendingTag));
+    return EXECUTES.test(method) ? this.#runSerially(request) : request();
   }
 
-  async #request(method: string, params: unknown[]): Promise<string> {
+  async #forwardToGeth(method: string, params: unknown[]): Promise<string> {
     if (this.#socket.destroyed) throw new GethError('the user has left');
     if (this.#geth?.socket.destroyed !== false) {
       this.#geth = this.#parts.geth.connect();
@@ -209,14 +216,14 @@ class Session {
 
   async #nextNonce(address: unknown): Promise<string> {
     await this.#parts.catchUp();
-    return quantity(await this.#parts.pool.nextNonce(address));
+    return toHexQuantity(await this.#parts.pool.nextNonce(address));
   }
 
   /** EIP-7966. */
-  async #receiptOf(hash: string, timeoutMs: unknown): Promise<string> {
+  async #waitForReceipt(hash: string, timeoutMs: unknown): Promise<string> {
     const end = performance.now() + Math.min(Number(timeoutMs) || RECEIPT.waitMs, RECEIPT.waitMsMax);
     for (; performance.now() < end; await pause(RECEIPT.lookMs)) {
-      const tail = await this.#request('eth_getTransactionReceipt', [hash]);
+      const tail = await this.#forwardToGeth('eth_getTransactionReceipt', [hash]);
       if (tail.startsWith('"result":{')) return tail;
     }
     return JSON.stringify({ error: { code: 4, message: 'the transaction is still pending', data: hash } }).slice(1);
@@ -224,10 +231,11 @@ class Session {
 
   async #subscribe(method: string, params: unknown[]): Promise<string> {
     const change = method.endsWith('_unsubscribe') ? -1 : 1;
-    if (this.#web === undefined) return invalid('notifications not supported', -32_601);
-    if (change > 0 && this.#subscriptions >= LIMITS.subscriptions) return invalid('too many subscriptions', -32_005);
+    if (this.#web === undefined) return invalidRequestTail('notifications not supported', -32_601);
+    if (change > 0 && this.#subscriptions >= LIMITS.subscriptions)
+      return invalidRequestTail('too many subscriptions', -32_005);
 
-    const tail = await this.#request(method, params);
+    const tail = await this.#forwardToGeth(method, params);
     if (tail.startsWith('"result"')) this.#subscriptions += change;
     return tail;
   }

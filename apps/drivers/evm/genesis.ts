@@ -8,7 +8,7 @@
 import { z } from 'zod';
 import { readGenesisFile } from '../../../daemon/app/contract/driver.ts';
 import { parseExact, parsePortable } from '../../ledger/index.ts';
-import { commonSettings, parse } from '../shared/setup.ts';
+import { commonSettings, parseOrThrow } from '../shared/setup.ts';
 
 const address = z
   .string()
@@ -53,10 +53,10 @@ const schema = z
 
 export type EvmSettings = z.output<typeof schema>;
 
-export const readSettings = (text: string): EvmSettings => parse(schema, parsePortable(text), 'settings');
+export const readSettings = (text: string): EvmSettings => parseOrThrow(schema, parsePortable(text), 'settings');
 
 /** [DRV-21] A member offers the version 2 if its geth knows Amsterdam. */
-export const versionOf = ({ forks }: EvmSettings): number => (forks.amsterdam === undefined ? 1 : 2);
+export const requiredDriverVersion = ({ forks }: EvmSettings): number => (forks.amsterdam === undefined ? 1 : 2);
 
 /** The code is that of the EIPs. geth builds no block without them, except for the last. */
 const systemContracts = {
@@ -84,14 +84,19 @@ const systemContracts = {
 
 const forkBlocks = 'homestead eip150 eip155 eip158 eip170 byzantium constantinople petersburg istanbul berlin london';
 const forkTimes = 'shanghai cancun prague osaka';
-const fromStart = (forks: string, unit: string) => Object.fromEntries(forks.split(' ').map((fork) => [fork + unit, 0]));
+const forksActiveAtGenesis = (forks: string, unit: string) =>
+  Object.fromEntries(forks.split(' ').map((fork) => [fork + unit, 0]));
 /** geth demands a schedule, although no block has blobs. */
 const blobs = { target: 6, max: 9, baseFeeUpdateFraction: 5_007_716 };
 
 /** [DRV-2] Returns geth's genesis file. It names synod's chain, so geth refuses the data of another network. */
-export function genesisOf(settings: EvmSettings, synodChainId: string, file: string | undefined) {
+export function buildGethGenesis(settings: EvmSettings, synodChainId: string, file: string | undefined) {
   // The file's `config` is ignored, and may have a difficulty beyond 2^53.
-  const more = parse(z.object({ alloc }), readGenesisFile(settings.genesisSha256, file, parseExact), '--genesis');
+  const more = parseOrThrow(
+    z.object({ alloc }),
+    readGenesisFile(settings.genesisSha256, file, parseExact),
+    '--genesis',
+  );
   const given = { ...more.alloc, ...settings.alloc };
   // A balance that wraps around would make a certain transaction invalid.
   if (Object.values(given).reduce((sum, { balance }) => sum + BigInt(balance), 0n) >= 2n ** 256n)
@@ -105,8 +110,8 @@ export function genesisOf(settings: EvmSettings, synodChainId: string, file: str
   return {
     config: {
       chainId: settings.chainId,
-      ...fromStart(forkBlocks, 'Block'),
-      ...fromStart(forkTimes, 'Time'),
+      ...forksActiveAtGenesis(forkBlocks, 'Block'),
+      ...forksActiveAtGenesis(forkTimes, 'Time'),
       terminalTotalDifficulty: 0,
       // geth fails on a malformed log of this contract. That of EIP-4788 writes no logs.
       depositContractAddress: Object.keys(systemContracts)[0],

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
 import type { AppContext } from '../../ledger/index.ts';
-import { connectTo, socketPath } from '../shared/program.ts';
+import { connectTo, createPrivateSocketPath } from '../shared/program.ts';
 
 /** The versions that the tests have run, the newest first. */
 export const GETH_VERSIONS = ['1.17.11'];
@@ -50,7 +50,7 @@ export type EvmHead = Readonly<
   Record<'hash' | 'number' | 'timestamp' | 'gasUsed' | 'gasLimit' | 'baseFeePerGas' | 'extraData' | 'mixHash', string>
 > & { readonly withdrawals: readonly Withdrawal[]; readonly slotNumber?: string };
 
-export const heightOf = ({ number, extraData }: EvmHead): number => (Number(number) === 0 ? 0 : Number(extraData));
+export const synodHeightOf = ({ number, extraData }: EvmHead): number => (Number(number) === 0 ? 0 : Number(extraData));
 export const isAmsterdam = ({ slotNumber }: EvmHead): boolean => slotNumber !== undefined;
 
 /** Returns the base fee of the next block (EIP-1559). */
@@ -62,16 +62,16 @@ export function baseFeeAfter({ baseFeePerGas, gasUsed, gasLimit }: EvmHead): big
 
 export const hex = ({ buffer, byteOffset, length }: Uint8Array): string =>
   `0x${Buffer.from(buffer, byteOffset, length).toString('hex')}`;
-export const bytesOf = (text: string): Buffer => Buffer.from(text.slice(2), 'hex');
-export const quantity = (value: number | bigint): string => `0x${value.toString(16)}`;
+export const fromPrefixedHex = (text: string): Buffer => Buffer.from(text.slice(2), 'hex');
+export const toHexQuantity = (value: number | bigint): string => `0x${value.toString(16)}`;
 
 /** Returns the last value that the operator has given to one of geth's flags. */
-export function flagOf({ command }: LocalOptions, name: string): string | undefined {
+export function gethFlagValue({ command }: LocalOptions, name: string): string | undefined {
   const words = command.flatMap((word) => /^-?(-[\w.]+)=(.*)$/.exec(word)?.slice(1) ?? word.replace(/^--/, '-'));
   return words.includes(`-${name}`) ? words[words.lastIndexOf(`-${name}`) + 1] : undefined;
 }
 
-export const isArchive = (options: LocalOptions): boolean => flagOf(options, 'gcmode') === 'archive';
+export const isArchive = (options: LocalOptions): boolean => gethFlagValue(options, 'gcmode') === 'archive';
 
 /** Throws unless the options name a geth that can serve. */
 export async function checkGeth({ command: [program = 'geth', ...flags], anyVersion }: LocalOptions): Promise<void> {
@@ -91,7 +91,7 @@ export async function checkGeth({ command: [program = 'geth', ...flags], anyVers
 }
 
 /** Returns geth's flags. Of two values the later one counts, so an operator can replace only the defaults. */
-function flagsOf(directory: string, options: LocalOptions, socket: string): string[] {
+function buildGethFlags(directory: string, options: LocalOptions, socket: string): string[] {
   const defaults = {
     ...{ config: join(directory, 'geth.toml'), verbosity: 2, cache: 512, 'miner.gasprice': 1 },
     // geth counts these in blocks, and assumes twelve seconds for each. Its year of history would be 27 days here.
@@ -123,7 +123,7 @@ export class GethProcess {
   readonly #chain: AppContext;
   readonly #options: LocalOptions;
   readonly #genesis: { readonly config: object };
-  readonly #path = socketPath();
+  readonly #path = createPrivateSocketPath();
   #stop: (() => Promise<void>) | undefined;
 
   constructor(chain: AppContext, options: LocalOptions, genesis: { readonly config: object }) {
@@ -169,7 +169,7 @@ export class GethProcess {
     await writeFile(join(chain.directory, 'geth.toml'), '[Node.P2P]\nListenAddr = ""\n');
 
     const path = this.#path;
-    const flags = flagsOf(chain.directory, this.#options, path);
+    const flags = buildGethFlags(chain.directory, this.#options, path);
     const quiet = chain.node === undefined ? ['--metrics=false', '--pprof=false'] : [];
     const program = await chain.start([this.#options.command[0] ?? 'geth', ...flags, ...quiet]);
     // After a crash, geth may repair its database for a long time.
@@ -204,20 +204,20 @@ export class Ipc {
   onNotice: (message: string) => void = () => {};
   readonly socket: Socket;
   readonly #calls = new Map<number, (tail: string) => void>();
-  #last = 0;
+  #lastId = 0;
   #line: Buffer[] = [];
   #lineBytes = 0;
 
   constructor(socket: Socket) {
-    this.socket = socket.on('data', (chunk: Buffer) => this.#take(chunk));
+    this.socket = socket.on('data', (chunk: Buffer) => this.#onData(chunk));
   }
 
   /** Returns the answer's text after its id, such as `"result":"0x1"}`. */
   request(method: string, params: unknown): Promise<string> {
     return new Promise((resolve) => {
       if (this.socket.destroyed) return resolve(errorTail(new GethError('geth starts again')));
-      this.#calls.set(++this.#last, resolve);
-      this.socket.write(JSON.stringify({ jsonrpc: '2.0', id: this.#last, method, params }));
+      this.#calls.set(++this.#lastId, resolve);
+      this.socket.write(JSON.stringify({ jsonrpc: '2.0', id: this.#lastId, method, params }));
     });
   }
 
@@ -227,19 +227,19 @@ export class Ipc {
     for (const answer of this.#calls.values()) answer(errorTail(new GethError('geth starts again')));
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     for (let at = 0; at < chunk.length; ) {
       const end = chunk.indexOf('\n', at) + 1 || chunk.length;
       this.#lineBytes += end - at;
       if (this.#lineBytes <= ANSWER_BYTES_MAX) this.#line.push(chunk.subarray(at, end));
       at = end;
       if (chunk[end - 1] !== 0x0a) continue;
-      this.#receive(Buffer.concat(this.#line.splice(0)).toString(), this.#lineBytes > ANSWER_BYTES_MAX);
+      this.#onLine(Buffer.concat(this.#line.splice(0)).toString(), this.#lineBytes > ANSWER_BYTES_MAX);
       this.#lineBytes = 0;
     }
   }
 
-  #receive(line: string, isCut: boolean): void {
+  #onLine(line: string, isCut: boolean): void {
     const [start = '', id] = /^\{"jsonrpc":"2.0","id":(\d+),/.exec(line) ?? [];
     if (id === undefined) return this.onNotice(line);
     const tooLarge = errorTail(new GethError('response too large', -32_003));

@@ -20,14 +20,22 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import type { AppNode } from '../../ledger/index.ts';
-import { ANNOUNCED_BYTES_MAX, announcementOf, type Backlog, QUEUE, readsFor, type Sent, slotOf } from './backlog.ts';
-import { bytesOf, type Geth, GethError, hex } from './geth.ts';
+import {
+  ANNOUNCED_BYTES_MAX,
+  type Backlog,
+  encodeAnnouncement,
+  QUEUE,
+  type RecoveredTransaction,
+  readCostOf,
+  senderNonceKey,
+} from './backlog.ts';
+import { fromPrefixedHex, type Geth, GethError, hex } from './geth.ts';
 import type { Senders } from './senders.ts';
 import { outbids, readTransaction } from './transaction.ts';
 
 /** A node adopts another node's transaction if nobody has proposed that for so long. */
 const ORPHAN_MS = 3_000;
-const LOOK_MS = 500;
+const POLL_MS = 500;
 /** EIP-1559 rounds down, so the base fee never falls below this. */
 const BASE_FEE_MIN = 7n;
 /** More than the longest pause between two blocks of a busy chain. */
@@ -36,7 +44,7 @@ const SHARE_MS_MAX = 60_000;
 const CONTESTED_MAX = 32;
 
 interface Pending {
-  readonly transaction: Sent;
+  readonly transaction: RecoveredTransaction;
   /** True if a user of this node has sent it. */
   isOwn: boolean;
   /** True once the log has carried the transaction. Until then its users wait. */
@@ -86,7 +94,7 @@ export class PendingPool {
     const { geth, senders, chainId } = this.#parts;
     if (/^0x03/i.test(String(raw))) throw new GethError('transaction type not supported: this chain has no blobs');
 
-    const bytes = bytesOf(String(raw));
+    const bytes = fromPrefixedHex(String(raw));
     const hash = hex(keccak_256(bytes));
     const read = readTransaction(bytes, chainId);
 
@@ -102,16 +110,16 @@ export class PendingPool {
 
     const [sender] = read === null ? [] : await senders.recover([read.signature]);
     if (!read || !sender) throw new GethError('no block of this chain can have this transaction');
-    await this.#share({ ...read, sender });
+    await this.#shareThroughLog({ ...read, sender });
     return hash;
   }
 
-  async #share(transaction: Sent): Promise<void> {
-    const held = this.#pending.get(slotOf(transaction));
-    const isSame = held?.transaction.raw === transaction.raw;
-    if (held !== undefined && !isSame && !outbids(transaction, held.transaction)) throw underpriced();
+  async #shareThroughLog(transaction: RecoveredTransaction): Promise<void> {
+    const existing = this.#pending.get(senderNonceKey(transaction));
+    const isSame = existing?.transaction.raw === transaction.raw;
+    if (existing !== undefined && !isSame && !outbids(transaction, existing.transaction)) throw underpricedError();
 
-    const pending = isSame ? held : this.#put(transaction, false);
+    const pending = isSame ? existing : this.#setPending(transaction, false);
     pending.isOwn = true;
     if (pending.isShared) return;
 
@@ -124,25 +132,27 @@ export class PendingPool {
   }
 
   /** Takes the transactions that the log has carried. Of two with one nonce the first stays, unless it is outbid. */
-  async learn(news: readonly Sent[]): Promise<void> {
+  async addFromLog(news: readonly RecoveredTransaction[]): Promise<void> {
     const fresh = news.filter((transaction) => {
-      const held = this.#pending.get(slotOf(transaction));
-      if (held === undefined) return true;
-      if (held.transaction.raw !== transaction.raw)
-        return held.isShared ? outbids(transaction, held.transaction) : !outbids(held.transaction, transaction);
-      held.seenAt = performance.now();
-      held.isShared = true;
-      answer(held);
+      const existing = this.#pending.get(senderNonceKey(transaction));
+      if (existing === undefined) return true;
+      if (existing.transaction.raw !== transaction.raw)
+        return existing.isShared
+          ? outbids(transaction, existing.transaction)
+          : !outbids(existing.transaction, transaction);
+      existing.seenAt = performance.now();
+      existing.isShared = true;
+      notifyWaiters(existing);
       return false;
     });
 
-    await Promise.all([...new Set(fresh.map(({ raw }) => raw))].map((raw) => this.#offer(raw)));
-    for (const transaction of fresh) this.#put(transaction, true);
+    await Promise.all([...new Set(fresh.map(({ raw }) => raw))].map((raw) => this.#addToGethPool(raw)));
+    for (const transaction of fresh) this.#setPending(transaction, true);
     if (news.length > 0) this.wake();
   }
 
   /** Call this after each block, with the backlog that it was chosen from. */
-  sealed({ entries }: Backlog): void {
+  onBlockSealed({ entries }: Backlog): void {
     for (const [slot, each] of this.#pending) {
       each.blocks += 1;
       if (entries.has(slot)) each.seenAt = performance.now();
@@ -159,50 +169,50 @@ export class PendingPool {
   /** Gives a geth that has just started its pool back, with the transactions that an earlier run has `shared`. */
   async refill(raws: readonly string[] = []): Promise<void> {
     const { chainId, senders } = this.#parts;
-    const read = raws.flatMap((raw) => readTransaction(bytesOf(raw), chainId) ?? []);
+    const read = raws.flatMap((raw) => readTransaction(fromPrefixedHex(raw), chainId) ?? []);
     for (const [index, sender] of (await senders.recover(read.map(({ signature }) => signature))).entries())
-      if (sender !== null) this.#put({ ...read[index]!, sender }, true);
-    await Promise.all([...this.#pending.values()].map(({ transaction }) => this.#offer(transaction.raw)));
+      if (sender !== null) this.#setPending({ ...read[index]!, sender }, true);
+    await Promise.all([...this.#pending.values()].map(({ transaction }) => this.#addToGethPool(transaction.raw)));
   }
 
   /** Returns the nonce after the sender's pending transactions. geth's own answer may be a few milliseconds old. */
   async nextNonce(address: unknown): Promise<bigint> {
     let nonce = BigInt(await this.#parts.geth<string>('eth_getTransactionCount', address, 'pending'));
-    while (this.#pending.has(slotOf({ sender: String(address).toLowerCase(), nonce }))) nonce += 1n;
+    while (this.#pending.has(senderNonceKey({ sender: String(address).toLowerCase(), nonce }))) nonce += 1n;
     return nonce;
   }
 
   async run(): Promise<never> {
-    setInterval(() => this.wake(), LOOK_MS);
+    setInterval(() => this.wake(), POLL_MS);
     for (;;) {
       const woken = new Promise<void>((resolve) => {
         this.wake = resolve;
       });
       const began = performance.now();
       // A call fails if geth starts again.
-      await this.submit().catch(() => undefined);
+      await this.submitDue().catch(() => undefined);
       // Listing a large pool is work, which gets about a fifth of the time.
-      await pause(Math.min(4 * (performance.now() - began), LOOK_MS));
+      await pause(Math.min(4 * (performance.now() - began), POLL_MS));
       await woken;
     }
   }
 
-  #offer(raw: string): Promise<unknown> {
+  #addToGethPool(raw: string): Promise<unknown> {
     return this.#parts.geth('eth_sendRawTransaction', raw).catch(() => undefined);
   }
 
-  #put(transaction: Sent, isShared: boolean): Pending {
-    const held = this.#pending.get(slotOf(transaction));
+  #setPending(transaction: RecoveredTransaction, isShared: boolean): Pending {
+    const existing = this.#pending.get(senderNonceKey(transaction));
     // A user may have sent the same transaction while geth was taking that of the log.
-    const isSame = held?.transaction.raw === transaction.raw;
-    if (held !== undefined) answer(held, isSame ? undefined : underpriced());
+    const isSame = existing?.transaction.raw === transaction.raw;
+    if (existing !== undefined) notifyWaiters(existing, isSame ? undefined : underpricedError());
     const pending = { transaction, isOwn: isSame, isShared, waiters: [], seenAt: performance.now(), blocks: 1 };
-    this.#pending.set(slotOf(transaction), pending);
+    this.#pending.set(senderNonceKey(transaction), pending);
     return pending;
   }
 
   /** Forgets what geth has dropped. Returns, for each sender, the transactions that geth could execute in turn. */
-  async #executable(): Promise<Pending[][]> {
+  async #pruneAndListExecutable(): Promise<Pending[][]> {
     type Listing = Record<string, Record<string, unknown>>;
     const before = new Map(this.#pending);
     const { pending, queued } = await this.#parts.geth<Record<'pending' | 'queued', Listing>>('txpool_inspect');
@@ -217,14 +227,17 @@ export class PendingPool {
     for (const [slot, gone] of before) {
       if (this.#pending.get(slot) !== gone) continue;
       this.#pending.delete(slot);
-      answer(gone, new GethError('the pool has dropped the transaction: its nonce is used, or the pool is full'));
+      notifyWaiters(
+        gone,
+        new GethError('the pool has dropped the transaction: its nonce is used, or the pool is full'),
+      );
     }
 
     return chains.map((slots) => slots.flatMap((slot) => this.#pending.get(slot) ?? []));
   }
 
   /** Proposes and announces what is due. */
-  async submit(): Promise<void> {
+  async submitDue(): Promise<void> {
     const backlog = this.#parts.backlog();
     if (backlog === null || this.#pending.size === 0) return;
 
@@ -234,21 +247,21 @@ export class PendingPool {
     const gasLimit = Number(backlog.head.gasLimit);
     const share = gasLimit / backlog.queues.length;
 
-    const chains = (await this.#executable()).map((chain) => wantedOf(chain, backlog));
+    const chains = (await this.#pruneAndListExecutable()).map((chain) => selectToPropose(chain, backlog));
     const isOwn = (chain: readonly Pending[]) => chain.some((each) => each.isOwn);
     // A liar can make orphans, so those get only what the own users leave of the share.
     const orphans = chains.filter((chain) => !isOwn(chain));
     const hasGas = () => sent.count < QUEUE.count || sent.gas < gasLimit;
-    await this.#propose(inTurn(chains.filter(isOwn), share), backlog, hasGas);
-    await this.#propose(inTurn(orphans, share), backlog, () => sent.gas < share);
+    await this.#propose(sortFairly(chains.filter(isOwn), share), backlog, hasGas);
+    await this.#propose(sortFairly(orphans, share), backlog, () => sent.gas < share);
 
     for (const each of this.#pending.values()) {
       if (each.isShared || each.proposedTo === backlog || each.announcedTo === backlog) continue;
-      const announcement = announcementOf(each.transaction);
+      const announcement = encodeAnnouncement(each.transaction);
       if (announcement.length > ANNOUNCED_BYTES_MAX) continue;
-      sent.announced += readsFor(announcement.length);
+      sent.announced += readCostOf(announcement.length);
       if (sent.announced > QUEUE.announced) break;
-      this.#order(each, 'announcedTo', backlog, announcement);
+      this.#submitToLog(each, 'announcedTo', backlog, announcement);
     }
   }
 
@@ -267,40 +280,41 @@ export class PendingPool {
         const { transaction } = each;
         // For a moment, geth's pool still lists what the head has.
         if (transaction.nonce < accounts[index]!.nonce) continue;
-        if (!backlog.permits({ ...transaction, cost: each.total! }, accounts[index]!)) stopped.add(transaction.sender);
+        if (!backlog.canInclude({ ...transaction, cost: each.total! }, accounts[index]!))
+          stopped.add(transaction.sender);
         if (each.isContested && ++sent.contested > CONTESTED_MAX) stopped.add(transaction.sender);
         if (stopped.has(transaction.sender) || !hasRoom()) continue;
 
         sent.count += 1;
         sent.gas += transaction.gas;
         sent.bytes += transaction.bytes;
-        this.#order(each, 'proposedTo', backlog, bytesOf(transaction.raw));
+        this.#submitToLog(each, 'proposedTo', backlog, fromPrefixedHex(transaction.raw));
       }
     }
   }
 
-  #order(each: Pending, mark: 'proposedTo' | 'announcedTo', backlog: Backlog, message: Uint8Array): void {
+  #submitToLog(each: Pending, mark: 'proposedTo' | 'announcedTo', backlog: Backlog, message: Uint8Array): void {
     each[mark] = backlog;
     this.#parts.node.submit(message).catch(({ code }) => {
       // The next look sends the message again.
       each[mark] = undefined;
       this.#sent.backlog = null;
       if (code !== 'not-granted') return;
-      answer(each, new GethError('this node may not submit transactions: send to another node'));
-      this.#pending.delete(slotOf(each.transaction));
+      notifyWaiters(each, new GethError('this node may not submit transactions: send to another node'));
+      this.#pending.delete(senderNonceKey(each.transaction));
     });
   }
 }
 
-function answer({ waiters }: Pending, error?: Error): void {
+function notifyWaiters({ waiters }: Pending, error?: Error): void {
   for (const waiter of waiters.splice(0)) waiter(error);
 }
 
-const underpriced = () => new GethError('replacement transaction underpriced');
+const underpricedError = () => new GethError('replacement transaction underpriced');
 
 /** Returns what this node must still propose of one sender: its own and the orphans, with what they depend on. */
-function wantedOf(chain: readonly Pending[], backlog: Backlog): Pending[] {
-  const isAdmitted = ({ transaction }: Pending) => backlog.entries.has(slotOf(transaction));
+function selectToPropose(chain: readonly Pending[], backlog: Backlog): Pending[] {
+  const isAdmitted = ({ transaction }: Pending) => backlog.entries.has(senderNonceKey(transaction));
   const isOrphan = (each: Pending) => !isAdmitted(each) && performance.now() - each.seenAt > ORPHAN_MS;
   for (const [index, each] of chain.entries()) each.total = each.transaction.cost + (chain[index - 1]?.total ?? 0n);
 
@@ -315,7 +329,7 @@ function wantedOf(chain: readonly Pending[], backlog: Backlog): Pending[] {
  * Half of the queue's share goes to the senders with the least gas, so that heavy transactions cannot delay a transfer.
  * The others draw lots, which favour little gas and a long wait. So no flood of any size keeps another size out.
  */
-function inTurn(chains: readonly Pending[][], share: number): Pending[] {
+function sortFairly(chains: readonly Pending[][], share: number): Pending[] {
   // Both keys grow along a chain, so each sender's nonces stay in order.
   const keyed = chains.flatMap((chain) => {
     const luck = Math.random() / (chain[0]?.blocks ?? 1);

@@ -50,7 +50,7 @@
 // million gas on. So the fork waits for that gas limit, and keeps it.
 
 import { sha256 } from '../../../daemon/app/contract/driver.ts';
-import { type Backlog, type Entry, QUEUE, slotOf } from './backlog.ts';
+import { type Backlog, type Entry, QUEUE, senderNonceKey } from './backlog.ts';
 import type { DebtKind } from './debts.ts';
 import { GethError, type Withdrawal } from './geth.ts';
 import type { Senders } from './senders.ts';
@@ -99,14 +99,14 @@ interface Listed extends Ranked {
 
 /** Returns the block. @throws GethError for an error that is no verdict on the transactions */
 export function chooseBlock<Built>(sealing: Sealing<Built>): Promise<Built> {
-  return new Draft(sealing).seal();
+  return new EvmBlockDraft(sealing).seal();
 }
 
 /**
  * [DRV-6] Step 1. Returns the entries in synod's order. No entry ranks before the sender's lower nonces.
  * A transaction that is larger than a share could wait for ever, so in every second block one queue's ranks first.
  */
-function ranked(sealing: Sealing<unknown>): Ranked[] {
+function rankBacklog(sealing: Sealing<unknown>): Ranked[] {
   const { backlog, gasLimit } = sealing;
   const { entries, queues, head } = backlog;
   let favoured = queues[(Number(head.number) / 2) % queues.length];
@@ -121,7 +121,7 @@ function ranked(sealing: Sealing<unknown>): Ranked[] {
     if (isFavoured) favoured = undefined;
     const rank = isFavoured ? 0 : Math.max(claimed, lastRanks.get(sender) ?? 0);
     lastRanks.set(sender, rank);
-    return { ...entry, queue: queueOf(entry, sealing), rank };
+    return { ...entry, queue: responsibleQueue(entry, sealing), rank };
   });
 }
 
@@ -129,7 +129,7 @@ function ranked(sealing: Sealing<unknown>): Ranked[] {
  * [DRV-17] Returns the queue that takes the transaction's risk: of those without such a debt, the one that ranks it
  * first. Otherwise a liar could run into debt, and hold back other queues' transactions by proposing them too.
  */
-function queueOf(entry: Entry, { backlog: { debts }, timestamp }: Sealing<unknown>): string {
+function responsibleQueue(entry: Entry, { backlog: { debts }, timestamp }: Sealing<unknown>): string {
   const claimants = [...entry.claims].sort((one, other) => one[1] - other[1]).map(([queue]) => queue);
   const open = claimants.filter((queue) => !debts.owes('invalid', queue));
   const owes = (queue: string) =>
@@ -139,14 +139,14 @@ function queueOf(entry: Entry, { backlog: { debts }, timestamp }: Sealing<unknow
 
 const isDelegated = ({ account }: Entry): boolean => account.kind === 'delegated';
 const byRank = (one: Ranked, other: Ranked): number => one.rank - other.rank;
-const rawsOf = (list: readonly Entry[]): string[] => list.map(({ transaction }) => transaction.raw);
+const rawTransactionsOf = (list: readonly Entry[]): string[] => list.map(({ transaction }) => transaction.raw);
 
 /**
  * Returns each queue's transactions in an order by lot, which favours little gas, and merges the queues fairly.
  * A queue with a debt lists only its first few, and its users must not be able to choose those. Such queues come first,
  * and take turns at the very first place, which is certain.
  */
-function byLot(entries: readonly Ranked[], { seed, backlog, gasLimit }: Sealing<unknown>): Ranked[] {
+function sortByLottery(entries: readonly Ranked[], { seed, backlog, gasLimit }: Sealing<unknown>): Ranked[] {
   const lotOf = ({ transaction: { sender, gas } }: Ranked) => gas * sha256(seed, sender).readUInt32BE();
   const queues = [...new Set(entries.map(({ queue }) => queue))].sort();
   const debtors = queues.filter((queue) => backlog.debts.owes('delegated', queue));
@@ -164,7 +164,7 @@ function byLot(entries: readonly Ranked[], { seed, backlog, gasLimit }: Sealing<
     .sort(byRank);
 }
 
-class Draft<Built> {
+class EvmBlockDraft<Built> {
   readonly #sealing: Sealing<Built>;
   /** In synod's order. */
   #all: readonly Ranked[];
@@ -182,7 +182,7 @@ class Draft<Built> {
   constructor(sealing: Sealing<Built>) {
     const { backlog, gasLimit, isAmsterdam } = sealing;
     this.#sealing = sealing;
-    this.#all = ranked(sealing);
+    this.#all = rankBacklog(sealing);
 
     const nonces = new Map<string, bigint>();
     const taken = { declared: 0, needed: 0, bytes: 0 };
@@ -210,26 +210,27 @@ class Draft<Built> {
   /** Step 4. Each refusal removes a transaction, and all but a few leave a debt, so the loop is short. */
   async seal(): Promise<Built> {
     for (;;) {
-      const list = await this.#list();
-      this.#settleUnused(list);
+      const list = await this.#listTransactions();
+      this.#chargeForUnused(list);
       try {
-        return await this.#build(list);
+        return await this.#buildBlock(list);
       } catch (error) {
         if (!(error instanceof GethError)) throw error;
-        if (!this.#settleOverflow(list, error) && !this.#settleSpent(list, error)) await this.#settleOther(list, error);
+        if (!this.#tryHandleOverflow(list, error) && !this.#tryHandleSpentAccount(list, error))
+          await this.#bisectFailure(list, error);
         // A new debt can pass a transaction to another queue.
-        this.#all = ranked(this.#sealing);
+        this.#all = rankBacklog(this.#sealing);
       }
     }
   }
 
-  #build(list: readonly Entry[]): Promise<Built> {
+  #buildBlock(list: readonly Entry[]): Promise<Built> {
     const { build, backlog, timestamp } = this.#sealing;
-    return build(rawsOf(list), backlog.debts.withdrawalsAt(timestamp));
+    return build(rawTransactionsOf(list), backlog.debts.withdrawalsAt(timestamp));
   }
 
   /** Step 3. */
-  async #list(): Promise<Listed[]> {
+  async #listTransactions(): Promise<Listed[]> {
     const { debts } = this.#sealing.backlog;
     const chosen = this.#all.filter(
       ({ transaction, queue }) =>
@@ -245,16 +246,16 @@ class Draft<Built> {
 
     for (const entry of [
       ...this.#passed,
-      ...byLot(open.filter(isDelegated), this.#sealing),
+      ...sortByLottery(open.filter(isDelegated), this.#sealing),
       ...open.filter((each) => !isDelegated(each)),
     ]) {
       const { transaction, account, queue } = entry;
       const { sender, nonce, gas, delegations } = transaction;
-      if (nonce !== (nonces.get(sender) ?? account.nonce) || usedSlots.has(slotOf(transaction))) continue;
+      if (nonce !== (nonces.get(sender) ?? account.nonce) || usedSlots.has(senderNonceKey(transaction))) continue;
 
       const stake = before + WASTE.delegation * delegations;
       const isRisk = isDelegated(entry) && list.length > 0 && !passed.has(transaction);
-      if (isRisk && debts.owes('delegated', queue) && stake > this.#freeWaste(queue)) continue;
+      if (isRisk && debts.owes('delegated', queue) && stake > this.#freeWasteLeft(queue)) continue;
 
       list.push({ ...entry, stake });
       nonces.set(sender, nonce + 1n);
@@ -269,65 +270,65 @@ class Draft<Built> {
     if (!this.#authorized.has(transaction)) {
       const authorizations = transaction.authorizations();
       const signers = await this.#sealing.senders.recover(authorizations.map(({ signature }) => signature));
-      const slots = authorizations.map(({ nonce }, index) => slotOf({ sender: signers[index] ?? '', nonce }));
+      const slots = authorizations.map(({ nonce }, index) => senderNonceKey({ sender: signers[index] ?? '', nonce }));
       this.#authorized.set(transaction, slots);
     }
     return this.#authorized.get(transaction)!; // set above
   }
 
-  #freeWaste(queue: string): number {
+  #freeWasteLeft(queue: string): number {
     const { gasLimit, backlog } = this.#sealing;
     return (FREE_WASTE * gasLimit) / backlog.queues.length - (this.#wasted.get(queue) ?? 0);
   }
 
-  #charge(risk: DebtKind, queue: string, gas: number): void {
+  #chargeDebt(risk: DebtKind, queue: string, gas: number): void {
     const { backlog, timestamp } = this.#sealing;
     backlog.debts.charge(risk, queue, gas, backlog.queues.length, timestamp);
   }
 
   /** Full blocks leave up to as many transactions out as they take. More were read for nothing. */
-  #settleUnused(list: readonly Listed[]): void {
+  #chargeForUnused(list: readonly Listed[]): void {
     const { queues, debts } = this.#sealing.backlog;
     if (this.#all.length <= 2 * list.length + QUEUE.count) return;
 
     const listed = new Set(list.map(({ transaction }) => transaction));
     for (const name of queues.filter((each) => !debts.owes('unused', each))) {
       const unused = this.#all.filter(({ queue, transaction }) => queue === name && !listed.has(transaction)).length;
-      if (unused > QUEUE.count) this.#charge('unused', name, WASTE.admission * unused);
+      if (unused > QUEUE.count) this.#chargeDebt('unused', name, WASTE.admission * unused);
     }
   }
 
   /** Returns false if the error is no verdict that the risked transactions do not fit. */
-  #settleOverflow(list: readonly Listed[], { message }: GethError): boolean {
+  #tryHandleOverflow(list: readonly Listed[], { message }: GethError): boolean {
     const queues = new Set(list.flatMap(({ transaction, queue }) => (this.#risked.has(transaction) ? queue : [])));
     if (queues.size === 0 || !OVERFLOW.test(message)) return false;
-    for (const queue of queues) this.#charge('overflow', queue, this.#sealing.gasLimit / queues.size);
+    for (const queue of queues) this.#chargeDebt('overflow', queue, this.#sealing.gasLimit / queues.size);
     this.#risked.clear();
     return true;
   }
 
   /** Returns false if the error is no verdict on a delegated account. Only that account's transaction is left out. */
-  #settleSpent(list: readonly Listed[], { message }: GethError): boolean {
+  #tryHandleSpentAccount(list: readonly Listed[], { message }: GethError): boolean {
     const sender = SPENT.exec(message)?.[1]?.toLowerCase();
     const at = list.findIndex((entry) => isDelegated(entry) && entry.transaction.sender === sender);
     if (at < Math.max(1, this.#passed.length)) return false;
 
     this.#passed = list.slice(0, at);
     const { queue, stake, transaction } = list[at]!; // it was found
-    if (stake > this.#freeWaste(queue)) this.#charge('delegated', queue, stake);
+    if (stake > this.#freeWasteLeft(queue)) this.#chargeDebt('delegated', queue, stake);
     this.#wasted.set(queue, stake + (this.#wasted.get(queue) ?? 0));
     this.#fitting.delete(transaction);
     return true;
   }
 
   /** Finds the transaction at which geth fails, by bisection. Throws the error unless that is a verdict. */
-  async #settleOther(list: readonly Listed[], error: GethError): Promise<void> {
+  async #bisectFailure(list: readonly Listed[], error: GethError): Promise<void> {
     let good = -1;
     let bad = list.length;
     let builds = 1;
     for (; bad - good > 1; builds++) {
       const middle = Math.floor((good + bad) / 2);
-      const failure = await this.#build(list.slice(0, middle)).then(
+      const failure = await this.#buildBlock(list.slice(0, middle)).then(
         () => null,
         (thrown: unknown) => thrown,
       );
@@ -343,7 +344,7 @@ class Draft<Built> {
       throw error;
     }
 
-    this.#charge('invalid', culprit.queue, builds * Math.min(culprit.stake, this.#sealing.gasLimit));
+    this.#chargeDebt('invalid', culprit.queue, builds * Math.min(culprit.stake, this.#sealing.gasLimit));
     this.#sealing.backlog.blamed.add(culprit.queue);
     this.#passed = [];
   }

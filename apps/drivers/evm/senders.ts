@@ -34,31 +34,35 @@ export interface Senders {
   account(address: string): Promise<EvmAccount>;
 }
 
-export function sendersAt(geth: Geth): Senders {
+export function createSenderLookup(geth: Geth): Senders {
   /** A transaction that waits is read again for each block. */
-  const known = new Map<Recoverable, string>();
+  const signerCache = new Map<Recoverable, string>();
   return {
     async recover(signatures) {
-      if (known.size > KNOWN_MAX) known.clear();
-      const found = new Map(signatures.map((signature) => [signature, known.get(signature)]));
+      if (signerCache.size > KNOWN_MAX) signerCache.clear();
+      const signers = new Map(signatures.map((signature) => [signature, signerCache.get(signature)]));
 
-      for (const unknown = [...found.keys()].filter((each) => !found.get(each)); unknown.length > 0; ) {
+      for (const unknown = [...signers.keys()].filter((each) => !signers.get(each)); unknown.length > 0; ) {
         const part = unknown.splice(0, SIGNATURES_MAX);
         const call = { to: NO_CONTRACT, input: `0x${part.join('')}` };
         const words = await geth<string>('eth_call', call, 'latest', { [NO_CONTRACT]: { code: RECOVER_ALL } });
         for (const [index, signature] of part.entries()) {
           const address = `0x${words.slice(64 * index + 26, 64 * index + 66)}`;
-          found.set(signature, address);
-          known.set(signature, address);
+          signers.set(signature, address);
+          signerCache.set(signature, address);
         }
       }
 
-      return signatures.map((each) => (found.get(each) === NOBODY ? null : found.get(each)!)); // each is found above
+      return signatures.map((each) => (signers.get(each) === NOBODY ? null : signers.get(each)!)); // each is found above
     },
 
     async account(address) {
-      const ask = (method: string) => geth<string>(method, address, 'latest');
-      const asked = [ask('eth_getTransactionCount'), ask('eth_getBalance'), ask('eth_getCode')] as const;
+      const queryAccount = (method: string) => geth<string>(method, address, 'latest');
+      const asked = [
+        queryAccount('eth_getTransactionCount'),
+        queryAccount('eth_getBalance'),
+        queryAccount('eth_getCode'),
+      ] as const;
       const [nonce, balance, code] = await Promise.all(asked);
       const withCode = DELEGATION.test(code) ? 'delegated' : 'contract';
       return { nonce: BigInt(nonce), balance: BigInt(balance), kind: code === '0x' ? 'plain' : withCode };

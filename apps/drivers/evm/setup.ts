@@ -5,7 +5,7 @@
 import type { DriverSetup } from '../../../daemon/app/contract/driver.ts';
 import { callRpc } from '../shared/setup.ts';
 import { FULL_BLOCK_SECONDS } from './backlog.ts';
-import { readSettings, versionOf } from './genesis.ts';
+import { readSettings, requiredDriverVersion } from './genesis.ts';
 import { checkGeth } from './geth.ts';
 
 /** Hardhat and Foundry use this phrase for tests, so everybody knows its keys. */
@@ -36,7 +36,7 @@ export const evmSetup: DriverSetup = {
   },
   switchable: ['idleSeconds', 'gasLimit', 'feeRecipient', 'forks'],
   checkSettings: readSettings,
-  versionOf: (text) => versionOf(readSettings(text)),
+  versionOf: (text) => requiredDriverVersion(readSettings(text)),
   // The chain must be able to rest as long as it has worked.
   blockSecondsMax: FULL_BLOCK_SECONDS / 2,
   checkProgram: checkGeth,

@@ -53,28 +53,28 @@ export interface Transaction {
   gasNeeded(sender: string, isAmsterdam: boolean): number;
 }
 
-function demand(condition: unknown): asserts condition {
+function requireWellFormed(condition: unknown): asserts condition {
   if (!condition) throw new RangeError('the transaction is malformed');
 }
 
-function listOf(item: Item, length?: number): NestedUint8Array {
-  demand(Array.isArray(item) && item.length === (length ?? item.length));
+function expectList(item: Item, length?: number): NestedUint8Array {
+  requireWellFormed(Array.isArray(item) && item.length === (length ?? item.length));
   return item;
 }
 
-function stringOf(item: Item, ...lengths: number[]): Uint8Array {
-  demand(item instanceof Uint8Array && (lengths.length === 0 || lengths.includes(item.length)));
+function expectBytes(item: Item, ...lengths: number[]): Uint8Array {
+  requireWellFormed(item instanceof Uint8Array && (lengths.length === 0 || lengths.includes(item.length)));
   return item;
 }
 
-function numberOf(item: Item, bytesMax = 32): bigint {
-  const bytes = stringOf(item);
-  demand(bytes.length <= bytesMax && bytes[0] !== 0);
+function expectNumber(item: Item, bytesMax = 32): bigint {
+  const bytes = expectBytes(item);
+  requireWellFormed(bytes.length <= bytesMax && bytes[0] !== 0);
   return bytes.length === 0 ? 0n : BigInt(hex(bytes));
 }
 
 /** Returns null for a signature that ecrecover would take, but that geth refuses (EIP-2). */
-function recoverable(prefix: readonly number[], fields: Input, parity: bigint, r: bigint, s: bigint) {
+function encodeEcrecoverInput(prefix: readonly number[], fields: Input, parity: bigint, r: bigint, s: bigint) {
   if (parity > 1n || s > CURVE_ORDER / 2n) return null;
   const hash = keccak_256(Buffer.concat([Buffer.from(prefix), RLP.encode(fields)]));
   return hex(hash).slice(2) + [27n + parity, r, s].map((word) => word.toString(16).padStart(64, '0')).join('');
@@ -84,43 +84,43 @@ function recoverable(prefix: readonly number[], fields: Input, parity: bigint, r
 export function readTransaction(bytes: Uint8Array, chainId: number): Transaction | null {
   try {
     // A copy, because the result must not keep a whole block of synod in memory.
-    return read(Buffer.from(bytes), BigInt(chainId));
+    return decodeOrThrow(Buffer.from(bytes), BigInt(chainId));
   } catch {
     return null;
   }
 }
 
-function read(bytes: Buffer, chainId: bigint): Transaction {
+function decodeOrThrow(bytes: Buffer, chainId: bigint): Transaction {
   const prefix = bytes[0]! >= 0xc0 ? [] : [bytes[0]!];
   const names = layouts.get(prefix[0] ?? LEGACY);
-  demand(names !== undefined && prefix[0] !== LEGACY && bytes.length <= BYTES_MAX);
-  const items = listOf(RLP.decode(bytes.subarray(prefix.length)), names.length + 3);
+  requireWellFormed(names !== undefined && prefix[0] !== LEGACY && bytes.length <= BYTES_MAX);
+  const items = expectList(RLP.decode(bytes.subarray(prefix.length)), names.length + 3);
   const field = Object.fromEntries(names.map((name, index) => [name, items[index]]));
 
-  const to = stringOf(field.to, 0, 20);
-  const data = stringOf(field.data);
-  const value = numberOf(field.value);
-  const gas = numberOf(field.gas, 8);
-  const feeCap = numberOf(field.feeCap);
-  const tip = numberOf(field.tip ?? field.feeCap);
-  const nonce = numberOf(field.nonce, 8);
+  const to = expectBytes(field.to, 0, 20);
+  const data = expectBytes(field.data);
+  const value = expectNumber(field.value);
+  const gas = expectNumber(field.gas, 8);
+  const feeCap = expectNumber(field.feeCap);
+  const tip = expectNumber(field.tip ?? field.feeCap);
+  const nonce = expectNumber(field.nonce, 8);
 
-  const accessList = listOf(field.accessList ?? []).map((entry) => listOf(entry, 2));
-  for (const [address] of accessList) stringOf(address, 20);
-  const keys = accessList.flatMap(([, keys]) => listOf(keys).map((key) => stringOf(key, 32))).length;
-  const delegations = listOf(field.authorizations ?? []).map(readAuthorization);
+  const accessList = expectList(field.accessList ?? []).map((entry) => expectList(entry, 2));
+  for (const [address] of accessList) expectBytes(address, 20);
+  const keys = accessList.flatMap(([, keys]) => expectList(keys).map((key) => expectBytes(key, 32))).length;
+  const delegations = expectList(field.authorizations ?? []).map(readAuthorization);
 
-  demand(prefix[0] !== SET_CODE || (to.length > 0 && delegations.length > 0));
-  demand(tip <= feeCap && nonce < 2n ** 64n - 1n);
-  demand(bytes.subarray(prefix.length).equals(RLP.encode(items)));
+  requireWellFormed(prefix[0] !== SET_CODE || (to.length > 0 && delegations.length > 0));
+  requireWellFormed(tip <= feeCap && nonce < 2n ** 64n - 1n);
+  requireWellFormed(bytes.subarray(prefix.length).equals(RLP.encode(items)));
 
-  const [v = 0n, r = 0n, s = 0n] = items.slice(-3).map((item) => numberOf(item));
+  const [v = 0n, r = 0n, s = 0n] = items.slice(-3).map((item) => expectNumber(item));
   const isUnprotected = prefix.length === 0 && (v === 27n || v === 28n);
   // EIP-155 puts the chain id of a legacy transaction into `v`, and signs it too.
-  demand(isUnprotected || chainId === (prefix.length > 0 ? numberOf(field.chainId) : (v - 35n) >> 1n));
+  requireWellFormed(isUnprotected || chainId === (prefix.length > 0 ? expectNumber(field.chainId) : (v - 35n) >> 1n));
   const signed = [...items.slice(0, -3), ...(prefix.length > 0 || isUnprotected ? [] : [chainId, 0, 0])];
-  const signature = recoverable(prefix, signed, prefix.length > 0 ? v : (v + 1n) % 2n, r, s);
-  demand(signature !== null);
+  const signature = encodeEcrecoverInput(prefix, signed, prefix.length > 0 ? v : (v + 1n) % 2n, r, s);
+  requireWellFormed(signature !== null);
 
   const zeros = data.reduce((count, byte) => count + Number(byte === 0), 0);
   const shape = { data: data.length, zeros, addresses: accessList.length, keys, delegations: delegations.length };
@@ -136,14 +136,14 @@ function read(bytes: Buffer, chainId: bigint): Transaction {
 
 /** Checks the form at once. The returned function does the hashing, which only a chosen transaction needs. */
 function readAuthorization(item: Item) {
-  const fields = listOf(item, 6);
-  const chain = numberOf(fields[0]);
-  stringOf(fields[1], 20);
-  const nonce = numberOf(fields[2], 8);
-  const words = [numberOf(fields[3], 1), numberOf(fields[4]), numberOf(fields[5])] as const;
+  const fields = expectList(item, 6);
+  const chain = expectNumber(fields[0]);
+  expectBytes(fields[1], 20);
+  const nonce = expectNumber(fields[2], 8);
+  const words = [expectNumber(fields[3], 1), expectNumber(fields[4]), expectNumber(fields[5])] as const;
   return (chainId: bigint) => {
     const signature =
-      chain === 0n || chain === chainId ? recoverable([AUTHORIZATION], fields.slice(0, 3), ...words) : null;
+      chain === 0n || chain === chainId ? encodeEcrecoverInput([AUTHORIZATION], fields.slice(0, 3), ...words) : null;
     return signature === null ? [] : { nonce, signature };
   };
 }

@@ -11,22 +11,22 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { AppContext } from '../../ledger/index.ts';
 
-const LOOK_MS = 50;
+const POLL_MS = 50;
 /** If the program has ended, its own exit is the better report. */
 const EXIT_MS = 1_000;
 
 /** Returns a short path for a socket, which only this user can reach. */
-export function socketPath(): string {
+export function createPrivateSocketPath(): string {
   const folder = mkdtempSync(join(tmpdir(), 'synod-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
   return join(folder, 'socket');
 }
 
 /** Waits until the program listens. If the connection ends, the driver is restarted with its program. */
-export async function connectTo(address: NetConnectOpts, chain: AppContext, waiting?: () => void): Promise<Socket> {
-  for (; ; await pause(LOOK_MS)) {
+export async function connectTo(address: NetConnectOpts, chain: AppContext, onRetry?: () => void): Promise<Socket> {
+  for (; ; await pause(POLL_MS)) {
     const socket = connect(address).on('error', () => undefined);
-    if (await once(socket, 'connect').catch(() => waiting?.()))
+    if (await once(socket, 'connect').catch(() => onRetry?.()))
       return socket
         .setNoDelay()
         .on('close', () => setTimeout(chain.fail, EXIT_MS, 'the program has closed its socket'));

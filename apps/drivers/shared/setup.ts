@@ -12,7 +12,7 @@ export const commonSettings = {
   idleSeconds: z.int().min(1).max(3_600).default(5),
 };
 
-export function parse<Value>(schema: z.ZodType<Value>, value: unknown, what: string): Value {
+export function parseOrThrow<Value>(schema: z.ZodType<Value>, value: unknown, what: string): Value {
   const { data, error } = schema.safeParse(value);
   if (error === undefined) return data;
   const [issue] = error.issues;

@@ -22,12 +22,12 @@ export const REPLAYING = 'this node is behind, and replays its blocks: ask anoth
 export const isReplaying = (node: AppNode): boolean => node.whyNotReady?.() === 'replaying';
 
 /** The open work of one connection. */
-export class Allowance {
+export class ConnectionWorkLimit {
   readonly #open = new Set<Promise<unknown>>();
   #bytes = 0;
 
   /** Counts the work until it ends. Resolves when the connection may bring more. The work must not reject. */
-  async add(work: Promise<unknown>, bytes: number): Promise<void> {
+  async addAndWaitForRoom(work: Promise<unknown>, bytes: number): Promise<void> {
     const ended = work.then(() => {
       this.#open.delete(ended);
       this.#bytes -= bytes;
@@ -39,7 +39,7 @@ export class Allowance {
 }
 
 /** Returns a function that runs one piece of work after another. */
-export function inTurns() {
+export function createSerialQueue() {
   let last: Promise<unknown> = Promise.resolve();
   return <Result>(work: () => Promise<Result>): Promise<Result> => {
     const result = last.then(work);
@@ -50,16 +50,20 @@ export function inTurns() {
 
 type Serve = (request: IncomingMessage, response: ServerResponse) => Promise<unknown>;
 
-/** Calls `open` for each connection, and its result for one request at a time. @throws if the port is taken */
-export async function serveUsers({ host, port }: LocalOptions, node: AppNode, open: (socket: Socket) => Serve) {
-  const users = new WeakMap<Socket, { serve: Serve; inTurn: ReturnType<typeof inTurns>; waiting: number }>();
+/** Calls `createHandler` for each connection, and its result for one request at a time. @throws if the port is taken */
+export async function serveUsers(
+  { host, port }: LocalOptions,
+  node: AppNode,
+  createHandler: (socket: Socket) => Serve,
+) {
+  const users = new WeakMap<Socket, { serve: Serve; inTurn: ReturnType<typeof createSerialQueue>; waiting: number }>();
   // A balancer must be the one that closes an idle connection.
   const server: Server = createServer({ keepAliveTimeout: 120_000, requestTimeout: 60_000 }, (request, response) => {
     const { socket, method, url } = request;
     const code = node.whyNotReady?.();
     if (method === 'GET' && url === '/') return void response.writeHead(code ? 503 : 200).end(`${code ?? 'ready'}\n`);
 
-    const user = users.get(socket) ?? { serve: open(socket), inTurn: inTurns(), waiting: 0 };
+    const user = users.get(socket) ?? { serve: createHandler(socket), inTurn: createSerialQueue(), waiting: 0 };
     users.set(socket, user);
     // Node reads pipelined requests without a limit.
     if (++user.waiting > OPEN.count) return void socket.destroy();

@@ -11,18 +11,18 @@ import { join } from 'node:path';
 import { buildSync } from 'esbuild';
 import { LedgerClient, verifyValueProof } from 'synod';
 import { findNetwork } from '../../../cli/shared/network.ts';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
 import { modulePath, projectPath } from '../../../daemon/own-files.ts';
-import { takeSignals } from '../../../daemon/signals.ts';
+import { installSignalHandlers } from '../../../daemon/signals.ts';
 import type Accounts from './ledger.ts';
 import { users } from './users.ts';
 
-takeSignals({ hold: false });
+installSignalHandlers({ hold: false });
 const synod = modulePath('cli/main.ts');
 const directory = mkdtempSync(join(tmpdir(), 'synod-accounts-'));
 const network = join(directory, 'net');
-const init = ['init', network, '--unencrypted', '--base-port', String(await freePortRange('127.0.0.1', 8))];
+const init = ['init', network, '--unencrypted', '--base-port', String(await findFreePortRange('127.0.0.1', 8))];
 spawnSync(process.execPath, [NO_DEBUGGER, synod, ...init, '--param', 'viewTimeoutMs=5000'], {
   stdio: ['ignore', 'ignore', 'inherit'],
 });

@@ -28,21 +28,21 @@ const TRANSACTION_BYTES_MIN = 60;
 /** Never throws, even on hostile input. */
 export function parseBitcoinBlock(sha256: Sha256, bytes: Bytes): BitcoinBlock | BitcoinProblem {
   const reader = new Reader(bytes);
-  const header = reader.take(HEADER_BYTES);
-  const count = reader.compactSize();
+  const header = reader.readBytes(HEADER_BYTES);
+  const count = reader.readCompactSize();
   const transactions: Bytes[] = [];
   if (count > bytes.length / TRANSACTION_BYTES_MIN) reader.fail('more transactions than fit');
 
   while (transactions.length < count && reader.problem === null) {
-    const start = reader.at;
+    const start = reader.offset;
     skipTransaction(reader);
-    transactions.push(bytes.subarray(start, reader.at));
+    transactions.push(bytes.subarray(start, reader.offset));
   }
 
-  if (reader.problem === null && reader.at !== bytes.length) reader.fail('bytes after the last transaction');
+  if (reader.problem === null && reader.offset !== bytes.length) reader.fail('bytes after the last transaction');
   if (reader.problem === null && count === 0) reader.fail('no transaction');
-  if (reader.problem !== null) return { problem: `not a Bitcoin block: ${reader.problem} at byte ${reader.at}` };
-  return { hash: displayed(doubleSha256(sha256, header)), merkleRoot: header.slice(36, 68), transactions };
+  if (reader.problem !== null) return { problem: `not a Bitcoin block: ${reader.problem} at byte ${reader.offset}` };
+  return { hash: toReversedHex(doubleSha256(sha256, header)), merkleRoot: header.slice(36, 68), transactions };
 }
 
 /**
@@ -63,36 +63,36 @@ export function bitcoinMerkleRoot(sha256: Sha256, transactions: readonly Bytes[]
 }
 
 /** Hashes are shown byte-reversed in the Bitcoin world. */
-export function displayed(hash: Bytes): string {
+export function toReversedHex(hash: Bytes): string {
   return Buffer.from(hash).reverse().toString('hex');
 }
 
 const doubleSha256 = (sha256: Sha256, bytes: Bytes) => sha256(sha256(bytes));
 
 function skipTransaction(reader: Reader): void {
-  reader.take(4); // version
+  reader.readBytes(4); // version
 
-  const inputs = reader.compactSize();
+  const inputs = reader.readCompactSize();
   if (inputs === 0) reader.fail('a transaction without input (or in segwit form)');
   for (let i = 0; i < inputs && reader.problem === null; i++) {
-    reader.take(36); // previous output
-    reader.take(reader.compactSize()); // script
-    reader.take(4); // sequence
+    reader.readBytes(36); // previous output
+    reader.readBytes(reader.readCompactSize()); // script
+    reader.readBytes(4); // sequence
   }
 
-  const outputs = reader.compactSize();
+  const outputs = reader.readCompactSize();
   if (outputs === 0) reader.fail('a transaction without output');
   for (let i = 0; i < outputs && reader.problem === null; i++) {
-    reader.take(8); // value
-    reader.take(reader.compactSize()); // script
+    reader.readBytes(8); // value
+    reader.readBytes(reader.readCompactSize()); // script
   }
 
-  reader.take(4); // lock time
+  reader.readBytes(4); // lock time
 }
 
 /** Reads bytes in order. After the first problem it keeps that problem, and returns only empty values. */
 class Reader {
-  at = 0;
+  offset = 0;
   problem: string | null = null;
   readonly #bytes: Bytes;
   readonly #view: DataView;
@@ -106,36 +106,36 @@ class Reader {
     this.problem ??= problem;
   }
 
-  take(length: number): Bytes {
-    if (this.problem !== null || length > this.#bytes.length - this.at) {
+  readBytes(length: number): Bytes {
+    if (this.problem !== null || length > this.#bytes.length - this.offset) {
       this.fail('the bytes end too early');
       return new Uint8Array(0);
     }
-    this.at += length;
-    return this.#bytes.subarray(this.at - length, this.at);
+    this.offset += length;
+    return this.#bytes.subarray(this.offset - length, this.offset);
   }
 
   /** One byte, or a marker and 2, 4 or 8 bytes little-endian; the shortest form only. */
-  compactSize(): number {
-    const first = this.take(1)[0] ?? 0;
+  readCompactSize(): number {
+    const first = this.readBytes(1)[0] ?? 0;
     if (first < 0xfd) return first;
 
     // The markers 0xfd, 0xfe and 0xff announce 2, 4 and 8 bytes.
     const width = 2 << (first - 0xfd);
-    const at = this.at;
-    if (this.take(width).length === 0) return 0;
-    if (width === 2) return this.#minimal(this.#view.getUint16(at, true), 0xfd);
-    if (width === 4) return this.#minimal(this.#view.getUint32(at, true), 0x1_0000);
+    const at = this.offset;
+    if (this.readBytes(width).length === 0) return 0;
+    if (width === 2) return this.#requireShortestForm(this.#view.getUint16(at, true), 0xfd);
+    if (width === 4) return this.#requireShortestForm(this.#view.getUint32(at, true), 0x1_0000);
 
     const value = this.#view.getBigUint64(at, true);
-    // No valid length is this large. A clamped value fails at the next `take`.
-    return this.#minimal(
+    // No valid length is this large. A clamped value fails at the next `readBytes`.
+    return this.#requireShortestForm(
       value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.MAX_SAFE_INTEGER : Number(value),
       0x1_0000_0000,
     );
   }
 
-  #minimal(value: number, least: number): number {
+  #requireShortestForm(value: number, least: number): number {
     if (value < least) this.fail('a size in more bytes than it needs');
     return value;
   }

@@ -18,8 +18,8 @@ import { modulePath } from '../../../daemon/own-files.ts';
 import { blockHash } from '../../../protocol/chain/block.ts';
 import type { KnownReplica } from '../../shared/network.ts';
 import { GENESIS_FILE } from '../../shared/network-files.ts';
-import { type BitcoinBlock, bitcoinMerkleRoot, displayed } from './bitcoin.ts';
-import { grouped } from './figures.ts';
+import { type BitcoinBlock, bitcoinMerkleRoot, toReversedHex } from './bitcoin.ts';
+import { formatThousands } from './figures.ts';
 import type { Committed, Crash, Follower } from './ordering.ts';
 import type { Stage } from './stage.ts';
 
@@ -34,7 +34,7 @@ const httpMsMax = 10_000;
 const verifyMsMax = 30_000;
 const headersPerRequest = 256;
 /** The time allowed for all replicas to reach the highest one. */
-const levelMsMax = 10_000;
+const catchUpMsMax = 10_000;
 
 export function checkReceipts(receipts: readonly Committed[], bundles: readonly (readonly Bytes[])[]): Check {
   const total = bundles.reduce((sum, bundle) => sum + bundle.length, 0);
@@ -52,17 +52,17 @@ export function checkReceipts(receipts: readonly Committed[], bundles: readonly 
   return {
     name: 'every transaction is committed, in the order submitted',
     passed: proved === total && receipts.length === bundles.length && inOrder,
-    detail: `${grouped(proved)} of ${grouped(total)} have a receipt, their positions ${inOrder ? 'rise' : 'DO NOT RISE'}`,
+    detail: `${formatThousands(proved)} of ${formatThousands(total)} have a receipt, their positions ${inOrder ? 'rise' : 'DO NOT RISE'}`,
   };
 }
 
 export function checkMerkleRoot({ transactions }: Follower, block: BitcoinBlock): Check {
-  const root = displayed(bitcoinMerkleRoot(native.sha256, transactions));
-  const wanted = displayed(block.merkleRoot);
+  const root = toReversedHex(bitcoinMerkleRoot(native.sha256, transactions));
+  const wanted = toReversedHex(block.merkleRoot);
   return {
     name: "the follower's stream hashes to the Merkle root of the Bitcoin block",
     passed: root === wanted && transactions.length === block.transactions.length,
-    detail: `${grouped(transactions.length)} transactions, ${root}${root === wanted ? '' : ` INSTEAD OF ${wanted}`}`,
+    detail: `${formatThousands(transactions.length)} transactions, ${root}${root === wanted ? '' : ` INSTEAD OF ${wanted}`}`,
   };
 }
 
@@ -78,7 +78,10 @@ export function checkViewChange({ replica, oldView, viewChange }: Crash): Check 
 }
 
 /** For protocols without a leader, which have no view change. */
-export function checkWentOn({ replica, killedAt, restartedAt }: Crash, receipts: readonly Committed[]): Check {
+export function checkProgressDuringCrash(
+  { replica, killedAt, restartedAt }: Crash,
+  receipts: readonly Committed[],
+): Check {
   const without = receipts.filter(({ sentAt, committedAt }) => sentAt > killedAt && committedAt < restartedAt).length;
   return {
     name: 'the network went on without the killed replica',
@@ -99,11 +102,11 @@ export function checkCatchUp({ replica, behind, caughtUpAt, restartedAt }: Crash
 }
 
 /** Checks that all replicas hold the same chain. Fetches the headers from each HTTP API, and hashes them here. */
-export async function checkChains({ keepers }: Stage): Promise<Check> {
-  const seen = await Promise.all(keepers.map(({ http }) => hashesOf(http)));
+export async function checkChains({ storingReplicas }: Stage): Promise<Check> {
+  const seen = await Promise.all(storingReplicas.map(({ http }) => fetchBlockHashes(http)));
   // A replica may be a block ahead when it is asked, especially in basic-paxos. So wait for the others to catch up.
   const height = Math.max(...seen.map((chain) => chain.length));
-  const chains = await Promise.all(keepers.map(({ http }, i) => hashesUpTo(http, height, seen[i]!)));
+  const chains = await Promise.all(storingReplicas.map(({ http }, i) => waitForBlockHashes(http, height, seen[i]!)));
 
   const lengths = chains.map((chain) => chain.length);
   const [first = []] = chains;
@@ -118,12 +121,12 @@ export async function checkChains({ keepers }: Stage): Promise<Check> {
   };
 }
 
-async function hashesUpTo(http: KnownReplica['http'], height: number, seen: string[]): Promise<string[]> {
-  const deadline = performance.now() + levelMsMax;
+async function waitForBlockHashes(http: KnownReplica['http'], height: number, seen: string[]): Promise<string[]> {
+  const deadline = performance.now() + catchUpMsMax;
   let hashes = seen;
   while (hashes.length < height && performance.now() < deadline) {
     await sleep(50);
-    hashes = await hashesOf(http);
+    hashes = await fetchBlockHashes(http);
   }
   return hashes.slice(0, height);
 }
@@ -132,7 +135,7 @@ async function hashesUpTo(http: KnownReplica['http'], height: number, seen: stri
 const headersBytesMax = 64 << 20;
 const headersSchema = z.object({ blocks: z.array(z.object({ headerBytes: z.string() })) });
 
-async function hashesOf(http: KnownReplica['http']): Promise<string[]> {
+async function fetchBlockHashes(http: KnownReplica['http']): Promise<string[]> {
   const hashes: string[] = [];
   for (;;) {
     const url = `${http}/v1/blocks?from=${hashes.length + 1}&limit=${headersPerRequest}`;
@@ -173,7 +176,7 @@ export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise
   const passed = good.code === 0 && verified.success && verified.data.transactionSha256 === sha256;
 
   const forged = join(directory, 'forged.receipt');
-  writeFileSync(forged, `${JSON.stringify({ ...receipt, transaction: altered(transaction) })}\n`);
+  writeFileSync(forged, `${JSON.stringify({ ...receipt, transaction: flipBitAsBase64(transaction) })}\n`);
   const bad = await runVerify(forged, directory);
 
   return [
@@ -192,7 +195,7 @@ export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise
   ];
 }
 
-function altered(transaction: Bytes): string {
+function flipBitAsBase64(transaction: Bytes): string {
   const copy = Buffer.from(transaction);
   copy[0] = (copy[0] ?? 0) ^ 1;
   return copy.toString('base64');

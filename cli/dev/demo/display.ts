@@ -15,9 +15,9 @@ export type Panel = () => { readonly rows: readonly string[]; readonly progress:
 export class Display {
   readonly palette: Palette;
   readonly #stream: NodeJS.WriteStream;
-  readonly #live: boolean;
-  #panel: Panel | null = null;
-  #drawn = 0;
+  readonly #isTerminal: boolean;
+  #renderPanel: Panel | null = null;
+  #drawnLines = 0;
   #timer: NodeJS.Timeout | undefined;
   #startedAt = performance.now();
 
@@ -25,63 +25,63 @@ export class Display {
   constructor({ json }: { readonly json: boolean }) {
     this.#stream = json ? process.stderr : process.stdout;
     this.palette = paletteFor(this.#stream);
-    this.#live = this.#stream.isTTY === true && process.env.TERM !== 'dumb';
+    this.#isTerminal = this.#stream.isTTY === true && process.env.TERM !== 'dumb';
   }
 
   /** Prints a permanent line that begins with the seconds since the start. */
-  say(line: string): void {
+  printTimed(line: string): void {
     const seconds = ((performance.now() - this.#startedAt) / 1000).toFixed(1).padStart(5);
-    this.line(`${this.palette.dim(seconds)}  ${line}`);
+    this.printLine(`${this.palette.dim(seconds)}  ${line}`);
   }
 
   /** Prints a permanent line above the panel. */
-  line(line: string): void {
-    this.#clear();
+  printLine(line: string): void {
+    this.#erasePanel();
     this.#stream.write(`${line}\n`);
-    this.#draw();
+    this.#drawPanel();
   }
 
-  show(panel: Panel): void {
-    this.hide();
-    this.#panel = panel;
-    this.#timer = setInterval(() => this.#tick(), this.#live ? redrawMs : plainMs);
+  showPanel(panel: Panel): void {
+    this.hidePanel();
+    this.#renderPanel = panel;
+    this.#timer = setInterval(() => this.#refreshPanel(), this.#isTerminal ? redrawMs : plainMs);
   }
 
   /** Erases the panel. */
-  hide(): void {
+  hidePanel(): void {
     clearInterval(this.#timer);
-    this.#clear();
-    this.#panel = null;
+    this.#erasePanel();
+    this.#renderPanel = null;
   }
 
-  #tick(): void {
-    if (this.#live) {
-      this.#clear();
-      this.#draw();
-    } else if (this.#panel !== null) {
-      this.say(this.#panel().progress);
+  #refreshPanel(): void {
+    if (this.#isTerminal) {
+      this.#erasePanel();
+      this.#drawPanel();
+    } else if (this.#renderPanel !== null) {
+      this.printTimed(this.#renderPanel().progress);
     }
   }
 
-  #clear(): void {
-    if (this.#drawn > 0) this.#stream.write(`\u001b[${this.#drawn}A\u001b[J`);
-    this.#drawn = 0;
+  #erasePanel(): void {
+    if (this.#drawnLines > 0) this.#stream.write(`\u001b[${this.#drawnLines}A\u001b[J`);
+    this.#drawnLines = 0;
   }
 
-  #draw(): void {
-    if (!this.#live || this.#panel === null) return;
-    const { rows, progress } = this.#panel();
+  #drawPanel(): void {
+    if (!this.#isTerminal || this.#renderPanel === null) return;
+    const { rows, progress } = this.#renderPanel();
     const lines = ['', ...rows, progress];
 
     // A line that wraps would break the count of lines to clear.
     const width = (this.#stream.columns ?? 80) - 1;
-    this.#stream.write(`${lines.map((line) => cut(line, width)).join('\n')}\n`);
-    this.#drawn = lines.length;
+    this.#stream.write(`${lines.map((line) => truncateVisible(line, width)).join('\n')}\n`);
+    this.#drawnLines = lines.length;
   }
 }
 
 /** Truncates the visible text, and keeps the colour codes. */
-function cut(line: string, width: number): string {
+function truncateVisible(line: string, width: number): string {
   let seen = 0;
   let out = '';
   // biome-ignore lint/suspicious/noControlCharactersInRegex: colours are control characters
@@ -96,7 +96,7 @@ function cut(line: string, width: number): string {
   return out;
 }
 
-export function bar(share: number, width: number): string {
+export function formatProgressBar(share: number, width: number): string {
   const full = Math.round(Math.min(1, Math.max(0, share)) * width);
   return `${'█'.repeat(full)}${'░'.repeat(width - full)}`;
 }

@@ -5,7 +5,7 @@
 // is no benchmark. For the same reason, the latency before the crash is shown separately.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
-import { table } from '../../shared/output.ts';
+import { formatTable } from '../../shared/output.ts';
 import type { Crash, DemoProgress, Follower } from './ordering.ts';
 
 /** Times in milliseconds; null: did not happen. */
@@ -42,7 +42,7 @@ export interface Measured {
   readonly bytes: number;
 }
 
-export function figuresOf({ progress, follower, crash, startedAt, endedAt, bundles, bytes }: Measured): Figures {
+export function computeFigures({ progress, follower, crash, startedAt, endedAt, bundles, bytes }: Measured): Figures {
   const latencies = progress.receipts.map(({ sentAt, committedAt }) => committedAt - sentAt);
   const calm = progress.receipts.filter(({ committedAt }) => committedAt < crash.killedAt);
   const calmLatencies = calm.map(({ sentAt, committedAt }) => committedAt - sentAt);
@@ -68,22 +68,25 @@ export function figuresOf({ progress, follower, crash, startedAt, endedAt, bundl
   };
 }
 
-export function figuresTable(figures: Figures): string[] {
+export function formatFigures(figures: Figures): string[] {
   const { transactions, bytes, bundles, blocks, totalMs, transactionsPerSecond } = figures;
-  return table([
-    ['ordered', `${grouped(transactions)} transactions, ${grouped(bytes)} bytes, ${bundles} bundles, ${blocks} blocks`],
+  return formatTable([
+    [
+      'ordered',
+      `${formatThousands(transactions)} transactions, ${formatThousands(bytes)} bytes, ${bundles} bundles, ${blocks} blocks`,
+    ],
     [
       'rate',
-      `${grouped(Math.round(transactionsPerSecond))} transactions/s over ${(totalMs / 1000).toFixed(1)} s, crash included, at the demo's own pace`,
+      `${formatThousands(Math.round(transactionsPerSecond))} transactions/s over ${(totalMs / 1000).toFixed(1)} s, crash included, at the demo's own pace`,
     ],
     [
       'latency before the crash',
-      `p50 ${inMs(figures.calmLatencyP50Ms)}, p99 ${inMs(figures.calmLatencyP99Ms)}, from sending a bundle to its verified receipt`,
+      `p50 ${formatMs(figures.calmLatencyP50Ms)}, p99 ${formatMs(figures.calmLatencyP99Ms)}, from sending a bundle to its verified receipt`,
     ],
-    ['overall latency', `p50 ${inMs(figures.latencyP50Ms)}, p99 ${inMs(figures.latencyP99Ms)}`],
-    ['failover gap', `${inMs(figures.failoverGapMs)}, the longest time without a receipt after the kill`],
-    ['view change', `${inMs(figures.viewChangeMs)} from the kill to the new view`],
-    ['catch-up', `${inMs(figures.catchUpMs)} from the start of the process to the height of the others`],
+    ['overall latency', `p50 ${formatMs(figures.latencyP50Ms)}, p99 ${formatMs(figures.latencyP99Ms)}`],
+    ['failover gap', `${formatMs(figures.failoverGapMs)}, the longest time without a receipt after the kill`],
+    ['view change', `${formatMs(figures.viewChangeMs)} from the kill to the new view`],
+    ['catch-up', `${formatMs(figures.catchUpMs)} from the start of the process to the height of the others`],
   ]);
 }
 
@@ -104,9 +107,9 @@ export function longestPause(times: readonly number[], from: number, to: number)
   return longest;
 }
 
-export const grouped = (value: number): string => value.toLocaleString('en-US');
+export const formatThousands = (value: number): string => value.toLocaleString('en-US');
 
-function inMs(value: number | null): string {
+function formatMs(value: number | null): string {
   if (value === null || Number.isNaN(value)) return 'did not happen';
-  return `${value < 10 ? value.toFixed(1) : grouped(Math.round(value))} ms`;
+  return `${value < 10 ? value.toFixed(1) : formatThousands(Math.round(value))} ms`;
 }

@@ -10,8 +10,8 @@ import type { BundleReceipt, Client } from '../../../client/index.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { deferred } from '../../../daemon/deferred.ts';
 import { hasLeader } from '../../../protocol/base/modes.ts';
-import { within } from '../../shared/clients.ts';
-import { Complaint } from '../../shared/errors.ts';
+import { withTimeout } from '../../shared/clients.ts';
+import { CommandError } from '../../shared/errors.ts';
 import type { Display } from './display.ts';
 import type { Stage } from './stage.ts';
 
@@ -78,18 +78,19 @@ export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, p
   const startedAt = performance.now();
   const answers: Promise<void>[] = [];
 
-  const notOrdered = () =>
-    new Complaint({
+  const notOrderedError = () =>
+    new CommandError({
       code: 'not-ordered',
       sentence: `${progress.sent - progress.committed} transactions have no receipt ${receiptMsMax / 1000} s after the last was sent`,
     });
-  const inTime = (awaited: Promise<unknown>) => within(receiptMsMax, awaited, notOrdered);
+  const withReceiptTimeout = (awaited: Promise<unknown>) => withTimeout(receiptMsMax, awaited, notOrderedError);
 
   for (const [index, bundle] of bundles.entries()) {
     const wait = startedAt + index * paceMs - performance.now();
     if (wait > 0) await sleep(wait);
     // The last bundle waits for the kill, but only if half of the transactions are sent, because the kill needs those.
-    if (index === bundles.length - 1 && progress.sent >= bundle.length) await inTime(progress.killed.promise);
+    if (index === bundles.length - 1 && progress.sent >= bundle.length)
+      await withReceiptTimeout(progress.killed.promise);
     if (!client.writable) await client.drained();
 
     const sentAt = performance.now();
@@ -103,7 +104,7 @@ export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, p
     answers.push(answer);
   }
 
-  await inTime(Promise.all(answers));
+  await withReceiptTimeout(Promise.all(answers));
 }
 
 /** Kills the primary once half of the transactions are committed, and starts it again later. */
@@ -117,51 +118,53 @@ export async function crashPrimary(
   const { genesis } = stage.network;
   const { bold, red, green, yellow } = display.palette;
 
-  await stage.until(() => progress.committed >= total / 2);
-  const lead = watch.lead();
-  if (lead === null) throw new Complaint({ code: 'no-primary', sentence: 'no replica reports a primary' });
+  await stage.waitUntil(() => progress.committed >= total / 2);
+  const lead = watch.currentPrimary();
+  if (lead === null) throw new CommandError({ code: 'no-primary', sentence: 'no replica reports a primary' });
 
   const { primary: replica, view: oldView } = lead;
   const committedThen = progress.committed;
   const pid = cluster.pidOf(replica);
-  const heightThen = watch.of(replica)?.height ?? 0;
+  const heightThen = watch.statusOf(replica)?.height ?? 0;
   const killedAt = performance.now();
   await cluster.kill(replica);
   progress.killed.resolve();
-  display.say(
+  display.printTimed(
     `${red(bold(`SIGKILL ${replica}`))} (pid ${pid})${hasLeader(genesis.initial) ? `, the primary of view ${oldView}` : ''}, with ${committedThen} transactions committed`,
   );
 
-  const entered = () =>
+  const findViewChangeEvent = () =>
     watch.events.find(
       ({ type, view, replica: by, at }) =>
         type === 'view-entered' && by !== replica && at > killedAt && (view ?? 0) > oldView,
     );
-  if (hasLeader(genesis.initial)) await stage.until(() => entered() !== undefined, viewChangeMsMax);
-  const event = entered();
+  if (hasLeader(genesis.initial)) await stage.waitUntil(() => findViewChangeEvent() !== undefined, viewChangeMsMax);
+  const event = findViewChangeEvent();
   const primary = String(event?.entry.primary ?? '?');
   const viewChange = event === undefined ? null : { view: event.view ?? 0, primary, at: event.at };
 
-  const hasGoneOn = () => progress.committed === total || progress.receipts.some(({ sentAt }) => sentAt > killedAt);
-  await stage.until(() => progress.committed >= total * restartShare && hasGoneOn());
-  const behind = watch.height(replica) - heightThen;
+  const hasProgressed = () => progress.committed === total || progress.receipts.some(({ sentAt }) => sentAt > killedAt);
+  await stage.waitUntil(() => progress.committed >= total * restartShare && hasProgressed());
+  const behind = watch.highestHeight(replica) - heightThen;
   const restartedAt = performance.now();
   cluster.start(replica);
-  display.say(`${yellow(`start ${replica} again`)} (pid ${cluster.pidOf(replica)}), about ${behind} blocks behind`);
+  display.printTimed(
+    `${yellow(`start ${replica} again`)} (pid ${cluster.pidOf(replica)}), about ${behind} blocks behind`,
+  );
 
   // The replica may lag by the blocks decided between two polls of the others.
-  let others = watch.height(replica);
-  const caughtUp = () => {
-    const own = watch.of(replica);
-    const isThere = own !== null && own.height >= others && own.phase !== 'catching-up';
-    others = watch.height(replica);
-    return isThere;
+  let others = watch.highestHeight(replica);
+  const pollCaughtUp = () => {
+    const own = watch.statusOf(replica);
+    const isCaughtUp = own !== null && own.height >= others && own.phase !== 'catching-up';
+    others = watch.highestHeight(replica);
+    return isCaughtUp;
   };
 
-  const caughtUpAt = (await stage.until(caughtUp, catchUpMsMax)) ? performance.now() : null;
+  const caughtUpAt = (await stage.waitUntil(pollCaughtUp, catchUpMsMax)) ? performance.now() : null;
   if (caughtUpAt !== null)
-    display.say(
-      `${green(`${replica} has caught up`)} at height ${watch.of(replica)?.height}, ${Math.round(caughtUpAt - restartedAt)} ms after its start`,
+    display.printTimed(
+      `${green(`${replica} has caught up`)} at height ${watch.statusOf(replica)?.height}, ${Math.round(caughtUpAt - restartedAt)} ms after its start`,
     );
   return { replica, killedAt, oldView, viewChange, restartedAt, behind, caughtUpAt };
 }

@@ -24,22 +24,22 @@ import { projectPath } from '../../../daemon/own-files.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Parameters } from '../../../protocol/chain/genesis.ts';
 import { END_SIGNALS } from '../../shared/cluster.ts';
-import { Complaint, EXIT } from '../../shared/errors.ts';
+import { CommandError, EXIT } from '../../shared/errors.ts';
 import { openKeyFile } from '../../shared/key-files.ts';
-import { table, writeLine } from '../../shared/output.ts';
+import { formatTable, writeLine } from '../../shared/output.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
 import {
   type Check,
   checkCatchUp,
   checkChains,
   checkMerkleRoot,
+  checkProgressDuringCrash,
   checkReceiptOffline,
   checkReceipts,
   checkViewChange,
-  checkWentOn,
 } from './checks.ts';
-import { bar, Display } from './display.ts';
-import { type Figures, figuresOf, figuresTable, grouped } from './figures.ts';
+import { Display, formatProgressBar } from './display.ts';
+import { computeFigures, type Figures, formatFigures, formatThousands } from './figures.ts';
 import { crashPrimary, DemoProgress, Follower, submitAll } from './ordering.ts';
 import { Stage } from './stage.ts';
 import type { LoggedEvent } from './watch.ts';
@@ -72,9 +72,9 @@ export async function runDemo(options: DemoOptions): Promise<number> {
   const display = new Display({ json: options.json === true });
   const block = readBlock(options.input ?? defaultInput);
 
-  const trouble = deferred<never>();
-  trouble.promise.catch(() => undefined);
-  const interrupt = () => trouble.reject(interrupted);
+  const aborted = deferred<never>();
+  aborted.promise.catch(() => undefined);
+  const interrupt = () => aborted.reject(interrupted);
   for (const signal of END_SIGNALS) process.on(signal, interrupt);
 
   let stage: Stage | undefined;
@@ -85,18 +85,18 @@ export async function runDemo(options: DemoOptions): Promise<number> {
       replicas: options.replicas,
       directory: options.dir,
       keep: options.keep === true,
-      onEvent: (event) => tellEvent(display, event),
-      onLoss: trouble.reject,
+      onEvent: (event) => printEvent(display, event),
+      onUnexpectedExit: aborted.reject,
     });
 
-    const result = await Promise.race([perform(stage, display, block, options), trouble.promise]);
+    const result = await Promise.race([runScenario(stage, display, block, options), aborted.promise]);
     if (options.json === true) await writeLine(JSON.stringify(result));
     checked = true;
     process.exitCode = result.passed ? EXIT.ok : EXIT.failure;
 
     if (options.once !== true) {
-      tellHints(display, stage);
-      await trouble.promise;
+      printHints(display, stage);
+      await aborted.promise;
     }
     return result.passed ? EXIT.ok : EXIT.failure;
   } catch (error) {
@@ -104,55 +104,60 @@ export async function runDemo(options: DemoOptions): Promise<number> {
     if (error === interrupted && checked) return process.exitCode === EXIT.failure ? EXIT.failure : EXIT.ok;
     throw error;
   } finally {
-    display.hide();
+    display.hidePanel();
     if (stage !== undefined) {
-      display.say('stopping all replicas');
-      await stage.end();
-      if (options.keep === true) display.say(`everything is kept in ${stage.directory}`);
+      display.printTimed('stopping all replicas');
+      await stage.tearDown();
+      if (options.keep === true) display.printTimed(`everything is kept in ${stage.directory}`);
     }
     for (const signal of END_SIGNALS) process.off(signal, interrupt);
   }
 }
 
-const interrupted = new Complaint({ code: 'interrupted', sentence: 'interrupted' });
+const interrupted = new CommandError({ code: 'interrupted', sentence: 'interrupted' });
 
 function readBlock(file: string): BitcoinBlock {
   const block = parseBitcoinBlock(native.sha256, readFileSync(file));
   if (!('problem' in block)) return block;
-  throw new Complaint({
+  throw new CommandError({
     code: 'input-invalid',
     sentence: `${file}: ${block.problem}`,
     remedy: 'Give a raw block from before segwit (August 2017) or without witness data.',
   });
 }
 
-async function perform(stage: Stage, display: Display, block: BitcoinBlock, options: DemoOptions): Promise<DemoResult> {
+async function runScenario(
+  stage: Stage,
+  display: Display,
+  block: BitcoinBlock,
+  options: DemoOptions,
+): Promise<DemoResult> {
   const { network } = stage;
-  const bundles = cutIntoBundles(block.transactions, options.bundle, network.genesis.initial.parameters);
+  const bundles = splitIntoBundles(block.transactions, options.bundle, network.genesis.initial.parameters);
   if (bundles === undefined)
-    throw new Complaint({ code: 'input-invalid', sentence: 'a transaction is larger than the chain allows' });
+    throw new CommandError({ code: 'input-invalid', sentence: 'a transaction is larger than the chain allows' });
 
   const { genesis } = network;
   const { n, f, quorum } = quorumsOf(genesis.initial);
-  const lies = isByzantine(genesis.initial.protocol);
+  const isByzantineMode = isByzantine(genesis.initial.protocol);
   const { bold } = display.palette;
   const bytes = block.transactions.reduce((sum, { length }) => sum + length, 0);
   const total = block.transactions.length;
-  const whatever = lies ? 'whatever one of the replicas does' : 'even if one of the replicas crashes';
+  const toleratedFault = isByzantineMode ? 'whatever one of the replicas does' : 'even if one of the replicas crashes';
 
-  display.line(bold(`A replicated log that stays correct, ${whatever}`));
-  display.say(
-    `Bitcoin block ${block.hash.replace(/^0+/, '0..0')}: ${grouped(total)} transactions, ${grouped(bytes)} bytes`,
+  display.printLine(bold(`A replicated log that stays correct, ${toleratedFault}`));
+  display.printTimed(
+    `Bitcoin block ${block.hash.replace(/^0+/, '0..0')}: ${formatThousands(total)} transactions, ${formatThousands(bytes)} bytes`,
   );
-  display.say(
-    `${n} replicas with keys of their own, ${options.protocol}, quorum ${quorum}, ${f} may ${lies ? 'fail in any way' : 'crash'}; files in ${stage.directory}`,
+  display.printTimed(
+    `${n} replicas with keys of their own, ${options.protocol}, quorum ${quorum}, ${f} may ${isByzantineMode ? 'fail in any way' : 'crash'}; files in ${stage.directory}`,
   );
 
-  await stage.start();
+  await stage.startReplicas();
   for (const { name, url, http } of network.replicas)
-    display.say(`${name} is ready, pid ${stage.cluster.pidOf(name)}, ${url}, ${http}`);
+    display.printTimed(`${name} is ready, pid ${stage.cluster.pidOf(name)}, ${url}, ${http}`);
   // The demo kills the first primary, so name the last replica.
-  display.say(`watch the console at ${network.replicas.at(-1)?.http}/`);
+  display.printTimed(`watch the console at ${network.replicas.at(-1)?.http}/`);
 
   const progress = new DemoProgress();
   const follower = new Follower();
@@ -166,8 +171,10 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
     clients.push(reader);
 
     const paced = options.pace > 0 ? `one every ${options.pace} ms` : 'as fast as possible';
-    display.say(`a client submits them in order in ${bundles.length} bundles, ${paced}; another one follows the chain`);
-    display.show(() => panelOf(stage, display, progress, total));
+    display.printTimed(
+      `a client submits them in order in ${bundles.length} bundles, ${paced}; another one follows the chain`,
+    );
+    display.showPanel(() => renderPanel(stage, display, progress, total));
 
     const startedAt = performance.now();
     const followed = follower.run(reader, total);
@@ -177,11 +184,14 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
     const submitted = submitAll(submitter, { bundles, paceMs: options.pace }, progress).then(() => performance.now());
     const [endedAt, crash] = await Promise.all([submitted, crashed]);
 
-    await Promise.race([followed, stage.until(() => follower.transactions.length >= total, settleMsMax)]);
-    const names = stage.keepers.map(({ name }) => name);
-    await stage.until(() => new Set(names.map((name) => stage.watch.of(name)?.height ?? -1)).size === 1, settleMsMax);
-    display.hide();
-    display.say(`all ${grouped(progress.committed)} transactions are committed`);
+    await Promise.race([followed, stage.waitUntil(() => follower.transactions.length >= total, settleMsMax)]);
+    const names = stage.storingReplicas.map(({ name }) => name);
+    await stage.waitUntil(
+      () => new Set(names.map((name) => stage.watch.statusOf(name)?.height ?? -1)).size === 1,
+      settleMsMax,
+    );
+    display.hidePanel();
+    display.printTimed(`all ${formatThousands(progress.committed)} transactions are committed`);
 
     const sample =
       progress.receipts.find(({ committedAt }) => committedAt > crash.killedAt) ?? progress.receipts.at(-1);
@@ -189,36 +199,36 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
     const checks: readonly Check[] = [
       checkReceipts(progress.receipts, bundles),
       checkMerkleRoot(follower, block),
-      hasLeader(genesis.initial) ? checkViewChange(crash) : checkWentOn(crash, progress.receipts),
+      hasLeader(genesis.initial) ? checkViewChange(crash) : checkProgressDuringCrash(crash, progress.receipts),
       checkCatchUp(crash),
       await checkChains(stage),
       ...(trial === undefined ? [] : await checkReceiptOffline(trial, stage)),
     ];
 
-    const figures = figuresOf({ progress, follower, crash, startedAt, endedAt, bundles, bytes });
+    const figures = computeFigures({ progress, follower, crash, startedAt, endedAt, bundles, bytes });
     const result = { passed: checks.every(({ passed }) => passed), checks, figures };
-    tellResult(display, result);
+    printResult(display, result);
     return result;
   } finally {
     for (const client of clients) await client.close();
   }
 }
 
-const told = new Set(['view-change-started', 'view-entered', 'catching-up', 'caught-up']);
+const printedEventTypes = new Set(['view-change-started', 'view-entered', 'catching-up', 'caught-up']);
 
-function tellEvent(display: Display, { replica, type, entry }: LoggedEvent): void {
-  if (!told.has(type)) return;
+function printEvent(display: Display, { replica, type, entry }: LoggedEvent): void {
+  if (!printedEventTypes.has(type)) return;
   const fields = ['view', 'reason', 'primary', 'from', 'to', 'height']
     .filter((name) => entry[name] !== undefined)
     .map((name) => `${name} ${String(entry[name])}`);
-  display.say(`${display.palette.cyan(replica)} says: ${type}, ${fields.join(', ')}`);
+  display.printTimed(`${display.palette.cyan(replica)} says: ${type}, ${fields.join(', ')}`);
 }
 
-function panelOf({ network, watch, cluster }: Stage, { palette }: Display, progress: DemoProgress, total: number) {
-  const lead = watch.lead();
-  const rows = table(
+function renderPanel({ network, watch, cluster }: Stage, { palette }: Display, progress: DemoProgress, total: number) {
+  const lead = watch.currentPrimary();
+  const rows = formatTable(
     network.replicas.map(({ name }) => {
-      const status = watch.of(name);
+      const status = watch.statusOf(name);
       const pid = cluster.pidOf(name);
       const phase = pid === undefined ? 'killed' : (status?.phase ?? 'starting');
       const role = status !== null && status.primary.name === name && status.phase !== 'view-change' ? 'primary' : '';
@@ -236,29 +246,29 @@ function panelOf({ network, watch, cluster }: Stage, { palette }: Display, progr
     return row.includes('primary') ? palette.bold(row) : row;
   });
 
-  const where = `height ${watch.height()}, view ${lead?.view ?? '-'} under ${lead?.primary ?? 'nobody'}`;
+  const where = `height ${watch.highestHeight()}, view ${lead?.view ?? '-'} under ${lead?.primary ?? 'nobody'}`;
   return {
     rows,
-    progress: `${palette.green(bar(progress.committed / total, barWidth))} ${grouped(progress.committed)} of ${grouped(total)} transactions, ${where}`,
+    progress: `${palette.green(formatProgressBar(progress.committed / total, barWidth))} ${formatThousands(progress.committed)} of ${formatThousands(total)} transactions, ${where}`,
   };
 }
 
-function tellResult(display: Display, { passed, checks, figures }: DemoResult): void {
+function printResult(display: Display, { passed, checks, figures }: DemoResult): void {
   const { bold, green, red } = display.palette;
-  display.line('');
+  display.printLine('');
   for (const check of checks) {
-    display.line(`${check.passed ? green('PASS') : red(bold('FAIL'))}  ${check.name}`);
-    display.line(`      ${check.detail}`);
+    display.printLine(`${check.passed ? green('PASS') : red(bold('FAIL'))}  ${check.name}`);
+    display.printLine(`      ${check.detail}`);
   }
-  display.line('');
-  for (const line of figuresTable(figures)) display.line(line);
-  display.line('');
-  display.line(passed ? green(bold('all checks passed')) : red(bold('A CHECK FAILED')));
+  display.printLine('');
+  for (const line of formatFigures(figures)) display.printLine(line);
+  display.printLine('');
+  display.printLine(passed ? green(bold('all checks passed')) : red(bold('A CHECK FAILED')));
 }
 
-function tellHints(display: Display, { network, directory }: Stage): void {
+function printHints(display: Display, { network, directory }: Stage): void {
   const http = network.replicas[0]?.http;
-  display.line(`
+  display.printLine(`
 The network keeps running. Its console is at ${http}/
 Try, in another terminal:
   curl -s ${http}/v1/transactions -H 'content-type: application/octet-stream' -d 'pay bob 5' | tee hello.json
@@ -283,7 +293,7 @@ const bundleOverheadBytes = 256;
 const transactionOverheadBytes = 8;
 
 /** Returns undefined if a transaction is larger than the chain allows. */
-function cutIntoBundles(
+function splitIntoBundles(
   transactions: readonly Bytes[],
   countMax: number,
   parameters: Parameters,

@@ -1,18 +1,18 @@
 // Owns the resources of `synod demo` (run.ts): its directory, the network's files and the replicas' processes.
 //
-// The demo waits for conditions through `until`, which throws once the stage has ended. So after an error or Ctrl-C, no
+// The demo waits for conditions through `waitUntil`, which throws once the stage has ended. So after an error or Ctrl-C, no
 // such wait keeps the process alive. A replica that ends without being asked is reported at once, so that the demo
 // fails with the reason and not with a timeout.
 
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { mainsOf, type Protocol } from '../../../protocol/base/modes.ts';
+import { mainMemberIds, type Protocol } from '../../../protocol/base/modes.ts';
 import { describeExit, LocalCluster, type ReplicaExit } from '../../shared/cluster.ts';
-import { Complaint } from '../../shared/errors.ts';
+import { CommandError } from '../../shared/errors.ts';
 import { findNetwork, type KnownReplica, type Network } from '../../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork } from '../../shared/network-files.ts';
-import { type LoggedEvent, Watch } from './watch.ts';
+import { type LoggedEvent, ReplicaMonitor } from './watch.ts';
 
 const startMsMax = 30_000;
 
@@ -23,14 +23,14 @@ export interface StageOptions {
   readonly keep: boolean;
   readonly onEvent: (event: LoggedEvent) => void;
   /** Called when a replica exits unexpectedly. */
-  readonly onLoss: (complaint: Complaint) => void;
+  readonly onUnexpectedExit: (complaint: CommandError) => void;
 }
 
 export class Stage {
   readonly directory: string;
   readonly network: Network;
   readonly cluster: LocalCluster;
-  readonly watch: Watch;
+  readonly watch: ReplicaMonitor;
   /** Aborted when the stage ends, which cancels all waits. */
   readonly #ending = new AbortController();
   readonly #keep: boolean;
@@ -39,7 +39,7 @@ export class Stage {
     this.directory = directory;
     this.network = network;
     this.#keep = options.keep;
-    this.watch = new Watch(network.replicas, options.onEvent);
+    this.watch = new ReplicaMonitor(network.replicas, options.onEvent);
 
     const members = network.replicas.map(({ name }) => ({
       name,
@@ -48,37 +48,37 @@ export class Stage {
     }));
     this.cluster = new LocalCluster(members, {
       line: (name, entry) => {
-        if (entry !== null) this.watch.logLine(name, entry);
+        if (entry !== null) this.watch.onLogLine(name, entry);
       },
       exit: (name, exit) => {
-        if (!exit.asked) options.onLoss(lost(name, exit, directory));
+        if (!exit.wasRequested) options.onUnexpectedExit(replicaEndedError(name, exit, directory));
       },
     });
   }
 
   static async create(options: StageOptions): Promise<Stage> {
-    const directory = options.directory === undefined ? freshDirectory() : resolve(options.directory);
+    const directory = options.directory === undefined ? createDemoDirectory() : resolve(options.directory);
     await createLocalNetwork({ directory, name: 'demo', protocol: options.protocol, parameters: {} }, options.replicas);
     return new Stage(directory, findNetwork({ network: directory }), options);
   }
 
   /** The replicas that store the log. In Cheap Paxos not all do. */
-  get keepers(): readonly KnownReplica[] {
-    return this.network.replicas.slice(0, mainsOf(this.network.genesis.initial).length);
+  get storingReplicas(): readonly KnownReplica[] {
+    return this.network.replicas.slice(0, mainMemberIds(this.network.genesis.initial).length);
   }
 
   /** Resolves when every replica says that it is ready. */
-  async start(): Promise<void> {
+  async startReplicas(): Promise<void> {
     this.cluster.startAll();
     this.watch.start();
 
     const names = this.network.replicas.map(({ name }) => name);
-    const ready = () => names.every((name) => this.watch.of(name)?.ready === true);
-    if (await this.until(ready, startMsMax)) return;
+    const areAllReady = () => names.every((name) => this.watch.statusOf(name)?.ready === true);
+    if (await this.waitUntil(areAllReady, startMsMax)) return;
 
-    const late = names.filter((name) => this.watch.of(name)?.ready !== true);
-    const reasons = late.map((name) => `${name}: ${this.watch.of(name)?.reason?.message ?? 'no answer'}`);
-    throw new Complaint({
+    const late = names.filter((name) => this.watch.statusOf(name)?.ready !== true);
+    const reasons = late.map((name) => `${name}: ${this.watch.statusOf(name)?.reason?.message ?? 'no answer'}`);
+    throw new CommandError({
       code: 'not-ready',
       sentence: `not every replica was ready after ${startMsMax / 1000} s (${reasons.join('; ')})`,
       remedy: `Their logs are in ${this.directory}/*/replica.log; run again with --keep to read them.`,
@@ -86,7 +86,7 @@ export class Stage {
   }
 
   /** Returns false if the condition does not become true in time. Throws when the stage ends. */
-  async until(condition: () => boolean, msMax = Number.POSITIVE_INFINITY): Promise<boolean> {
+  async waitUntil(condition: () => boolean, msMax = Number.POSITIVE_INFINITY): Promise<boolean> {
     const deadline = performance.now() + msMax;
     while (!condition()) {
       this.#ending.signal.throwIfAborted();
@@ -97,7 +97,7 @@ export class Stage {
   }
 
   /** No process of the demo is left when this resolves. */
-  async end(): Promise<readonly ReplicaExit[]> {
+  async tearDown(): Promise<readonly ReplicaExit[]> {
     this.#ending.abort();
     const exits = await this.cluster.stopAll();
     await this.watch.stop();
@@ -109,7 +109,7 @@ export class Stage {
 /**
  * Uses the working directory. The system's temporary directory is often in memory, so writes would not reach a disk.
  */
-function freshDirectory(): string {
+function createDemoDirectory(): string {
   mkdirSync('data', { recursive: true });
   // The README names data/demo. If another demo has that folder, `mkdirSync` returns undefined.
   return mkdirSync(resolve('data', 'demo'), { recursive: true, mode: 0o700 }) ?? mkdtempSync(resolve('data', 'demo-'));
@@ -124,8 +124,8 @@ function removeDirectory(directory: string): void {
   }
 }
 
-function lost(name: string, exit: ReplicaExit, directory: string): Complaint {
-  return new Complaint({
+function replicaEndedError(name: string, exit: ReplicaExit, directory: string): CommandError {
+  return new CommandError({
     code: 'replica-ended',
     sentence: `${name} ended by itself: ${describeExit(exit)}`,
     remedy: `Its log is ${join(directory, name, 'replica.log')}; run again with --keep to read it.`,

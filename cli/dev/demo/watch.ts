@@ -22,7 +22,7 @@ export interface LoggedEvent {
   readonly entry: LogEntry;
 }
 
-export class Watch {
+export class ReplicaMonitor {
   readonly events: LoggedEvent[] = [];
   readonly #replicas: readonly KnownReplica[];
   readonly #onEvent: (event: LoggedEvent) => void;
@@ -38,7 +38,7 @@ export class Watch {
   }
 
   start(): void {
-    this.#loops = Promise.all(this.#replicas.map((replica) => this.#poll(replica)));
+    this.#loops = Promise.all(this.#replicas.map((replica) => this.#pollStatus(replica)));
   }
 
   async stop(): Promise<void> {
@@ -47,7 +47,7 @@ export class Watch {
   }
 
   /** The log has the core's events with their type (daemon/replica/replica.ts). */
-  logLine(replica: string, entry: LogEntry): void {
+  onLogLine(replica: string, entry: LogEntry): void {
     const { type, view } = entry;
     if (typeof type !== 'string') return;
     const event = { replica, type, view: typeof view === 'number' ? view : null, at: performance.now(), entry };
@@ -55,28 +55,28 @@ export class Watch {
     this.#onEvent(event);
   }
 
-  of(name: string): NodeStatus | null {
+  statusOf(name: string): NodeStatus | null {
     return this.#statuses.get(name) ?? null;
   }
 
   /** The highest height that any replica, or any but one, is known to have decided. */
-  height(except?: string): number {
+  highestHeight(except?: string): number {
     return Math.max(
       0,
-      ...this.#replicas.filter(({ name }) => name !== except).map(({ name }) => this.of(name)?.height ?? 0),
+      ...this.#replicas.filter(({ name }) => name !== except).map(({ name }) => this.statusOf(name)?.height ?? 0),
     );
   }
 
   /** The highest view that a replica is active in, and its primary; null while none is. */
-  lead(): { readonly view: number; readonly primary: string } | null {
+  currentPrimary(): { readonly view: number; readonly primary: string } | null {
     const active = this.#replicas
-      .flatMap(({ name }) => this.of(name) ?? [])
+      .flatMap(({ name }) => this.statusOf(name) ?? [])
       .filter(({ phase }) => phase !== 'view-change');
     const [first] = active.sort((a, b) => b.view - a.view);
     return first === undefined ? null : { view: first.view, primary: first.primary.name };
   }
 
-  async #poll({ name, http }: KnownReplica): Promise<void> {
+  async #pollStatus({ name, http }: KnownReplica): Promise<void> {
     while (!this.#stopped) {
       this.#statuses.set(name, http === null ? null : await fetchStatus(http, answerMsMax));
       await sleep(pollMs);

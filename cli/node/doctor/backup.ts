@@ -5,41 +5,47 @@
 // after an epoch change. The note does not show that the backup still exists.
 
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { withLastApp } from '../../../daemon/access/own-reader.ts';
+import { withLastStartedApp } from '../../../daemon/access/own-reader.ts';
 import { hasApp } from '../../../daemon/app/host.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
-import { age } from '../../../daemon/inspect/why/words.ts';
-import { noteOf, readNote } from '../../../daemon/node/backup-note.ts';
+import { formatDuration } from '../../../daemon/inspect/why/words.ts';
+import { backupNotePath, readBackupNote } from '../../../daemon/node/backup-note.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
-import { type DoctorFinding, ok, warn } from './finding.ts';
+import { type DoctorFinding, okFinding, warningFinding } from './finding.ts';
 
 const AGE_MS_MAX = 30 * 86_400_000;
 const CLOCK_MS_MAX = 60_000;
 
 /** Lists the parts that make a backup outdated when they change. The epochs file grows with each epoch. */
-const contentOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
+const backupFingerprintOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
   keys: [key, nextKey].flatMap((path) => (path === null ? [] : inspectKeyFile(path).publicKey)),
   epochsBytes: existsSync(epochsFile) ? statSync(epochsFile).size : 0,
 });
 
-export function noteBackup(config: NodeConfig, withLog = false): void {
+export function recordBackup(config: NodeConfig, withLog = false): void {
   // Delete the old note instead of overwriting it, because it may belong to another user.
-  rmSync(noteOf(config), { force: true });
-  writeFileSync(noteOf(config), JSON.stringify({ at: Date.now(), ...contentOf(config), withLog }), { flag: 'wx' });
+  rmSync(backupNotePath(config), { force: true });
+  writeFileSync(backupNotePath(config), JSON.stringify({ at: Date.now(), ...backupFingerprintOf(config), withLog }), {
+    flag: 'wx',
+  });
 }
 
 export function checkBackup(config: NodeConfig, epoch: number, now: number): DoctorFinding {
-  const isLedger = hasApp(withLastApp(config));
+  const isLedger = hasApp(withLastStartedApp(config));
   const remedy = `run \`synod backup ${config.file} --out DIR${isLedger ? ' --with-log' : ''}\`, and move DIR to another host`;
 
-  const noted = readNote(config);
-  if (noted === null) return warn('no backup is recorded', remedy);
-  if (noted.at > now + CLOCK_MS_MAX) return warn('its date is in the future, so its age is unknown', remedy);
+  const lastBackup = readBackupNote(config);
+  if (lastBackup === null) return warningFinding('no backup is recorded', remedy);
+  if (lastBackup.at > now + CLOCK_MS_MAX)
+    return warningFinding('its date is in the future, so its age is unknown', remedy);
 
-  const { keys, epochsBytes } = contentOf(config);
-  const made = `made ${age(now - noted.at)} ago`;
-  if (keys.some((key) => !noted.keys.includes(key))) return warn(`${made}, without the newest key`, remedy);
-  if (epoch > 0 && epochsBytes > noted.epochsBytes) return warn(`${made}, before the last epoch change`, remedy);
-  if (isLedger && noted.withLog !== true) return warn(`${made}, without the application's state`, remedy);
-  return now - noted.at > AGE_MS_MAX ? warn(made, remedy) : ok(made);
+  const { keys, epochsBytes } = backupFingerprintOf(config);
+  const made = `made ${formatDuration(now - lastBackup.at)} ago`;
+  if (keys.some((key) => !lastBackup.keys.includes(key)))
+    return warningFinding(`${made}, without the newest key`, remedy);
+  if (epoch > 0 && epochsBytes > lastBackup.epochsBytes)
+    return warningFinding(`${made}, before the last epoch change`, remedy);
+  if (isLedger && lastBackup.withLog !== true)
+    return warningFinding(`${made}, without the application's state`, remedy);
+  return now - lastBackup.at > AGE_MS_MAX ? warningFinding(made, remedy) : okFinding(made);
 }

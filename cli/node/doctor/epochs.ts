@@ -12,17 +12,17 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { addEpochsFromLog, readEpochs } from '../../../daemon/node/epoch-files.ts';
-import { forkedHistory, HistoryError } from '../../../daemon/node/history-error.ts';
+import { HistoryError, historyForkError } from '../../../daemon/node/history-error.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
+import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.ts';
 import { loadEpochs, ownEpochsFile } from '../../shared/epochs-file.ts';
-import { httpOf } from '../../shared/network.ts';
-import { withOwnLog } from '../../shared/own-keys.ts';
-import { becomeUserOf } from '../../shared/owner.ts';
-import { fetchEpochs, fetchJson, fetchStatus, longestOf, type NodeStatus } from '../../shared/replica-http.ts';
-import { type DoctorFinding, fail, ok, warn } from './finding.ts';
+import { httpUrlOf } from '../../shared/network.ts';
+import { withNodeLog } from '../../shared/own-keys.ts';
+import { dropRootToNodeUser } from '../../shared/owner.ts';
+import { fetchEpochs, fetchJson, fetchStatus, longestEpochChain, type NodeStatus } from '../../shared/replica-http.ts';
+import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
 const STOP_AND_ASK_AGAIN = 'stop the node, and run `synod doctor` again, which then reads its log';
 
@@ -30,29 +30,37 @@ const headerSchema = z.object({ header: z.object({ memberSetHash: z.string() }) 
 
 /** Returns a failure if the node's file of epoch proofs holds a forged epoch. Otherwise null. */
 export function findForgedProof({ epochsFile }: NodeConfig, genesis: Genesis): Promise<DoctorFinding | null> {
-  return readEpochs(epochsFile, genesis, { warn() {} }).then(() => null, failureOf);
+  return readEpochs(epochsFile, genesis, { warn() {} }).then(() => null, historyErrorToFinding);
 }
 
 /** [EPO-38] Compares a running node's epoch with its own proofs. Needs the node's HTTP API. */
 export async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, timeoutMs: number) {
-  const http = httpOf(config);
+  const http = httpUrlOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
-  if (http === null || status === null) return warn('the node does not tell its epoch over HTTP', STOP_AND_ASK_AGAIN);
+  if (http === null || status === null)
+    return warningFinding('the node does not tell its epoch over HTTP', STOP_AND_ASK_AGAIN);
 
   // The node serves a new proof before it has written that proof to the file.
   const served = await fetchEpochs(http, genesis, timeoutMs);
-  const proved = longestOf(loadEpochs(genesis, ownEpochsFile(config)), [served]);
+  const proved = longestEpochChain(loadEpochs(genesis, ownEpochsFile(config)), [served]);
   const document = proved.at(asEpoch(status.epoch));
-  if (document === undefined) return notProved(status.epoch, proved, STOP_AND_ASK_AGAIN);
+  if (document === undefined) return epochUnprovedFinding(status.epoch, proved, STOP_AND_ASK_AGAIN);
 
   // The node may have got these proofs from others, for another epoch of the same number.
-  const isSame = await isHeadIn(document, status, http, timeoutMs);
-  if (isSame === null) return warn('the node does not show its last block', STOP_AND_ASK_AGAIN);
-  return isSame ? isProved(status.epoch) : failureOf(forkedHistory(status.epoch - 1, document.start.height));
+  const isSame = await checkHeadInEpoch(document, status, http, timeoutMs);
+  if (isSame === null) return warningFinding('the node does not show its last block', STOP_AND_ASK_AGAIN);
+  return isSame
+    ? epochProvedFinding(status.epoch)
+    : historyErrorToFinding(historyForkError(status.epoch - 1, document.start.height));
 }
 
 /** True if the node's last block begins this epoch, or names it. Null if the node does not serve that block. */
-async function isHeadIn({ epoch, start, hash }: EpochDocument, head: NodeStatus, http: string, timeoutMs: number) {
+async function checkHeadInEpoch(
+  { epoch, start, hash }: EpochDocument,
+  head: NodeStatus,
+  http: string,
+  timeoutMs: number,
+) {
   if (epoch === 0) return true;
   if (head.height <= start.height) return head.hash === toHex(start.hash);
 
@@ -62,24 +70,30 @@ async function isHeadIn({ epoch, start, hash }: EpochDocument, head: NodeStatus,
 
 /** [EPO-38] Verifies the epoch of a stopped node's log. If this process is root, it becomes the node's user. */
 export async function checkStoredEpoch(config: NodeConfig, genesis: Genesis): Promise<DoctorFinding> {
-  if (!existsSync(config.logDir)) return ok('the node has no log yet');
+  if (!existsSync(config.logDir)) return okFinding('the node has no log yet');
   const proved = loadEpochs(genesis, ownEpochsFile(config));
   const remedy = `take GET /v1/epochs from another node, and put it at ${config.epochsFile}; if no node proves the epoch, see "Advisories" in SECURITY.md`;
 
-  becomeUserOf(config);
-  return withOwnLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log, recovered }) => {
-    const own = epochOf(native.sha256, genesis, recovered);
+  dropRootToNodeUser(config);
+  return withNodeLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log, recovered }) => {
+    const own = epochOfLog(native.sha256, genesis, recovered);
     await addEpochsFromLog(proved, log, own);
-    return own.epoch <= proved.last.epoch ? isProved(own.epoch) : notProved(own.epoch, proved, remedy);
-  }).catch(failureOf);
+    return own.epoch <= proved.last.epoch
+      ? epochProvedFinding(own.epoch)
+      : epochUnprovedFinding(own.epoch, proved, remedy);
+  }).catch(historyErrorToFinding);
 }
 
-const isProved = (epoch: number): DoctorFinding => ok(`epoch ${epoch} is proved from the genesis document`);
+const epochProvedFinding = (epoch: number): DoctorFinding =>
+  okFinding(`epoch ${epoch} is proved from the genesis document`);
 
-const notProved = (epoch: number, { last }: EpochChain, remedy: string): DoctorFinding =>
-  fail(`epoch ${epoch} is not proved from the genesis document: the proofs end at epoch ${last.epoch}`, remedy);
+const epochUnprovedFinding = (epoch: number, { last }: EpochChain, remedy: string): DoctorFinding =>
+  failureFinding(
+    `epoch ${epoch} is not proved from the genesis document: the proofs end at epoch ${last.epoch}`,
+    remedy,
+  );
 
-function failureOf(error: unknown): DoctorFinding {
-  if (error instanceof HistoryError) return fail(`${error.message} [${error.code}]`, error.remedy);
+function historyErrorToFinding(error: unknown): DoctorFinding {
+  if (error instanceof HistoryError) return failureFinding(`${error.message} [${error.code}]`, error.remedy);
   throw error;
 }

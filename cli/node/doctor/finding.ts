@@ -1,7 +1,7 @@
 // The result of one check of `synod doctor`: ok, a warning or a failure, with what was found. A warning and a failure
 // always come with a remedy.
 
-import { reasonOf } from '../../../storage/errors.ts';
+import { errorMessageOf } from '../../../storage/errors.ts';
 
 export interface DoctorFinding {
   readonly result: 'ok' | 'warn' | 'fail';
@@ -9,15 +9,18 @@ export interface DoctorFinding {
   readonly remedy: string | null;
 }
 
-export const ok = (found: string): DoctorFinding => ({ result: 'ok', found, remedy: null });
-export const warn = (found: string, remedy: string): DoctorFinding => ({ result: 'warn', found, remedy });
-export const fail = (found: string, remedy: string): DoctorFinding => ({ result: 'fail', found, remedy });
+export const okFinding = (found: string): DoctorFinding => ({ result: 'ok', found, remedy: null });
+export const warningFinding = (found: string, remedy: string): DoctorFinding => ({ result: 'warn', found, remedy });
+export const failureFinding = (found: string, remedy: string): DoctorFinding => ({ result: 'fail', found, remedy });
 
 /** Runs a check. An error becomes its finding, so that the other checks still run. */
-export async function attempt(check: string, run: () => DoctorFinding | Promise<DoctorFinding>) {
+export async function runCheck(check: string, run: () => DoctorFinding | Promise<DoctorFinding>) {
   try {
     return { check, ...(await run()) };
   } catch (error) {
-    return { check, ...fail(reasonOf(error), "check the paths in the config, and run this as the replica's user") };
+    return {
+      check,
+      ...failureFinding(errorMessageOf(error), "check the paths in the config, and run this as the replica's user"),
+    };
   }
 }

@@ -18,16 +18,16 @@ import {
   writeSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { listenersOf } from '../../../daemon/access/roles.ts';
+import { httpListenersOf } from '../../../daemon/access/roles.ts';
 import { type Address, defaultPruningWarning, type NodeConfig } from '../../../daemon/config.ts';
-import { spaceOf } from '../../../daemon/node/disk.ts';
-import { socketLimits } from '../../../daemon/node/sockets.ts';
+import { readDiskSpace } from '../../../daemon/node/disk.ts';
+import { computeSocketLimits } from '../../../daemon/node/sockets.ts';
 import { errnoOf } from '../../../keys/errors.ts';
-import { contentOf } from '../../../storage/files.ts';
+import { listFolderContent } from '../../../storage/files.ts';
 import { openFilesMax } from '../../../storage/open-files.ts';
-import { urlHost } from '../../shared/options.ts';
-import { listenProblem } from '../../shared/ports.ts';
-import { type DoctorFinding, fail, ok, warn } from './finding.ts';
+import { formatUrlHost } from '../../shared/options.ts';
+import { probeListenError } from '../../shared/ports.ts';
+import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
 const SYNCS_MAX = 21;
 const SYNCS_MS_MAX = 2_000;
@@ -37,11 +37,11 @@ const SETGID_AND_GROUP_RWX = 0o2070;
 const MOUNTED_SECRET_MODE = 0o440;
 
 /** The data directory may not exist before the first start. */
-const existing = (path: string): string => (existsSync(path) ? path : existing(dirname(path)));
+const nearestExistingPath = (path: string): string => (existsSync(path) ? path : nearestExistingPath(dirname(path)));
 
 /** Returns the times of some synced writes in milliseconds, sorted. */
-export function measureSync(dataDir: string): number[] {
-  const path = join(existing(dataDir), `.doctor-${randomUUID()}`);
+export function measureFsyncTimes(dataDir: string): number[] {
+  const path = join(nearestExistingPath(dataDir), `.doctor-${randomUUID()}`);
   const file = openSync(path, 'wx', 0o600);
   const times: number[] = [];
   try {
@@ -63,84 +63,97 @@ export function measureSync(dataDir: string): number[] {
  * Compares the times of synced writes with the view timeout. A block needs several such writes in a row within one
  * timeout.
  */
-export function checkSync(times: readonly number[], viewTimeoutMs: number): DoctorFinding {
+export function checkFsyncTimes(times: readonly number[], viewTimeoutMs: number): DoctorFinding {
   const median = times[times.length >> 1]!;
   const worst = times.at(-1)!;
   const found = `a synced write takes ${median.toFixed(1)} ms, at worst ${worst.toFixed(1)} ms`;
   const remedy = `move dataDir to a faster disk, or raise viewTimeoutMs (now ${viewTimeoutMs})`;
-  if (median > viewTimeoutMs / 4) return fail(found, remedy);
-  return median > viewTimeoutMs / 20 || worst > viewTimeoutMs / 2 ? warn(found, remedy) : ok(found);
+  if (median > viewTimeoutMs / 4) return failureFinding(found, remedy);
+  return median > viewTimeoutMs / 20 || worst > viewTimeoutMs / 2 ? warningFinding(found, remedy) : okFinding(found);
 }
 
-export async function checkSpace(config: NodeConfig): Promise<DoctorFinding> {
-  const { free, reserve } = await spaceOf({ ...config, dataDir: existing(config.dataDir) });
+export async function checkDiskSpace(config: NodeConfig): Promise<DoctorFinding> {
+  const { free, reserve } = await readDiskSpace({ ...config, dataDir: nearestExistingPath(config.dataDir) });
   const found = `${Math.floor(free / 2 ** 20)} MiB are free, and the reserve is ${Math.floor(reserve / 2 ** 20)} MiB`;
   const remedy =
     'enlarge the volume, delete other files, or lower retainMiB, unless `synod why` says that an application holds the log';
-  if (free < reserve) return fail(found, remedy);
-  return free < 4 * reserve ? warn(found, remedy) : ok(found);
+  if (free < reserve) return failureFinding(found, remedy);
+  return free < 4 * reserve ? warningFinding(found, remedy) : okFinding(found);
 }
 
 /** Names the limits of the log. Warns if no operator has chosen them. */
 export function checkRetention({ prunesByDefault, retainBlocks, retainMiB }: NodeConfig): DoctorFinding {
-  if (prunesByDefault) return warn(defaultPruningWarning.problem, defaultPruningWarning.remedy);
+  if (prunesByDefault) return warningFinding(defaultPruningWarning.problem, defaultPruningWarning.remedy);
 
   const limits: string[] = [];
   if (retainBlocks !== 'all') limits.push(`${retainBlocks} blocks`);
   if (retainMiB !== undefined) limits.push(`${retainMiB} MiB`);
-  return ok(limits.length === 0 ? 'the node deletes no block' : `the log is pruned beyond ${limits.join(' or ')}`);
+  return okFinding(
+    limits.length === 0 ? 'the node deletes no block' : `the log is pruned beyond ${limits.join(' or ')}`,
+  );
 }
 
 export function checkOpenFiles(config: NodeConfig, members: number, filesMax = openFilesMax()): DoctorFinding {
-  const { transport, http, filesWanted } = socketLimits(config, members, { warn: () => {} }, filesMax);
+  const { transport, http, filesWanted } = computeSocketLimits(config, members, { warn: () => {} }, filesMax);
   const { clientsMax, httpConnectionsMax } = config.limits;
   const found = `this shell's limit of ${filesMax} allows ${transport.clientsMax} of ${clientsMax} clients, and ${http.connectionsMax} of ${httpConnectionsMax} HTTP connections`;
   return transport.clientsMax < clientsMax || http.connectionsMax < httpConnectionsMax
-    ? warn(found, `raise \`ulimit -n\`, or LimitNOFILE in the unit, to ${filesWanted}`)
-    : ok(found);
+    ? warningFinding(found, `raise \`ulimit -n\`, or LimitNOFILE in the unit, to ${filesWanted}`)
+    : okFinding(found);
 }
 
 export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolean): Promise<DoctorFinding> {
-  const addresses: Address[] = http === null ? [listen] : [listen, ...listenersOf(http)];
-  const words = ({ host, port }: Address) => `${urlHost(host)}:${port}`;
-  const all = addresses.map(words).join(', ');
-  if (new Set(addresses.map(words)).size < addresses.length)
-    return fail(`a port is named twice: ${all}`, 'change one in the config');
+  const addresses: Address[] = http === null ? [listen] : [listen, ...httpListenersOf(http)];
+  const formatAddress = ({ host, port }: Address) => `${formatUrlHost(host)}:${port}`;
+  const all = addresses.map(formatAddress).join(', ');
+  if (new Set(addresses.map(formatAddress)).size < addresses.length)
+    return failureFinding(`a port is named twice: ${all}`, 'change one in the config');
 
   for (const address of addresses) {
-    const code = await listenProblem(address);
+    const code = await probeListenError(address);
     if (code === null && isRunning)
-      return warn(`the replica runs, but not on ${words(address)}`, 'restart it to apply the config');
+      return warningFinding(`the replica runs, but not on ${formatAddress(address)}`, 'restart it to apply the config');
     if (code === 'EADDRINUSE' && !isRunning)
-      return fail(
-        `${words(address)} is taken, and this replica does not answer`,
+      return failureFinding(
+        `${formatAddress(address)} is taken, and this replica does not answer`,
         `find the process with \`ss -ltnp sport = :${address.port}\`; stop it, or change the port`,
       );
     if (code !== null && code !== 'EADDRINUSE')
-      return fail(`cannot listen on ${words(address)} (${code})`, 'give an address of this host, and a port from 1024');
+      return failureFinding(
+        `cannot listen on ${formatAddress(address)} (${code})`,
+        'give an address of this host, and a port from 1024',
+      );
   }
 
-  return ok(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
+  return okFinding(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
 }
 
 /** True if some process listens on the node's port. It may be the node itself, which does not answer. */
 export const isPortTaken = async ({ listen }: NodeConfig): Promise<boolean> =>
-  (await listenProblem(listen)) === 'EADDRINUSE';
+  (await probeListenError(listen)) === 'EADDRINUSE';
 
 /** Fails if the replica listens only on IPv4, and the others dial it on IPv6. Otherwise returns null. */
-export async function checkFamily({ listen }: NodeConfig, address: string | undefined): Promise<DoctorFinding | null> {
+export async function checkAddressFamily(
+  { listen }: NodeConfig,
+  address: string | undefined,
+): Promise<DoctorFinding | null> {
   if (listen.host !== '0.0.0.0' || address === undefined || !address.startsWith('ws:')) return null;
   const { hostname } = new URL(address);
-  const found = await lookup(hostname.replace(/[[\]]/g, ''), { all: true }).catch(() => []);
-  if (found.length === 0 || found.some(({ family }) => family === 4)) return null;
-  return fail(`${hostname} has only IPv6 addresses, and 0.0.0.0 is only IPv4`, 'set listen.host to "::", and restart');
+  const addresses = await lookup(hostname.replace(/[[\]]/g, ''), { all: true }).catch(() => []);
+  if (addresses.length === 0 || addresses.some(({ family }) => family === 4)) return null;
+  return failureFinding(
+    `${hostname} has only IPv6 addresses, and 0.0.0.0 is only IPv4`,
+    'set listen.host to "::", and restart',
+  );
 }
 
 /** Returns the paths that this user may not read or write, such as those that `sudo cp` has left. */
-function foreignIn(path: string, depth: number): string[] {
+function findInaccessiblePaths(path: string, depth: number): string[] {
   try {
     accessSync(path, constants.R_OK | constants.W_OK);
-    return depth === 0 ? [] : contentOf(path).flatMap((name) => foreignIn(join(path, name), depth - 1));
+    return depth === 0
+      ? []
+      : listFolderContent(path).flatMap((name) => findInaccessiblePaths(join(path, name), depth - 1));
   } catch (error) {
     // Other errors: it is a file, or a running replica has just deleted it.
     return errnoOf(error) === 'EACCES' ? [path] : [];
@@ -148,7 +161,7 @@ function foreignIn(path: string, depth: number): string[] {
 }
 
 /** Applies the rule of keys/keystore.ts to the secrets. Other users must not be able to change the remaining files. */
-export function checkModes({
+export function checkFilePermissions({
   key,
   nextKey,
   passphraseFile,
@@ -158,13 +171,13 @@ export function checkModes({
   signState,
 }: NodeConfig): DoctorFinding {
   // On the volume of a pod with an `fsGroup`, the group is the replica's own.
-  const volume = statSync(existing(dataDir));
-  const isPods =
+  const volume = statSync(nearestExistingPath(dataDir));
+  const isPodVolume =
     (volume.mode & SETGID_AND_GROUP_RWX) === SETGID_AND_GROUP_RWX &&
     process.getgroups?.().includes(volume.gid) === true;
   const modeOf = (path: string) => {
     const { mode, gid } = statSync(path);
-    return isPods && gid === volume.gid ? mode & ~0o070 : mode;
+    return isPodVolume && gid === volume.gid ? mode & ~0o070 : mode;
   };
 
   // A service manager may provide the passphrase only to the running replica.
@@ -173,16 +186,23 @@ export function checkModes({
     const { mode, uid } = statSync(path);
     const isMounted = (mode & 0o777) === MOUNTED_SECRET_MODE;
     if ((modeOf(path) & 0o077) !== 0 && !isMounted)
-      return fail(`other users have access to ${path}`, `chmod 600 ${path}`);
+      return failureFinding(`other users have access to ${path}`, `chmod 600 ${path}`);
     if (uid !== (process.geteuid?.() ?? uid) && !(isMounted && uid === 0))
-      return fail(`${path} belongs to user ${uid}`, 'run the replica and this command as that user, or chown the file');
+      return failureFinding(
+        `${path} belongs to user ${uid}`,
+        'run the replica and this command as that user, or chown the file',
+      );
   }
 
-  const [foreign] = foreignIn(dataDir, 3);
+  const [foreign] = findInaccessiblePaths(dataDir, 3);
   if (foreign !== undefined)
-    return fail(`the replica's user cannot use ${foreign}`, `sudo chown -R ${process.geteuid?.()} ${foreign}`);
+    return failureFinding(
+      `the replica's user cannot use ${foreign}`,
+      `sudo chown -R ${process.geteuid?.()} ${foreign}`,
+    );
 
   const open = [file, genesis, dataDir, signState].filter((path) => existsSync(path) && modeOf(path) & 0o022);
-  if (open.length > 0) return warn(`other users can change ${open.join(', ')}`, `chmod go-w ${open.join(' ')}`);
-  return ok('keys are private, and only the owner can change config and data');
+  if (open.length > 0)
+    return warningFinding(`other users can change ${open.join(', ')}`, `chmod go-w ${open.join(' ')}`);
+  return okFinding('keys are private, and only the owner can change config and data');
 }

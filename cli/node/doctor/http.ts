@@ -9,9 +9,9 @@ import {
   TlsFileError,
   type TlsFiles,
 } from '../../../daemon/http/certificate.ts';
-import { complaints } from '../../shared/errors.ts';
+import { commandErrors } from '../../shared/errors.ts';
 import { describeOpenFields } from '../anonymous-access.ts';
-import { type DoctorFinding, fail, ok, warn } from './finding.ts';
+import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
 /** Checks that the files hold a matching pair, and that the certificate needs no renewal. */
 export async function checkCertificate(files: TlsFiles, now: number): Promise<DoctorFinding> {
@@ -20,21 +20,24 @@ export async function checkCertificate(files: TlsFiles, now: number): Promise<Do
     throw error;
   });
   if (pair instanceof TlsFileError) {
-    const [, remedy] = complaints[pair.code];
-    return fail(pair.message, remedy);
+    const [, remedy] = commandErrors[pair.code];
+    return failureFinding(pair.message, remedy);
   }
 
   const validity = describeValidity(pair);
-  if (!needsRenewalAt(pair, now)) return ok(validity);
+  if (!needsRenewalAt(pair, now)) return okFinding(validity);
 
-  return (isValidAt(pair, now) ? warn : fail)(validity, `renew ${files.certFile}; the node needs no restart`);
+  return (isValidAt(pair, now) ? warningFinding : failureFinding)(
+    validity,
+    `renew ${files.certFile}; the node needs no restart`,
+  );
 }
 
 /** Checks a node of a permissioned chain. */
 export function checkAccess(settings: AccessSettings): DoctorFinding {
   const fields = listOpenFields(settings);
-  if (fields.length === 0) return ok('reading and submitting need a token or a known key');
+  if (fields.length === 0) return okFinding('reading and submitting need a token or a known key');
 
   const remedy = 'unless only trusted programs reach the node, run `synod node token create NAME --role ROLES --close`';
-  return warn(describeOpenFields(fields), remedy);
+  return warningFinding(describeOpenFields(fields), remedy);
 }

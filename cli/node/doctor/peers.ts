@@ -8,17 +8,17 @@ import { toHex } from '../../../crypto/bytes.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
 import { median } from '../../../daemon/inspect/why/service.ts';
-import { age, counted } from '../../../daemon/inspect/why/words.ts';
+import { formatDuration, pluralize } from '../../../daemon/inspect/why/words.ts';
 import { describeBuild, ownBuild, version } from '../../../daemon/version.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { printable } from '../../../protocol/base/printable.ts';
-import { type Build, commonWire } from '../../../protocol/base/versions.ts';
+import { type Build, commonWireVersion } from '../../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../../protocol/verify/verify.ts';
 import { checkNetworkHealth } from '../../shared/check-health.ts';
-import { readerKey } from '../../shared/clients.ts';
-import { httpOf, readNetwork } from '../../shared/network.ts';
+import { loadReaderKey } from '../../shared/clients.ts';
+import { httpUrlOf, readNetwork } from '../../shared/network.ts';
 import { fetchStatus } from '../../shared/replica-http.ts';
-import { type DoctorFinding, fail, ok, warn } from './finding.ts';
+import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
 export interface PeerAnswer {
   readonly name: string;
@@ -29,11 +29,11 @@ export interface PeerAnswer {
   readonly aheadMs: number | null;
 }
 
-export async function askMembers(config: NodeConfig, key: string | undefined, timeoutMs: number) {
+export async function surveyMembers(config: NodeConfig, key: string | undefined, timeoutMs: number) {
   const network = readNetwork({ network: config.file });
   const { overview, answers } = await checkNetworkHealth(
     network,
-    await readerKey(key ? { key } : {}, network),
+    await loadReaderKey(key ? { key } : {}, network),
     timeoutMs,
   );
 
@@ -48,7 +48,7 @@ export async function askMembers(config: NodeConfig, key: string | undefined, ti
     return { isRunning: true, peers, overview };
 
   // A member that still observes gives no report that counts.
-  const http = httpOf(config);
+  const http = httpUrlOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
   const isRunning = status?.node.name === config.member && status.chain.chainId === toHex(network.genesis.chainId);
   return { isRunning, peers, overview };
@@ -56,8 +56,8 @@ export async function askMembers(config: NodeConfig, key: string | undefined, ti
 
 /** Reports the network's health. Before a start an outage is only a warning, because this node may end it. */
 export function checkService({ level, headline, action }: NetworkOverview, isRunning: boolean): DoctorFinding {
-  if (level === 'well') return ok(headline);
-  return (level === 'stopped' && isRunning ? fail : warn)(headline, action ?? 'run `synod why`');
+  if (level === 'well') return okFinding(headline);
+  return (level === 'stopped' && isRunning ? failureFinding : warningFinding)(headline, action ?? 'run `synod why`');
 }
 
 /**
@@ -66,14 +66,18 @@ export function checkService({ level, headline, action }: NetworkOverview, isRun
  */
 export function checkClock(peers: readonly PeerAnswer[], driftMsMax: number): DoctorFinding {
   const offsets = peers.flatMap(({ aheadMs }) => aheadMs ?? []);
-  const off = median(offsets, (ms) => -Math.abs(ms));
-  if (off === undefined)
-    return warn('no peer tells its time', 'check that NTP runs (`timedatectl`); if reading is closed, give --key');
+  const offsetMs = median(offsets, (ms) => -Math.abs(ms));
+  if (offsetMs === undefined)
+    return warningFinding(
+      'no peer tells its time',
+      'check that NTP runs (`timedatectl`); if reading is closed, give --key',
+    );
 
-  const others = counted(offsets.length, 'peer');
-  if (Math.abs(off) <= driftMsMax / 2) return ok(`about ${age(Math.abs(off))} from the median of ${others}`);
-  const found = `${age(Math.abs(off))} ${off > 0 ? 'ahead of' : 'behind'} ${others}, and the limit is ${age(driftMsMax)}`;
-  return (Math.abs(off) > driftMsMax ? fail : warn)(found, 'set the clock, and run NTP');
+  const others = pluralize(offsets.length, 'peer');
+  if (Math.abs(offsetMs) <= driftMsMax / 2)
+    return okFinding(`about ${formatDuration(Math.abs(offsetMs))} from the median of ${others}`);
+  const found = `${formatDuration(Math.abs(offsetMs))} ${offsetMs > 0 ? 'ahead of' : 'behind'} ${others}, and the limit is ${formatDuration(driftMsMax)}`;
+  return (Math.abs(offsetMs) > driftMsMax ? failureFinding : warningFinding)(found, 'set the clock, and run NTP');
 }
 
 /**
@@ -81,14 +85,14 @@ export function checkClock(peers: readonly PeerAnswer[], driftMsMax: number): Do
  * the first.
  */
 export function checkPeers(peers: readonly PeerAnswer[], document: EpochDocument, isRunning: boolean): DoctorFinding {
-  const away = peers.filter(({ problem }) => problem !== null);
-  const found = `${peers.length - away.length} of ${peers.length} answer`;
-  if (away.length === 0) return ok(found);
+  const unreachable = peers.filter(({ problem }) => problem !== null);
+  const found = `${peers.length - unreachable.length} of ${peers.length} answer`;
+  if (unreachable.length === 0) return okFinding(found);
 
-  const isStopped = isRunning && document.members.length - away.length < quorumsOf(document).quorum;
-  return (isStopped ? fail : warn)(
-    `${found}; missing: ${away.map(({ name, problem }) => `${name} (${problem})`).join(', ')}`,
-    `start ${away.map(({ name }) => name).join(', ')}, or check the address and the firewall`,
+  const isStopped = isRunning && document.members.length - unreachable.length < quorumsOf(document).quorum;
+  return (isStopped ? failureFinding : warningFinding)(
+    `${found}; missing: ${unreachable.map(({ name, problem }) => `${name} (${problem})`).join(', ')}`,
+    `start ${unreachable.map(({ name }) => name).join(', ')}, or check the address and the firewall`,
   );
 }
 
@@ -97,10 +101,10 @@ export function checkVersions(peers: readonly PeerAnswer[]): DoctorFinding {
   const known = peers.flatMap(({ name, build }) => (build === null ? [] : [{ name, build }]));
   const ours = describeBuild(ownBuild());
   const others = known.filter(({ build }) => describeBuild(build) !== ours);
-  if (others.length === 0) return ok(`${own}; ${known.length} of ${peers.length} peers confirm this version`);
+  if (others.length === 0) return okFinding(`${own}; ${known.length} of ${peers.length} peers confirm this version`);
 
   const found = `synod ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(describeBuild(build))}`).join(', ')}`;
-  return others.some(({ build }) => commonWire(ownBuild(), build) === null)
-    ? fail(found, 'install versions that share a wire format (docs/how-to/upgrade.md)')
-    : warn(found, 'finish the upgrade, one member at a time');
+  return others.some(({ build }) => commonWireVersion(ownBuild(), build) === null)
+    ? failureFinding(found, 'install versions that share a wire format (docs/how-to/upgrade.md)')
+    : warningFinding(found, 'finish the upgrade, one member at a time');
 }

@@ -27,8 +27,13 @@ export function withoutSkipped(block: OrderedBlock): { kept: OrderedBlock; isSki
   const isSkipped = block.transactions.map((transaction) => hashes.has(transactionHashHex(transaction)));
   if (!isSkipped.includes(true)) return { kept: block, isSkipped };
 
-  const keep = <Item>(items: readonly Item[]) => items.filter((_, position) => !isSkipped[position]);
-  const indexes = keep(block.indexes ?? [...isSkipped.keys()]);
-  const kept = { ...block, transactions: keep(block.transactions), submitters: keep(block.submitters), indexes };
+  const dropSkipped = <Item>(items: readonly Item[]) => items.filter((_, position) => !isSkipped[position]);
+  const indexes = dropSkipped(block.indexes ?? [...isSkipped.keys()]);
+  const kept = {
+    ...block,
+    transactions: dropSkipped(block.transactions),
+    submitters: dropSkipped(block.submitters),
+    indexes,
+  };
   return { kept, isSkipped };
 }

@@ -22,7 +22,7 @@ export const LEDGER_LIMITS = {
 
 export type Limit = keyof typeof LEDGER_LIMITS;
 
-export const refusalFor = (limit: Limit): string => `limit-${limit.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
+export const refusalCodeForLimit = (limit: Limit): string => `limit-${limit.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
 
 /** The answer to a query for data that is being healed. The node tells the user to try again. */
 export const NOT_NOW = { refused: 'synod/not-now' } as const;
@@ -31,4 +31,4 @@ export const NOT_NOW = { refused: 'synod/not-now' } as const;
 export const TRIAL_PATH = 'synod/trial';
 
 /** The refusals that an application did not choose. The cast: Object.keys forgets the names. */
-export const APP_FAILURES = ['app-threw', ...(Object.keys(LEDGER_LIMITS) as Limit[]).map(refusalFor)];
+export const APP_FAILURES = ['app-threw', ...(Object.keys(LEDGER_LIMITS) as Limit[]).map(refusalCodeForLimit)];

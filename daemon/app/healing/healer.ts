@@ -22,13 +22,13 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../client/net/backoff.ts';
-import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
-import { reasonOf } from '../../../storage/errors.ts';
-import type { Transfer, Turn } from '../../nodes/transfer.ts';
+import { lowestContiguousHeight } from '../../../protocol/chain/gaps.ts';
+import { errorMessageOf } from '../../../storage/errors.ts';
+import type { SourceTurn, Transfer } from '../../nodes/transfer.ts';
 import type { AppProcess } from '../app-process.ts';
 import type { Lack } from '../contract/application.ts';
 import type { Executor, ExecutorParts } from '../executor.ts';
-import { recordLack, scrubState } from './scrub.ts';
+import { checkMissingOutcomes, scrubState } from './scrub.ts';
 
 const ROUND_MS = 1_000;
 /** The pause doubles after each round that has failed. */
@@ -42,25 +42,25 @@ type Parts = Pick<ExecutorParts, 'host' | 'replica' | 'peers' | 'damage' | 'fall
   isDiskShort(): Promise<boolean>;
 };
 
-interface Search {
+interface OutcomeSearch {
   readonly app: AppProcess;
   readonly transfer: Transfer;
   end: number | undefined;
 }
 
-const pauseAfter = (failures: number): number => backoffMs({ firstMs: ROUND_MS, maxMs: PAUSE_MS_MAX }, failures);
+const backoffMsAfter = (failures: number): number => backoffMs({ firstMs: ROUND_MS, maxMs: PAUSE_MS_MAX }, failures);
 
-export class Healer {
+export class AppHealer {
   /** Resolves after the abort. */
   readonly ended: Promise<void>;
   readonly #parts: Parts;
   /** The search of one process for the outcomes below `end`. */
-  #search: Search | undefined;
-  #mayHaveAside = true;
+  #search: OutcomeSearch | undefined;
+  #mayHaveDamagedCopy = true;
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.ended = this.#run();
+    this.ended = this.#healUntilStopped();
   }
 
   async *scrub(): AsyncGenerator<void, boolean> {
@@ -72,50 +72,50 @@ export class Healer {
     return app.has.healing;
   }
 
-  async #run(): Promise<void> {
+  async #healUntilStopped(): Promise<void> {
     const { executor, signal, logger } = this.#parts;
-    for (let failures = 0; await pause(pauseAfter(failures), true, { signal }).catch(() => false); ) {
+    for (let failures = 0; await pause(backoffMsAfter(failures), true, { signal }).catch(() => false); ) {
       if (executor.process === null || executor.trouble !== null) continue;
       try {
-        await this.#round(executor.process);
+        await this.#runHealingRound(executor.process);
         failures = 0;
       } catch (error) {
         failures += 1;
         if (!signal.aborted)
-          logger.warn({ error: reasonOf(error) }, "the care of the application's files is postponed");
+          logger.warn({ error: errorMessageOf(error) }, "the care of the application's files is postponed");
       }
     }
   }
 
-  async #round(app: AppProcess): Promise<void> {
+  async #runHealingRound(app: AppProcess): Promise<void> {
     const { executor, replica, damage, host, fallback } = this.#parts;
-    let lack = await recordLack(damage, app, replica.log.lowest);
-    if (lack !== null && (await this.#askPeers(app, lack))) return;
+    let lack = await checkMissingOutcomes(damage, app, replica.log.lowest);
+    if (lack !== null && (await this.#fetchMissingOutcomes(app, lack))) return;
 
     const mayBeHealed = damage.has('state') || (damage.has('outcomes') && !lack?.isDamaged);
     if (mayBeHealed) {
-      this.#mayHaveAside = true;
-      for (const pass = this.scrub(); !(await paced(pass.next())).done; );
-      lack = await recordLack(damage, app);
+      this.#mayHaveDamagedCopy = true;
+      for (const pass = this.scrub(); !(await awaitThenCoolDown(pass.next())).done; );
+      lack = await checkMissingOutcomes(damage, app);
       if (executor.process !== app) return;
-      await Promise.all([damage.healed('state'), lack?.isDamaged || damage.healed('outcomes')]);
+      await Promise.all([damage.recordHealed('state'), lack?.isDamaged || damage.recordHealed('outcomes')]);
     }
 
-    if (lack === null && this.#mayHaveAside) {
+    if (lack === null && this.#mayHaveDamagedCopy) {
       await host.clearDraft('damaged');
-      this.#mayHaveAside = false;
+      this.#mayHaveDamagedCopy = false;
     }
 
-    await fallback.renew(app, executor);
+    await fallback.maybeRenew(app, executor);
   }
 
   /** Asks each peer for the lacking outcomes, unless a pause is due. Returns false if they count as lost. */
-  async #askPeers(app: AppProcess, { end, isDamaged }: Lack): Promise<boolean> {
+  async #fetchMissingOutcomes(app: AppProcess, { end, isDamaged }: Lack): Promise<boolean> {
     const { isDiskShort, replica, peers, fallback, logger, signal } = this.#parts;
     if (this.#search?.app !== app || this.#search.end !== end) {
       const progress = () => ({ lacksBelow: this.#search?.end });
       const options = { what: 'outcomes', turnMs: TURN_MS, answerMs: TURN_MS, progress, logger, signal };
-      this.#search = { app, end, transfer: peers.nodes.transfer(options) };
+      this.#search = { app, end, transfer: peers.nodes.createTransfer(options) };
     }
 
     const search = this.#search;
@@ -124,29 +124,33 @@ export class Healer {
 
     const hasRoom = isDamaged || !(await isDiskShort());
     let hasAnswer = false;
-    await transfer.round(async (turn) => {
-      const isDone = hasRoom && (await this.#fetch(search, turn));
-      hasAnswer ||= hasRoom && turn.line.isOpen;
+    await transfer.tryEachSource(async (turn) => {
+      const isDone = hasRoom && (await this.#fetchOutcomesFromPeer(search, turn));
+      hasAnswer ||= hasRoom && turn.connection.isOpen;
       return isDone;
     });
     if (transfer.futileRounds < SEARCHES_MIN || signal.aborted) return true;
 
-    const canRebuild = isDamaged && (contiguousFrom(replica.log) <= 1 || (await fallback.usable()) !== null);
+    const canRebuild =
+      isDamaged && (lowestContiguousHeight(replica.log) <= 1 || (await fallback.readIfUsable()) !== null);
     if (canRebuild) await app.kill(`state-damaged: no peer has the outcomes just below number ${end}`);
     // A node that is cut off must not tell its users that the outcomes are pruned (FINAL-1).
-    else if (hasAnswer) await app.fill(replica.log.lowest, null);
+    else if (hasAnswer) await app.fillOutcomes(replica.log.lowest, null);
     return canRebuild;
   }
 
   /** Takes batches from one peer while they help. The application checks and stores them. True if none is lacking. */
-  async #fetch(search: Search, { line, isOver, gained }: Turn): Promise<boolean> {
-    while (search.end !== undefined && !isOver()) {
-      const batch = await line.askApp('outcomes', search.end);
+  async #fetchOutcomesFromPeer(
+    search: OutcomeSearch,
+    { connection, isTurnOver, recordProgress }: SourceTurn,
+  ): Promise<boolean> {
+    while (search.end !== undefined && !isTurnOver()) {
+      const batch = await connection.askApp('outcomes', search.end);
       if (batch === null) break;
 
-      const lack = await paced(search.app.fill(this.#parts.replica.log.lowest, batch));
+      const lack = await awaitThenCoolDown(search.app.fillOutcomes(this.#parts.replica.log.lowest, batch));
       if (lack?.end === search.end) break;
-      gained(Math.abs(search.end - (lack?.end ?? 0)));
+      recordProgress(Math.abs(search.end - (lack?.end ?? 0)));
       search.end = lack?.end;
     }
     return search.end === undefined;
@@ -154,7 +158,7 @@ export class Healer {
 }
 
 /** Rests after the work for as long as it took, so that blocks keep half of the application's time. */
-async function paced<Result>(work: Promise<Result>): Promise<Result> {
+async function awaitThenCoolDown<Result>(work: Promise<Result>): Promise<Result> {
   const began = performance.now();
   const result = await work;
   return pause(Math.min(performance.now() - began, ROUND_MS), result);

@@ -103,37 +103,37 @@ export interface StepRecord {
 export function encodeHead(head: SegmentHead): Bytes {
   const { chainId, replica, member, software, number, startedAt, gap, missed, genesis, epoch } = head;
   const fields = [number, chainId, replica, member, software, startedAt, gap, missed, genesis, epoch];
-  return concat(tag, ...record(TYPE.head, [encodeMsgpack([RECORDING_VERSION, ...fields])]));
+  return concat(tag, ...encodeRecord(TYPE.head, [encodeMsgpack([RECORDING_VERSION, ...fields])]));
 }
 
 // A record is returned as parts to write in order, so that large data is not copied.
 
-export const encodeState = (keyframe: Bytes): readonly Bytes[] => record(TYPE.state, [], [keyframe]);
+export const encodeState = (keyframe: Bytes): readonly Bytes[] => encodeRecord(TYPE.state, [], [keyframe]);
 
 export function encodeStepRecord(digest: number, [small, ...large]: readonly Bytes[]): readonly Bytes[] {
-  return record(TYPE.step, [new LayoutWriter(4).u32(digest).done(), small!], large); // never empty
+  return encodeRecord(TYPE.step, [new LayoutWriter(4).u32(digest).done(), small!], large); // never empty
 }
 
 /** Bytes of a step's record. */
-export const stepRecordBytes = (step: readonly Bytes[]): number => HEAD_BYTES + 1 + 4 + lengthOf(step);
+export const stepRecordBytes = (step: readonly Bytes[]): number => HEAD_BYTES + 1 + 4 + totalLength(step);
 
-export function encodeThrew(error: unknown, step: readonly Bytes[]): readonly Bytes[] {
+export function encodeExceptionRecord(error: unknown, step: readonly Bytes[]): readonly Bytes[] {
   // Replace lone surrogates, which UTF-8 cannot encode.
   const text = String(error)
     .slice(0, TEXT_MAX)
     .replace(/\p{Surrogate}/gu, '?')
     .replace(/^\ufeff/, '');
-  return record(TYPE.threw, [encodeMsgpack([text, concat(...step)])]);
+  return encodeRecord(TYPE.threw, [encodeMsgpack([text, concat(...step)])]);
 }
 
 export const encodeEnd = ({ why, steps, state }: SegmentEnd): readonly Bytes[] =>
-  record(TYPE.end, [encodeMsgpack([why, steps, state])]);
+  encodeRecord(TYPE.end, [encodeMsgpack([why, steps, state])]);
 
-export const lengthOf = (parts: readonly Bytes[]): number => parts.reduce((sum, part) => sum + part.length, 0);
+export const totalLength = (parts: readonly Bytes[]): number => parts.reduce((sum, part) => sum + part.length, 0);
 
 /** Copies `small` after the head. So a small step is one part, and the write call gets few buffers. */
-function record(type: number, small: readonly Bytes[], large: readonly Bytes[] = []): readonly Bytes[] {
-  const start = new Uint8Array(HEAD_BYTES + 1 + lengthOf(small));
+function encodeRecord(type: number, small: readonly Bytes[], large: readonly Bytes[] = []): readonly Bytes[] {
+  const start = new Uint8Array(HEAD_BYTES + 1 + totalLength(small));
   start[HEAD_BYTES] = type;
   let at = HEAD_BYTES + 1;
   for (const part of small) {
@@ -143,7 +143,7 @@ function record(type: number, small: readonly Bytes[], large: readonly Bytes[] =
 
   const crc = large.reduce((sum, part) => crc32(part, sum), crc32(start.subarray(HEAD_BYTES)));
   const head = new DataView(start.buffer);
-  head.setUint32(0, start.length - HEAD_BYTES + lengthOf(large));
+  head.setUint32(0, start.length - HEAD_BYTES + totalLength(large));
   head.setUint32(4, crc);
   head.setUint32(8, crc32(start.subarray(0, 8)));
   return [start, ...large];
@@ -155,7 +155,7 @@ function record(type: number, small: readonly Bytes[], large: readonly Bytes[] =
  * How a segment ends: with its end record (`end`), between two records (`cut`), or inside a record (`torn`).
  * A segment is cut if its process was killed or still runs.
  */
-export type Stop =
+export type SegmentStop =
   | { readonly kind: 'end' | 'cut' | 'torn' }
   | { readonly kind: 'damaged'; readonly at: number; readonly problem: string };
 
@@ -168,7 +168,7 @@ export interface Segment extends SegmentStart {
   /** The steps that could be read. */
   readonly steps: readonly StepRecord[];
   readonly end: SegmentEnd | null;
-  readonly stop: Stop;
+  readonly stop: SegmentStop;
 }
 
 export interface SegmentRefusal {
@@ -181,11 +181,11 @@ export interface SegmentRefusal {
  * Never throws.
  */
 export function readSegment(bytes: Bytes): Segment | SegmentRefusal {
-  const start = readStart(bytes);
+  const start = readSegmentStart(bytes);
   if ('refused' in start) return start;
   const steps: StepRecord[] = [];
   for (let at = start.next; ; ) {
-    const entry = entryAt(bytes, at, steps.length);
+    const entry = readEntryAt(bytes, at, steps.length);
     if ('stop' in entry) return { head: start.head, keyframe: start.keyframe, steps, ...entry };
     steps.push(entry.step);
     at = entry.next;
@@ -199,14 +199,14 @@ export const ENDS_EARLY: SegmentRefusal = {
 };
 
 /** Parses the head and the state. `next` is the offset of the first step. */
-export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number }) | SegmentRefusal {
+export function readSegmentStart(bytes: Bytes): (SegmentStart & { readonly next: number }) | SegmentRefusal {
   if (bytes.length < tag.length || !equalBytes(bytes.subarray(0, tag.length), tag))
     return { refused: 'recording-malformed', problem: 'not a segment of a flight recording' };
 
   let at = tag.length;
-  let stop: Stop | null = null;
+  let stop: SegmentStop | null = null;
   const readNextRecord = (): Bytes | null => {
-    const found = recordAt(bytes, at);
+    const found = readRecordAt(bytes, at);
     if (!(found instanceof Uint8Array)) {
       stop = found;
       return null;
@@ -216,11 +216,11 @@ export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number
   };
 
   const first = readNextRecord();
-  const head = first === null ? null : headIn(first);
+  const head = first === null ? null : decodeSegmentHead(first);
   if (head !== null && 'refused' in head) return head;
 
   const second = head === null ? null : readNextRecord();
-  if (head === null || second === null || second[0] !== TYPE.state) return withoutState(stop);
+  if (head === null || second === null || second[0] !== TYPE.state) return missingStateRefusal(stop);
   if (second.length > 1 + STATE_BYTES_MAX) return { refused: 'recording-malformed', problem: 'its state is too large' };
   return { head, keyframe: second.subarray(1), next: at };
 }
@@ -228,17 +228,17 @@ export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number
 export type SegmentEntry = { readonly step: StepRecord; readonly next: number } | Pick<Segment, 'stop' | 'end'>;
 
 /** Returns the step at this offset, or how the segment ends there. */
-export function entryAt(bytes: Bytes, at: number, stepsBefore: number): SegmentEntry {
-  const body = recordAt(bytes, at);
+export function readEntryAt(bytes: Bytes, at: number, stepsBefore: number): SegmentEntry {
+  const body = readRecordAt(bytes, at);
   if (!(body instanceof Uint8Array)) return { stop: body, end: null };
   if (stepsBefore === STEPS_MAX && body[0] !== TYPE.end)
     return { stop: { kind: 'damaged', at, problem: 'more steps than a segment holds' }, end: null };
 
   const next = at + HEAD_BYTES + body.length;
-  const step = stepIn(body);
+  const step = decodeStepRecord(body);
   if (step !== null) return { step, next };
 
-  const end = endIn(body);
+  const end = decodeSegmentEnd(body);
   if (end !== null && next === bytes.length) return { stop: { kind: 'end' }, end };
   return {
     stop: { kind: 'damaged', at, problem: end === null ? 'a record of no known form' : 'more after its end' },
@@ -246,13 +246,13 @@ export function entryAt(bytes: Bytes, at: number, stepsBefore: number): SegmentE
   };
 }
 
-function withoutState(stop: Stop | null): SegmentRefusal {
+function missingStateRefusal(stop: SegmentStop | null): SegmentRefusal {
   if (stop?.kind === 'damaged') return { refused: 'recording-damaged', problem: `at byte ${stop.at}: ${stop.problem}` };
   return ENDS_EARLY;
 }
 
 /** Returns the body of the record at this offset, or why there is none. */
-function recordAt(bytes: Bytes, at: number): Bytes | Stop {
+function readRecordAt(bytes: Bytes, at: number): Bytes | SegmentStop {
   const left = bytes.length - at;
   if (left === 0) return { kind: 'cut' };
   if (left < HEAD_BYTES) return { kind: 'torn' };
@@ -274,7 +274,7 @@ function recordAt(bytes: Bytes, at: number): Bytes | Stop {
   return body;
 }
 
-function fieldsIn(bytes: Bytes): readonly WireValue[] {
+function decodeFields(bytes: Bytes): readonly WireValue[] {
   const decoded = decodeMsgpack(bytes, { bytesMax: bytes.length, depthMax: 1, valuesMax: 16 });
   return 'value' in decoded && Array.isArray(decoded.value) ? decoded.value : [];
 }
@@ -283,8 +283,8 @@ const isBytes = (value: WireValue | undefined): value is Bytes => value instance
 const isNumber = (value: WireValue | undefined): value is number => typeof value === 'number';
 const isText = (value: WireValue | undefined): value is string => typeof value === 'string';
 
-function headIn(body: Bytes): SegmentHead | SegmentRefusal {
-  const [version, number, chainId, replica, member, software, startedAt, why, missed, genesis, epoch] = fieldsIn(
+function decodeSegmentHead(body: Bytes): SegmentHead | SegmentRefusal {
+  const [version, number, chainId, replica, member, software, startedAt, why, missed, genesis, epoch] = decodeFields(
     body.subarray(1),
   );
   if (body[0] !== TYPE.head || !isNumber(version))
@@ -318,17 +318,17 @@ function headIn(body: Bytes): SegmentHead | SegmentRefusal {
   };
 }
 
-function stepIn(body: Bytes): StepRecord | null {
+function decodeStepRecord(body: Bytes): StepRecord | null {
   if (body[0] === TYPE.step && body.length >= 5)
     return { digest: new LayoutReader(body.subarray(1, 5)).u32(), threw: '', inputs: body.subarray(5) };
   if (body[0] !== TYPE.threw) return null;
-  const [threw, inputs] = fieldsIn(body.subarray(1));
+  const [threw, inputs] = decodeFields(body.subarray(1));
   return isText(threw) && isBytes(inputs) ? { digest: null, threw, inputs } : null;
 }
 
-function endIn(body: Bytes): SegmentEnd | null {
+function decodeSegmentEnd(body: Bytes): SegmentEnd | null {
   if (body[0] !== TYPE.end) return null;
-  const [name, steps, state] = fieldsIn(body.subarray(1));
+  const [name, steps, state] = decodeFields(body.subarray(1));
   const why = endings.find((known) => known === name);
   if (why === undefined || !isNumber(steps)) return null;
   return { why, steps, state: isBytes(state) ? state : null };

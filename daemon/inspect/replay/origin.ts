@@ -19,7 +19,7 @@ export interface RecordingProblem {
   readonly problem: string;
 }
 
-export const advice: Record<RecordingProblem['refused'], string> = {
+export const recordingRemedies: Record<RecordingProblem['refused'], string> = {
   'recording-missing': 'Give a file or folder that the flight recorder wrote: DATADIR/recorder/*.flight.',
   'recording-malformed': 'Give a file or folder that the flight recorder wrote: DATADIR/recorder/*.flight.',
   'recording-version': 'Replay it with the synod that wrote it: a core of another version behaves differently.',
@@ -34,7 +34,7 @@ export interface Origin {
 }
 
 /** Parses the documents in an untrusted head. */
-export function originOf(file: string, head: SegmentHead): Origin | RecordingProblem {
+export function parseRecordingOrigin(file: string, head: SegmentHead): Origin | RecordingProblem {
   const refuse = (refused: RecordingProblem['refused'], problem: string) => ({ refused, file, problem });
   if (head.genesis.length > GENESIS_BYTES_MAX)
     return refuse('recording-malformed', 'its genesis document is too large');

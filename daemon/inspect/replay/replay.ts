@@ -30,7 +30,7 @@ import { native } from '../../../crypto/native.ts';
 import type { Core, Ready } from '../../../protocol/core.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
-import { decodeStep, digestOf, type RecordedStep } from '../../../protocol/recording/recording.ts';
+import { decodeStep, digestOfReady, type RecordedStep } from '../../../protocol/recording/recording.ts';
 import type { Segment, SegmentEnd, StepRecord } from './format.ts';
 import type { Origin, RecordingProblem } from './origin.ts';
 
@@ -40,7 +40,7 @@ export interface StepName {
   readonly step: number;
 }
 
-export const stepText = ({ segment, step }: StepName): string => `${segment}.${step}`;
+export const formatStepName = ({ segment, step }: StepName): string => `${segment}.${step}`;
 
 /** Positive if `a` comes after `b`. */
 export const compareSteps = (a: StepName, b: StepName): number => a.segment - b.segment || a.step - b.step;
@@ -63,19 +63,19 @@ export interface Difference {
 export class SegmentReplay {
   readonly #origin: Origin;
   readonly #core: Core;
-  #done: number;
+  #stepsDone: number;
 
   private constructor(origin: Origin, core: Core, done: number) {
     this.#origin = origin;
     this.#core = core;
-    this.#done = done;
+    this.#stepsDone = done;
   }
 
   /**
    * Restores a core from `keyframe`, which is the state after `done` steps of the segment.
    * Returns the problem if that fails.
    */
-  static begin(origin: Origin, keyframe: Uint8Array, done = 0): SegmentReplay | RecordingProblem {
+  static fromKeyframe(origin: Origin, keyframe: Uint8Array, done = 0): SegmentReplay | RecordingProblem {
     const { genesis, document, head, file } = origin;
     const options = { genesis, document, self: head.replica, crypto: native };
     const core = restoreCore(options, keyframe);
@@ -92,25 +92,25 @@ export class SegmentReplay {
   }
 
   /** Replays the next step. After the last one, compares the state and returns null if it matches. */
-  next({ steps, stop, end }: Segment): ReplayedStep | Difference | RecordingProblem | null {
-    const record = steps[this.#done];
-    if (record !== undefined) return this.step(record);
+  replayNextStep({ steps, stop, end }: Segment): ReplayedStep | Difference | RecordingProblem | null {
+    const record = steps[this.#stepsDone];
+    if (record !== undefined) return this.replayStep(record);
     return stop.kind === 'end' ? this.compareState(end) : null;
   }
 
   /** Replays this record, which must be the next one. */
-  step(record: StepRecord): ReplayedStep | Difference | RecordingProblem {
+  replayStep(record: StepRecord): ReplayedStep | Difference | RecordingProblem {
     const { head, document, file } = this.#origin;
-    this.#done += 1;
-    const name = { segment: head.number, step: this.#done };
+    this.#stepsDone += 1;
+    const name = { segment: head.number, step: this.#stepsDone };
 
     const step = decodeStep(record.inputs, { sha256: native.sha256, parameters: document.parameters });
     if ('refused' in step)
-      return { refused: 'recording-malformed', file, problem: `step ${stepText(name)}: ${step.problem}` };
-    return this.#run(name, step, record);
+      return { refused: 'recording-malformed', file, problem: `step ${formatStepName(name)}: ${step.problem}` };
+    return this.#stepAndCompare(name, step, record);
   }
 
-  #run(name: StepName, step: RecordedStep, record: StepRecord): ReplayedStep | Difference {
+  #stepAndCompare(name: StepName, step: RecordedStep, record: StepRecord): ReplayedStep | Difference {
     let ready: Ready;
     try {
       ready = this.#core.step(step.inputs, step.now);
@@ -121,7 +121,7 @@ export class SegmentReplay {
     }
 
     if (record.digest === null) return { name, what: 'threw-not', problem: `the core threw then: ${record.threw}` };
-    if (digestOf(ready) === record.digest) return { name, ...step, ready, threw: '' };
+    if (digestOfReady(ready) === record.digest) return { name, ...step, ready, threw: '' };
     return { name, what: 'ready', problem: 'the output of the core differs from the recording' };
   }
 
@@ -130,11 +130,11 @@ export class SegmentReplay {
    * Null if it has, or if no hash was recorded.
    */
   compareState(end: SegmentEnd | null): Difference | null {
-    if (end === null || end.state === null || equalBytes(this.digest(), end.state)) return null;
-    return { name: null, what: 'state', problem: `the state after step ${this.#done} is not what it was` };
+    if (end === null || end.state === null || equalBytes(this.stateDigest(), end.state)) return null;
+    return { name: null, what: 'state', problem: `the state after step ${this.#stepsDone} is not what it was` };
   }
 
-  get core(): Pick<Core, 'explain' | 'explainHeight' | 'keyframe'> {
+  get core(): Pick<Core, 'explain' | 'explainHeight' | 'encodeKeyframe'> {
     return this.#core;
   }
 
@@ -143,11 +143,11 @@ export class SegmentReplay {
   }
 
   /** Returns the SHA-256 of the core's current state. */
-  digest(): Uint8Array {
-    return native.sha256(this.#core.keyframe());
+  stateDigest(): Uint8Array {
+    return native.sha256(this.#core.encodeKeyframe());
   }
 
-  digestText(): string {
-    return toHex(this.digest());
+  stateDigestHex(): string {
+    return toHex(this.stateDigest());
   }
 }

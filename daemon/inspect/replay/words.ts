@@ -8,18 +8,18 @@ import { printable } from '../../../protocol/base/printable.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import type { Audience, CoreEvent, Input, Ready } from '../../../protocol/core.ts';
-import { describeMessage, short } from '../../../protocol/wire/describe.ts';
+import { describeMessage, shortHash } from '../../../protocol/wire/describe.ts';
 
 export type NameOf = (replica: ReplicaId) => string;
 
 /** One input or effect: its kind for programs, and a description for people. */
-export interface Told {
+export interface Description {
   readonly what: string;
   readonly words: string;
   readonly [field: string]: string | number;
 }
 
-export function describeInput(input: Input, nameOf: NameOf): Told {
+export function describeInput(input: Input, nameOf: NameOf): Description {
   const what: string = input.type;
   switch (input.type) {
     case 'message': {
@@ -37,7 +37,10 @@ export function describeInput(input: Input, nameOf: NameOf): Told {
     case 'bundle': {
       const { transactions, session, sequence, digest } = input.bundle;
       const size = `${transactions.length} transactions`;
-      return { what, words: `a client: bundle of ${size}, session ${session}, sequence ${sequence}, ${short(digest)}` };
+      return {
+        what,
+        words: `a client: bundle of ${size}, session ${session}, sequence ${sequence}, ${shortHash(digest)}`,
+      };
     }
     case 'read':
       return { what, id: input.id, words: `a user asks for a read point, number ${input.id}` };
@@ -65,68 +68,80 @@ export function describeInput(input: Input, nameOf: NameOf): Told {
         words: `its wall clock is ${input.aheadMs} ms ahead of its timers' clock`,
       };
     default:
-      return { what, words: fieldsOf(what, input) };
+      return { what, words: describeFields(what, input) };
   }
 }
 
 /** The fallback for values without their own description. */
-function fieldsOf(name: string, value: object): string {
+function describeFields(name: string, value: object): string {
   const fields = Object.entries(value).filter(([key]) => key !== 'type');
   return printable([name, ...fields.map(([key, each]) => `${key} ${String(each)}`)].join(' '));
 }
 
 /** Describes the effects in the order in which a caller must perform them. */
-export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
-  const to = (whom: Audience) =>
+export function describeEffects(ready: Ready, nameOf: NameOf): Description[] {
+  const describeAudience = (whom: Audience) =>
     whom === 'all' ? 'to all' : `to ${(typeof whom === 'number' ? [whom] : whom).map(nameOf).join(', ')}`;
-  const told: Told[] = [];
+  const descriptions: Description[] = [];
 
   for (const { from, code, kind } of ready.refusals)
-    told.push({ what: 'refusal', from: nameOf(from), code, kind, words: `refuses ${nameOf(from)}'s ${kind}: ${code}` });
+    descriptions.push({
+      what: 'refusal',
+      from: nameOf(from),
+      code,
+      kind,
+      words: `refuses ${nameOf(from)}'s ${kind}: ${code}`,
+    });
   for (const { culprit, first, second } of ready.evidence)
-    told.push({
+    descriptions.push({
       what: 'evidence',
       culprit: nameOf(culprit),
       words: `evidence against ${nameOf(culprit)}: ${describeMessage(first.message)} and ${describeMessage(second.message)}`,
     });
   for (const event of ready.events)
-    told.push({ what: 'event', event: event.type, words: describeEvent(event, nameOf) });
+    descriptions.push({ what: 'event', event: event.type, words: describeEvent(event, nameOf) });
 
   for (const { block } of ready.deliver) {
     const { height, transactionCount } = block.header;
-    const words = `decides height ${height} with ${transactionCount} transactions, ${short(block.hash)}`;
-    told.push({ what: 'decided', height, words });
+    const words = `decides height ${height} with ${transactionCount} transactions, ${shortHash(block.hash)}`;
+    descriptions.push({ what: 'decided', height, words });
   }
   for (const { digest, code } of ready.admissions)
-    told.push({ what: 'admission', code, words: `bundle ${short(digest)}: ${code}` });
+    descriptions.push({ what: 'admission', code, words: `bundle ${shortHash(digest)}: ${code}` });
 
   for (const { pledge, to: whom } of ready.pledges) {
-    const words = `pledges ${describeMessage(pledge)}${whom === undefined ? '' : ` ${to(whom)}`}`;
-    told.push({ what: 'pledge', kind: pledge.kind, words });
+    const words = `pledges ${describeMessage(pledge)}${whom === undefined ? '' : ` ${describeAudience(whom)}`}`;
+    descriptions.push({ what: 'pledge', kind: pledge.kind, words });
   }
   if (ready.lock !== null) {
     const { view, height } = ready.lock;
-    told.push({ what: 'lock', view, height, words: `locks height ${height} of view ${view}` });
+    descriptions.push({ what: 'lock', view, height, words: `locks height ${height} of view ${view}` });
   }
-  if (ready.lead !== null) told.push({ what: 'lead', view: ready.lead, words: `wants to lead view ${ready.lead}` });
+  if (ready.lead !== null)
+    descriptions.push({ what: 'lead', view: ready.lead, words: `wants to lead view ${ready.lead}` });
 
   for (const each of ready.send)
-    told.push({
+    descriptions.push({
       what: 'send',
       kind: each.message.kind,
-      words: `sends ${describeMessage(each.message)} ${to(each.to)}`,
+      words: `sends ${describeMessage(each.message)} ${describeAudience(each.to)}`,
     });
   for (const each of ready.resend)
-    told.push({
+    descriptions.push({
       what: 'resend',
       kind: each.signed.message.kind,
-      words: `retransmits ${describeMessage(each.signed.message)} ${to(each.to)}`,
+      words: `retransmits ${describeMessage(each.signed.message)} ${describeAudience(each.to)}`,
     });
   for (const { request, to: whom } of ready.serve)
-    told.push({ what: 'serve', kind: request.kind, words: `answers ${describeMessage(request)} of ${nameOf(whom)}` });
+    descriptions.push({
+      what: 'serve',
+      kind: request.kind,
+      words: `answers ${describeMessage(request)} of ${nameOf(whom)}`,
+    });
 
-  if (ready.records.length > 0) told.push({ what: 'records', words: `writes ${describeRecords(ready.records)}` });
-  return told;
+  if (ready.records.length > 0)
+    descriptions.push({ what: 'records', words: `writes ${describeRecords(ready.records)}` });
+  return descriptions;
 }
 
 function describeRecords(records: readonly LogRecord[]): string {
@@ -154,6 +169,6 @@ function describeEvent(event: CoreEvent, nameOf: NameOf): string {
     case 'caught-up':
       return `has caught up at height ${event.height}`;
     default:
-      return fieldsOf('event', event);
+      return describeFields('event', event);
   }
 }

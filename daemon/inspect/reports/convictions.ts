@@ -18,7 +18,7 @@ export const EVIDENCE_PAUSE_MS = 10_000;
 export class Convictions {
   readonly #context: EvidenceContext;
   /** In hex. Only keys of members get here. */
-  readonly #keys = new Set<string>();
+  readonly #guiltyKeys = new Set<string>();
   readonly #pausedUntil = new Map<ReplicaId, number>();
 
   constructor(context: EvidenceContext) {
@@ -29,24 +29,29 @@ export class Convictions {
    * [CON-10] Verifies the new evidence in these reports,
    * and returns the members whose current keys are guilty.
    */
-  among(members: readonly Member[], reports: ReadonlyMap<ReplicaId, SelfReport>, now: number): ReplicaId[] {
+  updateGuiltyMembers(
+    members: readonly Member[],
+    reports: ReadonlyMap<ReplicaId, SelfReport>,
+    now: number,
+  ): ReplicaId[] {
     for (const [id, { evidence = [] }] of reports) {
       if (now < (this.#pausedUntil.get(id) ?? now)) continue;
-      for (const piece of evidence) if (!this.#accept(piece)) this.#pausedUntil.set(id, now + EVIDENCE_PAUSE_MS);
+      for (const piece of evidence)
+        if (!this.#tryAcceptEvidence(piece)) this.#pausedUntil.set(id, now + EVIDENCE_PAUSE_MS);
     }
-    return members.filter(({ publicKey }) => this.#keys.has(toHex(publicKey))).map(({ id }) => id);
+    return members.filter(({ publicKey }) => this.#guiltyKeys.has(toHex(publicKey))).map(({ id }) => id);
   }
 
   /**
    * Records the culprit of a piece. Returns false if the piece proves nothing.
    * A piece against a known culprit is not verified.
    */
-  #accept(bytes: Bytes): boolean {
+  #tryAcceptEvidence(bytes: Bytes): boolean {
     const piece = decodeEvidence(bytes);
     if ('refused' in piece) return false;
     const key = toHex(piece.key);
-    if (!this.#keys.has(key) && 'refused' in verifyEvidence(bytes, this.#context)) return false;
-    this.#keys.add(key);
+    if (!this.#guiltyKeys.has(key) && 'refused' in verifyEvidence(bytes, this.#context)) return false;
+    this.#guiltyKeys.add(key);
     return true;
   }
 }

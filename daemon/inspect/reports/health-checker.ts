@@ -26,9 +26,9 @@ import type { Hash, ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import type { EpochDocument } from '../../../protocol/verify/verify.ts';
-import { canDecide, verifyVotes } from '../../../protocol/verify/verify-certificate.ts';
+import { hasDecidingPhase, verifyVotes } from '../../../protocol/verify/verify-certificate.ts';
 import { decodeCertificate } from '../../../protocol/wire/certificate.ts';
-import { answers, isBetweenViews } from '../why/diagnosis.ts';
+import { isBetweenViews, isPeerResponsive } from '../why/diagnosis.ts';
 import type { Convictions } from './convictions.ts';
 import type { Finding } from './feed.ts';
 import type { SelfReport } from './self-report.ts';
@@ -37,8 +37,8 @@ import type { SelfReport } from './self-report.ts';
 export const DISPUTE_MS = 1_250;
 const HASHES_MAX = 4_096;
 
-const hears = (one: Explanation, id: ReplicaId): boolean =>
-  one.peers.some((peer) => peer.replica === id && answers(one, peer));
+const receivesFrom = (one: Explanation, id: ReplicaId): boolean =>
+  one.peers.some((peer) => peer.replica === id && isPeerResponsive(one, peer));
 
 /** Examines the reports of one epoch. */
 export class HealthChecker {
@@ -49,7 +49,7 @@ export class HealthChecker {
   /** When `head` last rose, not counting the first reports. */
   provenAt: number | null = null;
   readonly #hashes = new Map<number, Hash>();
-  readonly #heard = new Set<ReplicaId>();
+  readonly #hasReported = new Set<ReplicaId>();
   readonly #signers: ReturnType<typeof signersOf>;
   /** A proven lie stays on record. */
   readonly #lies = new Map<ReplicaId, string>();
@@ -78,17 +78,17 @@ export class HealthChecker {
     const current = [...all].filter(([, { explanation }]) => explanation.epoch === epoch);
     for (const [id, report] of current) {
       const { height } = this.head;
-      this.#learn(id, report);
-      if (this.head.height > height && this.#heard.has(id)) this.provenAt = now;
-      this.#heard.add(id);
+      this.#verifyReportedCertificate(id, report);
+      if (this.head.height > height && this.#hasReported.has(id)) this.provenAt = now;
+      this.#hasReported.add(id);
     }
-    for (const [id, { explanation }] of current) this.#check(id, explanation);
+    for (const [id, { explanation }] of current) this.#checkForProvenLie(id, explanation);
 
     const unrefuted = current.filter(([id]) => !this.#lies.has(id));
     const findings = this.#fork === null ? [] : [this.#fork];
-    const find = (code: string, id: ReplicaId, words: string) =>
+    const addFinding = (code: string, id: ReplicaId, words: string) =>
       findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
-    for (const [id, lie] of this.#lies) find('false-report', id, `lies about its state: it ${lie}`);
+    for (const [id, lie] of this.#lies) addFinding('false-report', id, `lies about its state: it ${lie}`);
 
     // If an honest member is in a later epoch, the health checker is the one that is behind.
     const isLate =
@@ -99,20 +99,20 @@ export class HealthChecker {
     for (const [id, { explanation }] of all) {
       const others = unrefuted.filter(([other]) => other !== id).map(([, report]) => report.explanation);
       const skipsComparison = this.#lies.has(id) || (isLate && explanation.epoch > epoch);
-      const dispute = skipsComparison ? null : this.#dispute(explanation, others);
+      const dispute = skipsComparison ? null : this.#findDisputedClaim(explanation, others);
       if (dispute === null) continue;
       this.#disputedSince.set(id, before.get(id) ?? now);
-      if (isDisputed(id)) find('disputed-report', id, `is contradicted by the others: it ${dispute}`);
+      if (isDisputed(id)) addFinding('disputed-report', id, `is contradicted by the others: it ${dispute}`);
     }
 
     const credible = unrefuted.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
-    const proven = this.#convictions.among(members, all, now);
-    const reports = credible.map((report) => this.#corroborated(report, credible, proven, down));
-    return { reports, findings: [...findings, ...this.#accusations(credible, proven)] };
+    const proven = this.#convictions.updateGuiltyMembers(members, all, now);
+    const reports = credible.map((report) => this.#dropUnconfirmedClaims(report, credible, proven, down));
+    return { reports, findings: [...findings, ...this.#listUnprovenAccusations(credible, proven)] };
   }
 
   /** Returns the accusations that no evidence proves: one finding for each group of accusers. */
-  #accusations(reports: readonly SelfReport[], proven: readonly ReplicaId[]): Finding[] {
+  #listUnprovenAccusations(reports: readonly SelfReport[], proven: readonly ReplicaId[]): Finding[] {
     const { members } = this.document;
     const groups = new Map<string, { readonly who: string[]; readonly accused: string[] }>();
     for (const { id, name } of members.filter((member) => !proven.includes(member.id))) {
@@ -131,14 +131,18 @@ export class HealthChecker {
    * Verifies the report's certificate and raises the proven head. Records a lie if the certificate is invalid, and a
    * fork if it contradicts another.
    */
-  #learn(id: ReplicaId, report: SelfReport): void {
+  #verifyReportedCertificate(id: ReplicaId, report: SelfReport): void {
     if (report.certificate === null) return;
     const certificate = decodeCertificate(report.certificate);
     // Until the first block of an epoch, the newest certificate is from an earlier one.
     if (!('refused' in certificate) && certificate.epoch < this.document.epoch) return;
 
     const signers = this.#signers;
-    if ('refused' in certificate || !canDecide(certificate, signers) || verifyVotes(certificate, signers) !== null) {
+    if (
+      'refused' in certificate ||
+      !hasDecidingPhase(certificate, signers) ||
+      verifyVotes(certificate, signers) !== null
+    ) {
       this.#lies.set(id, 'sent a certificate that proves no block');
       return;
     }
@@ -160,7 +164,7 @@ export class HealthChecker {
    * [CON-4] Records a lie if the report has the wrong members or quorum, or another block than the proven one. After a
    * fork, honest replicas have different blocks too.
    */
-  #check(id: ReplicaId, { self, peers, quorum, primary, height, hash }: Explanation): void {
+  #checkForProvenLie(id: ReplicaId, { self, peers, quorum, primary, height, hash }: Explanation): void {
     const { members } = this.document;
     const others = members.flatMap((member) => (member.id === id ? [] : member.id));
     const isMember = self === id && peers.map(({ replica }) => replica).join() === others.join();
@@ -174,28 +178,30 @@ export class HealthChecker {
    * [CON-5] Returns the claim that more than f others contradict, or null.
    * A lower epoch, height or view is never disputed.
    */
-  #dispute(claim: Explanation, others: readonly Explanation[]): string | null {
+  #findDisputedClaim(claim: Explanation, others: readonly Explanation[]): string | null {
     const { epoch, self, height, view, primary, phase } = claim;
-    const many = (says: (other: Explanation) => boolean) => others.filter(says).length > quorumsOf(this.document).f;
+    const enoughMembersReport = (predicate: (other: Explanation) => boolean) =>
+      others.filter(predicate).length > quorumsOf(this.document).f;
     if (epoch < this.document.epoch || !isByzantine(this.document.protocol)) return null;
-    if (epoch > this.document.epoch) return many(() => true) ? `reports epoch ${epoch} without a proof` : null;
+    if (epoch > this.document.epoch)
+      return enoughMembersReport(() => true) ? `reports epoch ${epoch} without a proof` : null;
 
-    const toldLess = (field: 'height' | 'view') => (other: Explanation) =>
-      other.peers.some((peer) => peer.replica === self && answers(other, peer) && peer[field] < claim[field]);
+    const sawLower = (field: 'height' | 'view') => (other: Explanation) =>
+      other.peers.some((peer) => peer.replica === self && isPeerResponsive(other, peer) && peer[field] < claim[field]);
     const isAlone = others.length >= quorumsOf(this.document).quorum && others.every((other) => other.height < height);
-    if (height > this.head.height && (isAlone || many(toldLess('height'))))
+    if (height > this.head.height && (isAlone || enoughMembersReport(sawLower('height'))))
       return `reports height ${height} without a proof`;
 
     if (isBetweenViews(claim) || phase === 'quarantine') return null;
-    if (many((other) => other.view === view && other.primary !== primary))
+    if (enoughMembersReport((other) => other.view === view && other.primary !== primary))
       return `reports another primary for view ${view}`;
-    return many((other) => other.view < view && toldLess('view')(other))
+    return enoughMembersReport((other) => other.view < view && sawLower('view')(other))
       ? `reports view ${view}, but tells its peers a lower one`
       : null;
   }
 
   /** [CON-5] Removes the claims about other members that may come from liars alone. */
-  #corroborated(
+  #dropUnconfirmedClaims(
     report: SelfReport,
     reports: readonly SelfReport[],
     proven: readonly ReplicaId[],
@@ -203,19 +209,23 @@ export class HealthChecker {
   ): SelfReport {
     const all = reports.map((each) => each.explanation);
     const { oneHonest, f } = quorumsOf(this.document);
-    const many = (says: (other: Explanation) => boolean) => all.filter(says).length >= oneHonest;
+    const enoughMembersReport = (predicate: (other: Explanation) => boolean) =>
+      all.filter(predicate).length >= oneHonest;
     const { self, disks, peers } = report.explanation;
 
     const isAway = (id: ReplicaId) => {
       if (all.some((other) => other.self === id)) return false;
-      const misses = (other: Explanation) => !hears(other, id);
-      return !many((other) => hears(other, id)) && (many(misses) || (down.includes(id) && all.some(misses)));
+      const misses = (other: Explanation) => !receivesFrom(other, id);
+      return (
+        !enoughMembersReport((other) => receivesFrom(other, id)) &&
+        (enoughMembersReport(misses) || (down.includes(id) && all.some(misses)))
+      );
     };
 
     // A member's statuses tell its peers whether its disk is low.
-    const isDenied = many((other) => hears(other, self) && !other.disks.low.includes(self));
+    const isDenied = enoughMembersReport((other) => receivesFrom(other, self) && !other.disks.low.includes(self));
     const low = [...new Set(disks.low)].filter(
-      (id) => (id === self && !isDenied) || many((other) => other.disks.low.includes(id)),
+      (id) => (id === self && !isDenied) || enoughMembersReport((other) => other.disks.low.includes(id)),
     );
 
     const explanation = {

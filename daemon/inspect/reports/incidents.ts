@@ -27,7 +27,7 @@
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../../protocol/base/printable.ts';
 import { type ServiceCode, serviceCodes } from '../why/health-types.ts';
-import { age, counted } from '../why/words.ts';
+import { formatDuration, pluralize } from '../why/words.ts';
 import type { NetworkOverview } from './feed.ts';
 
 export const INCIDENTS_MAX = 100;
@@ -66,69 +66,70 @@ const incidentSchema = z.object({
 /** The list of one node, on disk and on the wire. `at` is that node's present time. */
 export const incidentListSchema = z.object({ at: time, incidents: z.array(incidentSchema).max(INCIDENTS_MAX) });
 
-const told = incidentSchema.extend({
+const mergedIncidentSchema = incidentSchema.extend({
   isOpen: z.boolean(),
   felt: z.string().describe('The impact on users, as a sentence.'),
   accordingTo: z.array(z.string()).describe('The members that report the incident, if they are too few to confirm it.'),
 });
-export const toldIncidentsSchema = incidentListSchema.extend({ incidents: z.array(told) });
+export const mergedIncidentsSchema = incidentListSchema.extend({ incidents: z.array(mergedIncidentSchema) });
 
-export type KeptIncident = z.output<typeof incidentSchema>;
+export type StoredIncident = z.output<typeof incidentSchema>;
 export type IncidentList = z.output<typeof incidentListSchema>;
-export type ToldIncidents = z.output<typeof toldIncidentsSchema>;
+export type MergedIncidents = z.output<typeof mergedIncidentsSchema>;
 
-const rankOf = (service: ServiceCode | null): number => (service === null ? -1 : serviceCodes.indexOf(service));
+const serviceRankOf = (service: ServiceCode | null): number => (service === null ? -1 : serviceCodes.indexOf(service));
 
 /** 2: an outage. 1: users noticed. 0: they were served, or this node does not know. */
-const gravityOf = ({ level, service }: KeptIncident): number =>
-  level === 'stopped' ? 2 : Number(rankOf(service) > rankOf('served'));
+const severityOf = ({ level, service }: StoredIncident): number =>
+  level === 'stopped' ? 2 : Number(serviceRankOf(service) > serviceRankOf('served'));
 
 /**
  * Returns the key under which troubles form one incident. Troubles that users notice are joined, whatever their causes.
  * Other troubles are kept apart, so that a warning of days hides nothing.
  */
-const kindOf = (incident: KeptIncident): string => String(gravityOf(incident) || `${incident.code} ${incident.who}`);
+const incidentKeyOf = (incident: StoredIncident): string =>
+  String(severityOf(incident) || `${incident.code} ${incident.who}`);
 
-const lengthOf = ({ began, ended }: KeptIncident): number => ended - began;
+const durationOf = ({ began, ended }: StoredIncident): number => ended - began;
 
-interface Open {
-  readonly incident: KeptIncident;
+interface OpenIncident {
+  readonly incident: StoredIncident;
   /** For how long each cause has led. */
   readonly causes: Map<string, number>;
   troubleMs: number;
 }
 
 /** Builds one node's list of incidents from its network overviews. The top of this file gives the rules. */
-export class Incidents {
+export class IncidentTracker {
   readonly #name: string;
-  readonly #log: (event: 'began' | 'ended', incident: KeptIncident) => void;
-  readonly #open = new Map<string, Open>();
-  #kept: KeptIncident[];
+  readonly #log: (event: 'began' | 'ended', incident: StoredIncident) => void;
+  readonly #open = new Map<string, OpenIncident>();
+  #incidents: StoredIncident[];
   /** The last look, by the wall clock and by the monotonic one. */
   #at: number;
   #mono: number | null = null;
 
   /** `stored.at` is the last time at which the node is known to have run. */
-  constructor(name: string, stored: IncidentList, log: (event: 'began' | 'ended', incident: KeptIncident) => void) {
+  constructor(name: string, stored: IncidentList, log: (event: 'began' | 'ended', incident: StoredIncident) => void) {
     this.#name = name;
     this.#log = log;
-    this.#kept = stored.incidents;
+    this.#incidents = stored.incidents;
     this.#at = stored.at;
-    for (const incident of this.#kept.filter(({ ended }) => stored.at - ended <= QUIET_MS)) {
-      const causes = new Map([[`${incident.code} ${incident.who}`, lengthOf(incident)]]);
-      this.#open.set(kindOf(incident), { incident, causes, troubleMs: TROUBLE_MS_MIN });
+    for (const incident of this.#incidents.filter(({ ended }) => stored.at - ended <= QUIET_MS)) {
+      const causes = new Map([[`${incident.code} ${incident.who}`, durationOf(incident)]]);
+      this.#open.set(incidentKeyOf(incident), { incident, causes, troubleMs: TROUBLE_MS_MIN });
     }
   }
 
   get list(): IncidentList {
-    return { at: this.#at, incidents: this.#kept };
+    return { at: this.#at, incidents: this.#incidents };
   }
 
   /**
    * Call this about once a second, with the wall clock and the monotonic one.
    * Without an overview, only absences are noted.
    */
-  note(
+  recordOverview(
     overview: Pick<NetworkOverview, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
     at: number,
     mono: number,
@@ -137,14 +138,14 @@ export class Incidents {
     // If the clock was set, the past moves with it, so that ages and durations stay right.
     const step = at - this.#at - ms;
     if (Math.abs(step) > CLOCK_STEP_MS)
-      for (const incident of new Set([...this.#kept, ...[...this.#open.values()].map((open) => open.incident)]))
+      for (const incident of new Set([...this.#incidents, ...[...this.#open.values()].map((open) => open.incident)]))
         [incident.began, incident.ended] = [Math.max(0, incident.began + step), Math.max(0, incident.ended + step)];
     [this.#at, this.#mono] = [at, mono];
 
     const span = { began: Math.max(0, at - ms), ended: at };
     if (ms > GAP_MS) {
       const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
-      this.#extend({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, unserved: 0 }, ms);
+      this.#openOrExtendIncident({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, unserved: 0 }, ms);
     } else if (overview !== null && overview.level !== 'well') {
       const { level, headline, causes, service, state } = overview;
       const cause = causes.find(({ words }) => headline.includes(words));
@@ -156,16 +157,17 @@ export class Incidents {
         service.code === 'uncertified' ? (state?.waitingMs ?? 0) : 0,
       ];
       const felt = { service: service.code, waitedMs: Math.round(Math.max(...waits)), unserved: service.unserved };
-      this.#extend({ ...span, level, ...named, ...felt }, ms);
+      this.#openOrExtendIncident({ ...span, level, ...named, ...felt }, ms);
     }
 
-    for (const [kind, { incident }] of this.#open) if (at - incident.ended > QUIET_MS) this.#close(kind, incident);
+    for (const [kind, { incident }] of this.#open)
+      if (at - incident.ended > QUIET_MS) this.#closeIncident(kind, incident);
   }
 
-  #extend(seen: KeptIncident, ms: number): void {
-    const kind = kindOf(seen);
+  #openOrExtendIncident(seen: StoredIncident, ms: number): void {
+    const kind = incidentKeyOf(seen);
     const before = this.#open.get(kind);
-    if (before && seen.began - before.incident.ended > QUIET_MS) this.#close(kind, before.incident);
+    if (before && seen.began - before.incident.ended > QUIET_MS) this.#closeIncident(kind, before.incident);
     const open = this.#open.get(kind) ?? { incident: seen, causes: new Map<string, number>(), troubleMs: 0 };
     this.#open.set(kind, open);
     const { incident, causes } = open;
@@ -180,119 +182,129 @@ export class Incidents {
     const isSettled = key === `${incident.code} ${incident.who}` && (causes.get(key) ?? 0) > WORDS_MS;
     if (!isSettled && causes.get(key) === Math.max(...causes.values())) Object.assign(incident, { code, who, words });
 
-    if (rankOf(seen.service) > rankOf(incident.service)) incident.service = seen.service;
+    if (serviceRankOf(seen.service) > serviceRankOf(incident.service)) incident.service = seen.service;
     incident.ended = seen.ended;
     incident.waitedMs = Math.max(incident.waitedMs, seen.waitedMs);
     incident.unserved = Math.max(incident.unserved, seen.unserved);
 
     open.troubleMs += ms;
     const hasJustBecomeIncident = open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN;
-    if (hasJustBecomeIncident) this.#begin(incident);
+    if (hasJustBecomeIncident) this.#addIncident(incident);
   }
 
   /**
    * Adds the incident to the list, and makes room for it. Only a new incident deletes old ones, so a clock that is
    * wrong at a calm start deletes none.
    */
-  #begin(incident: KeptIncident): void {
-    const kept = this.#kept.filter(({ ended }) => this.#at - ended <= INCIDENT_AGE_MS_MAX);
-    const [least] = kept.toSorted((a, b) => gravityOf(a) - gravityOf(b) || a.ended - b.ended);
-    this.#kept = [...kept.filter((each) => kept.length < INCIDENTS_MAX || each !== least), incident];
+  #addIncident(incident: StoredIncident): void {
+    const kept = this.#incidents.filter(({ ended }) => this.#at - ended <= INCIDENT_AGE_MS_MAX);
+    const [least] = kept.toSorted((a, b) => severityOf(a) - severityOf(b) || a.ended - b.ended);
+    this.#incidents = [...kept.filter((each) => kept.length < INCIDENTS_MAX || each !== least), incident];
     this.#log('began', incident);
   }
 
-  #close(kind: string, incident: KeptIncident): void {
+  #closeIncident(kind: string, incident: StoredIncident): void {
     this.#open.delete(kind);
-    if (this.#kept.includes(incident)) this.#log('ended', incident);
+    if (this.#incidents.includes(incident)) this.#log('ended', incident);
   }
 }
 
 /** True if the incident is only the beginning or the end of a graver one. */
-function isPartOf(incident: KeptIncident, graver: KeptIncident): boolean {
+function isPartOf(incident: StoredIncident, graver: StoredIncident): boolean {
   const isWithin = incident.began >= graver.began - 2 * GAP_MS && incident.ended <= graver.ended + 2 * GAP_MS;
-  return isWithin && incident.service !== null && gravityOf(incident) < gravityOf(graver);
+  return isWithin && incident.service !== null && severityOf(incident) < severityOf(graver);
 }
 
-const clausesOf = (words: string): string[] => words.split('; ', 8);
+const splitClauses = (words: string): string[] => words.split('; ', 8);
 const FIGURES = /(^| )\d[\d.,]*( (ms|s|min|h|days)\b)?/g;
 
 /** Joins the members' lists, by name. Confirmed incidents come first, and among them the newest. */
-export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHonest: number, now: number): ToldIncidents {
+export function mergeIncidentLists(
+  lists: ReadonlyMap<string, IncidentList>,
+  oneHonest: number,
+  now: number,
+): MergedIncidents {
   const all = [...lists].flatMap(([by, { at, incidents }]) => {
     // Shift the member's times to this clock. A small difference is only the age of the answer, and is ignored.
-    const shift = (time: number) =>
+    const toLocalTime = (time: number) =>
       Math.min(now, Math.max(0, Math.abs(now - at) > 2 * GAP_MS ? time + now - at : time));
     return incidents
       .filter((each) => at - each.ended <= INCIDENT_AGE_MS_MAX && !incidents.some((other) => isPartOf(each, other)))
       .map((each) => ({
         ...each,
         by,
-        shapes: clausesOf(each.words).map((clause) => clause.replace(FIGURES, '')),
-        began: shift(each.began),
-        ended: shift(each.ended),
+        shapes: splitClauses(each.words).map((clause) => clause.replace(FIGURES, '')),
+        began: toLocalTime(each.began),
+        ended: toLocalTime(each.ended),
         isOpen: at - each.ended < TROUBLE_MS_MIN,
       }));
   });
 
   const alike = new Map<string, (typeof all)[]>();
-  for (const each of all.sort((a, b) => lengthOf(b) - lengthOf(a))) {
-    const key = `${gravityOf(each)} ${each.code} ${each.who} ${each.shapes[0]}`;
+  for (const each of all.sort((a, b) => durationOf(b) - durationOf(a))) {
+    const key = `${severityOf(each)} ${each.code} ${each.who} ${each.shapes[0]}`;
     const groups = alike.get(key) ?? [];
-    const fits = (other: typeof each) =>
+    const canMergeWith = (other: typeof each) =>
       other.by !== each.by && Math.max(other.began, each.began) - Math.min(other.ended, each.ended) <= GAP_MS;
-    const group = groups.find((members) => members.every(fits));
+    const group = groups.find((members) => members.every(canMergeWith));
     group?.push(each);
     alike.set(key, group ? groups : [...groups, [each]]);
   }
 
   const incidents = [...alike.values()].flat().map((group) => {
     /** Returns a figure that at least one honest member reaches. */
-    const most = (figure: (each: (typeof all)[number]) => number) =>
+    const highestConfirmed = (figure: (each: (typeof all)[number]) => number) =>
       group.map(figure).sort((a, b) => b - a)[Math.min(oneHonest, group.length) - 1]!;
     const { level, code, who, words, shapes } = group[group.length >> 1]!;
     // A liar must not add words to a confirmed incident.
-    const agreed = clausesOf(words).filter((_, i) => most((each) => Number(each.shapes.includes(shapes[i]!))) === 1);
+    const agreed = splitClauses(words).filter(
+      (_, i) => highestConfirmed((each) => Number(each.shapes.includes(shapes[i]!))) === 1,
+    );
 
-    const began = -most((each) => -each.began);
+    const began = -highestConfirmed((each) => -each.began);
     const incident = {
       began,
       ended: Math.max(
         began,
-        most((each) => each.ended),
+        highestConfirmed((each) => each.ended),
       ),
       level,
       code: printable(code),
       who: who.map(printable),
       words: printableUpTo(WORDS_MAX)(agreed.join('; ')),
-      service: serviceCodes[most((each) => rankOf(each.service))] ?? null,
-      waitedMs: most((each) => each.waitedMs),
-      unserved: most((each) => each.unserved),
+      service: serviceCodes[highestConfirmed((each) => serviceRankOf(each.service))] ?? null,
+      waitedMs: highestConfirmed((each) => each.waitedMs),
+      unserved: highestConfirmed((each) => each.unserved),
     };
 
     const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
     return {
       ...incident,
-      isOpen: most((each) => Number(each.isOpen)) === 1,
-      felt: describeFelt(incident),
+      isOpen: highestConfirmed((each) => Number(each.isOpen)) === 1,
+      felt: describeUserImpact(incident),
       accordingTo,
     };
   });
 
-  return { at: now, incidents: asEvents(incidents).sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
+  return {
+    at: now,
+    incidents: mergeBriefWarnings(incidents).sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended),
+  };
 }
 
-type ToldIncident = z.output<typeof told>;
+type MergedIncident = z.output<typeof mergedIncidentSchema>;
 
-const isClaim = ({ accordingTo }: ToldIncident): number => Number(accordingTo.length > 0);
-const isBrief = (each: ToldIncident): boolean => each.level === 'warning' && !each.isOpen && lengthOf(each) <= BRIEF_MS;
+const isClaim = ({ accordingTo }: MergedIncident): number => Number(accordingTo.length > 0);
+const isBrief = (each: MergedIncident): boolean =>
+  each.level === 'warning' && !each.isOpen && durationOf(each) <= BRIEF_MS;
 
 /** Joins each brief warning to the warning beside it. A claim changes nothing about a confirmed incident. */
-function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
-  const events: ToldIncident[] = [];
-  const rank = (each: ToldIncident) => 2 * isClaim(each) + Number(isBrief(each));
+function mergeBriefWarnings(incidents: readonly MergedIncident[]): MergedIncident[] {
+  const events: MergedIncident[] = [];
+  const rank = (each: MergedIncident) => 2 * isClaim(each) + Number(isBrief(each));
   for (const part of incidents.toSorted((a, b) => rank(a) - rank(b) || a.began - b.began)) {
     const isNear = (time: number) => part.began - QUIET_MS <= time && time <= part.ended + QUIET_MS;
-    const fits = ({ began, ended, level, who, isOpen, accordingTo }: ToldIncident) => {
+    const canMergeWith = ({ began, ended, level, who, isOpen, accordingTo }: MergedIncident) => {
       if (accordingTo.length > 0 && `${accordingTo}` !== `${part.accordingTo}`) return false;
       const namesNoOther = part.who.every((name) => who.includes(name));
       if (isOpen && !namesNoOther) return false;
@@ -301,14 +313,15 @@ function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
       return (isWithin && isRetold) || (level === 'warning' && isBrief(part) && (isNear(began) || isNear(ended)));
     };
 
-    const event = events.find(fits);
+    const event = events.find(canMergeWith);
     if (event === undefined) events.push({ ...part });
-    else if (event.level === 'warning' && isClaim(event) === isClaim(part)) Object.assign(event, joined(event, part));
+    else if (event.level === 'warning' && isClaim(event) === isClaim(part))
+      Object.assign(event, joinIncidents(event, part));
   }
   return events;
 }
 
-function joined(event: ToldIncident, part: ToldIncident): ToldIncident {
+function joinIncidents(event: MergedIncident, part: MergedIncident): MergedIncident {
   const others = part.who.filter((name) => !event.who.includes(name));
   const both = {
     ...event,
@@ -316,15 +329,15 @@ function joined(event: ToldIncident, part: ToldIncident): ToldIncident {
     ended: Math.max(event.ended, part.ended),
     isOpen: event.isOpen || part.isOpen,
     who: [...event.who, ...others].slice(0, WHO_MAX),
-    words: others.length > 0 ? `${event.words}; then ${clausesOf(part.words)[0]}`.slice(0, WORDS_MAX) : event.words,
-    service: rankOf(part.service) > rankOf(event.service) ? part.service : event.service,
+    words: others.length > 0 ? `${event.words}; then ${splitClauses(part.words)[0]}`.slice(0, WORDS_MAX) : event.words,
+    service: serviceRankOf(part.service) > serviceRankOf(event.service) ? part.service : event.service,
     waitedMs: Math.max(event.waitedMs, part.waitedMs),
     unserved: Math.max(event.unserved, part.unserved),
   };
-  return { ...both, felt: describeFelt(both) };
+  return { ...both, felt: describeUserImpact(both) };
 }
 
-const FELT: Record<ServiceCode, string> = {
+const USER_IMPACT: Record<ServiceCode, string> = {
   idle: 'a quorum worked, and no user sent requests',
   served: 'users were served',
   lapsed: 'known users stopped sending requests',
@@ -335,9 +348,10 @@ const FELT: Record<ServiceCode, string> = {
   stopped: 'users were not served',
 };
 
-function describeFelt(incident: KeptIncident): string {
+function describeUserImpact(incident: StoredIncident): string {
   const { service, waitedMs, unserved } = incident;
   if (service === null) return 'its users were not served';
-  const waited = gravityOf(incident) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${age(waitedMs)}` : '';
-  return `${FELT[service]}${waited}${unserved > 0 ? `, at least ${counted(unserved, 'user')} failed` : ''}`;
+  const waited =
+    severityOf(incident) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${formatDuration(waitedMs)}` : '';
+  return `${USER_IMPACT[service]}${waited}${unserved > 0 ? `, at least ${pluralize(unserved, 'user')} failed` : ''}`;
 }

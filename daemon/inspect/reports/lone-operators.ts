@@ -9,7 +9,7 @@ import { equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import type { Member } from '../../../protocol/base/types.ts';
-import { agreedOf } from '../../../protocol/epoch/document.ts';
+import { lastAgreedEpoch } from '../../../protocol/epoch/document.ts';
 import {
   countOwnEpochs,
   hasOwnChange,
@@ -24,7 +24,7 @@ import {
   type EpochDocument,
   signaturesNeeded,
 } from '../../../protocol/verify/verify.ts';
-import { counted, listed } from '../why/words.ts';
+import { joinNames, pluralize } from '../why/words.ts';
 import type { Finding } from './feed.ts';
 
 /** The remedy for an operator that has reached the limit. */
@@ -32,11 +32,11 @@ export const LONE_LIMIT_REMEDY =
   'have more operators sign; any change of another kind, such as `synod change param set`, starts the count again';
 
 /** [WHY-25] Returns the warnings for the epoch `document`, which `epochs` must prove. */
-export function warnOfLoneOperators(epochs: EpochChain, document: EpochDocument): Finding[] {
-  return document.rules < LONE_LIMITS_RULES ? warnOfSwelling(epochs, document) : warnOfLimit(document);
+export function loneOperatorWarnings(epochs: EpochChain, document: EpochDocument): Finding[] {
+  return document.rules < LONE_LIMITS_RULES ? proofGrowthWarnings(epochs, document) : ownChangeLimitWarnings(document);
 }
 
-function warnOfLimit(document: EpochDocument): Finding[] {
+function ownChangeLimitWarnings(document: EpochDocument): Finding[] {
   const count = countOwnEpochs(document);
   const { need } = signaturesNeeded(document);
   const who = document.members.filter((member) => hasOwnChange(document, member)).map(({ name }) => name);
@@ -44,12 +44,12 @@ function warnOfLimit(document: EpochDocument): Finding[] {
 
   const when = count < OWN_EPOCHS_MAX ? `after ${OWN_EPOCHS_MAX - count} more, ` : '';
   const words =
-    `the last ${count} epochs began with own changes of ${listed(who)}; ${when}a further change of ` +
-    `${listed(who, 'or')} needs a quorum of ${need} operators, also to revoke a stolen key: ${LONE_LIMIT_REMEDY}`;
+    `the last ${count} epochs began with own changes of ${joinNames(who)}; ${when}a further change of ` +
+    `${joinNames(who, 'or')} needs a quorum of ${need} operators, also to revoke a stolen key: ${LONE_LIMIT_REMEDY}`;
   return [{ code: 'own-changes-limit', who, words }];
 }
 
-function warnOfSwelling(epochs: EpochChain, document: EpochDocument): Finding[] {
+function proofGrowthWarnings(epochs: EpochChain, document: EpochDocument): Finding[] {
   const all = epochs.documents.slice(1, document.epoch + 1).flatMap((begun) => findLoneChange(epochs, begun) ?? []);
 
   return document.members.flatMap(({ name, operatorKey }) => {
@@ -58,7 +58,7 @@ function warnOfSwelling(epochs: EpochChain, document: EpochDocument): Finding[] 
 
     const kB = Math.ceil(changes.reduce((sum, { proofBytes }) => sum + proofBytes, 0) / 1_000);
     const words =
-      `the operator of ${name} has ended ${counted(changes.length, 'epoch')} alone, and so added ${kB} kB to ` +
+      `the operator of ${name} has ended ${pluralize(changes.length, 'epoch')} alone, and so added ${kB} kB to ` +
       `everybody's epoch proofs; rules ${document.rules} set no limit: upgrade all nodes and clients, and run ` +
       `\`synod change param rules ${LONE_LIMITS_RULES}\`, or remove that operator with ` +
       `\`synod change member operator ${name} --key none\``;
@@ -86,11 +86,11 @@ interface LoneChange {
 }
 
 /** A node builds an overview every second, and a history may have thousands of proofs. Each is decoded only once. */
-const decoded = new WeakMap<EpochDocument, LoneChange | null>();
+const loneChangeCache = new WeakMap<EpochDocument, LoneChange | null>();
 
 /** Returns the lone change that began this epoch, or null if enough operators have signed for the epoch. */
 function findLoneChange({ proofs }: EpochChain, begun: EpochDocument): LoneChange | null {
-  const cached = decoded.get(begun);
+  const cached = loneChangeCache.get(begun);
   if (cached !== undefined) return cached;
 
   const owner = begun.members.find(({ id }) => begun.ownChanges?.changedIn[id] === begun.epoch);
@@ -104,7 +104,9 @@ function findLoneChange({ proofs }: EpochChain, begun: EpochDocument): LoneChang
   // An own change keeps the operators and the policy.
   const isLone = control.signatures.length < signaturesNeeded(begun).need;
   const entries = control.body.changes.length;
-  const change = isLone ? { owner, agreedEpoch: agreedOf(begun).epoch, entries, proofBytes: bytes.length } : null;
-  decoded.set(begun, change);
+  const change = isLone
+    ? { owner, agreedEpoch: lastAgreedEpoch(begun).epoch, entries, proofBytes: bytes.length }
+    : null;
+  loneChangeCache.set(begun, change);
   return change;
 }

@@ -9,7 +9,7 @@
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
-import { SeenSignatures, verifyOnce } from '../../../protocol/base/seen.ts';
+import { SeenSignatures, verifyCached } from '../../../protocol/base/seen.ts';
 import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import type { BlockHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -25,36 +25,36 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import { describeChange } from '../change.ts';
 import { describeDamage } from '../why/damage.ts';
-import { answers, diagnose, isBetweenViews } from '../why/diagnosis.ts';
-import type { Margin } from '../why/margin.ts';
+import { diagnose, isBetweenViews, isPeerResponsive } from '../why/diagnosis.ts';
+import type { FailureMargin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
-import { age, counted, formatterOf, headline } from '../why/words.ts';
+import { createFormatter, formatDuration, pluralize, replicaHeadline } from '../why/words.ts';
 import type { ChangeUnderWay, FeedEntry, Finding, MemberStatus } from './feed.ts';
-import { warnOfLoneOperators } from './lone-operators.ts';
-import type { Ring } from './ring.ts';
+import { loneOperatorWarnings } from './lone-operators.ts';
+import type { FeedRing } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 
 const DISK_WARNING_DAYS = 14;
 /** A waiting change appears in every overview, but its signatures are verified once. */
-const seen = new SeenSignatures(512);
+const verifiedSignatures = new SeenSignatures(512);
 
-interface Known {
+interface OverviewInput {
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
   readonly document: EpochDocument;
-  readonly ring: Ring;
+  readonly ring: FeedRing;
   readonly reports: readonly SelfReport[];
   /** The explanation whose view is shown. */
   readonly lead: Explanation | null;
   readonly head: Pick<Explanation, 'height' | 'hash'>;
-  readonly margin: Margin;
+  readonly margin: FailureMargin;
   readonly problemOf: (name: string) => string | null;
   readonly faulty: readonly ReplicaId[];
 }
 
-export function factsOf(known: Known) {
-  const { genesis, document, reports, lead, head, margin } = known;
-  const members = document.members.map((member) => memberStatusOf(member, known));
+export function buildOverviewFacts(input: OverviewInput) {
+  const { genesis, document, reports, lead, head, margin } = input;
+  const members = document.members.map((member) => memberStatusOf(member, input));
   // The middle figure cannot be a liar's, unless it lies between honest ones.
   const mempool = median(reports, ({ explanation }) => explanation.mempool.bundles);
   const state = median(reports, (each) => (each.state ? (each.state.certified ?? -1) : -2))?.state;
@@ -81,15 +81,15 @@ export function factsOf(known: Known) {
       oldestMs: median(reports, ({ oldestMs }) => oldestMs ?? -1)?.oldestMs ?? null,
     },
     state: state ? { certified: state.certified, waitingMs } : null,
-    warnings: [...warningsOf(members, known), ...warnOfLoneOperators(known.epochs, document)],
+    warnings: [...listWarnings(members, input), ...loneOperatorWarnings(input.epochs, document)],
     changes: [...controls.values()]
       .map((bytes) => decodeControl(native.sha256, bytes))
-      .flatMap((control) => ('refused' in control ? [] : (changeOf('mempool', control, document) ?? [])))
+      .flatMap((control) => ('refused' in control ? [] : (summarizePendingChange('mempool', control, document) ?? [])))
       .filter(({ signed }) => signed.length > 0),
   };
 }
 
-export const blockEntry = (header: BlockHeader, hash: string, { members }: EpochDocument): FeedEntry => ({
+export const blockFeedEntry = (header: BlockHeader, hash: string, { members }: EpochDocument): FeedEntry => ({
   type: 'block',
   at: Date.now(),
   height: header.height,
@@ -99,7 +99,7 @@ export const blockEntry = (header: BlockHeader, hash: string, { members }: Epoch
 });
 
 /** Returns null unless the change would end this epoch. Only valid signatures count. */
-export function changeOf(
+export function summarizePendingChange(
   from: ChangeUnderWay['from'],
   control: Control,
   document: EpochDocument,
@@ -113,20 +113,26 @@ export function changeOf(
   for (const { name, operatorKey } of document.members) {
     if (operatorKey === undefined) continue;
     const signature = signatures.find((each) => equalBytes(each.operatorKey, operatorKey))?.signature;
-    (signature && verifyOnce(native, seen, operatorKey, message, signature) ? signed : unsigned).push(name);
+    (signature && verifyCached(native, verifiedSignatures, operatorKey, message, signature) ? signed : unsigned).push(
+      name,
+    );
   }
 
   const { need } = signaturesNeeded(document);
   return { from, epoch: document.epoch + 1, words: body.changes.map(describeChange), signed, unsigned, need };
 }
 
-function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberStatus {
-  const { epochs, document, ring, reports, head, margin, faulty } = known;
+function memberStatusOf({ id, name, publicKey }: Member, input: OverviewInput): MemberStatus {
+  const { epochs, document, ring, reports, head, margin, faulty } = input;
   const own = reports.find(({ explanation }) => explanation.self === id);
   const views = reports.flatMap(({ explanation }) =>
     explanation.peers
       .filter(({ replica, heardAt }) => replica === id && heardAt !== null)
-      .map((peer) => ({ ...peer, msAgo: explanation.at - (peer.heardAt ?? 0), answers: answers(explanation, peer) })),
+      .map((peer) => ({
+        ...peer,
+        msAgo: explanation.at - (peer.heardAt ?? 0),
+        answers: isPeerResponsive(explanation, peer),
+      })),
   );
 
   const position = own?.explanation ?? median(views, ({ height }) => height);
@@ -148,8 +154,8 @@ function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberSt
     publicKey: toHex(publicKey),
     keyEpoch: (first ?? document).epoch,
     state: faulty.includes(id) ? 'faulty' : stateUnlessFaulty,
-    ...(own ? ownOf(own, names) : { words: null, own: null, hears: null }),
-    problem: own ? null : known.problemOf(name),
+    ...(own ? selfReportedStatus(own, names) : { words: null, own: null, hears: null }),
+    problem: own ? null : input.problemOf(name),
     view: position?.view ?? null,
     height: position?.height ?? null,
     hash: own ? toHex(own.explanation.hash) : null,
@@ -163,7 +169,7 @@ function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberSt
   };
 }
 
-function ownOf(
+function selfReportedStatus(
   report: SelfReport,
   names: readonly string[],
 ): Pick<MemberStatus, 'words' | 'own' | 'hears' | 'distance'> {
@@ -177,9 +183,9 @@ function ownOf(
 
   const { primary, phase, stable, mempool, peers, distance } = explanation;
   const diagnosis = diagnose(report);
-  const formatter = formatterOf(explanation, names);
+  const formatter = createFormatter(explanation, names);
   return {
-    words: headline(diagnosis, explanation, formatter, report.service),
+    words: replicaHeadline(diagnosis, explanation, formatter, report.service),
     own: {
       ready: diagnosis.ready,
       primary: formatter.nameOf(primary),
@@ -192,7 +198,7 @@ function ownOf(
       diskDaysToFull: report.disk?.daysToFull ?? null,
       ...app,
     },
-    hears: peers.filter((peer) => answers(explanation, peer)).map(({ replica }) => formatter.nameOf(replica)),
+    hears: peers.filter((peer) => isPeerResponsive(explanation, peer)).map(({ replica }) => formatter.nameOf(replica)),
     ...(distance && {
       distance: {
         ...distance,
@@ -206,11 +212,11 @@ function ownOf(
 /** A disk that has lost data once deserves a look, so a healed part is shown for a day. */
 const HEALED_WARNING_MS = 86_400_000;
 
-function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: Known): Generator<Finding> {
+function* listWarnings(statuses: readonly MemberStatus[], { reports, document }: OverviewInput): Generator<Finding> {
   for (const [id, { name, diskLow, clockOffMs }] of statuses.entries()) {
     const own = reports.find(({ explanation }) => explanation.self === id && explanation.peers.length > 0);
     const days = own?.disk?.daysToFull ?? Number.POSITIVE_INFINITY;
-    const outlook = diskLow ? 'is nearly full' : `will be full within ${counted(days, 'day')} at this rate`;
+    const outlook = diskLow ? 'is nearly full' : `will be full within ${pluralize(days, 'day')} at this rate`;
     if (diskLow || days <= DISK_WARNING_DAYS)
       yield { code: 'disk', who: [name], words: `the disk of ${name} ${outlook}` };
 
@@ -224,7 +230,7 @@ function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: K
       yield {
         code: 'clock',
         who: [name],
-        words: `the clock of ${name} is ${age(off)} off, and the limit is ${age(allowed)}`,
+        words: `the clock of ${name} is ${formatDuration(off)} off, and the limit is ${formatDuration(allowed)}`,
       };
   }
 
@@ -237,6 +243,6 @@ function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: K
     yield {
       code: 'keys',
       who: [],
-      words: `a change of members needs ${counted(need, 'operator key')} and ${operators} exist, so none may be lost`,
+      words: `a change of members needs ${pluralize(need, 'operator key')} and ${operators} exist, so none may be lost`,
     };
 }

@@ -39,19 +39,19 @@ import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../../protocol/verify/verify.ts';
 import { describeDamage, remedyFor, WITHOUT_PROMISES } from '../why/damage.ts';
 import { isFault } from '../why/diagnosis.ts';
-import { healthStatusOf, judge } from '../why/health.ts';
-import type { Judgement, ToldCause } from '../why/health-types.ts';
-import { marginFor } from '../why/margin.ts';
-import { reasonOf } from '../why/reasons.ts';
+import { assessHealth, healthStatusOf } from '../why/health.ts';
+import type { DescribedCause, HealthAssessment } from '../why/health-types.ts';
+import { computeFailureMargin } from '../why/margin.ts';
+import { classifyConnectionError } from '../why/reasons.ts';
 import { median } from '../why/service.ts';
 import { Convictions } from './convictions.ts';
 import type { Finding, NetworkOverview } from './feed.ts';
 import { HealthChecker } from './health-checker.ts';
-import { blockEntry, factsOf } from './network-overview.ts';
-import { judgeAtObserver } from './own-observer.ts';
-import { Ring } from './ring.ts';
+import { blockFeedEntry, buildOverviewFacts } from './network-overview.ts';
+import { assessHealthAtObserver } from './own-observer.ts';
+import { FeedRing } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
-import { Steady } from './steady.ts';
+import { HeadlineDebouncer } from './steady.ts';
 
 /** A member's fresh report and its age in ms, or the reason why there is none. */
 export interface MemberAnswer {
@@ -69,23 +69,23 @@ export interface OverviewParts {
   /** The name of the health checker's own node, if it has one. */
   readonly localNode?: string | undefined;
   /** Set inside a node, which fills the ring itself. */
-  readonly ring?: Ring;
+  readonly ring?: FeedRing;
   /** The simulator has its own signatures. */
   readonly crypto?: Crypto;
 }
 
-export class Overview {
-  readonly ring: Ring;
+export class OverviewBuilder {
+  readonly ring: FeedRing;
   readonly #parts: OverviewParts;
   /** For each member, the height of its last commit time in the ring. */
-  readonly #timed = new Map<ReplicaId, number>();
+  readonly #lastCommitHeights = new Map<ReplicaId, number>();
   readonly #convictions: Convictions;
   #healthChecker: HealthChecker;
-  readonly #steady = new Steady();
+  readonly #debouncer = new HeadlineDebouncer();
   #last: NetworkOverview | null = null;
 
   constructor(parts: OverviewParts) {
-    this.ring = parts.ring ?? new Ring();
+    this.ring = parts.ring ?? new FeedRing();
     this.#parts = parts;
     this.#convictions = new Convictions({ crypto: native, ...parts });
     this.#healthChecker = new HealthChecker(parts.epochs.last, this.#convictions, parts.crypto ?? native);
@@ -93,7 +93,7 @@ export class Overview {
 
   /** True if the last overview held back a change that has only just begun. */
   get isSettling(): boolean {
-    return this.#steady.isSettling;
+    return this.#debouncer.isSettling;
   }
 
   /** Returns the overview for the latest answers. Adds the changes to the ring. `now` is monotonic. */
@@ -102,8 +102,8 @@ export class Overview {
     const document = epochs.last;
     if (document.epoch !== this.#healthChecker.document.epoch) {
       this.#healthChecker = new HealthChecker(document, this.#convictions, crypto);
-      this.#timed.clear();
-      this.#steady.epochAt = now;
+      this.#lastCommitHeights.clear();
+      this.#debouncer.epochAt = now;
       if (!ring) this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
     }
 
@@ -118,19 +118,19 @@ export class Overview {
       all,
       now,
       ageMs,
-      idsOf(document.members, answers, isDown),
+      memberIdsWhere(document.members, answers, isDown),
     );
     const liars = document.members.flatMap(({ id, name }) =>
       findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
     );
 
-    const ofNetwork = this.#judge(answers, reports, findings, liars, now);
-    const judgement = this.#steady.next(this.#addOwnObserver(ofNetwork, answers), now);
+    const ofNetwork = this.#assessHealth(answers, reports, findings, liars, now);
+    const judgement = this.#debouncer.debounce(this.#addOwnObserver(ofNetwork, answers), now);
     const { code, figures, causes, margin, network } = judgement;
 
     const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
     const proven = reports.flatMap(({ explanation }) => explanation.proven);
-    const problemOf = (name: string) => (answers.has(name) ? problemIn(answers.get(name)!) : null);
+    const problemOf = (name: string) => (answers.has(name) ? describeAnswerProblem(answers.get(name)!) : null);
     const known = {
       problemOf,
       genesis,
@@ -142,7 +142,7 @@ export class Overview {
       margin,
     };
     const overview: NetworkOverview = {
-      ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
+      ...buildOverviewFacts({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
       ...healthStatusOf(judgement),
       source: ring ? { kind: 'replica', name: localNode ?? '' } : { kind: 'console', name: 'synod console' },
       service: { code, ...figures },
@@ -154,78 +154,80 @@ export class Overview {
       ],
     };
 
-    if (!ring && reports.length > 0) this.#record(overview, reports);
+    if (!ring && reports.length > 0) this.#appendFeedEntries(overview, reports);
     return overview;
   }
 
-  #addOwnObserver(ofNetwork: Judgement, answers: Answers): Judgement {
+  #addOwnObserver(ofNetwork: HealthAssessment, answers: Answers): HealthAssessment {
     const { localNode: name = '' } = this.#parts;
     const names = this.#healthChecker.document.members.map((member) => member.name);
     const answer = answers.get(name);
     if (answer === undefined || names.includes(name)) return ofNetwork;
 
-    return judgeAtObserver(ofNetwork, { name, report: answer.report, problem: answer.problem }, names);
+    return assessHealthAtObserver(ofNetwork, { name, report: answer.report, problem: answer.problem }, names);
   }
 
-  #judge(
+  #assessHealth(
     answers: Answers,
     reports: readonly SelfReport[],
     findings: readonly Finding[],
     liars: readonly ReplicaId[],
     now: number,
-  ): Judgement {
+  ): HealthAssessment {
     const { document, provenAt } = this.#healthChecker;
     const { members, protocol, parameters } = document;
-    const asked = idsOf(members, answers, () => true)
+    const asked = memberIdsWhere(members, answers, () => true)
       .filter((id) => !liars.includes(id))
       .map((id) => ({ replica: id, report: reports.find(({ explanation }) => explanation.self === id) ?? null }));
-    const found = judge({
+    const assessment = assessHealth({
       protocol,
       names: members.map(({ name }) => name),
       timeoutMs: parameters.viewTimeoutMs,
       asked,
       doubt: {
         localNode: members.find(({ name }) => name === this.#parts.localNode)?.id ?? null,
-        down: idsOf(members, answers, isDown),
+        down: memberIdsWhere(members, answers, isDown),
         provenMsAgo: provenAt === null ? null : now - provenAt,
       },
     });
 
-    const voting = found.margin.voting.filter((id) => !liars.includes(id));
-    const margin = marginFor(voting, { ...found.margin, quorum: quorumsOf(document).quorum });
+    const voting = assessment.margin.voting.filter((id) => !liars.includes(id));
+    const margin = computeFailureMargin(voting, { ...assessment.margin, quorum: quorumsOf(document).quorum });
 
-    const refusing = idsOf(members, answers, ({ problem }) => problem === 'read-refused').map(
+    const refusing = memberIdsWhere(members, answers, ({ problem }) => problem === 'read-refused').map(
       (id) => members[id]!.name,
     );
     // If the members refuse this reader's key, say so, or a healthy network would look like an outage.
     // More than f must refuse, so that faulty members cannot hide the health status.
     if (refusing.length > quorumsOf(document).f) {
       const words = `this key has no read permission at ${refusing.join(', ')}`;
-      const causes = [toldOf({ code: 'read-refused', who: refusing, words })];
-      return { ...found, code: 'unknown', words: 'the health of the network is unknown', isOutage: false, causes };
+      const causes = [findingToCause({ code: 'read-refused', who: refusing, words })];
+      return { ...assessment, code: 'unknown', words: 'the health of the network is unknown', isOutage: false, causes };
     }
 
     // A member that only this health checker cannot use comes last, because the network is not affected.
-    const unheard = found.causes.filter(({ code }) => code === 'recording-missing');
-    const said = found.causes.filter((each) => !unheard.includes(each));
-    const isLast = (cause: { code: string }) =>
-      !isFault(cause) && (cause.code === 'uplink-full' || /served|idle/.test(found.code));
-    const isFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !found.isOutage);
+    const unheard = assessment.causes.filter(({ code }) => code === 'recording-missing');
+    const reported = assessment.causes.filter((each) => !unheard.includes(each));
+    const ranksLast = (cause: { code: string }) =>
+      !isFault(cause) && (cause.code === 'uplink-full' || /served|idle/.test(assessment.code));
+    const ranksFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !assessment.isOutage);
     const causes = [
-      ...findings.filter(isFirst).map(toldOf),
-      ...[...answers].flatMap(([name, { problem }]) => (problem === WITHOUT_PROMISES ? toldOf(observingOf(name)) : [])),
-      ...said.filter((cause) => !isLast(cause)),
-      ...findings.filter((each) => !isFirst(each)).map(toldOf),
-      ...unheard.flatMap(({ who }) => who).map((name) => toldOf(unheardOf(name, answers))),
-      ...said.filter(isLast),
+      ...findings.filter(ranksFirst).map(findingToCause),
+      ...[...answers].flatMap(([name, { problem }]) =>
+        problem === WITHOUT_PROMISES ? findingToCause(observingMemberFinding(name)) : [],
+      ),
+      ...reported.filter((cause) => !ranksLast(cause)),
+      ...findings.filter((each) => !ranksFirst(each)).map(findingToCause),
+      ...unheard.flatMap(({ who }) => who).map((name) => findingToCause(missingReportFinding(name, answers))),
+      ...reported.filter(ranksLast),
     ];
 
     // Only a proof overrules what users get.
     const fork = { code: 'stopped', words: 'no receipt can be trusted', isOutage: true } as const;
-    return { ...found, margin, causes, ...(causes[0]?.code === 'fork' && fork) };
+    return { ...assessment, margin, causes, ...(causes[0]?.code === 'fork' && fork) };
   }
 
-  #record(overview: NetworkOverview, reports: readonly SelfReport[]): void {
+  #appendFeedEntries(overview: NetworkOverview, reports: readonly SelfReport[]): void {
     const { at, view, primary, causes } = overview;
     const { head, document } = this.#healthChecker;
     const last = this.#last;
@@ -243,13 +245,13 @@ export class Overview {
         ({ header }) => header && decodeHeader(header) && equalBytes(blockHash(native.sha256, header), head.hash),
       )?.header;
       const header = bytes && decodeHeader(bytes);
-      if (header) this.ring.add(blockEntry(header, toHex(head.hash), document));
+      if (header) this.ring.add(blockFeedEntry(header, toHex(head.hash), document));
     }
 
     const fresh = reports.flatMap(({ explanation: { self, height }, commits }) => {
-      const from = this.#timed.get(self) ?? height;
+      const from = this.#lastCommitHeights.get(self) ?? height;
       const to = Math.max(from, Math.min(height, head.height));
-      this.#timed.set(self, to);
+      this.#lastCommitHeights.set(self, to);
       return commits.filter((commit) => commit.height > from && commit.height <= to);
     });
     const [slowest] = fresh.sort((a, b) => b.ms - a.ms);
@@ -257,26 +259,30 @@ export class Overview {
   }
 }
 
-const idsOf = (members: readonly Member[], answers: Answers, has: (answer: MemberAnswer) => boolean): ReplicaId[] =>
-  members.flatMap(({ id, name }) => (answers.has(name) && has(answers.get(name)!) ? id : []));
+const memberIdsWhere = (
+  members: readonly Member[],
+  answers: Answers,
+  matches: (answer: MemberAnswer) => boolean,
+): ReplicaId[] => members.flatMap(({ id, name }) => (answers.has(name) && matches(answers.get(name)!) ? id : []));
 
-const isDown = ({ report, problem }: MemberAnswer): boolean => report === null && reasonOf(problem) === 'refused';
+const isDown = ({ report, problem }: MemberAnswer): boolean =>
+  report === null && classifyConnectionError(problem) === 'refused';
 
 /** Returns why an answer has no report that counts. */
-const problemIn = ({ report, problem }: MemberAnswer): string =>
+const describeAnswerProblem = ({ report, problem }: MemberAnswer): string =>
   report ? `its report of epoch ${report.explanation.epoch} is ignored` : printable(problem);
 
-function unheardOf(name: string, answers: Answers): Finding {
-  const words = `${name} gives no signed report (${problemIn(answers.get(name)!)}), although its peers receive its messages`;
+function missingReportFinding(name: string, answers: Answers): Finding {
+  const words = `${name} gives no signed report (${describeAnswerProblem(answers.get(name)!)}), although its peers receive its messages`;
   return { code: 'report-missing', who: [name], words };
 }
 
-function observingOf(name: string): Finding {
+function observingMemberFinding(name: string): Finding {
   const words = describeDamage({ part: 'promises', what: 'the member only observes', isHealed: false }, name);
   return { code: 'damaged', who: [name], words };
 }
 
-function toldOf(finding: Finding): ToldCause {
+function findingToCause(finding: Finding): DescribedCause {
   const { who, code } = finding;
   const action = { code: 'look', who, count: who.length, words: remedyOf(finding) } as const;
   return { ...finding, since: null, by: [], isClaim: code === 'accused', action };

@@ -15,13 +15,13 @@
 import { printable } from '../../../protocol/base/printable.ts';
 import { combineActivity, hasRecentSuccess } from '../why/activity.ts';
 import type { Cause } from '../why/causes.ts';
-import { diagnose, isFault, notReadyOf } from '../why/diagnosis.ts';
-import { type Judgement, serviceCodes, type ToldCause } from '../why/health-types.ts';
-import { toldOf } from '../why/ranking.ts';
-import { reasonOf } from '../why/reasons.ts';
+import { diagnose, findNotReadyCause, isFault } from '../why/diagnosis.ts';
+import { type DescribedCause, type HealthAssessment, serviceCodes } from '../why/health-types.ts';
+import { toDescribedCause } from '../why/ranking.ts';
+import { classifyConnectionError } from '../why/reasons.ts';
 import type { Report } from '../why/schema.ts';
-import { distinct, sortUsers } from '../why/service.ts';
-import { formatterOf, listed } from '../why/words.ts';
+import { classifyUsers, distinctValues } from '../why/service.ts';
+import { createFormatter, joinNames } from '../why/words.ts';
 
 export const OBSERVER_DOWN = 'observer-down';
 
@@ -33,10 +33,14 @@ export interface OwnObserver {
 }
 
 /** [WHY-27] Returns the health status for the users of this observer. `names` are those of the members. */
-export function judgeAtObserver(network: Judgement, observer: OwnObserver, names: readonly string[]): Judgement {
+export function assessHealthAtObserver(
+  network: HealthAssessment,
+  observer: OwnObserver,
+  names: readonly string[],
+): HealthAssessment {
   const { name, report } = observer;
   const unable = `${name} cannot submit and deliver`;
-  if (report === null) return leadWithFault(network, unable, explainSilence(observer));
+  if (report === null) return withHeadlineFault(network, unable, observerDownCause(observer));
 
   const [first, ...others] = network.causes;
   if (first?.code === 'read-refused') {
@@ -45,19 +49,19 @@ export function judgeAtObserver(network: Judgement, observer: OwnObserver, names
     return { ...network, words: unable, causes: [{ ...first, action }, ...others] };
   }
 
-  const formatter = { ...formatterOf(report.explanation, names), nameOf: (id: number) => names[id] ?? name };
-  const describe = (cause: Cause) => toldOf({ cause, by: [] }, [{ cause, by: [] }], formatter);
+  const formatter = { ...createFormatter(report.explanation, names), nameOf: (id: number) => names[id] ?? name };
+  const describe = (cause: Cause) => toDescribedCause({ cause, by: [] }, [{ cause, by: [] }], formatter);
   const { causes } = diagnose(report);
-  const notReady = notReadyOf(causes, report);
+  const notReady = findNotReadyCause(causes, report);
   const base = usesOnlySources(network, report) ? withoutMembers(network) : network;
   if (base.isOutage) return { ...base, causes: [...base.causes, ...causes.map(describe)] };
 
   const all = [...base.causes, ...causes.filter((cause) => cause !== notReady).map(describe)];
   const combined = { ...base, causes: [...all.filter(isFault), ...all.filter((cause) => !isFault(cause))] };
-  if (notReady !== undefined) return leadWithFault(combined, unable, describe(notReady));
+  if (notReady !== undefined) return withHeadlineFault(combined, unable, describe(notReady));
 
   const failing = findFailingUsers(report);
-  if (failing !== null) return leadWithFault(combined, `${failing.words} at ${name}`, describe(failing.cause));
+  if (failing !== null) return withHeadlineFault(combined, `${failing.words} at ${name}`, describe(failing.cause));
   if (base.code !== 'idle' && base.code !== 'served') return combined;
 
   const activity = combineActivity(report.service ? [report.service] : []);
@@ -66,17 +70,17 @@ export function judgeAtObserver(network: Judgement, observer: OwnObserver, names
 }
 
 /** Returns the status with this fault as its headline. Only a proven fork is more important. */
-function leadWithFault(status: Judgement, words: string, fault: ToldCause): Judgement {
+function withHeadlineFault(status: HealthAssessment, words: string, fault: DescribedCause): HealthAssessment {
   if (status.causes[0]?.code === 'fork') return { ...status, causes: [...status.causes, fault] };
 
   const isWorse = serviceCodes.indexOf(status.code) > serviceCodes.indexOf('partial');
   return { ...status, code: isWorse ? status.code : 'partial', words, causes: [fault, ...status.causes] };
 }
 
-function explainSilence({ name, problem }: OwnObserver): ToldCause {
+function observerDownCause({ name, problem }: OwnObserver): DescribedCause {
   const common = { code: OBSERVER_DOWN, who: [name], since: null, by: [], isClaim: false };
   const target = { who: [name], count: 1 };
-  if (reasonOf(problem) === 'refused')
+  if (classifyConnectionError(problem) === 'refused')
     return { ...common, words: 'it does not run', action: { ...target, code: 'start', words: `start ${name}` } };
 
   const action = { ...target, code: 'look', words: `check the process, the port and the log of ${name}` } as const;
@@ -84,10 +88,10 @@ function explainSilence({ name, problem }: OwnObserver): ToldCause {
 }
 
 /** True if no member answers here, but the observer has a source that reaches a quorum (RLY-2). */
-const usesOnlySources = ({ network }: Judgement, { reach }: Report): boolean =>
+const usesOnlySources = ({ network }: HealthAssessment, { reach }: Report): boolean =>
   network.state === 'unreachable' && reach?.have === 0 && !reach.isCutOff;
 
-const withoutMembers = (status: Judgement): Judgement => ({
+const withoutMembers = (status: HealthAssessment): HealthAssessment => ({
   ...status,
   code: 'idle',
   words: 'it uses its sources, and no member answers here',
@@ -99,11 +103,11 @@ const withoutMembers = (status: Judgement): Judgement => ({
 function findFailingUsers({ service, explanation: { self } }: Report): { words: string; cause: Cause } | null {
   for (const { kind, users } of service?.requests ?? []) {
     const seen = users.map((user) => ({ ...user, id: self }));
-    const { failing, answer } = sortUsers(seen, (some) => some.length > 0);
+    const { failing, answer } = classifyUsers(seen, (some) => some.length > 0);
     if (failing.length === 0) continue;
 
     const cause = { code: 'requests-fail', who: [self], since: null, answer } as const;
-    return { words: `${listed(distinct(failing, 'name'))} got no ${kind}`, cause };
+    return { words: `${joinNames(distinctValues(failing, 'name'))} got no ${kind}`, cause };
   }
   return null;
 }

@@ -11,7 +11,7 @@ export const RING_ENTRIES_MAX = 512;
 /** The usual time between two updates. */
 export const UPDATE_MS = 500;
 
-export class Ring {
+export class FeedRing {
   /** The number of entries ever added. */
   end = 0;
   readonly #entries: FeedEntry[] = [];
@@ -22,7 +22,7 @@ export class Ring {
   }
 
   /** Returns the entries that were added since `end` had this value, as far as they are kept. */
-  since(position: number): FeedEntry[] {
+  entriesSince(position: number): FeedEntry[] {
     return this.#entries.slice(Math.max(0, this.#entries.length - (this.end - position)));
   }
 

@@ -11,7 +11,7 @@ import { type Explanation, POOLED_CONTROLS_MAX } from '../../../protocol/explana
 import { MEMBERS_MAX } from '../../../protocol/wire/fields.ts';
 import { diagnose } from '../why/diagnosis.ts';
 import { type Report, reportSchema } from '../why/schema.ts';
-import { describeCause, formatterOf } from '../why/words.ts';
+import { createFormatter, describeCause } from '../why/words.ts';
 
 export const COMMITS_MAX = 4;
 /**
@@ -80,7 +80,7 @@ export function decodeReport(json: Bytes): SelfReport | null {
     const { reach, ...common } = parsed;
     const report = { ...common, explanation, ...(explanation.peers.length === 0 && reach && { reach }) };
 
-    for (const cause of diagnose(report).causes) describeCause(cause, formatterOf(explanation, []));
+    for (const cause of diagnose(report).causes) describeCause(cause, createFormatter(explanation, []));
     return report;
   } catch {
     return null;

@@ -6,7 +6,7 @@
 // beginning or end of an outage, and a proven fault, are not delayed. Only in the first seconds of an epoch does an
 // outage wait too, because the latest reports are then of the old epoch, and do not count.
 
-import type { Judgement, ToldCause } from '../why/health-types.ts';
+import type { DescribedCause, HealthAssessment } from '../why/health-types.ts';
 import { symptomCodes } from '../why/ranking.ts';
 
 /**
@@ -21,16 +21,19 @@ const FLAP_MS = 15_000;
 
 const provenCodes: readonly string[] = ['fork', 'false-report', 'proven-faulty'];
 
-const keyOf = ({ code, who, isClaim }: ToldCause): string => `${code} ${who} ${isClaim}`;
+const causeKeyOf = ({ code, who, isClaim }: DescribedCause): string => `${code} ${who} ${isClaim}`;
 
-function shapeOf({ code, causes: [first] }: Judgement): string {
-  return `${code === 'idle' ? 'served' : code} ${first === undefined ? '' : keyOf(first)}`;
+function headlineKeyOf({ code, causes: [first] }: HealthAssessment): string {
+  return `${code === 'idle' ? 'served' : code} ${first === undefined ? '' : causeKeyOf(first)}`;
 }
 
-export class Steady {
-  readonly #seen = new Map<string, { readonly told: ToldCause; readonly at: number; readonly returns: number }>();
-  #lookedAt = Number.NEGATIVE_INFINITY;
-  #shown: Judgement | null = null;
+export class HeadlineDebouncer {
+  readonly #recentCauses = new Map<
+    string,
+    { readonly told: DescribedCause; readonly at: number; readonly returns: number }
+  >();
+  #updatedAt = Number.NEGATIVE_INFINITY;
+  #shown: HealthAssessment | null = null;
   #differsSince: number | null = null;
   /** When the health checker last went from one epoch to another. */
   epochAt = Number.NEGATIVE_INFINITY;
@@ -40,15 +43,15 @@ export class Steady {
   }
 
   /** Returns the judgement to show. `now` is monotonic. */
-  next(fresh: Judgement, now: number): Judgement {
-    const latest = { ...fresh, causes: this.#withFlapping(fresh.causes, now) };
+  debounce(fresh: HealthAssessment, now: number): HealthAssessment {
+    const latest = { ...fresh, causes: this.#trackFlappingCauses(fresh.causes, now) };
     const shown = this.#shown;
     const [first] = latest.causes;
 
     const isNews = latest.isOutage !== shown?.isOutage || shown.network.state === 'unreachable';
     const isEarly = latest.isOutage && shown?.isOutage === false && now - this.epochAt < NEW_EPOCH_MS;
     const isUrgent = (isNews && !isEarly) || provenCodes.includes(first?.code ?? '');
-    if (shown !== null && shapeOf(shown) !== shapeOf(latest) && !isUrgent) {
+    if (shown !== null && headlineKeyOf(shown) !== headlineKeyOf(latest) && !isUrgent) {
       this.#differsSince ??= now;
       if (isEarly || now - this.#differsSince < SETTLE_MS) return shown;
     }
@@ -58,19 +61,19 @@ export class Steady {
     return latest;
   }
 
-  #withFlapping(causes: readonly ToldCause[], now: number): ToldCause[] {
-    for (const [key, { at }] of this.#seen) if (now - at > FLAP_MS) this.#seen.delete(key);
+  #trackFlappingCauses(causes: readonly DescribedCause[], now: number): DescribedCause[] {
+    for (const [key, { at }] of this.#recentCauses) if (now - at > FLAP_MS) this.#recentCauses.delete(key);
 
-    const isRoot = ({ code, isClaim }: ToldCause) => !isClaim && !symptomCodes.includes(code);
-    for (const told of causes.filter(isRoot)) {
-      const { at = this.#lookedAt, returns = 0 } = this.#seen.get(keyOf(told)) ?? {};
-      this.#seen.set(keyOf(told), { told, at: now, returns: returns + Number(at < this.#lookedAt) });
+    const isRootCause = ({ code, isClaim }: DescribedCause) => !isClaim && !symptomCodes.includes(code);
+    for (const told of causes.filter(isRootCause)) {
+      const { at = this.#updatedAt, returns = 0 } = this.#recentCauses.get(causeKeyOf(told)) ?? {};
+      this.#recentCauses.set(causeKeyOf(told), { told, at: now, returns: returns + Number(at < this.#updatedAt) });
     }
-    this.#lookedAt = now;
+    this.#updatedAt = now;
 
-    const flapping = [...this.#seen.values()].filter(({ returns }) => returns >= 2).map(({ told }) => told);
+    const flapping = [...this.#recentCauses.values()].filter(({ returns }) => returns >= 2).map(({ told }) => told);
     const others = causes.filter((told) => !flapping.includes(told));
-    const position = others.findIndex((each) => !isRoot(each));
+    const position = others.findIndex((each) => !isRootCause(each));
     const marked = flapping.map((told) => ({ ...told, words: `repeatedly, ${told.words}` }));
     return others.toSpliced(position < 0 ? others.length : position, 0, ...marked);
   }

@@ -15,35 +15,35 @@ export type Cause = ReplicaCause | NetworkCause;
 
 /** Causes that one replica can detect alone. */
 export type ReplicaCause =
-  | About<'draining'>
+  | CauseBase<'draining'>
   /** Two processes use this member's key at once. `addresses` are their IP addresses. */
-  | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
+  | (CauseBase<'duplicate-process'> & { readonly addresses: readonly string[] })
   /** These peers ask for more than their share of this replica's time. */
-  | About<'throttled'>
+  | CauseBase<'throttled'>
   /** The uplinks of these members stay full. This limits the rate, and is no fault. */
-  | About<'uplink-full'>
+  | CauseBase<'uplink-full'>
   /** The user `name` keeps `open` reads waiting at this node. This is no fault either. */
-  | (About<'readers-wait'> & { readonly name: string; readonly open: number })
+  | (CauseBase<'readers-wait'> & { readonly name: string; readonly open: number })
   /** This member's uplink carries `mbit` Mbit/s, which is well below the chain's `uplinkMbit`. */
-  | (About<'uplink-slow'> & NonNullable<Report['slowUplink']>)
+  | (CauseBase<'uplink-slow'> & NonNullable<Report['slowUplink']>)
   /** A part of this node's stored data is damaged. */
-  | (About<'damaged'> & Damage)
-  | (About<'application'> & AppTrouble)
+  | (CauseBase<'damaged'> & Damage)
+  | (CauseBase<'application'> & AppTrouble)
   /** A block or a query waits `ms` for the application. */
-  | (About<'app-slow'> & { readonly ms: number })
+  | (CauseBase<'app-slow'> & { readonly ms: number })
   /** No quorum has lately signed this node's state. */
-  | About<'unproved'>
+  | CauseBase<'unproved'>
   /**
    * The log outgrows its limits, because the application needs all blocks,
    * or those above its durable `height`.
    */
-  | (About<'log-pinned'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
+  | (CauseBase<'log-pinned'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
   /**
    * The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the
    * largest first. `who`: the members outside the largest group, or all if there is a tie. `without`:
    * the members that run no application.
    */
-  | (About<'app-split'> & {
+  | (CauseBase<'app-split'> & {
       readonly height: number;
       readonly groups: readonly (readonly ReplicaId[])[];
       readonly without: readonly ReplicaId[];
@@ -54,7 +54,7 @@ export type ReplicaCause =
    * have answered, and `from` have not. Readmission: a block at `height` or above must be decided. View:
    * the others must enter `view`.
    */
-  | (About<'quarantine'> & {
+  | (CauseBase<'quarantine'> & {
       readonly stage: 'standing' | 'readmission' | 'view';
       readonly height: Height;
       readonly view: View;
@@ -63,70 +63,72 @@ export type ReplicaCause =
       readonly from: readonly ReplicaId[];
     })
   /** Too few members answer for a quorum. `who`: the silent ones. */
-  | (About<'no-quorum'> & Counted)
+  | (CauseBase<'no-quorum'> & QuorumCount)
   /** [RLY-2] This observer (`who`) reaches too few members, and no source that reaches them. */
-  | (About<'observer-cut-off'> & Counted)
+  | (CauseBase<'observer-cut-off'> & QuorumCount)
   /**
    * No view is active. `who` is empty at first. Asked: too few request the view. Opening: its primary (`who`) has not
    * opened it. In crash-fault mode: Leader: `have` replicas hear no leader; `who` is this replica, if others hear one.
    * Promise, vote: an election is running. Noted: the leader's working set is not noted yet. In the remaining stages
    * `who` are reachable members that have not acted.
    */
-  | (About<'view-change'> & Counted & { readonly view: View; readonly stage: ElectionStage | 'asked' | 'opening' })
+  | (CauseBase<'view-change'> &
+      QuorumCount & { readonly view: View; readonly stage: ElectionStage | 'asked' | 'opening' })
   /**
    * Cheap Paxos: a new leader needs a promise from one member of the latest working set, `who` (CHP-2). `from`: its
    * reachable members that have not promised; empty if all are down.
    */
-  | (About<'working-set'> & { readonly from: readonly ReplicaId[] })
+  | (CauseBase<'working-set'> & { readonly from: readonly ReplicaId[] })
   /** This replica (`who`) is behind and makes progress. `from`: the peers that it has asked. */
-  | (About<'catching-up'> & Behind)
+  | (CauseBase<'catching-up'> & CatchUpProgress)
   /** This replica (`who`) is behind and has made no progress for a while. `from`: reachable peers that are ahead. */
-  | (About<'behind'> & Behind)
+  | (CauseBase<'behind'> & CatchUpProgress)
   /** This replica (`who`) lacks a certified block. `from`: the reachable signers. */
-  | (About<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
+  | (CauseBase<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
   /** This replica (`who`) cannot send its votes in time, because a synced write takes `ms`. */
-  | (About<'disk-slow'> & { readonly ms: number })
+  | (CauseBase<'disk-slow'> & { readonly ms: number })
   /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
-  | (About<'disk-low'> & { readonly lowMax: number })
+  | (CauseBase<'disk-low'> & { readonly lowMax: number })
   /**
    * The wall clock of this replica (`who`) is `offMs` ahead (negative: behind).
    * The other clocks date the blocks meanwhile (BLK-9).
    */
-  | (About<'clock-off'> & { readonly offMs: number })
+  | (CauseBase<'clock-off'> & { readonly offMs: number })
   /**
    * The next block's time is `offMs` ahead of the clocks (negative: behind), so it gets no votes. `who`: the primary.
    */
-  | (About<'proposal-misdated'> & { readonly height: Height; readonly offMs: number })
+  | (CauseBase<'proposal-misdated'> & { readonly height: Height; readonly offMs: number })
   /** An accepted block is short of votes; who: those that answer and have not voted. */
-  | (About<'votes-missing'> & Counted & { readonly height: Height; readonly phase: 'prepare' | 'promise' | 'commit' })
+  | (CauseBase<'votes-missing'> &
+      QuorumCount & { readonly height: Height; readonly phase: 'prepare' | 'promise' | 'commit' })
   /** Bundles wait and nothing is proposed; who: the primary. */
-  | (About<'proposal-missing'> & { readonly height: Height; readonly bundles: number })
+  | (CauseBase<'proposal-missing'> & { readonly height: Height; readonly bundles: number })
   /** The window is used up until a checkpoint is signed by a quorum; who: those that answer and have not signed it. */
-  | (About<'checkpoint-missing'> & Counted & { readonly height: Height })
-  | (About<'primary-silent'> & { readonly view: View })
+  | (CauseBase<'checkpoint-missing'> & QuorumCount & { readonly height: Height })
+  | (CauseBase<'primary-silent'> & { readonly view: View })
   /** The primary (`who`) is often late (PACE-2). At `lateMsMax` this replica suspects it. */
-  | (About<'primary-slow'> & {
+  | (CauseBase<'primary-slow'> & {
       readonly view: View;
       readonly lateMs: number;
       readonly lateMsMax: number;
     })
   /** The event loop or disk of this replica (`who`) stalled. `since`: the end of the stall. */
-  | (About<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
+  | (CauseBase<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
   /**
    * The primary (`who`) has proposed two blocks for one height. `from`:
    * the peers that vote for the other block.
    */
-  | (About<'two-proposals'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
+  | (CauseBase<'two-proposals'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
   /**
    * These have signed two statements that contradict each other. The proof is kept, and they are still members.
    */
-  | About<'proven-faulty'>
+  | CauseBase<'proven-faulty'>
   /** These members answer, but their votes do not arrive. */
-  | About<'not-voting'>
+  | CauseBase<'not-voting'>
   /** Both replicas reach a quorum, but not each other, or only with small frames. */
-  | (About<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
+  | (CauseBase<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
   /** A quorum answers without these. */
-  | (About<'member-away'> & Counted);
+  | (CauseBase<'member-away'> & QuorumCount);
 
 /** The kinds of Wait in an election. */
 type ElectionStage = 'leader' | 'promise' | 'vote' | 'noted';
@@ -134,27 +136,27 @@ type ElectionStage = 'leader' | 'promise' | 'vote' | 'noted';
 /** Causes that appear only when several replicas are asked. */
 export type NetworkCause =
   /** The replica gives no report, but its peers receive its messages. */
-  | About<'recording-missing'>
+  | CauseBase<'recording-missing'>
   /** These replicas run but reach no quorum. The others continue without them. */
-  | (About<'cut-off'> & Counted)
+  | (CauseBase<'cut-off'> & QuorumCount)
   /** Enough replicas run, but no quorum of them is connected. */
-  | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
+  | (CauseBase<'split'> & QuorumCount & { readonly groups: readonly (readonly ReplicaId[])[] })
   /** These replicas ask for a view that too few others want, and do not vote meanwhile. */
-  | (About<'asks-alone'> & { readonly view: View })
+  | (CauseBase<'asks-alone'> & { readonly view: View })
   /** These members run other code than most, and the chain does not say which is right. */
-  | About<'app-code'>
+  | CauseBase<'app-code'>
   /** These members run no application, and the others are too few to certify a state. */
-  | (About<'app-missing'> & Counted)
+  | (CauseBase<'app-missing'> & QuorumCount)
   /** These members report no trouble, but their signatures of the state do not arrive. */
-  | About<'not-signing'>
+  | CauseBase<'not-signing'>
   /** Users of these members get this error. */
-  | (About<'requests-fail'> & { readonly answer: string })
+  | (CauseBase<'requests-fail'> & { readonly answer: string })
   /** None of those that were asked answers. */
-  | About<'unreachable'>;
+  | CauseBase<'unreachable'>;
 
 export type CauseCode = Cause['code'];
 
-interface About<Code extends string> {
+interface CauseBase<Code extends string> {
   readonly code: Code;
   readonly who: readonly ReplicaId[];
   readonly since: Millis | null;
@@ -163,13 +165,13 @@ interface About<Code extends string> {
 }
 
 /** `have` out of `of` members are reachable, have voted or have asked; `need` are required. */
-export interface Counted {
+export interface QuorumCount {
   readonly have: number;
   readonly need: number;
   readonly of: number;
 }
 
-interface Behind {
+interface CatchUpProgress {
   readonly height: Height;
   readonly to: Height;
   readonly from: readonly ReplicaId[];
@@ -177,7 +179,7 @@ interface Behind {
 }
 
 /** A cause with the replicas that report it. */
-export interface NamedCause {
+export interface ReportedCause {
   readonly cause: Cause;
   /** The reporting replicas; empty if the cause follows from all answers together. */
   readonly by: readonly ReplicaId[];

@@ -9,13 +9,13 @@
 
 import { asMillis, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../../protocol/explanation.ts';
-import type { Action, ActionCode, Cause, CauseCode, Counted, ReplicaCause } from './causes.ts';
-import { duplicatesOf } from './duplicates.ts';
-import { type Margin, marginOf, voteless } from './margin.ts';
-import { claimsOf, type Reason, reasonsOf } from './reasons.ts';
+import type { Action, ActionCode, Cause, CauseCode, QuorumCount, ReplicaCause } from './causes.ts';
+import { duplicateProcessCauses } from './duplicates.ts';
+import { type FailureMargin, failureMarginSeenBy, findNonVotingPeers } from './margin.ts';
+import { connectionFailureClaims, mergeFailureClaims, type Reason } from './reasons.ts';
 import type { Report } from './schema.ts';
 import { overdueMs } from './service.ts';
-import { splitOf } from './states.ts';
+import { reportedSplitCauses } from './states.ts';
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
 
@@ -27,7 +27,7 @@ export interface Diagnosis {
   readonly ready: boolean;
   readonly action: Action | null;
   /** The members that vote as this replica sees them, and how many more may fail. */
-  readonly margin: Margin;
+  readonly margin: FailureMargin;
 }
 
 /** The ways in which a node fails its own trial, or lags behind the others. No user can cause one of them. */
@@ -54,7 +54,7 @@ type NotReady = Extract<Cause, { readonly code: (typeof notReadyCodes)[number] }
  * together, and keep the submissions meanwhile. All applications may fall behind together, and still answer queries:
  * that counts only if the others are ahead, or if the state is being rebuilt.
  */
-export function notReadyOf(causes: readonly Cause[], { explanation: { at, baseTimeoutMs }, isLagging }: Report) {
+export function findNotReadyCause(causes: readonly Cause[], { explanation: { at, baseTimeoutMs }, isLagging }: Report) {
   return causes.find((cause): cause is NotReady => {
     if (cause.code === 'view-change') return at - (cause.since ?? 0) > overdueMs(baseTimeoutMs);
     if (cause.code === 'app-slow' || (cause.code === 'application' && cause.stage === 'behind'))
@@ -72,28 +72,28 @@ export const isFault = ({ code }: { readonly code: string }): boolean =>
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
   const causes = draining
-    ? [drainingOf(explanation)]
-    : [...duplicatesOf(report), ...withFailures(report, causesOf(report))];
+    ? [drainingCause(explanation)]
+    : [...duplicateProcessCauses(report), ...withConnectionFailures(report, findConsensusCauses(report))];
 
   for (const damage of report.damage ?? [])
     if (!damage.isHealed) causes.push({ code: 'damaged', who: [explanation.self], since: null, ...damage });
   const throttled = explanation.peers.flatMap(({ replica }) => (report.throttled?.includes(replica) ? replica : []));
   if (throttled.length > 0) causes.push({ code: 'throttled', who: throttled, since: null });
 
-  causes.push(...appCausesOf(report), ...logPinnedOf(report));
+  causes.push(...appCausesOf(report), ...logPinnedCauses(report));
   if (report.slowUplink)
     causes.push({ code: 'uplink-slow', who: [explanation.self], since: null, ...report.slowUplink });
   else if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
   if (report.service?.readers)
     causes.push({ code: 'readers-wait', who: [explanation.self], since: null, ...report.service.readers });
 
-  const answering = explanation.peers.filter((peer) => answers(explanation, peer));
+  const answering = explanation.peers.filter((peer) => isPeerResponsive(explanation, peer));
   return {
-    state: stateOf(explanation, causes),
+    state: replicaStateOf(explanation, causes),
     causes,
-    ready: notReadyOf(causes, report) === undefined,
-    action: actionOf(causes),
-    margin: marginOf(report, answering, causes),
+    ready: findNotReadyCause(causes, report) === undefined,
+    action: recommendAction(causes),
+    margin: failureMarginSeenBy(report, answering, causes),
   };
 }
 
@@ -101,30 +101,30 @@ export function diagnose(report: Report): Diagnosis {
  * True if the peer is connected and sent a message within two view timeouts.
  * A dead connection may still look open.
  */
-export function answers({ at, baseTimeoutMs }: Explanation, { connected, heardAt }: PeerView): boolean {
+export function isPeerResponsive({ at, baseTimeoutMs }: Explanation, { connected, heardAt }: PeerView): boolean {
   return connected && heardAt !== null && at - heardAt <= 2 * baseTimeoutMs;
 }
 
 /** Longer waits are reported, because the view may be abandoned after a whole timeout. */
-const patienceMs = ({ baseTimeoutMs }: Explanation): number => baseTimeoutMs / 2;
+const normalWaitMsMax = ({ baseTimeoutMs }: Explanation): number => baseTimeoutMs / 2;
 
 const betweenViews: readonly Wait['what'][] = ['view-change', 'new-view', 'leader', 'promise', 'vote'];
 
 /**
  * Returns the wait of a replica without an active view. Its view is the requested one, whose primary does not lead yet.
  */
-export const waitBetweenViews = ({ phase, waits }: Explanation): Wait | undefined =>
+export const findViewChangeWait = ({ phase, waits }: Explanation): Wait | undefined =>
   phase === 'quarantine' ? undefined : waits.find(({ what }) => betweenViews.includes(what));
 
-export const isBetweenViews = (explanation: Explanation): boolean => waitBetweenViews(explanation) !== undefined;
+export const isBetweenViews = (explanation: Explanation): boolean => findViewChangeWait(explanation) !== undefined;
 
-function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState {
-  const has = (code: CauseCode) => causes.some((cause) => cause.code === code);
-  if (has('draining')) return 'draining';
+function replicaStateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState {
+  const hasCause = (code: CauseCode) => causes.some((cause) => cause.code === code);
+  if (hasCause('draining')) return 'draining';
   if (phase === 'quarantine') return 'quarantine';
-  if (has('no-quorum') || has('observer-cut-off')) return 'cut-off';
+  if (hasCause('no-quorum') || hasCause('observer-cut-off')) return 'cut-off';
   if (phase === 'view-change') return 'view-change';
-  if (has('catching-up') || has('behind')) return 'catching-up';
+  if (hasCause('catching-up') || hasCause('behind')) return 'catching-up';
   // The core may fetch a checkpoint although no peer is believed to be ahead. That is no reason for an alarm.
   return phase === 'catching-up' ? 'ordering' : phase;
 }
@@ -133,7 +133,7 @@ function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState
 function appCausesOf(report: Report): ReplicaCause[] {
   const { app, state, explanation } = report;
   const own = { who: [explanation.self], since: null };
-  const causes: ReplicaCause[] = splitOf(report);
+  const causes: ReplicaCause[] = reportedSplitCauses(report);
   if (app) return [{ code: 'application', ...own, ...app }, ...causes];
   const ms = state?.lagMs ?? 0;
   if (ms > overdueMs(explanation.baseTimeoutMs) / 2) causes.push({ code: 'app-slow', ...own, ms });
@@ -141,15 +141,15 @@ function appCausesOf(report: Report): ReplicaCause[] {
 }
 
 /** Returns a cause if the application's pin keeps the log beyond its limits, or keeps it while the disk is low. */
-function logPinnedOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
+function logPinnedCauses({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
   const pin = state?.pinsLog;
   if (pin === undefined || !(pin.isBeyondLimits || disks.low.includes(self))) return [];
   return [{ code: 'log-pinned', who: [self], since: null, stage: pin.isWhole ? 'whole' : 'durable', height: pin.from }];
 }
 
-const drainingOf = ({ self }: Explanation): ReplicaCause => ({ code: 'draining', who: [self], since: null });
+const drainingCause = ({ self }: Explanation): ReplicaCause => ({ code: 'draining', who: [self], since: null });
 
-function causesOf(report: Report): ReplicaCause[] {
+function findConsensusCauses(report: Report): ReplicaCause[] {
   const { explanation } = report;
   const { at, self, waits, peers } = explanation;
   if (report.reach?.isCutOff) {
@@ -157,48 +157,50 @@ function causesOf(report: Report): ReplicaCause[] {
     return [{ code: 'observer-cut-off', who: [self], since: null, have, need, of }];
   }
 
-  const away = peers.filter((peer) => !answers(explanation, peer)).map(({ replica }) => replica);
+  const away = peers.filter((peer) => !isPeerResponsive(explanation, peer)).map(({ replica }) => replica);
   // [REC-1] A quarantine comes first: no other repair lets the replica vote.
-  let causes: ReplicaCause[] = quarantineOf(explanation);
-  const noQuorum = noQuorumOf(explanation, away);
+  let causes: ReplicaCause[] = quarantineCauses(explanation);
+  const noQuorum = noQuorumCause(explanation, away);
   // The local disk comes next, unless a quorum or a working set is missing.
-  const ownDisk = ownDiskOf(report);
+  const ownDisk = slowDiskCause(report);
   const { proven } = explanation;
   const guilty: ReplicaCause[] = proven.length > 0 ? [{ code: 'proven-faulty', who: proven, since: null }] : [];
   if (noQuorum !== null) return [...causes, noQuorum, ...(ownDisk === null ? [] : [ownDisk]), ...guilty];
 
   if (ownDisk !== null) causes.push(ownDisk);
-  const stalled = ownDisk === null ? stalledOf(explanation) : null;
+  const stalled = ownDisk === null ? stalledCause(explanation) : null;
   if (stalled !== null) causes.push(stalled);
   const misdated = explanation.clock?.misdated ?? null;
   if (misdated !== null)
     causes.push({ code: 'proposal-misdated', who: [explanation.primary], since: null, ...misdated });
 
-  const present = (who: readonly ReplicaId[]) => who.filter((id) => id !== self && !away.includes(id));
+  const reachablePeersAmong = (who: readonly ReplicaId[]) => who.filter((id) => id !== self && !away.includes(id));
   for (const wait of explanation.phase === 'quarantine' ? [] : waits) {
-    const late = at - wait.since > patienceMs(explanation);
+    const late = at - wait.since > normalWaitMsMax(explanation);
     const { missing, otherwise = [] } = wait;
     // Those that voted for another block are honest, or liars that another cause names.
     const silent = missing.filter((id) => !otherwise.includes(id));
-    const cause = twoProposalsOf(explanation, wait) ?? causeOf(explanation, wait, present(silent), late);
+    const cause =
+      twoProposalsCause(explanation, wait) ?? causeForWait(explanation, wait, reachablePeersAmong(silent), late);
     // One block in flight represents all, because they wait for the same thing.
     if (cause !== null && !causes.some(({ code }) => code === cause.code)) causes.push(cause);
   }
 
   // Missing votes make the primary late too, so the waits come first.
-  const slow = primarySlowOf(explanation);
+  const slow = slowPrimaryCause(explanation);
   if (slow !== null) causes.push(slow);
 
   // [CHP-2] No election succeeds without the working set.
-  const set = causes.find(({ code }) => code === 'working-set');
-  if (set !== undefined) causes = [set, ...causes.filter((each) => each !== set && each.code !== 'view-change')];
+  const workingSetCause = causes.find(({ code }) => code === 'working-set');
+  if (workingSetCause !== undefined)
+    causes = [workingSetCause, ...causes.filter((each) => each !== workingSetCause && each.code !== 'view-change')];
 
   // A missing block is a more precise cause than being behind.
-  const behind = causes.some(({ code }) => code === 'block-missing') ? null : behindOf(explanation, away);
+  const behind = causes.some(({ code }) => code === 'block-missing') ? null : laggingCause(explanation, away);
   if (behind !== null) causes.push(behind);
 
   const isBlamed = (id: ReplicaId) => causes.some(({ code, who }) => code !== 'clock-off' && who.includes(id));
-  const silent = voteless(
+  const silent = findNonVotingPeers(
     explanation,
     peers.filter(({ replica }) => !away.includes(replica) && !isBlamed(replica)),
   );
@@ -208,14 +210,19 @@ function causesOf(report: Report): ReplicaCause[] {
   }
 
   causes.push(...guilty);
-  const clockOff = clockOffOf(explanation);
+  const clockOff = clockSkewCause(explanation);
   if (clockOff !== null) causes.push(clockOff);
 
   const isNamed = ({ code, who }: ReplicaCause, id: ReplicaId) =>
     (code === 'primary-silent' || code === 'working-set') && who.includes(id);
   const gone = away.filter((id) => !causes.some((cause) => isNamed(cause, id)));
   if (gone.length > 0)
-    causes.push({ code: 'member-away', who: gone, since: lastHeard(explanation, gone), ...counted(explanation, away) });
+    causes.push({
+      code: 'member-away',
+      who: gone,
+      since: lastMessageTime(explanation, gone),
+      ...countReachable(explanation, away),
+    });
   return withLowDisks(explanation, causes);
 }
 
@@ -223,31 +230,32 @@ function causesOf(report: Report): ReplicaCause[] {
  * Adds the reasons of failed connections.
  * A peer that answers only in small frames is a cause of its own, and explains waits.
  */
-function withFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaCause[] {
+function withConnectionFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaCause[] {
   const { explanation } = report;
-  const claims = claimsOf(report);
-  const about = (ids: readonly ReplicaId[]) => claims.filter(({ who }) => ids.includes(who[0]!));
-  const who = about(explanation.peers.flatMap((peer) => (answers(explanation, peer) ? peer.replica : []))).flatMap(
-    (claim) => (claim.code === 'small-frames' ? claim.who : []),
-  );
+  const claims = connectionFailureClaims(report);
+  const claimsAbout = (ids: readonly ReplicaId[]) => claims.filter(({ who }) => ids.includes(who[0]!));
+  const who = claimsAbout(
+    explanation.peers.flatMap((peer) => (isPeerResponsive(explanation, peer) ? peer.replica : [])),
+  ).flatMap((claim) => (claim.code === 'small-frames' ? claim.who : []));
 
   const all = [...causes];
   const pairs = who.map((id) => [explanation.self, id] as const);
   const position = causes.findLastIndex(({ code }) => code === 'quarantine' || code === 'no-quorum') + 1;
   if (who.length > 0) all.splice(position, 0, { code: 'link-down', who, since: null, pairs });
   return all.map((cause) =>
-    awayCodes.includes(cause.code) ? withReasons(cause, about(cause.who), Number.POSITIVE_INFINITY) : cause,
+    awayCodes.includes(cause.code) ? withReasons(cause, claimsAbout(cause.who), Number.POSITIVE_INFINITY) : cause,
   );
 }
 
 const awayCodes: readonly CauseCode[] = ['no-quorum', 'member-away', 'link-down', 'primary-silent'];
 
 export function withReasons<C extends Cause>(cause: C, claims: readonly Reason[], liarsMax: number): C {
-  return claims.length === 0 ? cause : { ...cause, reasons: reasonsOf(claims, liarsMax) };
+  return claims.length === 0 ? cause : { ...cause, reasons: mergeFailureClaims(claims, liarsMax) };
 }
 
 /** True if so many disks are low that only control and grant transactions are ordered. */
-export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
+export const isStoppedByLowDisks = (cause: Cause): boolean =>
+  cause.code === 'disk-low' && cause.who.length > cause.lowMax;
 
 /**
  * Adds low disks as the last cause.
@@ -256,11 +264,13 @@ export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' &
 function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCause[]): ReplicaCause[] {
   if (low.length === 0) return causes;
   const cause: ReplicaCause = { code: 'disk-low', who: low, since: null, lowMax };
-  return isDiskStop(cause) ? [cause, ...causes.filter(({ code }) => code !== 'proposal-missing')] : [...causes, cause];
+  return isStoppedByLowDisks(cause)
+    ? [cause, ...causes.filter(({ code }) => code !== 'proposal-missing')]
+    : [...causes, cause];
 }
 
 /** Returns a cause if more than f replicas vote for another block. One is honest, so the primary signed both. */
-function twoProposalsOf(
+function twoProposalsCause(
   { primary, peers }: Explanation,
   { otherwise = [], need, height, since }: Wait,
 ): ReplicaCause | null {
@@ -270,7 +280,7 @@ function twoProposalsOf(
     : null;
 }
 
-function quarantineOf({ self, phase, waits }: Explanation): ReplicaCause[] {
+function quarantineCauses({ self, phase, waits }: Explanation): ReplicaCause[] {
   if (phase !== 'quarantine') return [];
   return waits.map(({ what, since, height, view, have, need, missing: from }) => {
     const stage = what === 'standing' || what === 'readmission' ? what : 'view';
@@ -278,14 +288,14 @@ function quarantineOf({ self, phase, waits }: Explanation): ReplicaCause[] {
   });
 }
 
-const counted = ({ peers, quorum }: Explanation, away: readonly ReplicaId[]): Counted => ({
+const countReachable = ({ peers, quorum }: Explanation, away: readonly ReplicaId[]): QuorumCount => ({
   have: peers.length + 1 - away.length,
   need: quorum,
   of: peers.length + 1,
 });
 
-function noQuorumOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
-  const count = counted(explanation, away);
+function noQuorumCause(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
+  const count = countReachable(explanation, away);
   if (count.have >= count.need) return null;
   return { code: 'no-quorum', who: away, since: quorumLostAt(explanation, away), ...count };
 }
@@ -297,7 +307,7 @@ function quorumLostAt({ peers, quorum }: Explanation, away: readonly ReplicaId[]
   return times.sort((a, b) => (b ?? 0) - (a ?? 0))[short - 1] ?? null;
 }
 
-function lastHeard({ peers }: Explanation, who: readonly ReplicaId[]): Millis | null {
+function lastMessageTime({ peers }: Explanation, who: readonly ReplicaId[]): Millis | null {
   const times = peers.flatMap(({ replica, heardAt }) => (who.includes(replica) && heardAt !== null ? [heardAt] : []));
   return latestOf(times);
 }
@@ -307,18 +317,18 @@ export const latestOf = (times: readonly Millis[]): Millis | null =>
 export const earliestOf = (times: readonly Millis[]): Millis | null =>
   times.length === 0 ? null : asMillis(Math.min(...times));
 
-function ownDiskOf({ explanation, writingMs }: Report): ReplicaCause | null {
+function slowDiskCause({ explanation, writingMs }: Report): ReplicaCause | null {
   const { at, self, waits } = explanation;
   // The current write counts too, because the others may order without this replica's votes, and then nothing waits.
   const ms = Math.max(writingMs, ...waits.map(({ missing, since }) => (missing.includes(self) ? at - since : 0)));
-  return ms > patienceMs(explanation) ? { code: 'disk-slow', who: [self], since: plus.millis(at, -ms), ms } : null;
+  return ms > normalWaitMsMax(explanation) ? { code: 'disk-slow', who: [self], since: plus.millis(at, -ms), ms } : null;
 }
 
 /** Returns the longer of the loop and disk stalls, if it lasted half a timeout and ended less than two timeouts ago. */
-function stalledOf(explanation: Explanation): ReplicaCause | null {
+function stalledCause(explanation: Explanation): ReplicaCause | null {
   const { at, self, stalls, baseTimeoutMs } = explanation;
   let longest: ReplicaCause | null = null;
-  let most = patienceMs(explanation);
+  let most = normalWaitMsMax(explanation);
   for (const what of ['loop', 'disk'] as const) {
     const last = stalls[what];
     if (last === null || last.ms <= most || at - last.at > 2 * baseTimeoutMs) continue;
@@ -331,7 +341,7 @@ function stalledOf(explanation: Explanation): ReplicaCause | null {
 /**
  * Returns a cause if this replica's wall clock differs from those of its peers by more than the chain allows.
  */
-function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
+function clockSkewCause({ self, clock }: Explanation): ReplicaCause | null {
   const offMs = clock?.offMs ?? 0;
   return clock === null || Math.abs(offMs) <= clock.driftMsMax
     ? null
@@ -339,7 +349,7 @@ function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
 }
 
 /** Reports a slow primary when its delay counter is a quarter full. A shorter delay may be temporary. */
-function primarySlowOf({ pace, primary, view }: Explanation): ReplicaCause | null {
+function slowPrimaryCause({ pace, primary, view }: Explanation): ReplicaCause | null {
   if (pace === null || pace.lateMs <= pace.lateMsMax / 4) return null;
   const { lateMs, lateMsMax, owedSince } = pace;
   return { code: 'primary-slow', who: [primary], since: owedSince, view, lateMs, lateMsMax };
@@ -348,7 +358,7 @@ function primarySlowOf({ pace, primary, view }: Explanation): ReplicaCause | nul
 /** The tolerated time without progress. Peers are asked in turn, each for one timeout. */
 const GAIN_TIMEOUTS_MAX = 4;
 
-function behindOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
+function laggingCause(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
   const { at, self, phase, height, highestSeen: to, catchUp, baseTimeoutMs, window, peers } = explanation;
   if (to <= height) return null;
 
@@ -370,7 +380,12 @@ function behindOf(explanation: Explanation, away: readonly ReplicaId[]): Replica
  * `who`: the reachable members of `wait.missing`.
  * Returns null if nothing is wrong yet, or if another cause explains the wait.
  */
-function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[], late: boolean): ReplicaCause | null {
+function causeForWait(
+  explanation: Explanation,
+  wait: Wait,
+  who: readonly ReplicaId[],
+  late: boolean,
+): ReplicaCause | null {
   const { at, self, view, mempool, peers, baseTimeoutMs } = explanation;
   const { what, height, since, have, need } = wait;
   const count = { have, need, of: peers.length + 1 };
@@ -399,7 +414,7 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
     case 'working-set': {
       // A member that has returned is late only if it was asked long enough ago.
       const run = explanation.waits.find((each) => each.what === 'promise');
-      const isLate = run !== undefined && at - run.since > patienceMs(explanation);
+      const isLate = run !== undefined && at - run.since > normalWaitMsMax(explanation);
       return isLate || who.length === 0 ? { code: what, who: wait.missing, since, from: who } : null;
     }
     case 'standing':
@@ -423,25 +438,25 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
  * Returns the fix for the first cause, which often removes the others.
  * A quarantine needs answers, which absent members cannot give.
  */
-export function actionOf(causes: readonly Cause[]): Action | null {
+export function recommendAction(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;
 
   // If the application pins the log, a lower retention limit would free no disk space. So remove the pin first.
   const pinned = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
-  if (first.code === 'disk-low' && pinned !== undefined) return actionFor(pinned);
+  if (first.code === 'disk-low' && pinned !== undefined) return actionForCause(pinned);
 
   const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
   const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
-  return actionFor(isWaiting && away !== undefined ? away : first);
+  return actionForCause(isWaiting && away !== undefined ? away : first);
 }
 
 /**
  * If a connection fails for a known reason, the action removes that reason.
  * It never concerns a membership or a key.
  */
-export function actionFor(cause: Cause): Action | null {
-  const plain = plainActionFor(cause);
+export function actionForCause(cause: Cause): Action | null {
+  const plain = defaultActionFor(cause);
   const [first] = cause.reasons ?? [];
   if (plain === null || first === undefined || first.code === 'no-answer') return plain;
 
@@ -466,9 +481,9 @@ const plainActions: readonly (readonly [ActionCode, ...CauseCode[]])[] = [
   ['wait', 'catching-up', 'two-proposals', 'proposal-missing', 'proposal-misdated', 'primary-silent', 'primary-slow'],
 ];
 
-function plainActionFor(cause: Cause): Action | null {
+function defaultActionFor(cause: Cause): Action | null {
   const { code, who } = cause;
-  const all = (code: ActionCode): Action => ({ code, who, count: code === 'wait' ? 0 : who.length });
+  const actionOnAllMembers = (code: ActionCode): Action => ({ code, who, count: code === 'wait' ? 0 : who.length });
   switch (code) {
     case 'draining':
       return null;
@@ -477,15 +492,15 @@ function plainActionFor(cause: Cause): Action | null {
     case 'working-set':
       return cause.from.length === 0 ? { code: 'start', who, count: 1 } : { code: 'look', who: cause.from, count: 1 };
     case 'quarantine':
-      if (cause.stage === 'view') return all('wait');
+      if (cause.stage === 'view') return actionOnAllMembers('wait');
       return cause.stage === 'readmission'
         ? { code: 'submit', who, count: 0 }
         : { code: 'look', who: cause.from, count: Math.min(cause.from.length, cause.need - cause.have) };
     case 'view-change':
-      if (cause.stage === 'leader' && who.length > 0) return all('connect');
+      if (cause.stage === 'leader' && who.length > 0) return actionOnAllMembers('connect');
       return cause.stage !== 'opening' && who.length > 0
         ? { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) }
-        : all('wait');
+        : actionOnAllMembers('wait');
     case 'votes-missing':
     case 'checkpoint-missing':
       return { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) };
@@ -493,31 +508,31 @@ function plainActionFor(cause: Cause): Action | null {
     case 'block-missing':
       return { code: 'look', who, count: Math.min(who.length, 1) };
     case 'app-split':
-      return all(cause.groups.some(({ length }) => length >= cause.need) ? 'rebuild' : 'compare');
+      return actionOnAllMembers(cause.groups.some(({ length }) => length >= cause.need) ? 'rebuild' : 'compare');
     case 'app-code':
-      return { ...all('code'), about: 'unnamed' };
+      return { ...actionOnAllMembers('code'), about: 'unnamed' };
     case 'app-missing':
       return { code: 'run', who, count: cause.need - cause.have };
     case 'damaged':
-      return { ...all('repair'), part: cause.part };
+      return { ...actionOnAllMembers('repair'), part: cause.part };
     case 'log-pinned':
-      return all(cause.stage === 'whole' ? 'export' : 'store');
+      return actionOnAllMembers(cause.stage === 'whole' ? 'export' : 'store');
     case 'requests-fail':
-      return { ...all('answer'), answer: cause.answer };
+      return { ...actionOnAllMembers('answer'), answer: cause.answer };
     case 'application':
-      if (cause.stage === 'stopped') return all('start-app');
-      if (cause.pauseReason !== undefined) return { ...all('code'), about: cause.pauseReason };
-      if (cause.mismatch !== undefined) return all('set-aside');
+      if (cause.stage === 'stopped') return actionOnAllMembers('start-app');
+      if (cause.pauseReason !== undefined) return { ...actionOnAllMembers('code'), about: cause.pauseReason };
+      if (cause.mismatch !== undefined) return actionOnAllMembers('set-aside');
       // If only one member fails at a transaction, its host is at fault.
       if (who.length > 1 && cause.failing?.transaction !== undefined)
-        return { ...all('code'), about: 'skip', transaction: cause.failing.transaction };
+        return { ...actionOnAllMembers('code'), about: 'skip', transaction: cause.failing.transaction };
       if (who.length > 1 && (cause.stage === 'failed' || cause.stage === 'hung'))
-        return { ...all('code'), about: 'stopped' };
-      return all(cause.stage === 'diverged' ? 'rebuild' : 'look');
+        return { ...actionOnAllMembers('code'), about: 'stopped' };
+      return actionOnAllMembers(cause.stage === 'diverged' ? 'rebuild' : 'look');
     case 'disk-low':
-      return { code: 'free', who, count: who.length - (isDiskStop(cause) ? cause.lowMax : 0) };
+      return { code: 'free', who, count: who.length - (isStoppedByLowDisks(cause) ? cause.lowMax : 0) };
     case 'stalled':
-      return all(cause.what === 'disk' ? 'disk' : 'look');
+      return actionOnAllMembers(cause.what === 'disk' ? 'disk' : 'look');
   }
-  return all(plainActions.find((row) => row.includes(code))?.[0] ?? 'look');
+  return actionOnAllMembers(plainActions.find((row) => row.includes(code))?.[0] ?? 'look');
 }

@@ -13,17 +13,17 @@ export type Duplicate = NonNullable<Report['duplicates']>[number];
 
 type DuplicateCause = Extract<Cause, { code: 'duplicate-process' }>;
 
-const causeOf = (id: ReplicaId, addresses: readonly string[]): DuplicateCause => ({
+const duplicateProcessCause = (id: ReplicaId, addresses: readonly string[]): DuplicateCause => ({
   code: 'duplicate-process',
   who: [id],
   since: null,
   addresses,
 });
 
-export const duplicatesOf = ({ explanation, duplicates = [] }: Report): DuplicateCause[] =>
+export const duplicateProcessCauses = ({ explanation, duplicates = [] }: Report): DuplicateCause[] =>
   explanation.peers.flatMap(({ replica }) => {
-    const found = duplicates.find((each) => each.replica === replica);
-    return found === undefined ? [] : [causeOf(replica, found.addresses)];
+    const duplicate = duplicates.find((each) => each.replica === replica);
+    return duplicate === undefined ? [] : [duplicateProcessCause(replica, duplicate.addresses)];
   });
 
 /** Returns only the members and addresses that more than `liarsMax` replicas report. */
@@ -35,13 +35,13 @@ export function confirmedDuplicates(
     diagnosis.causes.flatMap((cause) => (cause.code === 'duplicate-process' ? [{ ...cause, replica }] : [])),
   );
 
-  const sources = (some: typeof claims) => [...new Set(some.map(({ replica }) => replica))];
+  const reportersOf = (some: typeof claims) => [...new Set(some.map(({ replica }) => replica))];
   return [...new Set(claims.flatMap(({ who }) => who))].flatMap((id) => {
     const about = claims.filter(({ who }) => who.includes(id));
     const addresses = [...new Set(about.flatMap((claim) => claim.addresses))].filter(
-      (address) => sources(about.filter((claim) => claim.addresses.includes(address))).length > liarsMax,
+      (address) => reportersOf(about.filter((claim) => claim.addresses.includes(address))).length > liarsMax,
     );
-    const by = sources(about);
-    return by.length > liarsMax ? [{ cause: causeOf(id, addresses), by }] : [];
+    const by = reportersOf(about);
+    return by.length > liarsMax ? [{ cause: duplicateProcessCause(id, addresses), by }] : [];
   });
 }

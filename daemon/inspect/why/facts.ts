@@ -6,20 +6,20 @@
 
 import { quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { NamedCause } from './causes.ts';
+import type { ReportedCause } from './causes.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import type { HealthInput, NetworkFigures } from './health-types.ts';
 import type { NetworkDiagnosis } from './network.ts';
 import type { Report } from './schema.ts';
 import {
-  byName,
-  distinct,
+  classifyUsers,
+  distinctValues,
+  groupByName,
   median,
   overdueMs,
   requestKinds,
   type SeenUser,
   type ServiceFigures,
-  sortUsers,
 } from './service.ts';
 import type { Formatter } from './words.ts';
 
@@ -36,7 +36,7 @@ export type Members = readonly Pick<Witness, 'id'>[];
 /**
  * Weighs the reports. [WHY-15] A statement is a fact if it comes from the local node, or from at least f + 1 members.
  */
-export class Reports {
+export class MemberReports {
   readonly input: HealthInput;
   readonly all: readonly Witness[];
   readonly network: NetworkDiagnosis;
@@ -59,59 +59,61 @@ export class Reports {
     this.oneHonest = input.doubt ? oneHonest : 1;
     this.overdueMs = overdueMs(input.timeoutMs);
 
-    const reported = -this.most((each) => -quietMsOf(each), Number.NEGATIVE_INFINITY);
+    const reported = -this.highestConfirmed((each) => -quietMsOf(each), Number.NEGATIVE_INFINITY);
     this.quietMs = Math.min(reported, input.doubt?.provenMsAgo ?? reported);
 
     this.users = requestKinds.map((kind) => {
       const seen = all.flatMap((each) => requestsOf(each, kind)?.users.map((user) => ({ ...user, id: each.id })) ?? []);
-      return { kind, seen, ...sortUsers(seen, (some) => this.isFact(some)) };
+      return { kind, seen, ...classifyUsers(seen, (some) => this.areEnoughWitnesses(some)) };
     });
   }
 
-  figures(): NetworkFigures {
+  networkFigures(): NetworkFigures {
     const timed = this.all.filter((each) => (requestsOf(each, 'receipt')?.ms ?? null) !== null);
     // Among fewer, the median may be a liar's.
     const fair = timed.length >= 2 * this.oneHonest - 1 ? timed : timed.filter(({ id }) => this.#isLocalNode(id));
     const receipts = fair.flatMap((each) => requestsOf(each, 'receipt') ?? []);
-    const middle = (key: 'ms' | 'usualMs') => median(receipts, (each) => each[key] ?? 0)?.[key] ?? null;
+    const medianReceiptTime = (key: 'ms' | 'usualMs') => median(receipts, (each) => each[key] ?? 0)?.[key] ?? null;
     return {
-      commitMs: middle('ms'),
-      usualMs: middle('usualMs'),
-      waitingMs: this.most(({ service }) => service.waitingMs),
-      users: this.atLeast(this.users.flatMap(({ seen }) => seen)),
-      unserved: this.atLeast(this.users.flatMap(({ failing }) => failing)),
+      commitMs: medianReceiptTime('ms'),
+      usualMs: medianReceiptTime('usualMs'),
+      waitingMs: this.highestConfirmed(({ service }) => service.waitingMs),
+      users: this.countConfirmedUsers(this.users.flatMap(({ seen }) => seen)),
+      unserved: this.countConfirmedUsers(this.users.flatMap(({ failing }) => failing)),
     };
   }
 
   /** Returns a number of users that is a fact: each of f members may have invented the users that too few confirm. */
-  atLeast(seen: readonly SeenUser[]): number {
-    const users = byName(seen);
-    const doubtful = users.filter((same) => !this.isFact(same)).flatMap((same) => distinct(same, 'id'));
+  countConfirmedUsers(seen: readonly SeenUser[]): number {
+    const users = groupByName(seen);
+    const doubtful = users
+      .filter((same) => !this.areEnoughWitnesses(same))
+      .flatMap((same) => distinctValues(same, 'id'));
     const counts = this.all.map(({ id }) => doubtful.filter((each) => each === id).length).sort((a, b) => b - a);
     const invented = counts.slice(0, this.oneHonest - 1).reduce((sum, count) => sum + count, 0);
-    return Math.max(users.length - invented, users.filter((same) => this.isFact(same)).length);
+    return Math.max(users.length - invented, users.filter((same) => this.areEnoughWitnesses(same)).length);
   }
 
   /** Marks a `cut-off` cause as a claim if too few of the remaining members say that they go on. */
-  weighed(said: NamedCause): NamedCause {
-    const others = this.all.filter(({ id }) => !said.cause.who.includes(id));
-    const isClaim = said.cause.code === 'cut-off' && others.length > 0 && !this.isFact(others);
-    return isClaim ? { ...said, by: others.map(({ id }) => id), isClaim } : said;
+  markIfUnconfirmed(reportedCause: ReportedCause): ReportedCause {
+    const others = this.all.filter(({ id }) => !reportedCause.cause.who.includes(id));
+    const isClaim = reportedCause.cause.code === 'cut-off' && others.length > 0 && !this.areEnoughWitnesses(others);
+    return isClaim ? { ...reportedCause, by: others.map(({ id }) => id), isClaim } : reportedCause;
   }
 
   /** Returns the highest figure that is a fact, or `none`. */
-  most(figure: (witness: Witness) => number, none = 0): number {
+  highestConfirmed(figure: (witness: Witness) => number, none = 0): number {
     const figures = this.all.map(figure).sort((a, b) => b - a);
     const localNode = this.all.filter(({ id }) => this.#isLocalNode(id)).map(figure);
     return Math.max(figures[this.oneHonest - 1] ?? none, ...localNode);
   }
 
-  isFact(some: Members): boolean {
-    return distinct(some, 'id').length >= this.oneHonest || some.some(({ id }) => this.#isLocalNode(id));
+  areEnoughWitnesses(some: Members): boolean {
+    return distinctValues(some, 'id').length >= this.oneHonest || some.some(({ id }) => this.#isLocalNode(id));
   }
 
   /** True if these members and the stopped ones leave too few for a quorum. */
-  leaveNoQuorum(some: Members): boolean {
+  isQuorumLostWithout(some: Members): boolean {
     const { names, doubt } = this.input;
     return some.length > 0 && names.length - some.length - (doubt?.down.length ?? 0) < this.quorum;
   }

@@ -6,25 +6,38 @@
 import { toHex } from '../../../crypto/bytes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import { diagnose, isFault } from './diagnosis.ts';
-import { marginForm } from './margin.ts';
+import { marginToJson } from './margin.ts';
 import type { Report } from './schema.ts';
-import { describeAction, describeCause, describePeer, describeWait, formatterOf, headline } from './words.ts';
+import {
+  createFormatter,
+  describeAction,
+  describeCause,
+  describePeer,
+  describeWait,
+  replicaHeadline,
+} from './words.ts';
 
-/** `named` gives the form of a member. */
-export function diagnosisForm<Name>(report: Report, names: readonly string[], named: (id: ReplicaId) => Name) {
+/** `memberToJson` gives the form of a member. */
+export function diagnosisToJson<Name>(report: Report, names: readonly string[], memberToJson: (id: ReplicaId) => Name) {
   const { explanation } = report;
   const diagnosis = diagnose(report);
   const { state, causes, ready, action, margin } = diagnosis;
-  const formatter = formatterOf(explanation, names);
+  const formatter = createFormatter(explanation, names);
   return {
     healthy: !causes.some(isFault),
     ready,
     state,
-    words: headline(diagnosis, explanation, formatter, report.service),
-    causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: describeCause(cause, formatter) })),
+    words: replicaHeadline(diagnosis, explanation, formatter, report.service),
+    causes: causes.map((cause) => ({
+      ...cause,
+      who: cause.who.map(memberToJson),
+      words: describeCause(cause, formatter),
+    })),
     action:
-      action === null ? null : { ...action, who: action.who.map(named), words: describeAction(action, formatter) },
-    margin: marginForm(margin, named),
+      action === null
+        ? null
+        : { ...action, who: action.who.map(memberToJson), words: describeAction(action, formatter) },
+    margin: marginToJson(margin, memberToJson),
     waits: explanation.waits.map((wait) => describeWait(wait, formatter)),
     heard: explanation.peers.map((peer) => describePeer(peer, formatter)),
     explanation: { ...explanation, hash: toHex(explanation.hash) },

@@ -4,8 +4,8 @@
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { Action } from './causes.ts';
-import type { Margin } from './margin.ts';
-import type { Asked, NetworkDiagnosis } from './network.ts';
+import type { FailureMargin } from './margin.ts';
+import type { NetworkDiagnosis, PolledReplica } from './network.ts';
 import type { Activity } from './service.ts';
 
 /** From the best to the worst. docs/reference/causes.md gives their meanings. Only release 0.4 sends `lapsed`. */
@@ -26,7 +26,7 @@ export interface HealthInput {
   readonly protocol: Protocol;
   readonly names: readonly string[];
   readonly timeoutMs: number;
-  readonly asked: readonly Asked[];
+  readonly asked: readonly PolledReplica[];
   /** Absent if no report can be false, and each missing one means a stopped replica: in a simulation or a recording. */
   readonly doubt?: {
     /** The health checker's own node, whose measurements count without a second witness. */
@@ -39,7 +39,7 @@ export interface HealthInput {
 }
 
 /** A cause in words. `by`: the members that report it. A claim may be a lie. */
-export interface ToldCause {
+export interface DescribedCause {
   readonly [further: string]: unknown;
   readonly code: string;
   readonly who: readonly string[];
@@ -59,7 +59,7 @@ export interface NetworkFigures {
   readonly unserved: number;
 }
 
-export interface Judgement {
+export interface HealthAssessment {
   readonly code: ServiceCode;
   /** The first part of the headline, which says what users get. If they are served, the rest of a healthy headline. */
   readonly words: string;
@@ -69,7 +69,7 @@ export interface Judgement {
   readonly isOutage: boolean;
   readonly figures: NetworkFigures;
   /** The most important cause comes first. */
-  readonly causes: readonly ToldCause[];
-  readonly margin: Margin;
+  readonly causes: readonly DescribedCause[];
+  readonly margin: FailureMargin;
   readonly network: NetworkDiagnosis;
 }

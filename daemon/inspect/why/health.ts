@@ -1,7 +1,7 @@
 // Computes the health status of a network from its members' reports: first whether users are served, then why not. This
 // is the main file of why/. `synod why`, the console and the incident viewer all show its result. No I/O.
 //
-// `judge` takes three steps: facts.ts weighs the reports, status.ts says what users get, and ranking.ts orders the
+// `assessHealth` takes three steps: facts.ts weighs the reports, status.ts says what users get, and ranking.ts orders the
 // causes.
 //
 // One member's report is enough for `partial` and `slow`, and the headline then says whose report it is. So a liar can
@@ -21,19 +21,19 @@
 import { quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { isFault } from './diagnosis.ts';
-import { Reports, type Witness } from './facts.ts';
-import type { HealthInput, Judgement } from './health-types.ts';
-import { marginFor } from './margin.ts';
+import { MemberReports, type Witness } from './facts.ts';
+import type { HealthAssessment, HealthInput } from './health-types.ts';
+import { computeFailureMargin } from './margin.ts';
 import { diagnoseNetwork, networkFormatter } from './network.ts';
-import { asideCodes, isOfDisk, ranked, slowDisksOf, toldOf } from './ranking.ts';
+import { isSlowDiskCause, nonBlockingCodes, rankCauses, slowDiskCauses, toDescribedCause } from './ranking.ts';
 import type { ServiceFigures } from './service.ts';
-import { statusOf } from './status.ts';
-import { describeFaultless, describeMayFail, listed } from './words.ts';
+import { serviceStatusOf } from './status.ts';
+import { describeFaultless, describeMayFail, joinNames } from './words.ts';
 
 /**
  * Returns what users get, and the causes in order of importance.
  */
-export function judge(input: HealthInput): Judgement {
+export function assessHealth(input: HealthInput): HealthAssessment {
   const { protocol, names, asked, doubt } = input;
   const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
   const network = diagnoseNetwork({ members: names.length, quorum, asked, witnesses: doubt ? oneHonest : 1 });
@@ -42,62 +42,63 @@ export function judge(input: HealthInput): Judgement {
   const witnesses = asked.flatMap(({ replica: id, report }, index): Witness[] => {
     const diagnosis = network.replicas[index]?.diagnosis;
     if (!report || !diagnosis) return [];
-    return [{ id, report, diagnosis, service: report.service ?? estimatedService(report.explanation) }];
+    return [{ id, report, diagnosis, service: report.service ?? estimateServiceFigures(report.explanation) }];
   });
-  const reports = new Reports(input, witnesses, network, formatter);
+  const reports = new MemberReports(input, witnesses, network, formatter);
 
-  const slowDisks = slowDisksOf(reports);
+  const slowDisks = slowDiskCauses(reports);
   const useless = slowDisks.flatMap(({ cause }) => cause.who);
   const voting = network.margin.voting.filter((id) => !useless.includes(id));
-  const margin = marginFor(voting, { ...network.margin, quorum });
+  const margin = computeFailureMargin(voting, { ...network.margin, quorum });
 
-  const { answers = [], ...service } = statusOf(reports, margin);
-  const causes = ranked(
+  const { answers = [], ...service } = serviceStatusOf(reports, margin);
+  const causes = rankCauses(
     reports,
-    [...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks, ...answers],
+    [...network.causes.filter(({ cause }) => !isSlowDiskCause(cause)), ...slowDisks, ...answers],
     service.code,
   );
 
   return {
     isOutage: false,
     ...service,
-    figures: reports.figures(),
-    causes: causes.map((said) => toldOf(said, causes, formatter)),
+    figures: reports.networkFigures(),
+    causes: causes.map((reported) => toDescribedCause(reported, causes, formatter)),
     margin,
     network,
   };
 }
 
 /** Estimates the service of a core without a meter: one that is simulated or recorded. */
-function estimatedService({ at, mempool, waits }: Explanation): ServiceFigures {
+function estimateServiceFigures({ at, mempool, waits }: Explanation): ServiceFigures {
   const waitingMs = mempool.bundles === 0 ? 0 : Math.max(0, ...waits.map(({ since }) => at - since));
   return { waitingMs, quietMs: null, writeMs: 0, requests: [] };
 }
 
 /** Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
-export function healthStatusOf({ code, words, isOutage, causes, margin, activity }: Judgement) {
+export function healthStatusOf({ code, words, isOutage, causes, margin, activity }: HealthAssessment) {
   const [first] = causes;
   const action = first?.action?.words ?? null;
-  const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
+  const makeStatus = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
   const isServed = code === 'idle' || code === 'served';
   const good = code === 'served' ? 'users are served' : 'a quorum works, and no known user sends requests';
   if (isServed) {
-    if (first === undefined) return told('well', describeFaultless(activity, words));
+    if (first === undefined) return makeStatus('well', describeFaultless(activity, words));
 
     const limit = code === 'served' ? `${good}, and ${first.words}` : first.words;
-    if (!isFault(first)) return told('well', describeFaultless(activity, words, limit));
+    if (!isFault(first)) return makeStatus('well', describeFaultless(activity, words, limit));
 
     // Nobody counts the users that know only an absent member.
     const isMemberAway = code === 'served' && first.code === 'member-away' && !first.isClaim;
-    const except = isMemberAway ? `not at ${listed(first.who)}: ` : '';
-    return told('warning', `degraded: ${good}, but ${except}${first.words}; ${describeMayFail(margin)}`);
+    const except = isMemberAway ? `not at ${joinNames(first.who)}: ` : '';
+    return makeStatus('warning', `degraded: ${good}, but ${except}${first.words}; ${describeMayFail(margin)}`);
   }
 
   const level = isOutage ? 'stopped' : 'warning';
-  if (first !== undefined && !asideCodes.includes(first.code)) return told(level, `${words}: ${first.words}`);
-  if (code === 'unknown') return told(level, first === undefined ? words : `${words}: ${first.words}`);
+  if (first !== undefined && !nonBlockingCodes.includes(first.code))
+    return makeStatus(level, `${words}: ${first.words}`);
+  if (code === 'unknown') return makeStatus(level, first === undefined ? words : `${words}: ${first.words}`);
   return {
-    ...told(level, `${words}; the cause is unknown`),
+    ...makeStatus(level, `${words}; the cause is unknown`),
     action: 'read the logs, and run `synod doctor` on each host',
   };
 }

@@ -10,7 +10,7 @@ import type { Explanation, PeerView } from '../../../protocol/explanation.ts';
 import type { ReplicaCause } from './causes.ts';
 import type { Report } from './schema.ts';
 
-export interface Margin {
+export interface FailureMargin {
   /** The members that vote, by rising id. If votes are not counted, those that answer (crash-fault mode). */
   readonly voting: readonly ReplicaId[];
   /** The members whose applications have not lately signed the state. */
@@ -34,53 +34,53 @@ const votelessCodes: readonly ReplicaCause['code'][] = [
 ];
 
 /** Returns the margin as one replica sees it. `causes`: that replica's own causes. */
-export function marginOf(
+export function failureMarginSeenBy(
   { explanation, app, state }: Report,
   answering: readonly PeerView[],
   causes: readonly ReplicaCause[],
-): Margin {
+): FailureMargin {
   const { self, peers, proven, quorum } = explanation;
   const votes = !causes.some(({ code }) => votelessCodes.includes(code));
-  const voting = answering.filter((peer) => !isSilent(explanation, peer)).map(({ replica }) => replica);
+  const voting = answering.filter((peer) => !hasStoppedVoting(explanation, peer)).map(({ replica }) => replica);
   const unconvicted = [...voting, ...(votes ? [self] : [])].filter((id) => !proven.includes(id)).sort((a, b) => a - b);
 
   // A node whose own application is in trouble cannot judge the others.
   const unsigned = app ? [self] : state?.unsigned;
-  return marginFor(unconvicted, {
+  return computeFailureMargin(unconvicted, {
     ...(unsigned && { unsigned }),
     members: peers.length + 1,
     quorum,
-    votesCounted: countsVotes(explanation),
+    votesCounted: areVotesTracked(explanation),
   });
 }
 
-export function marginFor(
+export function computeFailureMargin(
   voting: readonly ReplicaId[],
-  { quorum, ...rest }: Omit<Margin, 'voting' | 'mayFail'> & { readonly quorum: number },
-): Margin {
+  { quorum, ...rest }: Omit<FailureMargin, 'voting' | 'mayFail'> & { readonly quorum: number },
+): FailureMargin {
   const useful = voting.filter((id) => !rest.unsigned?.includes(id));
   return { ...rest, voting, mayFail: Math.max(0, useful.length - quorum) };
 }
 
-export const countsVotes = ({ peers }: Explanation): boolean => peers.some(({ votes }) => votes !== null);
+export const areVotesTracked = ({ peers }: Explanation): boolean => peers.some(({ votes }) => votes !== null);
 
 /** The JSON form (docs/reference/causes.md). */
-export const marginForm = <Name>({ voting, mayFail, members }: Margin, nameOf: (id: ReplicaId) => Name) => ({
+export const marginToJson = <Name>({ voting, mayFail, members }: FailureMargin, nameOf: (id: ReplicaId) => Name) => ({
   voting: voting.map(nameOf),
   members,
   mayFail,
 });
 
 /** True if no vote of this peer has arrived for longer than a view timeout. */
-const isSilent = ({ at, baseTimeoutMs }: Explanation, { votes }: PeerView): boolean =>
+const hasStoppedVoting = ({ at, baseTimeoutMs }: Explanation, { votes }: PeerView): boolean =>
   votes !== null && votes.silentSince !== null && at - votes.silentSince > baseTimeoutMs;
 
 /**
  * Returns the peers that answer but do not vote. If they leave no quorum, this replica is the one out of step.
  */
-export function voteless(explanation: Explanation, answering: readonly PeerView[]): readonly PeerView[] {
+export function findNonVotingPeers(explanation: Explanation, answering: readonly PeerView[]): readonly PeerView[] {
   const { phase, peers, quorum } = explanation;
-  const silent = answering.filter((peer) => isSilent(explanation, peer));
+  const silent = answering.filter((peer) => hasStoppedVoting(explanation, peer));
   const isElsewhere = phase === 'view-change' || phase === 'catching-up' || silent.length > peers.length + 1 - quorum;
   return isElsewhere ? [] : silent;
 }

@@ -10,29 +10,29 @@
 
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
-import type { Action, Cause, CauseCode, NamedCause, ReplicaCause } from './causes.ts';
+import type { Action, Cause, CauseCode, ReplicaCause, ReportedCause } from './causes.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import {
-  actionFor,
-  actionOf,
-  answers,
+  actionForCause,
   diagnose,
   earliestOf,
   isBetweenViews,
-  isDiskStop,
   isFault,
+  isPeerResponsive,
+  isStoppedByLowDisks,
   latestOf,
+  recommendAction,
   withReasons,
 } from './diagnosis.ts';
 import { confirmedDuplicates } from './duplicates.ts';
-import { countsVotes, type Margin, marginFor } from './margin.ts';
-import { claimsOf, type Reason } from './reasons.ts';
+import { areVotesTracked, computeFailureMargin, type FailureMargin } from './margin.ts';
+import { connectionFailureClaims, type Reason } from './reasons.ts';
 import type { Report } from './schema.ts';
-import { isToldBy, stateCauses } from './states.ts';
-import { type Formatter, nameIn } from './words.ts';
+import { appStateCauses, isSubsumedBy } from './states.ts';
+import { type Formatter, memberNameLookup } from './words.ts';
 
 /** A replica that was asked; null: it gave no answer. */
-export interface Asked {
+export interface PolledReplica {
   readonly replica: ReplicaId;
   readonly report: Report | null;
 }
@@ -42,10 +42,10 @@ export const networkStates = ['idle', 'ordering', 'view-change', 'stopped', 'unr
 export interface NetworkDiagnosis {
   readonly state: (typeof networkStates)[number];
   /** The most severe cause comes first. */
-  readonly causes: readonly NamedCause[];
+  readonly causes: readonly ReportedCause[];
   readonly action: Action | null;
   /** The members that vote according to the reports, and how many more may fail. */
-  readonly margin: Margin;
+  readonly margin: FailureMargin;
   /** Every replica that was asked. The diagnosis is null if it did not answer. */
   readonly replicas: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis | null }[];
 }
@@ -57,7 +57,7 @@ interface Respondent {
   readonly report: Report;
   readonly diagnosis: Diagnosis;
   /** The replicas that it receives from, including itself. */
-  readonly hears: ReadonlySet<ReplicaId>;
+  readonly receivesFrom: ReadonlySet<ReplicaId>;
   readonly claims: readonly Reason[];
 }
 
@@ -69,7 +69,7 @@ export function diagnoseNetwork({
 }: {
   readonly members: number;
   readonly quorum: number;
-  readonly asked: readonly Asked[];
+  readonly asked: readonly PolledReplica[];
   /** An accusation is only a claim unless this many replicas make it. */
   readonly witnesses?: number;
 }): NetworkDiagnosis {
@@ -80,42 +80,42 @@ export function diagnoseNetwork({
   }));
   if (respondents.length === 0) {
     const cause: Cause = { code: 'unreachable', who: asked.map(({ replica }) => replica), since: null };
-    const margin = marginFor([], { members, quorum, votesCounted: false });
+    const margin = computeFailureMargin([], { members, quorum, votesCounted: false });
     const causes = [{ cause, by: [] }];
-    return { state: 'unreachable', causes, action: actionFor(cause), margin, replicas };
+    return { state: 'unreachable', causes, action: actionForCause(cause), margin, replicas };
   }
 
   const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
-  const network = connectivityOf(all, quorum, asked, respondents);
-  const states = stateCauses(respondents, members, quorum, witnesses);
-  const own = ownCauses(respondents, network, witnesses).filter(
-    ({ cause }) => !states.some((each) => isToldBy(cause, each.cause)),
+  const network = analyzeConnectivity(all, quorum, asked, respondents);
+  const states = appStateCauses(respondents, members, quorum, witnesses);
+  const own = mergeReplicaCauses(respondents, network, witnesses).filter(
+    ({ cause }) => !states.some((each) => isSubsumedBy(cause, each.cause)),
   );
 
   // Quarantines and a missing working set come first, because they can stop a network even if a quorum answers.
   // [REC-1] [CHP-2]
   const first = own.filter(({ cause, isClaim }) => firstCodes.includes(cause.code) && !isClaim);
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
-  const isFull = disks.some(({ cause }) => isDiskStop(cause));
+  const isFull = disks.some(({ cause }) => isStoppedByLowDisks(cause));
   const others = [...own.filter((each) => !first.includes(each) && !disks.includes(each)), ...states];
-  const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
+  const workingSet = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
 
   const guilty = respondents.flatMap(({ explanation }) => explanation.proven);
   const connections = network.causes
-    .flatMap((cause) => lessAway(cause, set))
-    .flatMap((cause) => lessGuilty(cause, guilty))
-    .flatMap((cause) => saidOf(cause, respondents, witnesses));
-  const causes: NamedCause[] = isFull
+    .flatMap((cause) => withoutWorkingSetMembers(cause, workingSet))
+    .flatMap((cause) => withoutGuiltyMembers(cause, guilty))
+    .flatMap((cause) => attributeBrokenLinks(cause, respondents, witnesses));
+  const causes: ReportedCause[] = isFull
     ? [...disks, ...first, ...connections, ...others]
     : [...first, ...connections, ...others, ...disks];
 
-  const isStopped = network.stopped || isFull || set.length > 0;
+  const isStopped = network.stopped || isFull || workingSet.length > 0;
   const duplicates = confirmedDuplicates(respondents, Math.floor((members - 1) / 3));
   causes.splice(isStopped ? causes.length : 0, 0, ...duplicates);
 
   const unsigned = all.filter((id) => {
-    const saying = respondents.filter(({ diagnosis }) => diagnosis.margin.unsigned?.includes(id));
-    return saying.length >= Math.min(witnesses, asked.length) || saying.some(({ replica }) => replica === id);
+    const reporters = respondents.filter(({ diagnosis }) => diagnosis.margin.unsigned?.includes(id));
+    return reporters.length >= Math.min(witnesses, asked.length) || reporters.some(({ replica }) => replica === id);
   });
   const isNamed = (id: ReplicaId) => causes.some(({ cause }) => cause.code !== 'unproved' && cause.who.includes(id));
   const who = unsigned.filter(
@@ -126,16 +126,16 @@ export function diagnoseNetwork({
 
   const main = respondents.filter(({ replica }) => network.inQuorum.has(replica));
   return {
-    state: isStopped ? 'stopped' : stateOf(main, network),
+    state: isStopped ? 'stopped' : networkStateOf(main, network),
     causes,
-    action: actionOf(causes.map(({ cause }) => cause)),
-    margin: marginFor(
+    action: recommendAction(causes.map(({ cause }) => cause)),
+    margin: computeFailureMargin(
       all.filter((id) => isVoting(id, respondents, network)),
       {
         members,
         quorum,
         ...(unsigned.length > 0 && { unsigned }),
-        votesCounted: respondents.some(({ explanation }) => countsVotes(explanation)),
+        votesCounted: respondents.some(({ explanation }) => areVotesTracked(explanation)),
       },
     ),
     replicas,
@@ -145,27 +145,29 @@ export function diagnoseNetwork({
 /**
  * True if the replica votes, according to itself and most others. False if any replica has evidence against it.
  */
-function isVoting(id: ReplicaId, respondents: readonly Respondent[], { out }: Connectivity): boolean {
-  if (out.has(id) || respondents.some(({ explanation }) => explanation.proven.includes(id))) return false;
-  const saysSo = ({ diagnosis }: Respondent) => diagnosis.margin.voting.includes(id);
+function isVoting(id: ReplicaId, respondents: readonly Respondent[], { unavailable }: Connectivity): boolean {
+  if (unavailable.has(id) || respondents.some(({ explanation }) => explanation.proven.includes(id))) return false;
+  const seesItVoting = ({ diagnosis }: Respondent) => diagnosis.margin.voting.includes(id);
   const itself = respondents.find(({ replica }) => replica === id);
-  const others = respondents.filter(({ replica }) => replica !== id && !out.has(replica));
-  return (itself === undefined || saysSo(itself)) && 2 * others.filter(saysSo).length >= others.length;
+  const others = respondents.filter(({ replica }) => replica !== id && !unavailable.has(replica));
+  return (itself === undefined || seesItVoting(itself)) && 2 * others.filter(seesItVoting).length >= others.length;
 }
 
 /** If only one end of a connection says that it is broken, that is a claim. */
-function saidOf(cause: Cause, respondents: readonly Respondent[], witnesses: number): NamedCause[] {
+function attributeBrokenLinks(cause: Cause, respondents: readonly Respondent[], witnesses: number): ReportedCause[] {
   if (cause.code !== 'link-down' || witnesses === 1) return [{ cause, by: [] }];
-  const deaf = (pair: readonly ReplicaId[]) => {
+  const endsReportingLoss = (pair: readonly ReplicaId[]) => {
     const ends = respondents.filter(({ replica }) => pair.includes(replica));
     return ends.flatMap((end) =>
-      ends.some((other) => !end.hears.has(other.replica)) || pair.some((id) => losesLarge(end, id)) ? end.replica : [],
+      ends.some((other) => !end.receivesFrom.has(other.replica)) || pair.some((id) => losesLargeFrames(end, id))
+        ? end.replica
+        : [],
     );
   };
 
   return [false, true].flatMap((isClaim) => {
-    const pairs = cause.pairs.filter((pair) => deaf(pair).length < 2 === isClaim);
-    const [who, by] = [pairs.flat(), pairs.flatMap(deaf)].map((ids) => [...new Set(ids)].sort(byId));
+    const pairs = cause.pairs.filter((pair) => endsReportingLoss(pair).length < 2 === isClaim);
+    const [who, by] = [pairs.flat(), pairs.flatMap(endsReportingLoss)].map((ids) => [...new Set(ids)].sort(byId));
     return pairs.length === 0 ? [] : [{ cause: { ...cause, pairs, who: who! }, by: by!, isClaim }];
   });
 }
@@ -173,9 +175,9 @@ function saidOf(cause: Cause, respondents: readonly Respondent[], witnesses: num
 const firstCodes: readonly CauseCode[] = ['quarantine', 'working-set'];
 
 /** Removes from `member-away` the members that a missing working set already names. */
-function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
+function withoutWorkingSetMembers(cause: Cause, workingSet: readonly ReplicaId[]): Cause[] {
   if (cause.code !== 'member-away') return [cause];
-  const who = cause.who.filter((id) => !set.includes(id));
+  const who = cause.who.filter((id) => !workingSet.includes(id));
   return who.length === 0 && cause.who.length > 0 ? [] : [{ ...cause, who }];
 }
 
@@ -183,7 +185,7 @@ function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
  * Removes the guilty members from a cause about connections.
  * The others have closed those connections on purpose.
  */
-function lessGuilty(cause: Cause, guilty: readonly ReplicaId[]): Cause[] {
+function withoutGuiltyMembers(cause: Cause, guilty: readonly ReplicaId[]): Cause[] {
   if (!cause.who.some((id) => guilty.includes(id))) return [cause];
   if (cause.code === 'link-down') {
     const pairs = cause.pairs.filter((pair) => !pair.some((id) => guilty.includes(id)));
@@ -194,37 +196,37 @@ function lessGuilty(cause: Cause, guilty: readonly ReplicaId[]): Cause[] {
   return who.length === 0 ? [] : [{ ...cause, who }];
 }
 
-function respondentsOf(asked: readonly Asked[]): Respondent[] {
+function respondentsOf(asked: readonly PolledReplica[]): Respondent[] {
   const reports = asked.flatMap(({ replica, report }) => (report === null ? [] : [{ replica, report }]));
   const latest = Math.max(...reports.map(({ report }) => report.explanation.at));
   return reports.map(({ replica, report }) => {
-    const explanation = moved(report.explanation, latest - report.explanation.at);
-    const heard = explanation.peers.filter((peer) => answers(explanation, peer)).map((peer) => peer.replica);
+    const explanation = shiftTimes(report.explanation, latest - report.explanation.at);
+    const heard = explanation.peers.filter((peer) => isPeerResponsive(explanation, peer)).map((peer) => peer.replica);
     const diagnosis = diagnose({ ...report, explanation });
     // A claim counts for the replica that was asked, and only against a peer that it misses.
-    const claims = claimsOf(report)
+    const claims = connectionFailureClaims(report)
       .filter(({ code, who }) => code === 'small-frames' || !heard.includes(who[0]!))
       .map((claim) => ({ ...claim, by: [replica] }));
-    return { replica, report, explanation, diagnosis, claims, hears: new Set([replica, ...heard]) };
+    return { replica, report, explanation, diagnosis, claims, receivesFrom: new Set([replica, ...heard]) };
   });
 }
 
-function moved(explanation: Explanation, by: number): Explanation {
+function shiftTimes(explanation: Explanation, by: number): Explanation {
   const { at, waits, peers, catchUp, pace, stalls } = explanation;
-  const later = (time: Millis | null) => (time === null ? null : plus.millis(time, by));
-  const laterStall = (stall: typeof stalls.loop) => stall && { ...stall, at: plus.millis(stall.at, by) };
+  const shiftTime = (time: Millis | null) => (time === null ? null : plus.millis(time, by));
+  const shiftStall = (stall: typeof stalls.loop) => stall && { ...stall, at: plus.millis(stall.at, by) };
   return {
     ...explanation,
     at: plus.millis(at, by),
     waits: waits.map((wait) => ({ ...wait, since: plus.millis(wait.since, by) })),
     peers: peers.map((peer) => ({
       ...peer,
-      heardAt: later(peer.heardAt),
-      votes: peer.votes === null ? null : { ...peer.votes, silentSince: later(peer.votes.silentSince) },
+      heardAt: shiftTime(peer.heardAt),
+      votes: peer.votes === null ? null : { ...peer.votes, silentSince: shiftTime(peer.votes.silentSince) },
     })),
     catchUp: catchUp === null ? null : { ...catchUp, since: plus.millis(catchUp.since, by) },
-    pace: pace === null ? null : { ...pace, owedSince: later(pace.owedSince) },
-    stalls: { ...stalls, loop: laterStall(stalls.loop), disk: laterStall(stalls.disk) },
+    pace: pace === null ? null : { ...pace, owedSince: shiftTime(pace.owedSince) },
+    stalls: { ...stalls, loop: shiftStall(stalls.loop), disk: shiftStall(stalls.disk) },
   };
 }
 
@@ -235,20 +237,21 @@ interface Connectivity {
   /** Nothing can be ordered. */
   readonly stopped: boolean;
   /** Replicas that are unreachable or reach no quorum. Their missing messages need no further cause. */
-  readonly out: ReadonlySet<ReplicaId>;
+  readonly unavailable: ReadonlySet<ReplicaId>;
   readonly inQuorum: ReadonlySet<ReplicaId>;
   /** The number of running replicas that a quorum does not need. */
   readonly spare: number;
 }
 
-function connectivityOf(
+function analyzeConnectivity(
   all: ReplicaId[],
   quorum: number,
-  asked: readonly Asked[],
+  asked: readonly PolledReplica[],
   respondents: Respondent[],
 ): Connectivity {
   const answered = new Set(respondents.map(({ replica }) => replica));
-  const isHeard = (id: ReplicaId) => respondents.some(({ replica, hears }) => replica !== id && hears.has(id));
+  const isHeard = (id: ReplicaId) =>
+    respondents.some(({ replica, receivesFrom }) => replica !== id && receivesFrom.has(id));
   const down = all.filter((id) => !answered.has(id) && !isHeard(id));
   const hidden = all.filter((id) => !answered.has(id) && isHeard(id));
 
@@ -256,7 +259,9 @@ function connectivityOf(
   const count = { have: up, need: quorum, of: all.length };
   const causes: Cause[] = [];
   const silentEndpoints = hidden.filter((id) => asked.some(({ replica }) => replica === id));
-  const inQuorum = new Set(respondents.filter(({ hears }) => hears.size >= quorum).map(({ replica }) => replica));
+  const inQuorum = new Set(
+    respondents.filter(({ receivesFrom }) => receivesFrom.size >= quorum).map(({ replica }) => replica),
+  );
   const stranded = respondents.filter(({ replica }) => !inQuorum.has(replica));
   const out = new Set([...down, ...stranded.map(({ replica }) => replica)]);
   const isSplit = inQuorum.size + hidden.length < quorum;
@@ -268,19 +273,25 @@ function connectivityOf(
   if (up < quorum) {
     causes.push({ code: 'no-quorum', who: down, since: silentSince(down, respondents, quorum - up), ...count });
   } else if (isSplit) {
-    const groups = groupsOf(respondents);
+    const groups = findPartitions(respondents);
     const who = groups.length > 1 ? groups.slice(1).flat() : stranded.map(({ replica }) => replica);
-    causes.push({ code: 'split', who: who.sort(byId), groups, since: lostSince(stranded), ...count });
+    causes.push({ code: 'split', who: who.sort(byId), groups, since: quorumLostSince(stranded), ...count });
   } else if (stranded.length > 0) {
     const who = stranded.map(({ replica }) => replica).sort(byId);
-    causes.push({ code: 'cut-off', who, since: lostSince(stranded), ...count, have: inQuorum.size + hidden.length });
+    causes.push({
+      code: 'cut-off',
+      who,
+      since: quorumLostSince(stranded),
+      ...count,
+      have: inQuorum.size + hidden.length,
+    });
   }
 
   if (up >= quorum && down.length > 0)
     causes.push({ code: 'member-away', who: down, since: silentSince(down, respondents, 1), ...count });
 
   const connected = respondents.filter(({ replica }) => inQuorum.has(replica));
-  const pairs = up < quorum || isSplit ? [] : brokenPairs(connected, hidden);
+  const pairs = up < quorum || isSplit ? [] : findBrokenLinks(connected, hidden);
   if (pairs.length > 0)
     causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });
   if (silentEndpoints.length > 0) causes.push({ code: 'recording-missing', who: silentEndpoints, since: null });
@@ -294,16 +305,16 @@ function connectivityOf(
       ? cause
       : withReasons(cause, claims.filter(concerns), Math.floor((all.length - 1) / 3));
   });
-  return { causes: explained, stopped, out, inQuorum, spare: inQuorum.size + hidden.length - quorum };
+  return { causes: explained, stopped, unavailable: out, inQuorum, spare: inQuorum.size + hidden.length - quorum };
 }
 
 /** Returns when the `nth` last of these replicas became silent. Null if it was never heard. */
 function silentSince(who: readonly ReplicaId[], respondents: readonly Respondent[], nth: number): Millis | null {
-  const times = who.map((id) => lastHeardBy(respondents, id));
+  const times = who.map((id) => lastMessageTime(respondents, id));
   return times.sort((a, b) => (b ?? 0) - (a ?? 0))[nth - 1] ?? null;
 }
 
-function lastHeardBy(respondents: readonly Respondent[], id: ReplicaId): Millis | null {
+function lastMessageTime(respondents: readonly Respondent[], id: ReplicaId): Millis | null {
   const times = respondents.flatMap(({ explanation }) => {
     const heardAt = explanation.peers.find(({ replica }) => replica === id)?.heardAt ?? null;
     return heardAt === null ? [] : [heardAt];
@@ -312,17 +323,18 @@ function lastHeardBy(respondents: readonly Respondent[], id: ReplicaId): Millis 
 }
 
 /** Returns the earliest reported time of losing the quorum. */
-function lostSince(respondents: readonly Respondent[]): Millis | null {
+function quorumLostSince(respondents: readonly Respondent[]): Millis | null {
   const times = respondents.flatMap(({ diagnosis }) =>
     diagnosis.causes.flatMap(({ code, since }) => (code === 'no-quorum' && since !== null ? [since] : [])),
   );
   return earliestOf(times);
 }
 
-const hearEachOther = (a: Respondent, b: Respondent): boolean => a.hears.has(b.replica) && b.hears.has(a.replica);
+const areMutuallyConnected = (a: Respondent, b: Respondent): boolean =>
+  a.receivesFrom.has(b.replica) && b.receivesFrom.has(a.replica);
 
 /** Returns the groups of directly or indirectly connected replicas, the largest first. */
-function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
+function findPartitions(respondents: readonly Respondent[]): ReplicaId[][] {
   const left = new Set(respondents);
   const groups: ReplicaId[][] = [];
   for (const first of respondents) {
@@ -330,7 +342,7 @@ function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
     const group = [first];
     for (const member of group)
       for (const other of left)
-        if (hearEachOther(member, other)) {
+        if (areMutuallyConnected(member, other)) {
           left.delete(other);
           group.push(other);
         }
@@ -339,15 +351,19 @@ function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
   return groups.sort((a, b) => b.length - a.length);
 }
 
-const losesLarge = ({ claims }: Respondent, to: ReplicaId): boolean =>
+const losesLargeFrames = ({ claims }: Respondent, to: ReplicaId): boolean =>
   claims.some(({ code, who }) => code === 'small-frames' && who.includes(to));
 
 /** A path that loses large packets also loses the reports, so its other end may be `hidden`. */
-function brokenPairs(respondents: readonly Respondent[], hidden: readonly ReplicaId[]): [ReplicaId, ReplicaId][] {
+function findBrokenLinks(respondents: readonly Respondent[], hidden: readonly ReplicaId[]): [ReplicaId, ReplicaId][] {
   return respondents.flatMap((a, index) => {
-    const isBroken = (b: Respondent) => !hearEachOther(a, b) || losesLarge(a, b.replica) || losesLarge(b, a.replica);
+    const isBroken = (b: Respondent) =>
+      !areMutuallyConnected(a, b) || losesLargeFrames(a, b.replica) || losesLargeFrames(b, a.replica);
     const ends = respondents.slice(index + 1).flatMap((b) => (isBroken(b) ? b.replica : []));
-    return [...ends, ...hidden.filter((id) => losesLarge(a, id))].map((id): [ReplicaId, ReplicaId] => [a.replica, id]);
+    return [...ends, ...hidden.filter((id) => losesLargeFrames(a, id))].map((id): [ReplicaId, ReplicaId] => [
+      a.replica,
+      id,
+    ]);
   });
 }
 
@@ -360,17 +376,21 @@ const selfCodes: readonly CauseCode[] = ['draining', 'quarantine', 'disk-slow', 
 /** The local causes that keep a replica from voting in time. */
 const hinderingCodes: readonly CauseCode[] = selfCodes.filter((code) => code !== 'clock-off');
 /** A replica with one of these causes cannot vote or propose. */
-const lackingCodes: readonly CauseCode[] = [...hinderingCodes, 'proposal-misdated', 'catching-up', 'behind'];
+const cannotVoteCodes: readonly CauseCode[] = [...hinderingCodes, 'proposal-misdated', 'catching-up', 'behind'];
 
-function ownCauses(respondents: readonly Respondent[], connections: Connectivity, witnesses: number): NamedCause[] {
-  const { stopped, out, inQuorum } = connections;
+function mergeReplicaCauses(
+  respondents: readonly Respondent[],
+  connections: Connectivity,
+  witnesses: number,
+): ReportedCause[] {
+  const { stopped, unavailable, inQuorum } = connections;
   const isLed = respondents.some(({ replica, explanation }) => inQuorum.has(replica) && !isBetweenViews(explanation));
-  const found = new Map<string, NamedCause>();
+  const causesByKey = new Map<string, ReportedCause>();
   const isConfirmed = ({ code }: Cause, id: ReplicaId) => {
-    const saying = respondents.filter(({ diagnosis }) =>
+    const reporters = respondents.filter(({ diagnosis }) =>
       diagnosis.causes.some((each) => each.code === code && each.who.includes(id)),
     );
-    return saying.length >= witnesses || saying.some(({ replica }) => replica === id);
+    return reporters.length >= witnesses || reporters.some(({ replica }) => replica === id);
   };
 
   const inView = respondents.filter(
@@ -380,16 +400,16 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
 
   for (const respondent of respondents)
     for (const reported of respondent.diagnosis.causes) {
-      const cause = isFew ? aloneOf(reported, respondent) : reported;
+      const cause = isFew ? asLoneViewChange(reported, respondent) : reported;
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
       if (cause.code === 'app-split' || (cause.code === 'working-set' && isLed)) continue;
-      if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
-      if (cause.code === 'primary-slow' && hinderedBackups(cause.who, respondents) > connections.spare) continue;
+      if (isElection(cause) && followsFromOtherCause(cause, respondent, respondents, connections)) continue;
+      if (cause.code === 'primary-slow' && countDelayedBackups(cause.who, respondents) > connections.spare) continue;
 
       const isOwn =
         selfCodes.includes(cause.code) ||
         ['application', 'damaged', 'log-pinned', 'proven-faulty'].includes(cause.code);
-      if (!isOwn && (stopped || out.has(respondent.replica))) continue;
+      if (!isOwn && (stopped || unavailable.has(respondent.replica))) continue;
 
       // These causes also name the members that are down or cut off.
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set';
@@ -397,37 +417,39 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
       const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, respondents, connections);
       const who = isWhole
         ? cause.who
-        : cause.who.filter((id) => !out.has(id) && !isHeard(id) && !isExplained(cause, id, respondents));
+        : cause.who.filter(
+            (id) => !unavailable.has(id) && !isHeard(id) && !isExplainedByBlamedReplica(cause, id, respondents),
+          );
       if (who.length === 0 && cause.who.length > 0 && !isElection(cause)) continue;
-      if (cause.code === 'view-change' && who.length === 0 && somebodyLacks(respondents)) continue;
+      if (cause.code === 'view-change' && who.length === 0 && isAnyReplicaUnableToVote(respondents)) continue;
 
       const isClaim = !who.every((id) => isConfirmed(reported, id) || id === respondent.replica);
-      const key = `${keyOf(cause, who)} ${isClaim}`;
-      const { cause: before = { ...cause, who }, by = [] } = found.get(key) ?? {};
-      const joined = { ...before, ...merged(before, { who, since: cause.since }) };
-      found.set(key, { cause: joined, by: [...by, respondent.replica], isClaim });
+      const key = `${causeKeyOf(cause, who)} ${isClaim}`;
+      const { cause: before = { ...cause, who }, by = [] } = causesByKey.get(key) ?? {};
+      const joined = { ...before, ...mergeMembersAndStart(before, { who, since: cause.since }) };
+      causesByKey.set(key, { cause: joined, by: [...by, respondent.replica], isClaim });
     }
 
-  return [...found.values()].sort((a, b) => b.by.length - a.by.length);
+  return [...causesByKey.values()].sort((a, b) => b.by.length - a.by.length);
 }
 
 /** A request for a view that the others do not share says something about its sender only. */
-const aloneOf = (cause: ReplicaCause, { replica }: Respondent): Cause =>
+const asLoneViewChange = (cause: ReplicaCause, { replica }: Respondent): Cause =>
   cause.code === 'view-change' && (cause.stage === 'asked' || cause.stage === 'opening')
     ? { code: 'asks-alone', who: [replica], since: cause.since, view: cause.view }
     : cause;
 
-const isStage = (cause: Cause, ...stages: readonly string[]): boolean =>
+const isViewChangeStage = (cause: Cause, ...stages: readonly string[]): boolean =>
   cause.code === 'view-change' && stages.includes(cause.stage);
-const isRunning = (cause: Cause): boolean => isStage(cause, 'promise', 'vote');
+const isRunningElection = (cause: Cause): boolean => isViewChangeStage(cause, 'promise', 'vote');
 /** True if the cause means that a replica has no leader, in crash-fault mode. */
-const isElection = (cause: Cause): boolean => isRunning(cause) || isStage(cause, 'leader');
+const isElection = (cause: Cause): boolean => isRunningElection(cause) || isViewChangeStage(cause, 'leader');
 
 /**
  * True if this cause only follows from another:
  * a reported broken connection, a missing working set, or a running election.
  */
-function isFollowing(
+function followsFromOtherCause(
   cause: Cause,
   { replica }: Respondent,
   respondents: readonly Respondent[],
@@ -435,21 +457,21 @@ function isFollowing(
 ): boolean {
   if (causes.some(({ code, who }) => code === 'link-down' && who.includes(replica))) return true;
   if (respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'working-set'))) return true;
-  const isWaiting = isStage(cause, 'leader') && cause.who.length === 0;
-  return isWaiting && respondents.some(({ diagnosis }) => diagnosis.causes.some(isRunning));
+  const isWaiting = isViewChangeStage(cause, 'leader') && cause.who.length === 0;
+  return isWaiting && respondents.some(({ diagnosis }) => diagnosis.causes.some(isRunningElection));
 }
 
 /**
  * True if a replica reports that it cannot vote or propose. That explains a view change which no member delays.
  */
-const somebodyLacks = (respondents: readonly Respondent[]): boolean =>
-  respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
+const isAnyReplicaUnableToVote = (respondents: readonly Respondent[]): boolean =>
+  respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => cannotVoteCodes.includes(code)));
 
 /**
  * Counts the backups that say why their own votes are late.
  * If a quorum needs one of them, any primary would be late.
  */
-const hinderedBackups = (primary: readonly ReplicaId[], respondents: readonly Respondent[]): number =>
+const countDelayedBackups = (primary: readonly ReplicaId[], respondents: readonly Respondent[]): number =>
   respondents.filter(
     ({ replica, diagnosis }) =>
       !primary.includes(replica) && diagnosis.causes.some(({ code }) => hinderingCodes.includes(code)),
@@ -468,7 +490,7 @@ const unitedCodes: readonly CauseCode[] = [
 ];
 
 /** Equal for causes that differ only in when they were noticed, or in whom they name if members are united. */
-function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
+function causeKeyOf(cause: Cause, who: readonly ReplicaId[]): string {
   if (unitedCodes.includes(cause.code)) return cause.code;
   if (cause.code === 'application' && cause.failing?.transaction !== undefined)
     return `${cause.code} ${cause.failing.height} ${cause.failing.transaction}`;
@@ -481,7 +503,7 @@ function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
   return [cause.code, who, view, some.height, some.to, some.phase, some.stage].join(' ');
 }
 
-function merged(
+function mergeMembersAndStart(
   before: Cause,
   { who, since }: Pick<Cause, 'who' | 'since'>,
 ): { who: readonly ReplicaId[]; since: Millis | null } {
@@ -490,35 +512,35 @@ function merged(
 }
 
 /** True if the blamed replica reports a problem of its own that explains this cause. */
-function isExplained(cause: Cause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
+function isExplainedByBlamedReplica(cause: Cause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
   const other = respondents.find(({ replica }) => replica === blamed);
   if (other === undefined) return false;
 
   const { causes } = other.diagnosis;
-  const has = (...codes: readonly CauseCode[]) => causes.some(({ code }) => codes.includes(code));
+  const hasCause = (...codes: readonly CauseCode[]) => causes.some(({ code }) => codes.includes(code));
   const asksInVain = causes.some((each) => each.code === 'view-change' && each.stage === 'asked');
   switch (cause.code) {
     case 'not-voting':
-      return has(...lackingCodes, 'block-missing', 'view-change');
+      return hasCause(...cannotVoteCodes, 'block-missing', 'view-change');
     case 'votes-missing':
       if (respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'two-proposals')))
         return true;
-      if (has(...lackingCodes, 'block-missing', 'proposal-missing', 'view-change')) return true;
+      if (hasCause(...cannotVoteCodes, 'block-missing', 'proposal-missing', 'view-change')) return true;
       // A replica cannot commit a block before it is prepared.
       return (
         cause.phase === 'commit' && causes.some((each) => each.code === 'votes-missing' && each.phase === 'prepare')
       );
     case 'proposal-missing':
-      return has(...lackingCodes, 'checkpoint-missing', 'view-change');
+      return hasCause(...cannotVoteCodes, 'checkpoint-missing', 'view-change');
     case 'view-change':
-      if (has(...lackingCodes)) return true;
-      if (isStage(cause, 'leader')) return false;
+      if (hasCause(...cannotVoteCodes)) return true;
+      if (isViewChangeStage(cause, 'leader')) return false;
       // A candidate, or a follower of a leader, does not vote.
-      if (isRunning(cause)) return causes.some(isRunning) || !isBetweenViews(other.explanation);
+      if (isRunningElection(cause)) return causes.some(isRunningElection) || !isBetweenViews(other.explanation);
       return asksInVain && (cause.stage === 'opening' || other.explanation.view < cause.view);
     case 'asks-alone':
     case 'checkpoint-missing':
-      return has(...lackingCodes);
+      return hasCause(...cannotVoteCodes);
     default:
       return false;
   }
@@ -526,7 +548,7 @@ function isExplained(cause: Cause, blamed: ReplicaId, respondents: readonly Resp
 
 // ---- the whole ------------------------------------------------------------------------------------------------------
 
-function stateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' | 'ordering' | 'view-change' {
+function networkStateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' | 'ordering' | 'view-change' {
   const states = main.map(({ diagnosis }) => diagnosis.state);
   const between = states.filter((state) => state === 'view-change').length;
   if (between > spare || between === states.length) return 'view-change';
@@ -537,14 +559,14 @@ function stateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' |
  * Returns the Formatter for a network.
  * Ages count from the common moment, and use the latest contact that any replica had.
  */
-export function networkFormatter(asked: readonly Asked[], names: readonly string[]): Formatter {
+export function networkFormatter(asked: readonly PolledReplica[], names: readonly string[]): Formatter {
   const respondents = respondentsOf(asked);
   const at = respondents[0]?.explanation.at;
   return {
-    nameOf: nameIn(names),
+    nameOf: memberNameLookup(names),
     at: at ?? (0 as Millis), // nobody answered: there is no age to tell
     heardAt: (id) =>
-      at !== undefined && respondents.some(({ replica }) => replica === id) ? at : lastHeardBy(respondents, id),
+      at !== undefined && respondents.some(({ replica }) => replica === id) ? at : lastMessageTime(respondents, id),
   };
 }
 

@@ -2,12 +2,12 @@
 // Root causes come before symptoms, and claims come after both. The action for a claim is to look at its source.
 
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { Action, Cause, CauseCode, NamedCause } from './causes.ts';
-import { actionOf, isDiskStop, isFault } from './diagnosis.ts';
-import type { Reports, Witness } from './facts.ts';
-import type { ServiceCode, ToldCause } from './health-types.ts';
+import type { Action, Cause, CauseCode, ReportedCause } from './causes.ts';
+import { isFault, isStoppedByLowDisks, recommendAction } from './diagnosis.ts';
+import type { MemberReports, Witness } from './facts.ts';
+import type { DescribedCause, ServiceCode } from './health-types.ts';
 import { isSlow } from './service.ts';
-import { describeAction, describeCause, type Formatter, named } from './words.ts';
+import { describeAction, describeCause, type Formatter, joinMemberNames } from './words.ts';
 
 const SLOW_WRITE_MS = 100;
 
@@ -32,7 +32,7 @@ const VAGUE_ANSWER =
   /^(busy|app-unavailable|no-quorum|not-ordered|read-unconfirmed|draining|damaged|disk-low|mempool-full)$/;
 
 /** Nothing waits for these, so they explain no outage. */
-export const asideCodes: readonly string[] = ['clock-off', 'accused', 'log-pinned'];
+export const nonBlockingCodes: readonly string[] = ['clock-off', 'accused', 'log-pinned'];
 
 /** The order of the causes: a lower rank comes first. Only the order of the numbers matters. */
 const RANK = {
@@ -57,11 +57,12 @@ const RANK = {
 } as const;
 
 /** Returns a lower number for a more important cause. */
-function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
+function rankOf({ cause, isClaim }: ReportedCause, service: ServiceCode): number {
   if (cause.code === 'readers-wait' && service !== 'served' && service !== 'idle') return RANK.readers;
   if (!isFault(cause)) return RANK.noFault;
   if (isClaim) return RANK.claim;
-  if (asideCodes.includes(cause.code) || (cause.code === 'disk-low' && !isDiskStop(cause))) return RANK.aside;
+  if (nonBlockingCodes.includes(cause.code) || (cause.code === 'disk-low' && !isStoppedByLowDisks(cause)))
+    return RANK.aside;
   if (service === 'uncertified' && cause.code.startsWith('app')) return RANK.direct;
   if (cause.code === 'requests-fail') return VAGUE_ANSWER.test(cause.answer) ? RANK.vagueAnswer : RANK.direct;
   return symptomCodes.includes(cause.code) ? RANK.symptom : RANK.root;
@@ -71,10 +72,14 @@ function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
  * [WHY-15] Returns the cause with its sentence and action.
  * One member's claim never leads to an action against another member.
  */
-export function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: Formatter): ToldCause {
-  const { cause, by, isClaim = false } = said;
+export function toDescribedCause(
+  reported: ReportedCause,
+  all: readonly ReportedCause[],
+  formatter: Formatter,
+): DescribedCause {
+  const { cause, by, isClaim = false } = reported;
   const facts = all.flatMap((each) => (each.isClaim ? [] : [each.cause]));
-  const proposed = actionOf([cause, ...facts]);
+  const proposed = recommendAction([cause, ...facts]);
   // A remedy may also concern the member that gives the reason for it.
   const isNamed = (id: ReplicaId) => facts.some(({ who }) => who.includes(id)) || cause.reasons?.[0]?.by.includes(id);
   const isFounded = !isClaim && (proposed?.who.every(isNamed) ?? true);
@@ -84,7 +89,7 @@ export function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: 
   const remedy = proposed?.reason === 'small-frames' ? proposed : ({ code: 'look' } as const);
   const action: Action | null = isFounded ? proposed : { ...remedy, who, count: who.length };
 
-  const claim = isClaim ? `${named(by, formatter)} ${by.length === 1 ? 'claims' : 'claim'} that ` : '';
+  const claim = isClaim ? `${joinMemberNames(by, formatter)} ${by.length === 1 ? 'claims' : 'claim'} that ` : '';
   return {
     ...cause,
     who: cause.who.map(formatter.nameOf),
@@ -100,50 +105,56 @@ export function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: 
  * [WHY-15] Returns the causes, the most important first.
  * Liars can invent troubles of their own, so those follow the confirmed ones.
  */
-export function ranked(reports: Reports, all: readonly NamedCause[], service: ServiceCode): NamedCause[] {
+export function rankCauses(
+  reports: MemberReports,
+  all: readonly ReportedCause[],
+  service: ServiceCode,
+): ReportedCause[] {
   // The members without an application admit that, so the only doubt is whether the chain has one.
-  const isKnown = ({ cause, by }: NamedCause) =>
-    cause.code === 'app-missing' && reports.isFact(by.map((id) => ({ id })));
-  const causes = all.map((said) => (isKnown(said) ? { ...said, isClaim: false } : reports.weighed(said)));
+  const isConfirmedMissingApp = ({ cause, by }: ReportedCause) =>
+    cause.code === 'app-missing' && reports.areEnoughWitnesses(by.map((id) => ({ id })));
+  const causes = all.map((reported) =>
+    isConfirmedMissingApp(reported) ? { ...reported, isClaim: false } : reports.markIfUnconfirmed(reported),
+  );
 
-  const roots = causes.filter((said) => rankOf(said, service) === RANK.root);
+  const roots = causes.filter((reported) => rankOf(reported, service) === RANK.root);
   const troubled = new Set(roots.flatMap(({ cause }) => cause.who));
   // The network tolerates f members in trouble, so up to f of them do not explain an outage.
-  const isDry = service === 'stopped' || (service === 'partial' && reports.quietMs > reports.overdueMs);
-  const isAside = isDry && troubled.size < reports.oneHonest;
+  const isNothingOrdered = service === 'stopped' || (service === 'partial' && reports.quietMs > reports.overdueMs);
+  const isAside = isNothingOrdered && troubled.size < reports.oneHonest;
 
-  const rank = (said: NamedCause) => {
-    const sources = said.cause.code === 'cut-off' ? said.cause.who : said.by;
-    const isLone = sources.length > 0 && !reports.isFact(sources.map((id) => ({ id })));
-    if (!roots.includes(said) || !isLone) return rankOf(said, service);
+  const rank = (reported: ReportedCause) => {
+    const sources = reported.cause.code === 'cut-off' ? reported.cause.who : reported.by;
+    const isLone = sources.length > 0 && !reports.areEnoughWitnesses(sources.map((id) => ({ id })));
+    if (!roots.includes(reported) || !isLone) return rankOf(reported, service);
     return isAside ? RANK.loneRootBesideOutage : RANK.loneRoot;
   };
   return causes.sort((a, b) => rank(a) - rank(b));
 }
 
 /** Returns one cause for all slow disks. A write that ends in time is named only if it explains a delay. */
-export function slowDisksOf(reports: Reports): NamedCause[] {
+export function slowDiskCauses(reports: MemberReports): ReportedCause[] {
   const delays = reports.all.flatMap(({ service }) => service.requests.filter(isSlow)).map(({ ms }) => ms ?? 0);
   const limitMs = Math.min(reports.input.timeoutMs / 2, Math.max(SLOW_WRITE_MS, Math.min(...delays) / 8));
   const slow = reports.all.filter(
-    (each) => each.service.writeMs > Math.max(SLOW_WRITE_MS, limitMs) || diagnosedMs(each) > 0,
+    (each) => each.service.writeMs > Math.max(SLOW_WRITE_MS, limitMs) || diagnosedWriteMs(each) > 0,
   );
   if (slow.length === 0) return [];
 
   const who = slow.map(({ id }) => id);
-  const ms = Math.min(...slow.map((each) => Math.max(each.service.writeMs, diagnosedMs(each))));
+  const ms = Math.min(...slow.map((each) => Math.max(each.service.writeMs, diagnosedWriteMs(each))));
   return [{ cause: { code: 'disk-slow', who, since: null, ms }, by: who, isClaim: false }];
 }
 
-export const isOfDisk = (cause: Cause): boolean =>
+export const isSlowDiskCause = (cause: Cause): boolean =>
   cause.code === 'disk-slow' || (cause.code === 'stalled' && cause.what === 'disk');
 
 /**
  * Returns the time of a diagnosed slow write, or 0.
  * A replica's own vote may also be late for other reasons, which the meter shows.
  */
-function diagnosedMs({ report: { service }, diagnosis }: Witness): number {
-  const cause = diagnosis.causes.find(isOfDisk);
+function diagnosedWriteMs({ report: { service }, diagnosis }: Witness): number {
+  const cause = diagnosis.causes.find(isSlowDiskCause);
   const ms = cause && 'ms' in cause ? cause.ms : 0;
   return cause?.code === 'disk-slow' && service && service.writeMs < Math.min(ms / 4, SLOW_WRITE_MS) ? 0 : ms;
 }

@@ -11,7 +11,7 @@ import type { Report } from './schema.ts';
  * Each reason, with the errors and close codes that show it. `peer: ` marks the other end's text.
  * A diagnosis keeps this order.
  */
-const signs = {
+const reasonPatterns = {
   'unknown-recovery': /^recovery-unknown$/,
   'wire-format': /^handshake-version$/,
   'other-chain': /^(peer: )?handshake-chain$/,
@@ -26,15 +26,15 @@ const signs = {
   'no-address': /^no-address$/,
 } as const;
 
-export type ReasonCode = keyof typeof signs;
-export const reasonCodes = Object.keys(signs) as ReasonCode[]; // the keys of the literal above
+export type ReasonCode = keyof typeof reasonPatterns;
+export const reasonCodes = Object.keys(reasonPatterns) as ReasonCode[]; // the keys of the literal above
 
 /**
  * Returns the reason for the error message or close code of a connection, a member's or a client's.
  * Null if it shows none.
  */
-export const reasonOf = (problem: string): ReasonCode | null =>
-  reasonCodes.find((code) => signs[code].test(problem)) ?? null;
+export const classifyConnectionError = (problem: string): ReasonCode | null =>
+  reasonCodes.find((code) => reasonPatterns[code].test(problem)) ?? null;
 
 /** The members `by` say that their connections to `who` fail for this reason. */
 export interface Reason {
@@ -48,7 +48,7 @@ export interface Reason {
 }
 
 /** Returns one reason for each peer that the report names with a known code. */
-export const claimsOf = ({ explanation: { self, peers }, failures = [] }: Report): Reason[] =>
+export const connectionFailureClaims = ({ explanation: { self, peers }, failures = [] }: Report): Reason[] =>
   peers.flatMap(({ replica }) => {
     const failure = failures.find((each) => each.replica === replica);
     const code = reasonCodes.find((each) => each === failure?.code);
@@ -59,33 +59,35 @@ export const claimsOf = ({ explanation: { self, peers }, failures = [] }: Report
  * Unites equal claims, the confirmed ones first.
  * Omits a claim about a member for which another reason is confirmed.
  */
-export function reasonsOf(claims: readonly Reason[], liarsMax: number): Reason[] {
+export function mergeFailureClaims(claims: readonly Reason[], liarsMax: number): Reason[] {
   const keyOf = ({ code, builds }: Reason) => `${code} ${builds?.[0]}`;
-  const judged = united(claims, (claim) => `${keyOf(claim)} ${claim.who}`).map((reason) => ({
+  const judged = mergeByKey(claims, (claim) => `${keyOf(claim)} ${claim.who}`).map((reason) => ({
     ...reason,
     isConfirmed: reason.by.length > liarsMax,
   }));
 
   // A member without an address has tried nothing, so it contradicts nobody.
-  const isTelling = ({ isConfirmed, code }: Reason) => isConfirmed && code !== 'no-address';
-  const settled = judged.filter(isTelling);
-  const isNeedless = ({ code, who: [to], by }: Reason) =>
+  const isConclusive = ({ isConfirmed, code }: Reason) => isConfirmed && code !== 'no-address';
+  const settled = judged.filter(isConclusive);
+  const isRedundant = ({ code, who: [to], by }: Reason) =>
     settled.some(({ who: [about], code: found }) =>
       // A replica that lacks a recovery speaks of itself. The second case is the same trouble, seen from the other end.
       about === to ? code !== 'unknown-recovery' : found === code && by.every((id) => id === about),
     );
-  const kept = judged.filter((each) => isTelling(each) || !isNeedless(each));
+  const relevant = judged.filter((each) => isConclusive(each) || !isRedundant(each));
 
-  const rankOf = (reason: Reason) => reasonCodes.indexOf(reason.code) + (isTelling(reason) ? 0 : reasonCodes.length);
-  return united(kept, (reason) => `${keyOf(reason)} ${reason.isConfirmed}`).sort((a, b) => rankOf(a) - rankOf(b));
+  const rankOf = (reason: Reason) => reasonCodes.indexOf(reason.code) + (isConclusive(reason) ? 0 : reasonCodes.length);
+  return mergeByKey(relevant, (reason) => `${keyOf(reason)} ${reason.isConfirmed}`).sort(
+    (a, b) => rankOf(a) - rankOf(b),
+  );
 }
 
-function united(reasons: readonly Reason[], keyOf: (reason: Reason) => string): Reason[] {
+function mergeByKey(reasons: readonly Reason[], keyOf: (reason: Reason) => string): Reason[] {
   const groups = new Map<string, Reason>();
   for (const reason of reasons) {
     const first = groups.get(keyOf(reason)) ?? reason;
-    const both = (field: 'who' | 'by') => [...new Set([...first[field], ...reason[field]])];
-    groups.set(keyOf(reason), { ...first, who: both('who'), by: both('by') });
+    const unionOf = (field: 'who' | 'by') => [...new Set([...first[field], ...reason[field]])];
+    groups.set(keyOf(reason), { ...first, who: unionOf('who'), by: unionOf('by') });
   }
   return [...groups.values()];
 }

@@ -20,7 +20,7 @@ export const OUTAGE_USERS = 3;
 /** An older success is not recent. An older failure counts only while nobody has been served since. */
 export const MEMORY_MS = 20_000;
 /** These answers are no service, but a user or the ledger may have chosen them. So they never make an outage. */
-export const isMild = (code = ''): boolean => /^(app-refused|bad-request|hung-up|timer-threw)$/.test(code);
+export const isMildFailure = (code = ''): boolean => /^(app-refused|bad-request|hung-up|timer-threw)$/.test(code);
 /** A report lists this many codes of refusals. */
 export const LISTED_REFUSALS = 8;
 
@@ -93,12 +93,12 @@ export const isSlow = ({ kind, ms, usualMs }: Omit<RequestFigures, 'users' | 'ha
 export const median = <Item>(items: readonly Item[], rank: (item: Item) => number): Item | undefined =>
   items.toSorted((a, b) => rank(a) - rank(b))[items.length >> 1];
 
-export const distinct = <Item, Key extends keyof Item>(items: readonly Item[], key: Key): Item[Key][] => [
+export const distinctValues = <Item, Key extends keyof Item>(items: readonly Item[], key: Key): Item[Key][] => [
   ...new Set(items.map((item) => item[key])),
 ];
 
 /** Returns the entries of each user. */
-export function byName<Entry extends { readonly name: string }>(seen: readonly Entry[]): Entry[][] {
+export function groupByName<Entry extends { readonly name: string }>(seen: readonly Entry[]): Entry[][] {
   const users = new Map<string, Entry[]>(seen.map(({ name }) => [name, []]));
   for (const user of seen) users.get(user.name)?.push(user);
   return [...users.values()];
@@ -109,28 +109,28 @@ export function byName<Entry extends { readonly name: string }>(seen: readonly E
  * If those members may all be liars, the user still counts as `retrying`, or as failing if that is better attested.
  * `served` has only the answers since the failures began, because earlier ones say nothing about an outage.
  */
-export function sortUsers(seen: readonly SeenUser[], isFact: (some: readonly SeenUser[]) => boolean) {
+export function classifyUsers(seen: readonly SeenUser[], areEnoughWitnesses: (some: readonly SeenUser[]) => boolean) {
   const failing: SeenUser[] = [];
   const retrying = seen.filter(({ mustRetry, ageMs }) => mustRetry && ageMs < MEMORY_MS);
   const servedMsAgo = Math.min(...seen.flatMap(({ failure, ageMs }) => (failure ? [] : ageMs)));
 
-  for (const same of byName(seen)) {
+  for (const same of groupByName(seen)) {
     const failed = same.filter(
       ({ failure, ageMs }) => failure && (failure.code === 'overdue' || ageMs < Math.max(MEMORY_MS, servedMsAgo)),
     );
     const failedMsAgo = Math.min(...failed.map(({ ageMs }) => ageMs));
     const later = same.filter(({ failure, ageMs }) => !failure && ageMs < failedMsAgo);
-    if (!isFact(later)) (later.length < failed.length ? failing : retrying).push(...failed);
+    if (!areEnoughWitnesses(later)) (later.length < failed.length ? failing : retrying).push(...failed);
   }
 
-  const middle = (some: SeenUser[]) => median(some, (user) => user.failure?.ms ?? 0);
+  const medianByFailureTime = (some: SeenUser[]) => median(some, (user) => user.failure?.ms ?? 0);
   // Each member counts once, however many users it lists.
-  const failure = middle(
-    distinct(failing, 'id').flatMap((id) => middle(failing.filter((user) => user.id === id)) ?? []),
+  const failure = medianByFailureTime(
+    distinctValues(failing, 'id').flatMap((id) => medianByFailureTime(failing.filter((user) => user.id === id)) ?? []),
   )?.failure;
   const served = seen.filter((user) => !user.failure && user.ageMs < (failure?.ms ?? 0));
   return { failing, retrying, served, answer: failure?.code ?? '' };
 }
 
-export const commonest = (names: readonly string[]): string | undefined =>
-  byName(names.map((name) => ({ name }))).sort((a, b) => b.length - a.length)[0]?.[0]?.name;
+export const mostFrequent = (names: readonly string[]): string | undefined =>
+  groupByName(names.map((name) => ({ name }))).sort((a, b) => b.length - a.length)[0]?.[0]?.name;

@@ -6,28 +6,28 @@
 // members have verified its differing statement that one of them is honest.
 
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { Cause, NamedCause } from './causes.ts';
+import type { Cause, ReportedCause } from './causes.ts';
 import type { Report } from './schema.ts';
 
 type SplitCause = Extract<Cause, { code: 'app-split' }>;
 
 /** Returns the members with equal hashes, the largest group first. */
-export function groupsOf(hashes: Iterable<readonly [ReplicaId, string]>): ReplicaId[][] {
+export function groupMembersByHash(hashes: Iterable<readonly [ReplicaId, string]>): ReplicaId[][] {
   const groups = new Map<string, ReplicaId[]>();
   for (const [id, hash] of [...hashes].sort(([a], [b]) => a - b)) groups.set(hash, [...(groups.get(hash) ?? []), id]);
   return [...groups.values()].sort((a, b) => b.length - a.length);
 }
 
-function splitCause(groups: SplitCause['groups'], height: number, need: number): SplitCause {
+function appSplitCause(groups: SplitCause['groups'], height: number, need: number): SplitCause {
   const [first, ...others] = groups;
   const who = (first?.length === others[0]?.length ? groups : others).flat().sort((a, b) => a - b);
   return { code: 'app-split', who, since: null, height, groups, without: [], need };
 }
 
 /** Returns the difference between the statements that this replica has verified. */
-export const splitOf = ({ state, explanation }: Report): SplitCause[] =>
+export const reportedSplitCauses = ({ state, explanation }: Report): SplitCause[] =>
   // The cast: the core's type for ids differs in name only.
-  state?.split ? [splitCause(state.split.groups as ReplicaId[][], state.split.height, explanation.quorum)] : [];
+  state?.split ? [appSplitCause(state.split.groups as ReplicaId[][], state.split.height, explanation.quorum)] : [];
 
 interface Reported {
   readonly replica: ReplicaId;
@@ -35,15 +35,15 @@ interface Reported {
 }
 
 /** Returns the causes that follow from the applications of all members together. */
-export function stateCauses(
+export function appStateCauses(
   reports: readonly Reported[],
   members: number,
   need: number,
   oneHonest: number,
-): NamedCause[] {
+): ReportedCause[] {
   const running = reports.flatMap(({ replica, report }) => (report.state || report.app ? replica : []));
   const without = reports.flatMap(({ replica, report }) => (report.state === null ? replica : []));
-  const own = ownSplits(reports, need, oneHonest);
+  const own = selfReportedSplits(reports, need, oneHonest);
   const splits = own.length > 0 ? own : confirmedSplit(reports, need, oneHonest);
 
   const have = members - without.length;
@@ -54,16 +54,16 @@ export function stateCauses(
       ? [{ cause: missing, by: running, isClaim: running.length < oneHonest }]
       : []),
     ...splits.map((split) => ({ cause: { ...split, without }, by: [] })),
-    ...otherCode(reports),
+    ...codeMismatchCauses(reports),
   ];
 }
 
 /** If the chain names the application, each member checks its own code. */
-function otherCode(reports: readonly Reported[]): NamedCause[] {
+function codeMismatchCauses(reports: readonly Reported[]): ReportedCause[] {
   const hashes = reports.flatMap(({ replica, report: { state } }) =>
     state?.code && !state.isNamed ? [[replica, state.code.hash] as const] : [],
   );
-  const who = groupsOf(hashes)
+  const who = groupMembersByHash(hashes)
     .slice(1)
     .flat()
     .sort((a, b) => a - b);
@@ -71,25 +71,25 @@ function otherCode(reports: readonly Reported[]): NamedCause[] {
 }
 
 /** True if the other cause says the same about these members, and more. */
-export const isToldBy = (cause: Cause, other: Cause): boolean =>
+export const isSubsumedBy = (cause: Cause, other: Cause): boolean =>
   cause.code === 'application' &&
   cause.stage === 'diverged' &&
   other.code === 'app-split' &&
   cause.who.every((id) => other.who.includes(id));
 
 /** Compares the hashes that the members report of themselves. Blames only members that say that they differ. */
-function ownSplits(reports: readonly Reported[], need: number, oneHonest: number): SplitCause[] {
+function selfReportedSplits(reports: readonly Reported[], need: number, oneHonest: number): SplitCause[] {
   const differing = reports.filter(({ report }) => report.state?.differsAt !== undefined);
   const heights = new Set(differing.flatMap(({ report }) => report.state?.hashes ?? []).map(({ height }) => height));
   const splits = [...heights].flatMap((height) => {
-    const groups = groupsOf(
+    const groups = groupMembersByHash(
       reports.flatMap(({ replica, report }) => {
         const found = report.state?.hashes?.find((each) => each.height === height);
         return found === undefined ? [] : [[replica, found.hash] as const];
       }),
     );
 
-    const cause = splitCause(groups, height, need);
+    const cause = appSplitCause(groups, height, need);
     const blamed = differing.filter(({ replica }) => cause.who.includes(replica));
     const firsts = blamed
       .map(({ report }) => Math.min(height, report.state?.differsAt ?? height))
@@ -100,18 +100,18 @@ function ownSplits(reports: readonly Reported[], need: number, oneHonest: number
     return first === undefined ? [] : [{ at: height, cause: { ...cause, who, height: first } }];
   });
 
-  const count = ({ cause }: (typeof splits)[number]) => cause.groups.flat().length;
-  splits.sort((a, b) => b.cause.who.length - a.cause.who.length || count(b) - count(a) || b.at - a.at);
+  const countMembers = ({ cause }: (typeof splits)[number]) => cause.groups.flat().length;
+  splits.sort((a, b) => b.cause.who.length - a.cause.who.length || countMembers(b) - countMembers(a) || b.at - a.at);
   // Each member gets a cause, so liars cannot hide one difference behind another.
-  const told = differing.map(({ replica }) => splits.find(({ cause }) => cause.who.includes(replica)));
-  return splits.filter((split) => told.includes(split)).map(({ cause }) => cause);
+  const chosen = differing.map(({ replica }) => splits.find(({ cause }) => cause.who.includes(replica)));
+  return splits.filter((split) => chosen.includes(split)).map(({ cause }) => cause);
 }
 
 /**
  * Returns groups that at least one honest member has verified. This finds a member whose report hides what it signs.
  */
 function confirmedSplit(reports: readonly Reported[], need: number, oneHonest: number): SplitCause[] {
-  const claims = reports.flatMap(({ report }) => splitOf(report)).sort((a, b) => a.height - b.height);
+  const claims = reports.flatMap(({ report }) => reportedSplitCauses(report)).sort((a, b) => a.height - b.height);
   const texts = claims.map(({ groups }) => JSON.stringify(groups));
   const found = claims.find((_, i) => texts.slice(0, i + 1).filter((text) => text === texts[i]).length >= oneHonest);
   return found === undefined ? [] : [{ ...found, need }];

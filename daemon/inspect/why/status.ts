@@ -13,13 +13,13 @@
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { combineActivity, hasRecentSuccess } from './activity.ts';
-import type { CauseCode, NamedCause } from './causes.ts';
-import { isBetweenViews, isDiskStop } from './diagnosis.ts';
-import type { Members, Reports, Witness } from './facts.ts';
-import type { Judgement, ServiceCode } from './health-types.ts';
-import type { Margin } from './margin.ts';
-import { distinct, isMild, isSlow, median, OUTAGE_USERS, proofOverdueMs } from './service.ts';
-import { age, counted, describeHealthy, listed, named } from './words.ts';
+import type { CauseCode, ReportedCause } from './causes.ts';
+import { isBetweenViews, isStoppedByLowDisks } from './diagnosis.ts';
+import type { MemberReports, Members, Witness } from './facts.ts';
+import type { HealthAssessment, ServiceCode } from './health-types.ts';
+import type { FailureMargin } from './margin.ts';
+import { distinctValues, isMildFailure, isSlow, median, OUTAGE_USERS, proofOverdueMs } from './service.ts';
+import { describeHealthy, formatDuration, joinMemberNames, joinNames, pluralize } from './words.ts';
 
 /** A block this recent shows that the network orders now. */
 const ORDERING_MS = 1_500;
@@ -28,70 +28,77 @@ const NEARLY_ALL = 4;
 const stopCodes: readonly CauseCode[] = ['no-quorum', 'working-set', 'view-change'];
 const awayCodes: readonly CauseCode[] = ['member-away', 'cut-off', 'primary-silent'];
 
-type ServiceStatus = Pick<Judgement, 'code' | 'words' | 'activity'> & {
+type ServiceStatus = Pick<HealthAssessment, 'code' | 'words' | 'activity'> & {
   readonly isOutage?: boolean;
-  readonly answers?: NamedCause[];
+  readonly answers?: ReportedCause[];
 };
 
-const outage = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
-const slow = (words: string): ServiceStatus => ({ code: 'slow', words: `slow, ${words}` });
+const outageStatus = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
+const slowStatus = (words: string): ServiceStatus => ({ code: 'slow', words: `slow, ${words}` });
 
-export const statusOf = (reports: Reports, margin: Margin): ServiceStatus =>
-  unordered(reports) ?? unproved(reports) ?? unserved(reports) ?? delayed(reports) ?? served(reports, margin);
+export const serviceStatusOf = (reports: MemberReports, margin: FailureMargin): ServiceStatus =>
+  statusIfNotOrdering(reports) ??
+  statusIfNotProving(reports) ??
+  statusIfUsersFail(reports) ??
+  statusIfDelayed(reports) ??
+  healthyStatus(reports, margin);
 
 /** Returns the status if nothing can be ordered, or nothing is known. Otherwise null. */
-function unordered(reports: Reports): ServiceStatus | null {
+function statusIfNotOrdering(reports: MemberReports): ServiceStatus | null {
   const { doubt } = reports.input;
-  if (reports.all.length === 0) return outage('unknown', 'the health of the network is unknown');
+  if (reports.all.length === 0) return outageStatus('unknown', 'the health of the network is unknown');
 
-  const able = reports.all.filter((each) => isAble(reports, each));
+  const able = reports.all.filter((each) => isInWorkingQuorum(reports, each));
   const unable = reports.all.filter((each) => !able.includes(each));
   const { state, causes } = reports.network;
-  const isLeaderless = state === 'view-change' && reports.most(leaderlessMs) > reports.overdueMs;
-  const isStranded = state === 'stopped' || causes.some((said) => reports.weighed(said) !== said);
-  if (isLeaderless || (isStranded && !(doubt && reports.isFact(able)))) {
-    const isFull = causes.some(({ cause }) => isDiskStop(cause));
-    if (!doubt || isFull || reports.leaveNoQuorum(unable)) return outage('stopped', 'nothing is ordered');
-    if (!reports.isFact(able))
-      return outage('unknown', `${usersOf(reports, unable)} are not served, and the rest is unknown`);
+  const isLeaderless = state === 'view-change' && reports.highestConfirmed(leaderlessMs) > reports.overdueMs;
+  const isStranded = state === 'stopped' || causes.some((reported) => reports.markIfUnconfirmed(reported) !== reported);
+  if (isLeaderless || (isStranded && !(doubt && reports.areEnoughWitnesses(able)))) {
+    const isFull = causes.some(({ cause }) => isStoppedByLowDisks(cause));
+    if (!doubt || isFull || reports.isQuorumLostWithout(unable)) return outageStatus('stopped', 'nothing is ordered');
+    if (!reports.areEnoughWitnesses(able))
+      return outageStatus('unknown', `${describeUsersOf(reports, unable)} are not served, and the rest is unknown`);
   }
 
   const waitedMs = Math.min(
     reports.quietMs,
-    reports.most(({ service }) => service.waitingMs),
+    reports.highestConfirmed(({ service }) => service.waitingMs),
   );
-  return waitedMs > reports.overdueMs ? outage('stopped', `nothing has been ordered for ${age(waitedMs)}`) : null;
+  return waitedMs > reports.overdueMs
+    ? outageStatus('stopped', `nothing has been ordered for ${formatDuration(waitedMs)}`)
+    : null;
 }
 
 /** Returns the status if no new result of the application can be proved. Otherwise null. */
-function unproved(reports: Reports): ServiceStatus | null {
+function statusIfNotProving(reports: MemberReports): ServiceStatus | null {
   const running = reports.all.flatMap(({ id, report: { state } }) => (state ? { id, ...state } : []));
-  if (!reports.isFact(running) || !reports.hasAskedQuorum) return null;
+  if (!reports.areEnoughWitnesses(running) || !reports.hasAskedQuorum) return null;
 
   const limitMs = proofOverdueMs(reports.input.timeoutMs);
-  const waitedMs = reports.most(({ report }) => report.state?.waitingMs ?? 0);
+  const waitedMs = reports.highestConfirmed(({ report }) => report.state?.waitingMs ?? 0);
   // One honest member whose results are certified shows that a quorum agrees.
   const proving = running.filter(({ failingMs, waitingMs }) => !failingMs && waitingMs < limitMs / 2);
   if (waitedMs > limitMs && proving.length < reports.oneHonest)
-    return outage('uncertified', `no result could be proved for ${age(waitedMs)}`);
+    return outageStatus('uncertified', `no result could be proved for ${formatDuration(waitedMs)}`);
 
   const failing = running.filter(({ failingMs = 0 }) => failingMs > reports.overdueMs);
-  return reports.leaveNoQuorum(failing) ? outage('uncertified', 'no result can be proved') : null;
+  return reports.isQuorumLostWithout(failing) ? outageStatus('uncertified', 'no result can be proved') : null;
 }
 
 /** [WHY-23] Returns the status if users fail, for the kind of request that is worst off. Otherwise null. */
-function unserved(reports: Reports): ServiceStatus | null {
+function statusIfUsersFail(reports: MemberReports): ServiceStatus | null {
   const all = reports.users.flatMap(({ kind, failing, served, answer }) => {
-    const names = distinct(failing, 'name');
-    const who = distinct(failing, 'id');
+    const names = distinctValues(failing, 'name');
+    const who = distinctValues(failing, 'id');
     if (names.length === 0) return [];
 
-    const grave = failing.filter(({ failure }) => !isMild(failure?.code));
-    const isNearlyAll = reports.atLeast(grave) > Math.max(1, NEARLY_ALL * distinct(served, 'name').length);
-    const isOutage = isNearlyAll && distinct(grave, 'name').length >= OUTAGE_USERS && reports.hasAskedQuorum;
+    const grave = failing.filter(({ failure }) => !isMildFailure(failure?.code));
+    const isNearlyAll =
+      reports.countConfirmedUsers(grave) > Math.max(1, NEARLY_ALL * distinctValues(served, 'name').length);
+    const isOutage = isNearlyAll && distinctValues(grave, 'name').length >= OUTAGE_USERS && reports.hasAskedQuorum;
 
-    const share = `${names.length} of ${counted(distinct([...failing, ...served], 'name').length, 'user')}`;
-    const lack = `${share} (${listed(names)}) got no ${kind} at ${named(who, reports.formatter)}${source(reports, failing)}`;
+    const share = `${names.length} of ${pluralize(distinctValues([...failing, ...served], 'name').length, 'user')}`;
+    const lack = `${share} (${joinNames(names)}) got no ${kind} at ${joinMemberNames(who, reports.formatter)}${unconfirmedSuffix(reports, failing)}`;
     const cause = { code: 'requests-fail', who, since: null, answer } as const;
     return {
       code: isOutage ? ('stopped' as const) : ('partial' as const),
@@ -106,11 +113,11 @@ function unserved(reports: Reports): ServiceStatus | null {
 }
 
 /** Returns the status if users wait, or too little is known. Otherwise null. */
-function delayed(reports: Reports): ServiceStatus | null {
+function statusIfDelayed(reports: MemberReports): ServiceStatus | null {
   const { protocol, timeoutMs } = reports.input;
   const { state, causes } = reports.network;
   const isOrdering = reports.input.doubt !== undefined && reports.quietMs < ORDERING_MS;
-  if (!reports.isFact(reports.all))
+  if (!reports.areEnoughWitnesses(reports.all))
     return { code: 'unknown', words: `too few members answer to know whether users are served` };
   if (state === 'stopped' && !isOrdering) return { code: 'unknown', words: 'users may not be served' };
 
@@ -120,28 +127,33 @@ function delayed(reports: Reports): ServiceStatus | null {
     return [...times, ...(isWaiting ? [{ ms: waitingMs, usualMs: null }] : [])].map((each) => ({ ...each, id }));
   });
   const { ms, usualMs } = median(delays, (each) => each.ms ?? 0) ?? {};
-  const usual = usualMs ? ` instead of ${age(usualMs)}` : '';
-  if (ms) return slow(`${usersOf(reports, delays)} wait ${age(ms)}${usual}${source(reports, delays)}`);
+  const usual = usualMs ? ` instead of ${formatDuration(usualMs)}` : '';
+  if (ms)
+    return slowStatus(
+      `${describeUsersOf(reports, delays)} wait ${formatDuration(ms)}${usual}${unconfirmedSuffix(reports, delays)}`,
+    );
 
   const retrying = reports.users.flatMap((each) => each.retrying);
   if (retrying.length > 0)
-    return slow(`${usersOf(reports, retrying)} (${listed(distinct(retrying, 'name'))}) must retry failed requests`);
+    return slowStatus(
+      `${describeUsersOf(reports, retrying)} (${joinNames(distinctValues(retrying, 'name'))}) must retry failed requests`,
+    );
 
-  if (reports.leaveNoQuorum(reports.all.filter(({ report }) => report.app?.stage === 'starting')))
+  if (reports.isQuorumLostWithout(reports.all.filter(({ report }) => report.app?.stage === 'starting')))
     return { code: 'slow', words: 'users must wait for the applications' };
 
-  const primary = leadOf(reports)?.primary;
+  const primary = medianExplanation(reports)?.primary;
   const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
   return !isOrdering && (state === 'view-change' || (isAway && hasLeader({ protocol })))
     ? { code: 'slow', words: 'users must wait for a new primary' }
     : null;
 }
 
-function served(reports: Reports, margin: Margin): ServiceStatus {
+function healthyStatus(reports: MemberReports, margin: FailureMargin): ServiceStatus {
   const isOrdering = reports.network.state !== 'idle' || (reports.input.doubt && reports.quietMs < ORDERING_MS);
   const clocks = reports.all.map(({ report }) => report.explanation.clock);
   // There is at least one report, or the status would already be `unknown`.
-  const lead = { ...leadOf(reports)!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null };
+  const lead = { ...medianExplanation(reports)!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null };
   const words = describeHealthy(isOrdering ? 'ordering' : 'idle', lead, reports.formatter, margin);
   // A core without a meter shows its service only by ordering.
   if (reports.all.every(({ report }) => !report.service)) return { code: isOrdering ? 'served' : 'idle', words };
@@ -151,24 +163,25 @@ function served(reports: Reports, margin: Margin): ServiceStatus {
 }
 
 /** True if the member says that it is part of a quorum that can order. */
-function isAble(reports: Reports, { diagnosis: { causes, margin } }: Witness): boolean {
+function isInWorkingQuorum(reports: MemberReports, { diagnosis: { causes, margin } }: Witness): boolean {
   return (
-    margin.voting.length >= reports.quorum && !causes.some((each) => isDiskStop(each) || stopCodes.includes(each.code))
+    margin.voting.length >= reports.quorum &&
+    !causes.some((each) => isStoppedByLowDisks(each) || stopCodes.includes(each.code))
   );
 }
 
-function source(reports: Reports, some: Members): string {
-  return reports.isFact(some)
+function unconfirmedSuffix(reports: MemberReports, some: Members): string {
+  return reports.areEnoughWitnesses(some)
     ? ''
-    : ` (by ${distinct(some, 'id').length === 1 ? 'its own report' : 'their own reports'})`;
+    : ` (by ${distinctValues(some, 'id').length === 1 ? 'its own report' : 'their own reports'})`;
 }
 
-function usersOf(reports: Reports, some: Members): string {
-  const ids = distinct(some, 'id');
-  return ids.length === reports.input.names.length ? 'users' : `users of ${named(ids, reports.formatter)}`;
+function describeUsersOf(reports: MemberReports, some: Members): string {
+  const ids = distinctValues(some, 'id');
+  return ids.length === reports.input.names.length ? 'users' : `users of ${joinMemberNames(ids, reports.formatter)}`;
 }
 
-function leadOf(reports: Reports): Explanation | undefined {
+function medianExplanation(reports: MemberReports): Explanation | undefined {
   const all = reports.all.map(({ report }) => report.explanation);
   const led = all.filter((each) => !isBetweenViews(each));
   return median(led.length >= reports.oneHonest ? led : all, ({ view, height }) => view + 1 - 1 / (height + 1));

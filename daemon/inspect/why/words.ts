@@ -11,8 +11,8 @@ import { combineActivity, hasRecentSuccess } from './activity.ts';
 import type { Action, ActionCode, Cause } from './causes.ts';
 import { describeDamage, remedyFor } from './damage.ts';
 import type { Diagnosis, ReplicaState } from './diagnosis.ts';
-import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
-import type { Margin } from './margin.ts';
+import { findViewChangeWait, isFault, isStoppedByLowDisks } from './diagnosis.ts';
+import type { FailureMargin } from './margin.ts';
 import { codeRemedies, pauseSentences } from './pauses.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
 import type { AppTrouble } from './schema.ts';
@@ -29,19 +29,19 @@ export interface Formatter {
   readonly isObserver?: boolean;
 }
 
-export const nameIn =
+export const memberNameLookup =
   (names: readonly string[]): Formatter['nameOf'] =>
   (replica) =>
     printable(names[replica] ?? `replica ${replica}`);
 
-export function formatterOf(explanation: Explanation, names: readonly string[]): Formatter {
+export function createFormatter(explanation: Explanation, names: readonly string[]): Formatter {
   const { at, self, peers } = explanation;
   // An observer has no place among the members.
   const isObserver = peers.length === 0 && self >= names.length;
   return {
     at,
     isObserver,
-    nameOf: (replica) => (isObserver && replica === self ? 'this node' : nameIn(names)(replica)),
+    nameOf: (replica) => (isObserver && replica === self ? 'this node' : memberNameLookup(names)(replica)),
     heardAt: (replica) => (replica === self ? at : (peers.find((peer) => peer.replica === replica)?.heardAt ?? null)),
   };
 }
@@ -57,7 +57,7 @@ const states: Record<ReplicaState, string> = {
 };
 
 /** The one line that says how a replica is: `healthy`, `idle`, or its first cause. */
-export function headline(
+export function replicaHeadline(
   diagnosis: Diagnosis,
   explanation: Explanation,
   formatter: Formatter,
@@ -66,7 +66,8 @@ export function headline(
   const { state, causes, margin } = diagnosis;
   const first = causes[0];
   const isAtWork = state === 'idle' || state === 'ordering';
-  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${describeCause(first, formatter)}`;
+  if (first !== undefined && isStoppedByLowDisks(first))
+    return `nothing is ordered: ${describeCause(first, formatter)}`;
   if (first !== undefined && isFault(first))
     return `${isAtWork ? 'degraded' : states[state]}: ${describeCause(first, formatter)}`;
 
@@ -89,9 +90,10 @@ export function describeActivity({ lastSuccessMsAgo, refusals }: Activity): stri
   const success =
     lastSuccessMsAgo === null
       ? 'no user request has succeeded since the last start'
-      : `the last success was ${age(lastSuccessMsAgo)} ago`;
+      : `the last success was ${formatDuration(lastSuccessMsAgo)} ago`;
   const answers = refusals.map(
-    ({ code, count, lastMsAgo }) => `\`${code}\` (at least ${counted(count, 'time')}, last ${age(lastMsAgo)} ago)`,
+    ({ code, count, lastMsAgo }) =>
+      `\`${code}\` (at least ${pluralize(count, 'time')}, last ${formatDuration(lastMsAgo)} ago)`,
   );
   return answers.length === 0 ? success : `${success}; refused since then: ${answers.join(', ')}`;
 }
@@ -100,31 +102,31 @@ export function describeHealthy(
   state: ReplicaState,
   explanation: Explanation,
   formatter: Formatter,
-  margin: Margin,
+  margin: FailureMargin,
 ): string {
   const votes = explanation.peers.length === 0 ? '' : `${describeMargin(margin)}; `; // empty for a non-member
   return `${votes}${states[state]} ${describePosition(explanation, formatter)}${describeChainAhead(explanation)}`;
 }
 
 /** `4 of 4 vote; 1 more may fail`. */
-export function describeMargin(margin: Margin): string {
+export function describeMargin(margin: FailureMargin): string {
   const { voting, members, votesCounted } = margin;
   return `${voting.length} of ${members} ${votesCounted ? 'vote' : 'answer'}; ${describeMayFail(margin)}`;
 }
 
-export const describeMayFail = ({ mayFail }: Margin): string =>
+export const describeMayFail = ({ mayFail }: FailureMargin): string =>
   mayFail === 0 ? 'no further replica may fail' : `${mayFail} more may fail`;
 
 /** An addition to a headline while blocks are ordered; empty if the chain is not ahead. */
 function describeChainAhead(explanation: Explanation): string {
   const aheadMs = explanation.clock?.chainAheadMs ?? 0;
-  return aheadMs === 0 ? '' : `; the chain is ${age(aheadMs)} ahead of the clocks, and goes on`;
+  return aheadMs === 0 ? '' : `; the chain is ${formatDuration(aheadMs)} ahead of the clocks, and goes on`;
 }
 
 /** Returns the replica's position: `at height 9 in view 2 under east`. */
 export function describePosition(explanation: Explanation, formatter: Formatter): string {
   const { height, view, primary } = explanation;
-  const between = waitBetweenViews(explanation);
+  const between = findViewChangeWait(explanation);
   if (between === undefined) return `at height ${height} in view ${view} under ${formatter.nameOf(primary)}`;
   return between.what === 'leader'
     ? `at height ${height}, without a leader`
@@ -141,15 +143,15 @@ export function describeCause(cause: Cause, formatter: Formatter): string {
 
 /** Says why connections fail. If the reason is not confirmed, names the members that claim it. */
 function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
-  const them = named(who, formatter);
-  const sayers = named(by, formatter);
+  const them = joinMemberNames(who, formatter);
+  const reporters = joinMemberNames(by, formatter);
   const versions = builds?.map((build, i) => `${formatter.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
   const words = {
-    'unknown-recovery': `a recovery that the operators signed is not accepted at ${sayers}`,
+    'unknown-recovery': `a recovery that the operators signed is not accepted at ${reporters}`,
     'wire-format': `no wire format is shared with ${them}${versions ? `: ${versions.join(', ')}` : ''}`,
     'other-chain': `another chain answers at the address of ${them}`,
     'wrong-key': `another key answers at the address of ${them}`,
-    'key-refused': `the key of ${sayers} is not accepted by ${them}`,
+    'key-refused': `the key of ${reporters} is not accepted by ${them}`,
     'name-unknown': `the host name of ${them} is not found`,
     'certificate-expired': `the TLS certificate of ${them} has expired`,
     'certificate-invalid': `the TLS certificate of ${them} is not accepted`,
@@ -158,7 +160,7 @@ function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatte
     'no-answer': `connections to ${them} time out`,
     'no-address': `no address of ${them} is known`,
   }[code];
-  return isConfirmed ? words : `${words} (according to ${sayers})`;
+  return isConfirmed ? words : `${words} (according to ${reporters})`;
 }
 
 const connectionRemedies: Record<ReasonCode, string> = {
@@ -177,73 +179,78 @@ const connectionRemedies: Record<ReasonCode, string> = {
 };
 
 function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
-  const who = () => named(cause.who, formatter);
-  const lasting = cause.since === null ? '' : ` for ${age(formatter.at - cause.since)}`;
+  const memberNames = () => joinMemberNames(cause.who, formatter);
+  const lasting = cause.since === null ? '' : ` for ${formatDuration(formatter.at - cause.since)}`;
   switch (cause.code) {
     case 'draining':
-      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} shutting down`;
+      return `${memberNames()} ${cause.who.length === 1 ? 'is' : 'are'} shutting down`;
     case 'quarantine': {
-      const lost = `${who()} has not voted${lasting}, because it does not know what its key has signed`;
+      const lost = `${memberNames()} has not voted${lasting}, because it does not know what its key has signed`;
       if (cause.stage === 'view') return `${lost}; it votes again when the others have entered view ${cause.view}`;
       return cause.stage === 'readmission'
         ? `${lost}; it votes again when block ${cause.height} is decided`
-        : `${lost}; ${cause.have} of the ${cause.need} required replicas have reported their progress, missing ${named(cause.from, formatter)}`;
+        : `${lost}; ${cause.have} of the ${cause.need} required replicas have reported their progress, missing ${joinMemberNames(cause.from, formatter)}`;
     }
     case 'no-quorum':
-      return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${lastHeard(cause.who, formatter)}`;
+      return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${describeLastContact(cause.who, formatter)}`;
     case 'observer-cut-off':
       return `this observer accepts no transactions: ${cause.have} of ${cause.of} members answer it, ${cause.need} are needed, and no source reaches them`;
     case 'working-set': {
-      const any = named(cause.who, formatter, 'or');
+      const any = joinMemberNames(cause.who, formatter, 'or');
       const why = 'only the latest working set knows what was chosen';
       return cause.from.length === 0
         ? `nothing can be ordered${lasting} until ${any} is back: ${why}`
-        : `nothing can be ordered${lasting} until ${any} promises: ${why}; ${named(cause.from, formatter)} ${answer(cause.from)} and ${has(cause.from)} not promised`;
+        : `nothing can be ordered${lasting} until ${any} promises: ${why}; ${joinMemberNames(cause.from, formatter)} ${answersOrAnswer(cause.from)} and ${hasOrHave(cause.from)} not promised`;
     }
     case 'view-change': {
       if (cause.stage === 'opening')
         return cause.who.length === 0
           ? `no view is active: view ${cause.view} is being opened${lasting}`
-          : `no view is active: ${who()} has not opened view ${cause.view}${lasting}`;
+          : `no view is active: ${memberNames()} has not opened view ${cause.view}${lasting}`;
       if (cause.stage !== 'asked') return describeElection(cause, lasting, formatter);
       const short = `no view is active${lasting}: ${cause.have} of ${cause.of} replicas ask for view ${cause.view}, ${cause.need} are needed`;
-      return cause.who.length === 0 ? short : `${short}; ${who()} ${answer(cause.who)} and ${has(cause.who)} not asked`;
+      return cause.who.length === 0
+        ? short
+        : `${short}; ${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not asked`;
     }
     case 'catching-up': {
-      const asks = cause.from.length === 0 ? '' : `, asks ${named(cause.from, formatter)}`;
-      const gained = cause.since === null ? '' : `, last made progress ${age(formatter.at - cause.since)} ago`;
-      return `${who()} is catching up: at height ${cause.height} of ${cause.to}${chunksOf(cause)}${asks}${gained}`;
+      const asks = cause.from.length === 0 ? '' : `, asks ${joinMemberNames(cause.from, formatter)}`;
+      const gained =
+        cause.since === null ? '' : `, last made progress ${formatDuration(formatter.at - cause.since)} ago`;
+      return `${memberNames()} is catching up: at height ${cause.height} of ${cause.to}${describeChunkProgress(cause)}${asks}${gained}`;
     }
     case 'behind': {
-      const stuck = `${who()} is behind: at height ${cause.height} of ${cause.to}${chunksOf(cause)}, and no data has arrived${lasting}`;
+      const stuck = `${memberNames()} is behind: at height ${cause.height} of ${cause.to}${describeChunkProgress(cause)}, and no data has arrived${lasting}`;
       // An observer has no peers to name. If too few members answered it, the cause would be `observer-cut-off`.
       if (formatter.isObserver)
         return `${stuck}; its connection is too slow for the next blocks, or its source withholds them`;
-      const ahead = `${answer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
+      const ahead = `${answersOrAnswer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
       return cause.from.length === 0
         ? `${stuck}; no replica that is ahead answers`
-        : `${stuck}; ${named(cause.from, formatter)} ${ahead}`;
+        : `${stuck}; ${joinMemberNames(cause.from, formatter)} ${ahead}`;
     }
     case 'block-missing': {
-      const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, formatter)} signed for it`;
-      return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
+      const signed = cause.from.length === 0 ? '' : `; ${joinMemberNames(cause.from, formatter)} signed for it`;
+      return `${memberNames()} lacks the certified block ${cause.height}${lasting}${signed}`;
     }
     case 'damaged':
-      return describeDamage(cause, who());
+      return describeDamage(cause, memberNames());
     case 'log-pinned':
       return cause.stage === 'whole'
-        ? `the whole log of ${who()} is kept, whatever its limits say, because the application has no snapshots and no export`
-        : `the log of ${who()} exceeds its limits, because the application has not stored the blocks${cause.who.length === 1 ? ` above height ${cause.height}` : ''}`;
+        ? `the whole log of ${memberNames()} is kept, whatever its limits say, because the application has no snapshots and no export`
+        : `the log of ${memberNames()} exceeds its limits, because the application has not stored the blocks${cause.who.length === 1 ? ` above height ${cause.height}` : ''}`;
     case 'application':
-      if (cause.pauseReason !== undefined) return `the application of ${who()} ${pauseSentences[cause.pauseReason]}`;
-      if (cause.mismatch !== undefined) return `the application's state at ${who()} ${mismatchTexts[cause.mismatch]}`;
-      return describeAppTrouble(cause, who(), cause.who.length === 1);
+      if (cause.pauseReason !== undefined)
+        return `the application of ${memberNames()} ${pauseSentences[cause.pauseReason]}`;
+      if (cause.mismatch !== undefined)
+        return `the application's state at ${memberNames()} ${mismatchTexts[cause.mismatch]}`;
+      return describeAppTrouble(cause, memberNames(), cause.who.length === 1);
     case 'app-slow':
-      return `the application is slow at ${who()}: work waits ${age(cause.ms)} for it`;
+      return `the application is slow at ${memberNames()}: work waits ${formatDuration(cause.ms)} for it`;
     case 'unproved':
-      return `too few members sign the state of ${who()}`;
+      return `too few members sign the state of ${memberNames()}`;
     case 'not-signing':
-      return `${who()} ${answer(cause.who)} and ${has(cause.who)} not signed the state recently`;
+      return `${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not signed the state recently`;
     case 'requests-fail':
       return cause.answer === 'app-threw'
         ? 'the application throws (`app-threw`)'
@@ -251,65 +258,65 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     case 'app-split':
       return describeSplit(cause, formatter);
     case 'app-code':
-      return `the application's code at ${who()} differs from that of the others, and the chain names no application`;
+      return `the application's code at ${memberNames()} differs from that of the others, and the chain names no application`;
     case 'app-missing':
       return `no state can ever be certified: ${describeMissingApplication(cause.who, formatter)}, and ${cause.need} of ${cause.of} members must run one`;
     case 'disk-slow':
-      return `the ${cause.who.length === 1 ? `disk of ${who()} is` : `disks of ${who()} are`} slow: a synced write takes ${age(cause.ms)}`;
+      return `the ${cause.who.length === 1 ? `disk of ${memberNames()} is` : `disks of ${memberNames()} are`} slow: a synced write takes ${formatDuration(cause.ms)}`;
     case 'disk-low': {
-      const disks = cause.who.length === 1 ? `the disk of ${who()} is` : `the disks of ${who()} are`;
-      return isDiskStop(cause)
+      const disks = cause.who.length === 1 ? `the disk of ${memberNames()} is` : `the disks of ${memberNames()} are`;
+      return isStoppedByLowDisks(cause)
         ? `${disks} nearly full, so all but control and grant transactions are refused`
         : `${disks} nearly full; with ${cause.lowMax + 1} such disks, submissions are refused`;
     }
     case 'clock-off': {
       const blocks = 'block timestamps follow the other clocks';
       return cause.who.length === 1
-        ? `the clock of ${who()} is ${apart(cause.offMs)} those of the others; ${blocks}`
-        : `the clocks of ${who()} differ from those of the others; ${blocks}`;
+        ? `the clock of ${memberNames()} is ${describeClockOffset(cause.offMs)} those of the others; ${blocks}`
+        : `the clocks of ${memberNames()} differ from those of the others; ${blocks}`;
     }
     case 'proposal-misdated':
-      return `block ${cause.height}, as ${who()} proposes it, is ${apart(cause.offMs)} the clocks, so nobody votes for it`;
+      return `block ${cause.height}, as ${memberNames()} proposes it, is ${describeClockOffset(cause.offMs)} the clocks, so nobody votes for it`;
     case 'votes-missing':
-      return `block ${cause.height} has ${cause.have} of ${cause.of} ${cause.phase}s${lasting}, ${cause.need} are needed; ${who()} ${answer(cause.who)} and ${has(cause.who)} not ${cause.phase === 'promise' ? 'promised' : 'voted'}`;
+      return `block ${cause.height} has ${cause.have} of ${cause.of} ${cause.phase}s${lasting}, ${cause.need} are needed; ${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not ${cause.phase === 'promise' ? 'promised' : 'voted'}`;
     case 'proposal-missing':
-      return `${counted(cause.bundles, 'bundle')} ${cause.bundles === 1 ? 'waits' : 'wait'}, and block ${cause.height} has not come from ${who()}, the primary,${lasting}`;
+      return `${pluralize(cause.bundles, 'bundle')} ${cause.bundles === 1 ? 'waits' : 'wait'}, and block ${cause.height} has not come from ${memberNames()}, the primary,${lasting}`;
     case 'checkpoint-missing':
-      return `nothing is proposed before the checkpoint at ${cause.height}, which has ${cause.have} of ${cause.of} signatures${lasting}, ${cause.need} are needed; ${who()} ${answer(cause.who)} and ${has(cause.who)} not signed`;
+      return `nothing is proposed before the checkpoint at ${cause.height}, which has ${cause.have} of ${cause.of} signatures${lasting}, ${cause.need} are needed; ${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not signed`;
     case 'primary-silent':
-      return `${who()}, the primary of view ${cause.view}, has sent no message${lasting}`;
+      return `${memberNames()}, the primary of view ${cause.view}, has sent no message${lasting}`;
     case 'primary-slow':
-      return `${who()}, the primary of view ${cause.view}, lets bundles wait too long: it was late for ${age(cause.lateMs)}, and at ${age(cause.lateMsMax)} it is suspected`;
+      return `${memberNames()}, the primary of view ${cause.view}, lets bundles wait too long: it was late for ${formatDuration(cause.lateMs)}, and at ${formatDuration(cause.lateMsMax)} it is suspected`;
     case 'stalled':
       return cause.what === 'disk'
-        ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, formatter)}: that delay is not counted against other members`
-        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, formatter)} (event loop): that delay is not counted against other members`;
+        ? `the disk of ${memberNames()} itself took ${formatDuration(cause.ms)}${describeTimeAgo(cause.since, formatter)}: that delay is not counted against other members`
+        : `${memberNames()} itself stalled for ${formatDuration(cause.ms)}${describeTimeAgo(cause.since, formatter)} (event loop): that delay is not counted against other members`;
     case 'two-proposals':
-      return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, formatter)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
+      return `${memberNames()}, the primary, has proposed two blocks for height ${cause.height}: ${joinMemberNames(cause.from, formatter)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
     case 'proven-faulty':
-      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod audit evidence\`)`;
+      return `${memberNames()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod audit evidence\`)`;
     case 'duplicate-process': {
       const at = cause.addresses.map(printable).join(' and ') || 'addresses that the replicas see differently';
-      return `two processes use the key of ${who()}, at ${at}`;
+      return `two processes use the key of ${memberNames()}, at ${at}`;
     }
     case 'throttled':
-      return `the messages of ${who()} cost more than a member's share, and are throttled`;
+      return `the messages of ${memberNames()} cost more than a member's share, and are throttled`;
     case 'readers-wait':
-      return `the readers of the user ${cause.name} keep ${cause.open} reads waiting at ${who()}`;
+      return `the readers of the user ${cause.name} keep ${cause.open} reads waiting at ${memberNames()}`;
     case 'uplink-full':
-      return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;
+      return `the ${cause.who.length === 1 ? `uplink of ${memberNames()} is` : `uplinks of ${memberNames()} are`} full`;
     case 'uplink-slow':
-      return `the uplink of ${who()} carries only ${cause.mbit.toFixed(1)} Mbit/s, and \`uplinkMbit\` is ${cause.needMbit}`;
+      return `the uplink of ${memberNames()} carries only ${cause.mbit.toFixed(1)} Mbit/s, and \`uplinkMbit\` is ${cause.needMbit}`;
     case 'not-voting':
-      return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
+      return `${memberNames()} ${answersOrAnswer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
     case 'asks-alone':
-      return `only ${who()} ${cause.who.length === 1 ? 'asks' : 'ask'} for view ${cause.view}, and ${cause.who.length === 1 ? 'does' : 'do'} not vote meanwhile`;
+      return `only ${memberNames()} ${cause.who.length === 1 ? 'asks' : 'ask'} for view ${cause.view}, and ${cause.who.length === 1 ? 'does' : 'do'} not vote meanwhile`;
     case 'member-away':
-      return `${lastHeard(cause.who, formatter)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
+      return `${describeLastContact(cause.who, formatter)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
     case 'recording-missing':
-      return `no report comes from ${who()}, but the peers receive messages from ${cause.who.length === 1 ? 'it' : 'them'}`;
+      return `no report comes from ${memberNames()}, but the peers receive messages from ${cause.who.length === 1 ? 'it' : 'them'}`;
     case 'cut-off':
-      return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not reach a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
+      return `${memberNames()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not reach a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
     case 'split':
       return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them reach each other${lasting}: ${describeGroups(cause.groups, formatter)}`;
     case 'link-down':
@@ -317,7 +324,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
         .map(([a, b]) => `${formatter.nameOf(a)} and ${formatter.nameOf(b)} cannot reach each other`)
         .join(', ');
     case 'unreachable':
-      return `${who()} cannot be reached`;
+      return `${memberNames()} cannot be reached`;
   }
 }
 
@@ -327,23 +334,25 @@ function describeElection(
   lasting: string,
   formatter: Formatter,
 ): string {
-  const lack = (done: string) =>
-    who.length === 0 ? '' : `; ${named(who, formatter)} ${answer(who)} and ${has(who)} not ${done}`;
+  const describeMissingStep = (done: string) =>
+    who.length === 0
+      ? ''
+      : `; ${joinMemberNames(who, formatter)} ${answersOrAnswer(who)} and ${hasOrHave(who)} not ${done}`;
   const owner = formatter.nameOf(asReplicaId(view % of)); // in crash-fault mode, member 0 owns view 0 of every epoch
   if (stage === 'noted')
-    return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${lack('noted it')}`;
+    return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${describeMissingStep('noted it')}`;
   if (stage === 'leader') {
     const said = `${have} of ${of} replicas ${have === 1 ? 'says' : 'say'}`;
     if (who.length > 0)
-      return `${named(who, formatter)} reaches no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
+      return `${joinMemberNames(who, formatter)} reaches no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
     const next = have >= need ? 'enough to start an election' : `${need} must for one to be elected`;
     return `no leader is reachable${lasting}: ${said} so, ${next}`;
   }
   const [votes, done] = stage === 'vote' ? ['votes', 'voted'] : ['promises', 'promised'];
-  return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${lack(done)}`;
+  return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${describeMissingStep(done)}`;
 }
 
-const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
+const describeChunkProgress = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
   chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
 
 /** `{all}` stands for the action's members, `{any}` for as many as are needed, and `{how}` for its detail. */
@@ -381,13 +390,13 @@ const remedies: Record<ActionCode, string> = {
 
 export function describeAction(action: Action, formatter: Formatter): string {
   const { code, who, count } = action;
-  const all = named(who, formatter);
-  const some = count === 1 ? named(who, formatter, 'or') : `any ${count} of ${all}`;
-  const text = remedies[code].replace('{how}', detailOf(action));
+  const all = joinMemberNames(who, formatter);
+  const some = count === 1 ? joinMemberNames(who, formatter, 'or') : `any ${count} of ${all}`;
+  const text = remedies[code].replace('{how}', describeActionDetail(action));
   return text.replace(/{all}|{any}/g, (mark) => (mark === '{any}' && count < who.length ? some : all));
 }
 
-function detailOf({ code, reason, about, answer, part, transaction = '' }: Action): string {
+function describeActionDetail({ code, reason, about, answer, part, transaction = '' }: Action): string {
   if (about !== undefined) return codeRemedies[about].replace('{transaction}', transaction);
   if (part !== undefined) return remedyFor(part);
   if (answer?.endsWith('-threw')) return 'compare the exception with the last settings (`synod change list`)';
@@ -403,7 +412,7 @@ export function describePeer(peer: PeerView, formatter: Formatter): string {
   const connection = connected ? share : ', not connected';
   if (heardAt === null) return `${formatter.nameOf(replica)}: no message was ever received${connection}`;
   const kind = printable(heard ?? 'a message');
-  return `${formatter.nameOf(replica)}: ${kind} ${age(formatter.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
+  return `${formatter.nameOf(replica)}: ${kind} ${formatDuration(formatter.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
 }
 
 const ofView: readonly string[] = ['view-change', 'new-view', 'lead', 'promise', 'vote', 'noted'];
@@ -412,23 +421,26 @@ export function describeWait(
   { what, height, view, have, need, missing, since }: Explanation['waits'][number],
   formatter: Formatter,
 ): string {
-  const lasting = `for ${age(formatter.at - since)}`;
+  const lasting = `for ${formatDuration(formatter.at - since)}`;
   if (what === 'readmission') return `readmission: until block ${height} is decided, ${lasting}`;
   if (what === 'standing')
-    return `standing: ${have} of ${need} answers needed, missing ${named(missing, formatter)}, ${lasting}`;
+    return `standing: ${have} of ${need} answers needed, missing ${joinMemberNames(missing, formatter)}, ${lasting}`;
   if (what === 'leader')
-    return `leader: none is reachable, as ${have} say and ${need} must, missing ${named(missing, formatter)}, ${lasting}`;
+    return `leader: none is reachable, as ${have} say and ${need} must, missing ${joinMemberNames(missing, formatter)}, ${lasting}`;
   const where = ofView.includes(what) ? `view ${view}` : `block ${height}`;
-  return `${what} for ${where}: ${have} of ${need} needed, missing ${named(missing, formatter)}, ${lasting}`;
+  return `${what} for ${where}: ${have} of ${need} needed, missing ${joinMemberNames(missing, formatter)}, ${lasting}`;
 }
 
 /** At most this many names are listed. */
 const NAMES_MAX = 12;
 
-export const named = (who: readonly ReplicaId[], { nameOf }: Pick<Formatter, 'nameOf'>, last?: 'or'): string =>
-  listed(who.map(nameOf), last);
+export const joinMemberNames = (
+  who: readonly ReplicaId[],
+  { nameOf }: Pick<Formatter, 'nameOf'>,
+  last?: 'or',
+): string => joinNames(who.map(nameOf), last);
 
-export function listed(all: readonly string[], last = 'and'): string {
+export function joinNames(all: readonly string[], last = 'and'): string {
   const names = all.slice(0, NAMES_MAX);
   if (all.length > NAMES_MAX) names.push(`${all.length - NAMES_MAX} more`);
   const end = names.pop() ?? 'nobody';
@@ -438,7 +450,7 @@ export function listed(all: readonly string[], last = 'and'): string {
 /** A core reads its clock only when it takes a step, so a shorter silence has no reliable length. */
 const SILENCE_MS_MIN = 1_000;
 
-function lastHeard(who: readonly ReplicaId[], formatter: Formatter): string {
+function describeLastContact(who: readonly ReplicaId[], formatter: Formatter): string {
   const texts = who.slice(0, NAMES_MAX).map((id) => {
     const at = formatter.heardAt(id);
     const name = formatter.nameOf(id);
@@ -447,14 +459,14 @@ function lastHeard(who: readonly ReplicaId[], formatter: Formatter): string {
     const silentMs = formatter.at - at;
     return silentMs < SILENCE_MS_MIN
       ? `${name} has just stopped answering`
-      : `${name} was last seen ${age(silentMs)} ago`;
+      : `${name} was last seen ${formatDuration(silentMs)} ago`;
   });
   if (who.length > NAMES_MAX) texts.push(`${who.length - NAMES_MAX} more are unreachable`);
   return texts.join(', ');
 }
 
 /** Formats a duration, rounded for people. */
-export function age(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 120_000) return `${(ms / 1_000).toFixed(1)} s`;
   if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
@@ -462,11 +474,13 @@ export function age(ms: number): string {
   return `${Math.round(ms / 86_400_000)} days`;
 }
 
-const ago = (at: Millis | null, formatter: Formatter): string => (at === null ? '' : `, ${age(formatter.at - at)} ago`);
-const apart = (offMs: number): string => `${age(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'}`;
-const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
-const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
-export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
+const describeTimeAgo = (at: Millis | null, formatter: Formatter): string =>
+  at === null ? '' : `, ${formatDuration(formatter.at - at)} ago`;
+const describeClockOffset = (offMs: number): string =>
+  `${formatDuration(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'}`;
+const answersOrAnswer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
+const hasOrHave = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
+export const pluralize = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
 
 /** Names the one member whose application differs, or else lists the groups with equal hashes. */
 function describeSplit(
@@ -477,15 +491,15 @@ function describeSplit(
   const idle = without.length === 0 ? '' : `; ${describeMissingApplication(without, formatter)}`;
   const others = groups.find((group) => !group.some((id) => who.includes(id)));
   return who.length === 1 && groups.length === 2 && others !== undefined
-    ? `the application of ${named(who, formatter)} differs from ${others.length === 1 ? 'that' : 'those'} of ${named(others, formatter)}, ${first}${idle}`
+    ? `the application of ${joinMemberNames(who, formatter)} differs from ${others.length === 1 ? 'that' : 'those'} of ${joinMemberNames(others, formatter)}, ${first}${idle}`
     : `the applications differ, ${first}; their hashes form the groups ${describeGroups(groups, formatter)}${idle}`;
 }
 
 const describeGroups = (groups: readonly (readonly ReplicaId[])[], formatter: Formatter): string =>
-  groups.map((group) => `{${named(group, formatter)}}`).join(' ');
+  groups.map((group) => `{${joinMemberNames(group, formatter)}}`).join(' ');
 
 const describeMissingApplication = (who: readonly ReplicaId[], formatter: Formatter): string =>
-  `${named(who, formatter)} ${who.length === 1 ? 'runs' : 'run'} no application`;
+  `${joinMemberNames(who, formatter)} ${who.length === 1 ? 'runs' : 'run'} no application`;
 
 const mismatchTexts = {
   foreign: 'is of another chain or history, so it is refused (`app-state-foreign`)',
@@ -498,16 +512,16 @@ function describeAppTrouble({ stage, height, failing, fetched }: AppTrouble, who
     const where = `in block ${failing.height}${failing.transaction ? `, at transaction ${failing.transaction}` : ''}`;
     return `the application of ${who} keeps ${stage === 'hung' ? 'hanging' : 'failing'} ${where}, and is restarted with a backoff of up to 10 s`;
   }
-  const at = (words: string) => (isOne ? `${words} height ${height}` : '');
+  const heightPhrase = (words: string) => (isOne ? `${words} height ${height}` : '');
   const trouble = {
     starting: 'is still starting',
     stopped: 'does not answer at its socket',
-    failed: `has failed${at(' after')}, and is restarted`,
-    hung: `hangs${at(' after')}, and is restarted if that lasts`,
-    behind: `is far behind${at(', at')}, so submissions are refused there`,
-    restoring: `lacks blocks${at(' above')}, and ${isOne && fetched ? `has fetched ${fetched.chunks} of the ${fetched.of} chunks of` : 'waits for'} a snapshot`,
-    stranded: `lacks blocks${at(' above')} and has no snapshots, so it needs a node or a backup that has those blocks`,
-    diverged: `differs from the others${at(', first seen at')}`,
+    failed: `has failed${heightPhrase(' after')}, and is restarted`,
+    hung: `hangs${heightPhrase(' after')}, and is restarted if that lasts`,
+    behind: `is far behind${heightPhrase(', at')}, so submissions are refused there`,
+    restoring: `lacks blocks${heightPhrase(' above')}, and ${isOne && fetched ? `has fetched ${fetched.chunks} of the ${fetched.of} chunks of` : 'waits for'} a snapshot`,
+    stranded: `lacks blocks${heightPhrase(' above')} and has no snapshots, so it needs a node or a backup that has those blocks`,
+    diverged: `differs from the others${heightPhrase(', first seen at')}`,
   }[stage];
   return `the application of ${who} ${trouble}`;
 }

@@ -6,7 +6,7 @@
 
 import type { ComponentChildren } from 'preact';
 import type { Finding, NetworkOverview } from '../../inspect/reports/feed.ts';
-import { duration, explorerAddress, list, sentence } from '../format.ts';
+import { explorerAddress, formatDuration, joinNames, toSentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import type { History } from './history.ts';
 
@@ -38,28 +38,28 @@ export function Figures({ overview, blocks }: History) {
   const { code, waitingMs, commitMs, usualMs, users, unserved } = service;
   const last = blocks.at(-1);
   const felt = [
-    waitingMs >= WAIT_MS ? `the oldest waits ${duration(waitingMs)}` : [],
+    waitingMs >= WAIT_MS ? `the oldest waits ${formatDuration(waitingMs)}` : [],
     unserved > 0 ? `${unserved} of ${users} fail` : [],
   ];
   const ms = commitMs ?? usualMs;
-  const usual = usualMs === null ? '' : `usually ${duration(usualMs)}`;
+  const usual = usualMs === null ? '' : `usually ${formatDuration(usualMs)}`;
 
   return (
     <dl class="sheet figures">
       <Figure name="Users" value={SERVICE[code]} more={felt.flat().join(', ')} bad={level === 'stopped'} />
       {ms !== null && (
-        <Figure name="Time to commit" value={duration(ms)} more={commitMs === null ? 'usually' : usual} />
+        <Figure name="Time to commit" value={formatDuration(ms)} more={commitMs === null ? 'usually' : usual} />
       )}
       <Figure
         name="Last block"
         value={head.height === 0 ? 0 : <a href={explorerAddress('block', head.height)}>{head.height}</a>}
-        more={last ? `${duration(at - last.at)} ago` : ''}
+        more={last ? `${formatDuration(at - last.at)} ago` : ''}
       />
       {state && (
         <Figure
           name="State certified at"
           value={String(state.certified ?? 'No block')}
-          more={state.waitingMs < WAIT_MS ? '' : `later blocks have waited ${duration(state.waitingMs)}`}
+          more={state.waitingMs < WAIT_MS ? '' : `later blocks have waited ${formatDuration(state.waitingMs)}`}
           bad={code === 'uncertified'}
         />
       )}
@@ -103,7 +103,7 @@ export function Findings({
     <Card title={title} tone={tone}>
       {findings.map(({ code, who, words }) => (
         <p key={`${code} ${who}`}>
-          {sentence(words)} <span class="mono soft">[{code}]</span>
+          {toSentence(words)} <span class="mono soft">[{code}]</span>
         </p>
       ))}
       {children}
@@ -111,7 +111,7 @@ export function Findings({
   );
 }
 
-export function Epoch({ epoch, changes }: NetworkOverview) {
+export function PendingChanges({ epoch, changes }: NetworkOverview) {
   if (changes.length === 0) return null;
   return (
     <Card title={`Epoch ${epoch}`}>
@@ -124,8 +124,8 @@ export function Epoch({ epoch, changes }: NetworkOverview) {
             {words.join('; ')}
           </p>
           <p class="soft">
-            Signed by {list(signed)} ({signed.length} of {need} needed).
-            {unsigned.length > 0 && ` Not signed by ${list(unsigned)}.`}
+            Signed by {joinNames(signed)} ({signed.length} of {need} needed).
+            {unsigned.length > 0 && ` Not signed by ${joinNames(unsigned)}.`}
           </p>
         </div>
       ))}
@@ -133,13 +133,13 @@ export function Epoch({ epoch, changes }: NetworkOverview) {
   );
 }
 
-export function TokenForm({ give }: { give: (token: string) => void }) {
+export function TokenForm({ onToken }: { onToken: (token: string) => void }) {
   return (
     <Card title="Sign in">
       <form
         onSubmit={(event) => {
           event.preventDefault();
-          give(String(new FormData(event.currentTarget).get('token')));
+          onToken(String(new FormData(event.currentTarget).get('token')));
         }}
       >
         <label>

@@ -5,12 +5,12 @@
 // member without a report shows question marks.
 
 import type { NetworkOverview } from '../../inspect/reports/feed.ts';
-import { duration } from '../format.ts';
+import { formatDuration } from '../format.ts';
 import { Card } from './cards.tsx';
 
 /** If no receipt needs this long, the members are in one place, and the table says nothing. */
 const FAR_MS = 10;
-const cell = (ms: number | null | undefined) => (ms == null ? '?' : duration(ms));
+const formatCell = (ms: number | null | undefined) => (ms == null ? '?' : formatDuration(ms));
 
 export function Distances({ members, primary }: NetworkOverview) {
   if (!members.some(({ distance }) => (distance?.receiptMs ?? 0) >= FAR_MS)) return null;
@@ -31,10 +31,10 @@ export function Distances({ members, primary }: NetworkOverview) {
             <tr key={name}>
               <td>{name}</td>
               <td>
-                <b>{cell(distance?.receiptMs)}</b>
+                <b>{formatCell(distance?.receiptMs)}</b>
               </td>
               {members.map((to, id) => (
-                <td key={to.name}>{id === from ? '' : cell(distance?.tripsMs[id])}</td>
+                <td key={to.name}>{id === from ? '' : formatCell(distance?.tripsMs[id])}</td>
               ))}
             </tr>
           ))}

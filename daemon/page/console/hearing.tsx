@@ -5,13 +5,13 @@
 // both ends agree, and half a line shows a one-way fault or a missing report.
 
 import type { NetworkOverview } from '../../inspect/reports/feed.ts';
-import { hue, list } from '../format.ts';
+import { joinNames, replicaColour } from '../format.ts';
 import { Card } from './cards.tsx';
 
 /** Above this, the drawing is a tangle, and only the sentences remain. */
 const DRAWN_MAX = 13;
 
-export function WhoHearsWhom({ members, causes }: NetworkOverview) {
+export function ConnectivityCard({ members, causes }: NetworkOverview) {
   if (!causes.some(({ code }) => ['split', 'cut-off', 'link-down'].includes(code))) return null;
 
   const heard = members.map(
@@ -19,8 +19,9 @@ export function WhoHearsWhom({ members, causes }: NetworkOverview) {
   );
   const sides = new Map<string, string[]>();
   for (const [id, some] of heard.entries()) {
-    const deaf = some && members.filter((other) => !some.includes(other)).map(({ name }) => name);
-    if (deaf?.length) sides.set(list(deaf), [...(sides.get(list(deaf)) ?? []), members[id]!.name]);
+    const unreachable = some && members.filter((other) => !some.includes(other)).map(({ name }) => name);
+    if (unreachable?.length)
+      sides.set(joinNames(unreachable), [...(sides.get(joinNames(unreachable)) ?? []), members[id]!.name]);
   }
 
   const positionOf = (id: number) => {
@@ -40,12 +41,14 @@ export function WhoHearsWhom({ members, causes }: NetworkOverview) {
                   const from = positionOf(id);
                   const to = positionOf(members.indexOf(other));
                   const half = { x2: (from.x + to.x) / 2, y2: (from.y + to.y) / 2 };
-                  return <line key={`${id} ${other.name}`} x1={from.x} y1={from.y} {...half} stroke={hue(id)} />;
+                  return (
+                    <line key={`${id} ${other.name}`} x1={from.x} y1={from.y} {...half} stroke={replicaColour(id)} />
+                  );
                 }),
             )}
             {members.map(({ name }, id) => (
               <g key={name} transform={`translate(${positionOf(id).x} ${positionOf(id).y})`}>
-                <circle r={8} stroke={hue(id)} fill={heard[id] ? hue(id) : 'var(--sheet)'} />
+                <circle r={8} stroke={replicaColour(id)} fill={heard[id] ? replicaColour(id) : 'var(--sheet)'} />
                 <text y={positionOf(id).y < 0 ? -14 : 24}>{name}</text>
               </g>
             ))}
@@ -54,7 +57,7 @@ export function WhoHearsWhom({ members, causes }: NetworkOverview) {
         <div>
           {[...sides].map(([deaf, names]) => (
             <p key={deaf}>
-              <b>{list(names)}</b> {names.length === 1 ? 'reports' : 'report'} no messages from {deaf}.
+              <b>{joinNames(names)}</b> {names.length === 1 ? 'reports' : 'report'} no messages from {deaf}.
             </p>
           ))}
           <p class="soft small">Each member's half of a line means that it reports messages from the other end.</p>

@@ -1,5 +1,5 @@
 // The recent past of a live network, for the console's time axis. source.ts passes each update of the event feed to
-// `advance`, which returns a new history and leaves the old one unchanged. So the Pause button can simply keep an old
+// `applyFeedUpdate`, which returns a new history and leaves the old one unchanged. So the Pause button can simply keep an old
 // one.
 //
 // The size is bounded, however many events arrive and whatever their times are. Of each 250 ms, only the highest block
@@ -17,30 +17,30 @@ export const TRANSITIONS_MAX = 256;
 /** A shorter wait is normal, and gets no red mark. */
 const LONG_WAIT_MS = 500;
 
-type Of<Type> = Extract<FeedEntry, { type: Type }>;
+type EntryOf<Type> = Extract<FeedEntry, { type: Type }>;
 
 export interface History {
   readonly overview: NetworkOverview;
   /** The time from which events are known. */
   readonly since: number;
-  readonly blocks: readonly Of<'block'>[];
-  readonly commits: readonly Of<'commit'>[];
-  readonly transitions: readonly Of<'view' | 'view-change' | 'epoch'>[];
+  readonly blocks: readonly EntryOf<'block'>[];
+  readonly commits: readonly EntryOf<'commit'>[];
+  readonly transitions: readonly EntryOf<'view' | 'view-change' | 'epoch'>[];
 }
 
 /** Returns the history after this update. `before` stays unchanged. */
-export function advance(before: History | null, { first, overview, entries }: Update): History {
-  const kept = first ? null : before;
-  const blocks = [...(kept?.blocks ?? [])];
-  const commits = [...(kept?.commits ?? [])];
-  const transitions = [...(kept?.transitions ?? [])];
+export function applyFeedUpdate(before: History | null, { first, overview, entries }: Update): History {
+  const previous = first ? null : before;
+  const blocks = [...(previous?.blocks ?? [])];
+  const commits = [...(previous?.commits ?? [])];
+  const transitions = [...(previous?.transitions ?? [])];
   for (const entry of entries) {
-    if (entry.type === 'block') mark(blocks, entry, ({ height }) => height);
-    else if (entry.type === 'commit') mark(commits, entry, ({ ms }) => ms);
+    if (entry.type === 'block') keepHighestInSlot(blocks, entry, ({ height }) => height);
+    else if (entry.type === 'commit') keepHighestInSlot(commits, entry, ({ ms }) => ms);
     else transitions.push(entry);
   }
 
-  const since = kept?.since ?? entries[0]?.at ?? overview.at;
+  const since = previous?.since ?? entries[0]?.at ?? overview.at;
   // The view may be older than all entries of the server's ring, and the first view of an epoch has no entry.
   const last = transitions.at(-1);
   const isUnnamed = last === undefined || (last.type === 'epoch' && last.epoch === overview.epoch);
@@ -65,11 +65,11 @@ export function advance(before: History | null, { first, overview, entries }: Up
  * A commit belongs to the slot of its submission.
  * After an outage many are decided at once, and together they draw the cliff.
  */
-const slotOf = (entry: FeedEntry) => Math.floor((entry.at - (entry.type === 'commit' ? entry.ms : 0)) / SLOT_MS);
+const timeSlotOf = (entry: FeedEntry) => Math.floor((entry.at - (entry.type === 'commit' ? entry.ms : 0)) / SLOT_MS);
 
-function mark<Mark extends FeedEntry>(marks: Mark[], entry: Mark, rank: (mark: Mark) => number): void {
+function keepHighestInSlot<Mark extends FeedEntry>(marks: Mark[], entry: Mark, rank: (mark: Mark) => number): void {
   const last = marks.at(-1);
-  if (last === undefined || slotOf(last) !== slotOf(entry)) marks.push(entry);
+  if (last === undefined || timeSlotOf(last) !== timeSlotOf(entry)) marks.push(entry);
   else if (rank(entry) > rank(last)) marks[marks.length - 1] = entry;
 }
 
@@ -79,16 +79,16 @@ export function timelineOf({ overview, blocks, commits, transitions }: History):
   names: string[];
 } {
   const names = overview.members.map(({ name }) => name);
-  const idOf = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
+  const getOrAssignId = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
 
   const { oldestMs } = overview.waiting;
   const timeline = {
     views: transitions.flatMap((transition): ViewSpan[] => {
       if (transition.type === 'epoch') return [];
       const { at, view } = transition;
-      return [{ at, view, primary: transition.type === 'view' ? idOf(transition.primary) : null }];
+      return [{ at, view, primary: transition.type === 'view' ? getOrAssignId(transition.primary) : null }];
     }),
-    blocks: blocks.map((block) => ({ ...block, proposer: idOf(block.proposer) })),
+    blocks: blocks.map((block) => ({ ...block, proposer: getOrAssignId(block.proposer) })),
     transactions: [
       ...commits.map(({ at, ms }) => ({ at: at - ms, tookMs: ms })),
       ...(oldestMs === null || oldestMs < LONG_WAIT_MS ? [] : [{ at: overview.at - oldestMs, tookMs: null }]),

@@ -6,18 +6,19 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { NetworkOverview } from '../../inspect/reports/feed.ts';
-import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
-import { duration, list, sentence } from '../format.ts';
+import type { MergedIncidents } from '../../inspect/reports/incidents.ts';
+import { formatDuration, joinNames, toSentence } from '../format.ts';
 import { Card } from './cards.tsx';
-import { askJson } from './source.ts';
+import { tryFetchJson } from './source.ts';
 
 const POLL_MS = 15_000;
 const SHOWN = 4;
 
-export function PastTroubles({ level, source }: NetworkOverview) {
-  const [incidents, setIncidents] = useState<ToldIncidents['incidents']>([]);
+export function IncidentsCard({ level, source }: NetworkOverview) {
+  const [incidents, setIncidents] = useState<MergedIncidents['incidents']>([]);
   useEffect(() => {
-    const poll = () => askJson<ToldIncidents>('v1/incidents').then((told) => told && setIncidents(told.incidents));
+    const poll = () =>
+      tryFetchJson<MergedIncidents>('v1/incidents').then((answer) => answer && setIncidents(answer.incidents));
     const timer = setInterval(poll, POLL_MS);
     void poll();
     return () => clearInterval(timer);
@@ -33,12 +34,13 @@ export function PastTroubles({ level, source }: NetworkOverview) {
           minute: '2-digit',
           second: '2-digit',
         })}
-        , {duration(ended - began)}
+        , {formatDuration(ended - began)}
         {isOpen && ' so far'}
       </span>
       <span>
-        {accordingTo.length > 0 && <span class="soft">According to {list(accordingTo)}: </span>}
-        <b class={level === 'stopped' && accordingTo.length === 0 ? 'alarm' : ''}>{sentence(felt)}</b> {sentence(words)}
+        {accordingTo.length > 0 && <span class="soft">According to {joinNames(accordingTo)}: </span>}
+        <b class={level === 'stopped' && accordingTo.length === 0 ? 'alarm' : ''}>{toSentence(felt)}</b>{' '}
+        {toSentence(words)}
       </span>
     </p>
   ));

@@ -21,27 +21,27 @@
 import './console.css';
 import { useEffect, useState } from 'preact/hooks';
 import type { NetworkOverview } from '../../inspect/reports/feed.ts';
-import { duration, explorerAddress } from '../format.ts';
+import { explorerAddress, formatDuration } from '../format.ts';
 import { type HealthStatus, TONES } from '../model.ts';
 import { Headline } from '../views/headline.tsx';
 import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
-import { Card, Epoch, Figures, Findings, TokenForm } from './cards.tsx';
+import { Card, Figures, Findings, PendingChanges, TokenForm } from './cards.tsx';
 import { Distances } from './distances.tsx';
-import { WhoHearsWhom } from './hearing.tsx';
+import { ConnectivityCard } from './hearing.tsx';
 import { HISTORY_MS, type History, timelineOf } from './history.ts';
-import { PastTroubles } from './incidents.tsx';
+import { IncidentsCard } from './incidents.tsx';
 import { Members } from './members.tsx';
-import { Receipt } from './receipt.tsx';
+import { ProofCheckCard } from './receipt.tsx';
 import { useFeed } from './source.ts';
-import { Way } from './way.tsx';
+import { TransactionTracker } from './way.tsx';
 
 const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {
   const { history, lost, heardAt, refusal, signIn } = useFeed();
   const overview = history?.overview;
-  const healthStatus = refusal ? closedHealthStatus(refusal) : healthStatusOf(overview, lost, heardAt);
+  const healthStatus = refusal ? tokenRefusalStatus(refusal) : healthStatusOf(overview, lost, heardAt);
   const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${overview?.chain.name ?? 'synod'} console`;
   useEffect(() => {
     document.title = title;
@@ -51,19 +51,19 @@ export function Console() {
     <div class={lost ? 'console lost' : 'console'}>
       {overview && <Origin {...overview} />}
       <Headline {...healthStatus} />
-      {refusal && <TokenForm give={signIn} />}
+      {refusal && <TokenForm onToken={signIn} />}
       {history && <Network history={history} lost={lost} />}
       {(history || lost) && (
         <div class="cards tools">
-          {overview && <Way overview={overview} />}
-          <Receipt />
+          {overview && <TransactionTracker overview={overview} />}
+          <ProofCheckCard />
         </div>
       )}
     </div>
   );
 }
 
-const closedHealthStatus = (code: string): HealthStatus => ({
+const tokenRefusalStatus = (code: string): HealthStatus => ({
   tone: 'warn',
   words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
   action: 'ask its operator for a token with the role "read", from "synod node token create"',
@@ -134,19 +134,19 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
         </Findings>
       </section>
       <Figures {...history} />
-      <WhoHearsWhom {...overview} />
+      <ConnectivityCard {...overview} />
       <Members {...overview} noQuorum={noQuorum} />
       <Distances {...overview} />
       <Findings title="Other causes" tone="warn" findings={causes} />
       <Findings title="Early warnings" tone="warn" findings={warnings} />
-      <Epoch {...overview} />
-      <PastTroubles {...overview} />
-      <Past history={history} lost={lost} />
+      <PendingChanges {...overview} />
+      <IncidentsCard {...overview} />
+      <TimelineCard history={history} lost={lost} />
     </div>
   );
 }
 
-function Past({ history, lost }: { history: History; lost: boolean }) {
+function TimelineCard({ history, lost }: { history: History; lost: boolean }) {
   const [span, setSpan] = useState(60_000);
   const [paused, setPaused] = useState<History | null>(null);
   const shown = paused ?? history;
@@ -158,7 +158,7 @@ function Past({ history, lost }: { history: History; lost: boolean }) {
       <div class="spans small">
         {[15_000, 60_000, HISTORY_MS].map((ms) => (
           <button key={ms} type="button" aria-pressed={ms === span} onClick={() => setSpan(ms)}>
-            {duration(ms)}
+            {formatDuration(ms)}
           </button>
         ))}
         <button type="button" aria-pressed={paused !== null} onClick={() => setPaused(paused ? null : history)}>
@@ -167,7 +167,7 @@ function Past({ history, lost }: { history: History; lost: boolean }) {
       </div>
       <TimeAxis {...timelineOf(shown)} from={to - span} to={to} {...clock} />
       {shown.since > to - span && (
-        <p class="soft small">The record covers only the last {duration(to - shown.since)}.</p>
+        <p class="soft small">The record covers only the last {formatDuration(to - shown.since)}.</p>
       )}
     </Card>
   );

@@ -6,8 +6,8 @@
 // as failing. The oldest block and the forecast for the disk appear whenever the member reports them.
 
 import type { MemberStatus, NetworkOverview } from '../../inspect/reports/feed.ts';
-import { count, duration, hue } from '../format.ts';
-import { Who } from '../views/seats.tsx';
+import { formatDuration, pluralize, replicaColour } from '../format.ts';
+import { MemberLabel } from '../views/seats.tsx';
 
 const STATES = {
   voting: 'votes',
@@ -25,13 +25,13 @@ const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => 
     height !== head.height && (state !== 'voting' || (behindMs ?? 0) >= LATE_MS) && height,
   Head: ({ height, hash }, { members }) =>
     members.some((other) => other.height === height && (other.hash ?? hash) !== hash) && (hash?.slice(0, 8) ?? null),
-  Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && duration(ms),
+  Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && formatDuration(ms),
   View: ({ view }, overview) => view !== overview.view && view,
-  'Last seen': ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${duration(ms)} ago`,
+  'Last seen': ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${formatDuration(ms)} ago`,
   Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
   'Key since': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
   'Oldest block': ({ own, height }) => own?.lowest !== undefined && own.lowest <= (height ?? 0) && own.lowest,
-  'Disk full in': ({ own }) => typeof own?.diskDaysToFull === 'number' && count(own.diskDaysToFull, 'day'),
+  'Disk full in': ({ own }) => typeof own?.diskDaysToFull === 'number' && pluralize(own.diskDaysToFull, 'day'),
 };
 
 export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum: boolean }) {
@@ -46,10 +46,10 @@ export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum:
         const share = votes?.of ? votes.heard / votes.of : Number(isWell);
 
         return (
-          <section key={name} class="sheet" aria-label={name} style={{ '--c': hue(id) }}>
+          <section key={name} class="sheet" aria-label={name} style={{ '--c': replicaColour(id) }}>
             <div class="title">
               <h2 title={`Public key ${member.publicKey}`}>
-                <Who id={id} name={name} down={!isWell} />
+                <MemberLabel id={id} name={name} down={!isWell} />
               </h2>
               <p class={isWell ? 'soft' : 'alarm'}>
                 {name === primary && 'primary, '}

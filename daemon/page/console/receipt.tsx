@@ -8,7 +8,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { Card } from './cards.tsx';
 import type { VerifierResult } from './verifier.ts';
 
-export function Receipt() {
+export function ProofCheckCard() {
   const [receipt, setReceipt] = useState<File>();
   const [genesis, setGenesis] = useState<File>();
   const [result, setResult] = useState<VerifierResult>();
@@ -18,7 +18,7 @@ export function Receipt() {
     let wanted = true;
     setResult({ tone: 'good', title: 'Checking…', lines: [] });
     void import('./verifier.ts')
-      .then(({ check }) => check(receipt, genesis))
+      .then(({ checkProofFile }) => checkProofFile(receipt, genesis))
       .catch(
         (error): VerifierResult => ({
           tone: 'warn',
@@ -35,17 +35,17 @@ export function Receipt() {
   return (
     <Card title="Check a proof">
       <div class="drops">
-        <Drop
+        <FileDrop
           title="Receipt or other proof"
           hint="Drop or choose a file. It stays in this browser."
           file={receipt}
-          take={setReceipt}
+          onFile={setReceipt}
         />
-        <Drop
+        <FileDrop
           title="Your genesis document"
           hint="Without it, the server's copy is used."
           file={genesis}
-          take={setGenesis}
+          onFile={setGenesis}
         />
       </div>
       <div role="status">
@@ -65,16 +65,16 @@ export function Receipt() {
 }
 
 /** An invisible file input covers the area, so the browser handles drops, clicks and keys. */
-export function Drop({
+export function FileDrop({
   title,
   hint,
   file,
-  take,
+  onFile,
 }: {
   title: string;
   hint: string;
   file: File | undefined;
-  take(file: File): void;
+  onFile(file: File): void;
 }) {
   return (
     <label>
@@ -82,7 +82,7 @@ export function Drop({
       <input
         type="file"
         onChange={({ currentTarget: input }) => {
-          if (input.files?.[0]) take(input.files[0]);
+          if (input.files?.[0]) onFile(input.files[0]);
           input.value = ''; // so that the same file can be chosen again after an edit
         }}
       />

@@ -7,7 +7,7 @@
 
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { UPDATE_MS } from '../../inspect/reports/ring.ts';
-import { advance, type History } from './history.ts';
+import { applyFeedUpdate, type History } from './history.ts';
 
 /** A server that hangs closes no connection, so silence also counts as a loss. */
 const SILENCE_MS = 3 * UPDATE_MS;
@@ -29,18 +29,18 @@ interface Feed {
  */
 let token = '';
 export const currentToken = (): string => token;
-export function giveToken(given: string): void {
+export function setToken(given: string): void {
   token = given;
 }
 
 /** The refusals after which the page asks for a token. */
 export const TOKEN_CODES = ['token-missing', 'token-unknown', 'role-missing'];
 
-const request = (path: string, signal: AbortSignal): Promise<Response> =>
+const fetchWithToken = (path: string, signal: AbortSignal): Promise<Response> =>
   fetch(path, { signal, redirect: 'error', headers: token === '' ? {} : { authorization: `Bearer ${token}` } });
 
 /** Yields the data of each server-sent event. EventSource cannot send a token. */
-async function* eventsOf({ body }: Response): AsyncGenerator<string> {
+async function* readServerEvents({ body }: Response): AsyncGenerator<string> {
   const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
   let rest = '';
   for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
@@ -58,41 +58,41 @@ export function useFeed(): Feed & { signIn(token: string): void } {
     let source: AbortController | undefined;
     let timer: number | undefined;
 
-    const after = (ms: number, action: () => void) => {
+    const restartTimer = (ms: number, action: () => void) => {
       clearTimeout(timer);
       timer = window.setTimeout(action, ms);
     };
-    const lose = (retryMs: number) => {
+    const markLostAndRetry = (retryMs: number) => {
       setFeed((last) => ({ ...last, lost: true }));
-      after(retryMs, open);
+      restartTimer(retryMs, connectToFeed);
     };
 
-    const open = async () => {
+    const connectToFeed = async () => {
       source?.abort();
       source = new AbortController();
       const { signal } = source;
-      after(ANSWER_MS, () => lose(0));
+      restartTimer(ANSWER_MS, () => markLostAndRetry(0));
 
       try {
-        const response = await request('v1/events', signal);
+        const response = await fetchWithToken('v1/events', signal);
         const { code = '' } = response.ok ? {} : (await response.json()).error;
         if (TOKEN_CODES.includes(code)) {
           clearTimeout(timer);
           return setFeed({ history: null, lost: false, heardAt: 0, refusal: code });
         }
 
-        for await (const data of eventsOf(response)) {
-          history = advance(history, JSON.parse(data));
+        for await (const data of readServerEvents(response)) {
+          history = applyFeedUpdate(history, JSON.parse(data));
           setFeed({ history, lost: false, heardAt: Date.now() });
-          after(SILENCE_MS, () => lose(ANSWER_MS));
+          restartTimer(SILENCE_MS, () => markLostAndRetry(ANSWER_MS));
         }
       } catch {
         // Any failure counts as a lost connection.
       }
-      if (!signal.aborted) lose(RETRY_MS);
+      if (!signal.aborted) markLostAndRetry(RETRY_MS);
     };
 
-    void open();
+    void connectToFeed();
     return () => {
       clearTimeout(timer);
       source?.abort();
@@ -100,22 +100,22 @@ export function useFeed(): Feed & { signIn(token: string): void } {
   }, [attempt]);
 
   const signIn = (given: string) => {
-    giveToken(given);
+    setToken(given);
     setAttempt(attempt + 1);
   };
   return { ...feed, signIn };
 }
 
 /** Rejects unless the server answers with success, and in time. The error has the server's `code`. */
-export async function ask(path: string): Promise<Response> {
-  const response = await request(path, AbortSignal.timeout(ANSWER_MS));
+export async function fetchOrThrow(path: string): Promise<Response> {
+  const response = await fetchWithToken(path, AbortSignal.timeout(ANSWER_MS));
   if (response.ok) return response;
   const { code, message = `HTTP status ${response.status}` } = (await response.json().catch(() => null))?.error ?? {};
   throw Object.assign(new Error(`the server says: ${String(message).slice(0, 300)}`), { code });
 }
 
 /** Resolves with null if the server gives no answer. */
-export const askJson = <Answer>(path: string): Promise<Answer | null> =>
-  ask(path)
+export const tryFetchJson = <Answer>(path: string): Promise<Answer | null> =>
+  fetchOrThrow(path)
     .then((response) => response.json())
     .catch(() => null);

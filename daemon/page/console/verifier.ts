@@ -13,7 +13,7 @@ import { parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { JSON_CHARS_MAX, RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import type { Tone } from '../model.ts';
-import { ask } from './source.ts';
+import { fetchOrThrow } from './source.ts';
 
 export interface VerifierResult {
   readonly tone: Tone;
@@ -21,25 +21,25 @@ export interface VerifierResult {
   readonly lines: readonly string[];
 }
 
-const bytesOf = async (from: Blob | Response) => new Uint8Array(await from.arrayBuffer());
-const served = (path: string) =>
-  ask(path)
-    .then(bytesOf)
+const readBytes = async (from: Blob | Response) => new Uint8Array(await from.arrayBuffer());
+const tryFetchBytes = (path: string) =>
+  fetchOrThrow(path)
+    .then(readBytes)
     .catch(() => null);
-const unchecked = (...lines: string[]): VerifierResult => ({ tone: 'warn', title: 'Not checked.', lines });
+const notCheckedResult = (...lines: string[]): VerifierResult => ({ tone: 'warn', title: 'Not checked.', lines });
 
-export async function check(proof: File, ownGenesis: File | undefined): Promise<VerifierResult> {
+export async function checkProofFile(proof: File, ownGenesis: File | undefined): Promise<VerifierResult> {
   if (proof.size > JSON_CHARS_MAX || (ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
-    return unchecked('The file is too large for this page. Choose another file, or use "synod verify".');
+    return notCheckedResult('The file is too large for this page. Choose another file, or use "synod verify".');
 
   const [bytes, proofs] = await Promise.all([
-    ownGenesis ? bytesOf(ownGenesis) : served('v1/genesis'),
-    served('v1/epochs'),
+    ownGenesis ? readBytes(ownGenesis) : tryFetchBytes('v1/genesis'),
+    tryFetchBytes('v1/epochs'),
   ]);
-  if (bytes === null) return unchecked('The server sent no genesis document. Add your own.');
+  if (bytes === null) return notCheckedResult('The server sent no genesis document. Add your own.');
   const genesis = parseGenesis(crypto, bytes, new TextDecoder().decode(bytes));
   if ('refused' in genesis)
-    return unchecked(`The genesis document is invalid [${genesis.refused}]. Choose the network's genesis.json.`);
+    return notCheckedResult(`The genesis document is invalid [${genesis.refused}]. Choose the network's genesis.json.`);
 
   // The server can withhold epoch proofs, but it cannot invent them.
   const known = proofs && decodeEpochsFile(proofs, genesis);
@@ -49,7 +49,7 @@ export async function check(proof: File, ownGenesis: File | undefined): Promise<
     : `Checked against the server's genesis document. Add your own, or compare the chain id: ${toHex(genesis.chainId)}.`;
 
   try {
-    const { text } = await verifyProof(await bytesOf(proof), bytes, { epochs: epochs.proofs });
+    const { text } = await verifyProof(await readBytes(proof), bytes, { epochs: epochs.proofs });
     const [title = '', ...lines] = text.replace(/^./, (first) => first.toUpperCase()).split('\n');
     if (known !== epochs) lines.push('The server sent no usable epoch proofs, so the keys that signed may be retired.');
     return { tone: 'good', title, lines: [...lines, basis] };

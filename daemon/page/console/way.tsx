@@ -7,9 +7,9 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import type { BundleStage } from '../../inspect/subject.ts';
-import { capital, explorerAddress, list, sentence } from '../format.ts';
+import { capitalize, explorerAddress, joinNames, toSentence } from '../format.ts';
 import { Card } from './cards.tsx';
-import { askJson } from './source.ts';
+import { tryFetchJson } from './source.ts';
 
 const STAGES = ['pooled', 'proposed', 'prepared', 'committed', 'decided'] as const;
 const POLL_MS = 1000;
@@ -43,7 +43,7 @@ interface Answer {
   readonly claims?: Answer[];
 }
 
-export function Way({ overview }: { overview: NetworkOverview }) {
+export function TransactionTracker({ overview }: { overview: NetworkOverview }) {
   const [typed, setTyped] = useState('');
   const digest = typed.trim().toLowerCase();
   return (
@@ -59,7 +59,7 @@ export function Way({ overview }: { overview: NetworkOverview }) {
         />
       </label>
       {/^[0-9a-f]{64}$/.test(digest) ? (
-        <Followed key={digest} digest={digest} overview={overview} />
+        <TrackedTransaction key={digest} digest={digest} overview={overview} />
       ) : (
         digest !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>
       )}
@@ -67,7 +67,7 @@ export function Way({ overview }: { overview: NetworkOverview }) {
   );
 }
 
-function Followed({ digest, overview }: { digest: string; overview: NetworkOverview }) {
+function TrackedTransaction({ digest, overview }: { digest: string; overview: NetworkOverview }) {
   const [answer, setAnswer] = useState<Answer | null>(null);
   const [failed, setFailed] = useState(false);
 
@@ -75,7 +75,7 @@ function Followed({ digest, overview }: { digest: string; overview: NetworkOverv
     let wanted = true;
     const poll = async () => {
       if (!wanted) return;
-      const next = await askJson<Answer>(`v1/explain/${digest}`);
+      const next = await tryFetchJson<Answer>(`v1/explain/${digest}`);
       setFailed(next === null);
       if (next !== null) setAnswer(next);
       // An unknown digest costs the replica a search of its log.
@@ -91,14 +91,14 @@ function Followed({ digest, overview }: { digest: string; overview: NetworkOverv
 
   return (
     <>
-      {answer && <Stations answer={answer} overview={overview} />}
+      {answer && <StageList answer={answer} overview={overview} />}
       {[answer ?? [], answer?.claims ?? []].flat().map(({ replica, words, confirmedBy = [] }) => (
         <p key={replica.name}>
           <span class="soft">
-            {confirmedBy.length > 0 ? `${list(confirmedBy)} sign this stage. Reported` : 'Not confirmed. Claimed'} by{' '}
-            {replica.name}:
+            {confirmedBy.length > 0 ? `${joinNames(confirmedBy)} sign this stage. Reported` : 'Not confirmed. Claimed'}{' '}
+            by {replica.name}:
           </span>{' '}
-          “{sentence(words)}”
+          “{toSentence(words)}”
         </p>
       ))}
       {answer?.stage === 'decided' && (
@@ -116,20 +116,21 @@ function Followed({ digest, overview }: { digest: string; overview: NetworkOverv
   );
 }
 
-function Stations({ answer, overview }: { answer: Answer; overview: NetworkOverview }) {
-  const rank = (stage: string) => (STAGES as readonly unknown[]).indexOf(stage);
+function StageList({ answer, overview }: { answer: Answer; overview: NetworkOverview }) {
+  const stageIndex = (stage: string) => (STAGES as readonly unknown[]).indexOf(stage);
   const { decided, candidates = [] } = answer.block ?? {};
   // The answer does not say which of several rival blocks holds the transaction.
   const candidate = candidates.length === 1 ? candidates[0] : undefined;
   const proposer = (decided ?? candidate?.block)?.proposer;
 
-  const by = (voters: Named[] = []) => voters.length > 0 && `by ${list(voters.map(({ name }) => name))}`;
+  const describeVoters = (voters: Named[] = []) =>
+    voters.length > 0 && `by ${joinNames(voters.map(({ name }) => name))}`;
   const isClaim = !answer.confirmedBy?.length;
   const details = {
-    pooled: answer.stage === 'pooled' && `at ${list(isClaim ? [answer.replica.name] : answer.confirmedBy!)}`,
-    proposed: proposer && by([proposer]),
-    prepared: by(candidate?.prepares),
-    committed: by(decided?.certified.signers ?? candidate?.commits),
+    pooled: answer.stage === 'pooled' && `at ${joinNames(isClaim ? [answer.replica.name] : answer.confirmedBy!)}`,
+    proposed: proposer && describeVoters([proposer]),
+    prepared: describeVoters(candidate?.prepares),
+    committed: describeVoters(decided?.certified.signers ?? candidate?.commits),
     decided: answer.stage === 'decided' && `in block ${answer.height}${isClaim ? `, says ${answer.replica.name}` : ''}`,
   };
 
@@ -138,10 +139,10 @@ function Stations({ answer, overview }: { answer: Answer; overview: NetworkOverv
       {STAGES.filter((stage) => stage !== 'prepared' || overview.chain.protocol === 'pbft').map((stage) => (
         <li
           key={stage}
-          class={rank(stage) <= rank(answer.stage) ? 'reached' : ''}
+          class={stageIndex(stage) <= stageIndex(answer.stage) ? 'reached' : ''}
           aria-current={stage === answer.stage ? 'step' : undefined}
         >
-          <b>{stage === 'decided' && Object(answer.result).refused ? 'Decided, and refused' : capital(stage)}</b>{' '}
+          <b>{stage === 'decided' && Object(answer.result).refused ? 'Decided, and refused' : capitalize(stage)}</b>{' '}
           <span class="soft small">{details[stage]}</span>
         </li>
       ))}

@@ -5,17 +5,17 @@
 // header, and the header's hashes prove its parent and its body. A valid block of another height than the requested one
 // is refused too. The server can still withhold data, so nothing proves that a block or an epoch is the latest.
 //
-// `jsonAt` is the exception: it checks only the form of an answer, so its result is a claim.
+// `fetchJson` is the exception: it checks only the form of an answer, so its result is a claim.
 
 import * as z from 'zod';
 import { LedgerClient } from '../../../client/ledger/ledger-client.ts';
-import { bytesOf } from '../../../client/ledger/state-statement.ts';
-import { blockRecord, CHAIN_TAG, proofRecord } from '../../../client/proofs/chain-records.ts';
+import { hexToBytes } from '../../../client/ledger/state-statement.ts';
+import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../../client/proofs/chain-records.ts';
 import { decodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import { readEvidenceFile } from '../../../client/proofs/evidence-file.ts';
 import {
   blockSchema,
-  headedSchema,
+  servedHeaderSchema,
   verifyServedBlock,
   verifyServedHeader,
 } from '../../../client/proofs/served-block.ts';
@@ -28,7 +28,7 @@ import { type Genesis, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { transactionTree } from '../../../protocol/chain/transaction-tree.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { epochNeeded, receiptBase, receiptSchema } from '../../../protocol/verify/verify-receipt.ts';
-import { ask, currentToken } from '../console/source.ts';
+import { currentToken, fetchOrThrow } from '../console/source.ts';
 
 export const ANSWER_MS = 8_000;
 
@@ -42,20 +42,21 @@ export class NotProved extends Error {
   }
 }
 
-function proved<Value extends object>(value: Value): Exclude<Value, { readonly refused: unknown }> {
+function throwIfRefused<Value extends object>(value: Value): Exclude<Value, { readonly refused: unknown }> {
   if ('refused' in value) throw new NotProved(String(value.refused));
   return value as Exclude<Value, { readonly refused: unknown }>;
 }
 
 const { certificate } = receiptSchema.shape;
 const headersSchema = z.object({
-  blocks: z.array(headedSchema.extend({ certificate: certificate.nullable() })).max(256),
+  blocks: z.array(servedHeaderSchema.extend({ certificate: certificate.nullable() })).max(256),
 });
 
-const bytesAt = async (path: string): Promise<Bytes> => new Uint8Array(await (await ask(path)).arrayBuffer());
+const fetchBytes = async (path: string): Promise<Bytes> =>
+  new Uint8Array(await (await fetchOrThrow(path)).arrayBuffer());
 
-export async function jsonAt<Value>(path: string, schema: z.ZodType<Value>): Promise<Value> {
-  const { success, data } = schema.safeParse(await (await ask(path)).json());
+export async function fetchJson<Value>(path: string, schema: z.ZodType<Value>): Promise<Value> {
+  const { success, data } = schema.safeParse(await (await fetchOrThrow(path)).json());
   if (!success) throw new NotProved('answer-malformed');
   return data;
 }
@@ -66,7 +67,7 @@ export interface Trusted {
   readonly recoveries: readonly string[];
 }
 
-export type ProvedBlock = Awaited<ReturnType<ExploredChain['block']>>;
+export type ProvedBlock = Awaited<ReturnType<ExploredChain['fetchVerifiedBlock']>>;
 
 export class ExploredChain {
   readonly genesis: Genesis;
@@ -75,12 +76,15 @@ export class ExploredChain {
   readonly node = { url: new URL('.', location.href).href, token: currentToken() };
 
   static async open(trusted: Trusted): Promise<ExploredChain> {
-    return new ExploredChain(trusted.document ?? (await bytesAt('v1/genesis')), trusted);
+    return new ExploredChain(trusted.document ?? (await fetchBytes('v1/genesis')), trusted);
   }
 
   private constructor(document: Bytes, { recoveries: accepted }: Trusted) {
-    const recoveries = accepted.map((hash) => asHash(bytesOf(hash)));
-    this.genesis = { ...proved(parseGenesis(crypto, document, new TextDecoder().decode(document))), recoveries };
+    const recoveries = accepted.map((hash) => asHash(hexToBytes(hash)));
+    this.genesis = {
+      ...throwIfRefused(parseGenesis(crypto, document, new TextDecoder().decode(document))),
+      recoveries,
+    };
     this.ledger = new LedgerClient({ ...this.node, timeoutMs: ANSWER_MS, genesis: document, recoveries });
     this.epochs = this.ledger.epochs;
   }
@@ -90,34 +94,35 @@ export class ExploredChain {
    * The server can withhold epochs, but it cannot invent them, nor take back one that this page knows.
    */
   async learnEpochs(): Promise<void> {
-    const known = decodeEpochsFile(await bytesAt('v1/epochs'), this.genesis, this.epochs);
+    const known = decodeEpochsFile(await fetchBytes('v1/epochs'), this.genesis, this.epochs);
     if (!(known instanceof EpochChain)) throw new NotProved(known.refused);
   }
 
   /** Returns the headers below a height, or the newest ones. The highest comes first. */
-  async headers(limit: number, below?: number): Promise<BlockHeader[]> {
+  async fetchVerifiedHeaders(limit: number, below?: number): Promise<BlockHeader[]> {
     const from = below === undefined ? '' : `&from=${Math.max(1, below - limit)}`;
-    const { blocks } = await jsonAt(
+    const { blocks } = await fetchJson(
       `v1/blocks?limit=${Math.min(limit, (below ?? limit + 1) - 1)}${from}`,
       headersSchema,
     );
 
     const headers: BlockHeader[] = [];
     for (const { certificate, ...block } of blocks.toReversed()) {
-      const bytes = bytesOf(block.headerBytes);
+      const bytes = hexToBytes(block.headerBytes);
       const child = headers.at(-1);
       if (child !== undefined && !equalBytes(child.parent, blockHash(crypto.sha256, bytes)))
         throw new NotProved('chain-broken');
       if (child !== undefined)
         headers.push(decodeHeader(bytes)!); // its hash is proved
-      else if (certificate !== null) headers.push(proved(verifyServedHeader({ ...block, certificate }, this)).header);
+      else if (certificate !== null)
+        headers.push(throwIfRefused(verifyServedHeader({ ...block, certificate }, this)).header);
     }
     return headers;
   }
 
-  async block(height: number) {
-    const form = await jsonAt(`v1/blocks/${height}`, blockSchema);
-    const { bundles, ...decided } = proved(verifyServedBlock(form, this));
+  async fetchVerifiedBlock(height: number) {
+    const form = await fetchJson(`v1/blocks/${height}`, blockSchema);
+    const { bundles, ...decided } = throwIfRefused(verifyServedBlock(form, this));
     const { header } = decided;
     if (header.height !== height) throw new NotProved('another-block');
 
@@ -127,24 +132,28 @@ export class ExploredChain {
   }
 
   /** Returns a file for `synod verify`. It reaches up to the block that has the certificate. */
-  async chainFile(first: ProvedBlock): Promise<Bytes> {
-    const above = first.form.links.map((_, index) => this.block(first.header.height + 1 + index));
+  async buildChainFile(first: ProvedBlock): Promise<Bytes> {
+    const above = first.form.links.map((_, index) => this.fetchVerifiedBlock(first.header.height + 1 + index));
     const records = [first, ...(await Promise.all(above))].map(({ streamed, bundles }) =>
-      blockRecord({ ...streamed, bundles, certificate: streamed.links.length === 0 ? streamed.certificate : null }),
+      encodeChainBlockRecord({
+        ...streamed,
+        bundles,
+        certificate: streamed.links.length === 0 ? streamed.certificate : null,
+      }),
     );
     const proofs = this.epochs.proofs.slice(0, epochNeeded(first.form.certificate));
-    return concat(CHAIN_TAG, this.genesis.chainId, ...proofs.map(proofRecord), ...records);
+    return concat(CHAIN_TAG, this.genesis.chainId, ...proofs.map(encodeProofRecord), ...records);
   }
 
   /** Returns a file for `synod verify`. */
-  receipt({ streamed, bundles, transactions }: ProvedBlock, index: number): string {
+  buildReceipt({ streamed, bundles, transactions }: ProvedBlock, index: number): string {
     const shared = receiptBase(streamed, { crypto, epochs: this.epochs });
     const proof = transactionTree(crypto.sha256, bundles).inclusionProof(index).map(toHex);
     return JSON.stringify({ ...shared, index, proof, transaction: toBase64(transactions[index]!.bytes) });
   }
 
-  async evidence(id: string) {
-    const file = await bytesAt(`v1/evidence/${encodeURIComponent(id)}`);
-    return { file, ...proved(readEvidenceFile(file, this.genesis, crypto, this.epochs)) };
+  async fetchVerifiedEvidence(id: string) {
+    const file = await fetchBytes(`v1/evidence/${encodeURIComponent(id)}`);
+    return { file, ...throwIfRefused(readEvidenceFile(file, this.genesis, crypto, this.epochs)) };
   }
 }

@@ -18,21 +18,21 @@
 // chain.ts and outcomes.ts fetch and verify, pages.tsx has one function for each kind of page, and parts.tsx has their
 // shared parts.
 
-import { visible } from '../../../crypto/exact-text.ts';
+import { escapeForDisplay } from '../../../crypto/exact-text.ts';
 import './explorer.css';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { toHex } from '../../../crypto/bytes.ts';
 import { TokenForm } from '../console/cards.tsx';
-import { Drop } from '../console/receipt.tsx';
-import { giveToken, TOKEN_CODES } from '../console/source.ts';
-import { sentence } from '../format.ts';
+import { FileDrop } from '../console/receipt.tsx';
+import { setToken, TOKEN_CODES } from '../console/source.ts';
+import { toSentence } from '../format.ts';
 import { ExploredChain, NotProved, type Trusted } from './chain.ts';
-import { pages, searched } from './pages.tsx';
+import { pages, resolveSearch } from './pages.tsx';
 import { useLoaded } from './parts.tsx';
 
 /** These outlive a visit to the console. */
 let trusted: Trusted & { readonly file?: File } = { recoveries: [] };
-let opened: ExploredChain | undefined;
+let openedChain: ExploredChain | undefined;
 
 export function Explorer() {
   const [visit, setVisit] = useState(0);
@@ -42,13 +42,13 @@ export function Explorer() {
     return () => removeEventListener('hashchange', reload);
   }, []);
 
-  const trust = (more: Partial<typeof trusted>) => {
-    [trusted, opened] = [{ ...trusted, ...more }, undefined];
+  const updateTrust = (more: Partial<typeof trusted>) => {
+    [trusted, openedChain] = [{ ...trusted, ...more }, undefined];
     reload();
   };
   const search = async (form: HTMLFormElement) => {
     const text = String(new FormData(form).get('text'));
-    const address = await searched(text).catch(() => searched(`transaction ${text.trim()}`));
+    const address = await resolveSearch(text).catch(() => resolveSearch(`transaction ${text.trim()}`));
     if (location.hash === address) reload();
     else location.hash = address;
   };
@@ -72,38 +72,38 @@ export function Explorer() {
           </button>
         </form>
       </search>
-      <Visit key={visit} isFirst={visit === 0} trust={trust} />
+      <Visit key={visit} isFirst={visit === 0} updateTrust={updateTrust} />
     </div>
   );
 }
 
-async function load() {
+async function loadCurrentPage() {
   const [, kind, name = ''] = /^#explorer\/([^/]*)\/?(.*)$/.exec(location.hash) ?? [];
   const page = pages.get(kind || 'blocks');
   if (page === undefined) throw new Error('the explorer has no such page');
 
   const own = trusted;
-  const chain = opened ?? (await ExploredChain.open(own));
+  const chain = openedChain ?? (await ExploredChain.open(own));
   // The visitor may have given another genesis document meanwhile.
-  if (own === trusted) opened = chain;
+  if (own === trusted) openedChain = chain;
   await chain.learnEpochs();
   return page(chain, decodeURIComponent(name));
 }
 
-const LIES = ['value-unproven', 'list-unproven', 'outcome-unproven', 'epoch-fork'];
+const FALSE_ANSWER_CODES = ['value-unproven', 'list-unproven', 'outcome-unproven', 'epoch-fork'];
 
 function failureTitle(wantsToken: boolean, isFalse: boolean): string {
   if (wantsToken) return 'This node needs a token';
   return isFalse ? 'Not proved' : 'No answer';
 }
 
-function Visit({ isFirst, trust }: { isFirst: boolean; trust(more: Partial<typeof trusted>): void }) {
-  const { value, error } = useLoaded(load);
+function Visit({ isFirst, updateTrust }: { isFirst: boolean; updateTrust(more: Partial<typeof trusted>): void }) {
+  const { value, error } = useLoaded(loadCurrentPage);
   const code = error?.code ?? '';
   const wantsToken = TOKEN_CODES.some((each) => code === each || error?.message.includes(`${each}:`));
   const isFalse =
     code !== 'recovery-unknown' &&
-    (error instanceof NotProved || LIES.includes(code) || Object(error).details?.need > 0);
+    (error instanceof NotProved || FALSE_ANSWER_CODES.includes(code) || Object(error).details?.need > 0);
   const failure = failureTitle(wantsToken, isFalse);
   const title = value?.title ?? (error ? failure : 'Checking…');
 
@@ -115,8 +115,8 @@ function Visit({ isFirst, trust }: { isFirst: boolean; trust(more: Partial<typeo
   }, [title]);
 
   const signIn = (token: string) => {
-    giveToken(token);
-    trust({});
+    setToken(token);
+    updateTrust({});
   };
 
   return (
@@ -126,43 +126,44 @@ function Visit({ isFirst, trust }: { isFirst: boolean; trust(more: Partial<typeo
       </h1>
       {value?.body}
       {isFalse && <p class="more">The server's answer fails the check [{code}]. It is false, or of another chain.</p>}
-      {error && !isFalse && <p class="more">{sentence(visible(error.message))}</p>}
-      {wantsToken && <TokenForm give={signIn} />}
+      {error && !isFalse && <p class="more">{toSentence(escapeForDisplay(error.message))}</p>}
+      {wantsToken && <TokenForm onToken={signIn} />}
       {code === 'recovery-unknown' && (
         <label>
           Operators have recovered this network. Give the hash of the recovery, as they have told it to you:
           <input
             class="digest mono"
             onInput={({ currentTarget: { value: hash } }) =>
-              /^[0-9a-f]{64}$/.test(hash) && trust({ recoveries: [...trusted.recoveries, hash] })
+              /^[0-9a-f]{64}$/.test(hash) && updateTrust({ recoveries: [...trusted.recoveries, hash] })
             }
           />
         </label>
       )}
-      {(value ?? error) && <Basis trust={trust} />}
+      {(value ?? error) && <TrustBasis updateTrust={updateTrust} />}
     </div>
   );
 }
 
-function Basis({ trust }: { trust(more: Partial<typeof trusted>): void }) {
-  const take = async (file: File) => trust({ file, document: new Uint8Array(await file.arrayBuffer()) });
+function TrustBasis({ updateTrust }: { updateTrust(more: Partial<typeof trusted>): void }) {
+  const trustGenesisFile = async (file: File) =>
+    updateTrust({ file, document: new Uint8Array(await file.arrayBuffer()) });
   return (
     <section class="drops basis" aria-label="What the proofs rest on">
       <p class="soft small">
         Every proof starts from {trusted.file ? 'your genesis document' : "the genesis document of this page's server"}
-        {opened && (
+        {openedChain && (
           <>
-            , with the chain id <span class="mono">{toHex(opened.genesis.chainId)}</span>
+            , with the chain id <span class="mono">{toHex(openedChain.genesis.chainId)}</span>
           </>
         )}
         .{trusted.recoveries.length > 0 && ' It also rests on the recovery that you have accepted.'} The code of this
         page comes from that server too. To trust no node at all, run "synod console" yourself, or check a saved proof.
       </p>
-      <Drop
+      <FileDrop
         title="Your genesis document"
         hint="Drop or choose it. It stays in this browser."
         file={trusted.file}
-        take={take}
+        onFile={trustGenesisFile}
       />
     </section>
   );

@@ -9,9 +9,9 @@
 //
 // Example: a block holds A, B, B. The log has the outcomes of A and of B, so number 2 had no effect.
 
-import { askCertified } from '../../../client/ledger/certified-query.ts';
+import { fetchVerifiedAnswer } from '../../../client/ledger/certified-query.ts';
 import { OWN_PATHS, type ProvenOutcome } from '../../../client/ledger/outcome-log.ts';
-import { outcomesIn } from '../../../client/ledger/proven-outcome.ts';
+import { extractProvenOutcomes } from '../../../client/ledger/proven-outcome.ts';
 import { readSigned } from '../../../client/ledger/user-transaction.ts';
 import { ascii, type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -25,33 +25,33 @@ export interface Execution {
 }
 
 /** Returns null if the node has no answer. Throws if its answer is false. */
-function unlessFalse(error: Error & { code?: string }): null {
+function rethrowIfProofFailed(error: Error & { code?: string }): null {
   if (error instanceof NotProved || error.code === 'outcome-unproven' || error.code === 'value-unproven') throw error;
   return null;
 }
 
-async function askOutcomes({ node, epochs }: ExploredChain, path: string, number: number, height: number) {
+async function fetchOutcomePage({ node, epochs }: ExploredChain, path: string, number: number, height: number) {
   const question = { path, data: ascii(String(number)), height };
-  const found = await askCertified(node, question, epochs, AbortSignal.timeout(ANSWER_MS));
+  const found = await fetchVerifiedAnswer(node, question, epochs, AbortSignal.timeout(ANSWER_MS));
   if ('refused' in found) throw new Error(`the node has no such outcome: ${found.refused}`);
-  const page = outcomesIn(found.state);
+  const page = extractProvenOutcomes(found.state);
   if (path === OWN_PATHS.outcomes && page.first !== number) throw new NotProved('another-outcome');
   return { ...page, file: found.file };
 }
 
 /** Returns an outcome, and a file for `synod verify` that begins with it. */
-export async function outcomeNumbered(chain: ExploredChain, number: number) {
-  const { proven, outcomes, file } = await askOutcomes(chain, OWN_PATHS.outcomes, number, 0);
+export async function fetchOutcomeByNumber(chain: ExploredChain, number: number) {
+  const { proven, outcomes, file } = await fetchOutcomePage(chain, OWN_PATHS.outcomes, number, 0);
   if (proven[0] === undefined) throw new Error(`the node shows no outcome ${number}`);
   return { found: proven[0], proof: JSON.stringify({ outcomes, ...file }) };
 }
 
 /** Returns what a block's execution has done. Null if the chain runs no `Ledger`, or the node lacks the outcomes. */
-export const executionOf = (chain: ExploredChain, block: ProvedBlock): Promise<Execution | null> =>
-  readExecution(chain, block).catch(unlessFalse);
+export const tryFetchExecution = (chain: ExploredChain, block: ProvedBlock): Promise<Execution | null> =>
+  readExecution(chain, block).catch(rethrowIfProofFailed);
 
 async function readExecution(chain: ExploredChain, { header: { height }, transactions }: ProvedBlock) {
-  let page = await askOutcomes(chain, OWN_PATHS.blockOutcomes, height, height);
+  let page = await fetchOutcomePage(chain, OWN_PATHS.blockOutcomes, height, height);
   const isComplete = page.first === 0 || (page.proven[0]?.height ?? height) < height;
 
   const outcomes: ProvenOutcome[] = [];
@@ -61,7 +61,7 @@ async function readExecution(chain: ExploredChain, { header: { height }, transac
     if (next >= page.size || page.proven.at(-1)!.height > height) break;
     // An honest node begins right before the block. A liar must not make the page read the whole log.
     if (outcomes.length === 0) throw new NotProved('another-outcome');
-    page = await askOutcomes(chain, OWN_PATHS.outcomes, next, height);
+    page = await fetchOutcomePage(chain, OWN_PATHS.outcomes, next, height);
   }
 
   const steps = outcomes.filter(({ transaction }) => transaction === undefined);
@@ -77,10 +77,10 @@ async function readExecution(chain: ExploredChain, { header: { height }, transac
  * Returns the fate of a transaction that the block at this height holds.
  * If no `UserKey` has signed the bytes, only an outcome can be proved, and the result is null without one.
  */
-export async function fateAt({ ledger }: ExploredChain, bytes: Bytes, height: number) {
-  const outcome = await ledger.outcome(bytes, { height }).catch(unlessFalse);
+export async function fetchFate({ ledger }: ExploredChain, bytes: Bytes, height: number) {
+  const outcome = await ledger.outcome(bytes, { height }).catch(rethrowIfProofFailed);
   if (outcome !== null || 'refused' in readSigned(bytes, ledger.chainId)) return outcome;
   const fate = await ledger.fate(bytes);
-  if (fate.status === 'unknown' && fate.error !== undefined) unlessFalse(fate.error);
+  if (fate.status === 'unknown' && fate.error !== undefined) rethrowIfProofFailed(fate.error);
   return fate;
 }

@@ -10,23 +10,23 @@ import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import * as z from 'zod';
 import type { ProvenOutcome } from '../../../client/ledger/outcome-log.ts';
-import { bodyIn, readSigned } from '../../../client/ledger/user-transaction.ts';
-import { isPosition, liesIn, parsePosition, positionsIn } from '../../../client/position.ts';
+import { bodyBytesOf, readSigned } from '../../../client/ledger/user-transaction.ts';
+import { isPosition, isPositionInBlock, parsePosition, positionFormatter } from '../../../client/position.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import { describeOffence } from '../../../client/proofs/offences.ts';
 import { describeUnusedId } from '../../../client/proofs/words.ts';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
-import { visible, visibleBytes, visibleJson } from '../../../crypto/exact-text.ts';
+import { bytesForDisplay, escapeForDisplay, jsonForDisplay } from '../../../crypto/exact-text.ts';
 import { native } from '../../../crypto/native.ts';
 import { isWellFormed } from '../../../crypto/utf8.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../../protocol/verify/verify.ts';
 import { describeChange } from '../../inspect/change.ts';
-import { capital, count, explorerAddress, list, sentence } from '../format.ts';
-import { type ExploredChain, jsonAt, NotProved, type ProvedBlock } from './chain.ts';
-import { type Execution, executionOf, fateAt, outcomeNumbered } from './outcomes.ts';
-import { BytesView, Claimed, dateOf, Facts, Hex, Json, Proved, Save, To } from './parts.tsx';
+import { capitalize, explorerAddress, joinNames, pluralize, toSentence } from '../format.ts';
+import { type ExploredChain, fetchJson, NotProved, type ProvedBlock } from './chain.ts';
+import { type Execution, fetchFate, fetchOutcomeByNumber, tryFetchExecution } from './outcomes.ts';
+import { BytesView, Claimed, ExplorerLink, Facts, formatDate, Hex, Json, Proved, SaveButton } from './parts.tsx';
 
 const FOREIGN_POSITION = 'the position is of another chain, or a recovery has dropped its block';
 
@@ -54,18 +54,18 @@ const positionSchema = z.object({
 const hashOf = (bytes: Bytes): string => toHex(native.sha256(bytes));
 
 /** Returns the node's words for each transaction of a block. None if it runs no application, or has dropped them. */
-async function resultsAt(height: number): Promise<string[]> {
-  const { results = [] } = await jsonAt(`v1/results/${height}`, resultsSchema).catch(() => ({ results: [] }));
+async function fetchClaimedResults(height: number): Promise<string[]> {
+  const { results = [] } = await fetchJson(`v1/results/${height}`, resultsSchema).catch(() => ({ results: [] }));
   return results.map((each) => {
     if (each === null) return 'not for the application';
-    return each === 'applied' ? each : `refused: ${visible(each.refused)}`;
+    return each === 'applied' ? each : `refused: ${escapeForDisplay(each.refused)}`;
   });
 }
 
-async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage> {
+async function blocksPage(chain: ExploredChain, below: string): Promise<ExplorerPage> {
   const { epochs, genesis } = chain;
-  const headers = await chain.headers(BLOCKS, below === '' ? undefined : Number(below));
-  const { evidence } = await jsonAt('v1/evidence', evidenceSchema);
+  const headers = await chain.fetchVerifiedHeaders(BLOCKS, below === '' ? undefined : Number(below));
+  const { evidence } = await fetchJson('v1/evidence', evidenceSchema);
   const lowest = headers.at(-1)?.height ?? 1;
 
   const body = (
@@ -75,25 +75,25 @@ async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage
         <ul class="rows">
           {headers.map(({ height, time, transactionCount }) => (
             <li key={height}>
-              <To page="block" name={height}>
+              <ExplorerLink page="block" name={height}>
                 Block {height}
-              </To>
-              <span>{count(transactionCount, 'transaction')}</span>
-              <span class="soft">{dateOf(time)}</span>
+              </ExplorerLink>
+              <span>{pluralize(transactionCount, 'transaction')}</span>
+              <span class="soft">{formatDate(time)}</span>
             </li>
           ))}
         </ul>
         <p class="soft small">
           {lowest > 1 && (
             <>
-              <To page="blocks" name={lowest}>
+              <ExplorerLink page="blocks" name={lowest}>
                 Earlier blocks
-              </To>
+              </ExplorerLink>
               .{' '}
             </>
           )}
           Nothing proves that there is no later block or epoch. The latest epoch here is{' '}
-          <To page="epoch" name={epochs.last.epoch} />.
+          <ExplorerLink page="epoch" name={epochs.last.epoch} />.
         </p>
       </Proved>
       {evidence.length > 0 && (
@@ -101,9 +101,9 @@ async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage
           <ul class="rows">
             {evidence.map(({ id, culprit }) => (
               <li key={id}>
-                <To page="evidence" name={id}>
-                  Check an accusation of {visible(culprit.name)}
-                </To>
+                <ExplorerLink page="evidence" name={id}>
+                  Check an accusation of {escapeForDisplay(culprit.name)}
+                </ExplorerLink>
               </li>
             ))}
           </ul>
@@ -115,58 +115,62 @@ async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage
 }
 
 async function blockPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
-  const found = await chain.block(Number(name));
+  const found = await chain.fetchVerifiedBlock(Number(name));
   const { header, hash, document, form } = found;
   const nameOf = (id: number) => document.members[id]?.name ?? `member ${id}`;
   const trust = chain.epochs.trustUpTo(header.epoch);
 
   const facts = {
-    Time: dateOf(header.time),
+    Time: formatDate(header.time),
     Hash: <Hex of={hash} />,
     'Proposed by': nameOf(header.proposer),
-    'Signed by': list(form.certificate.signatures.map(({ replica }) => nameOf(replica))),
-    Epoch: <To page="epoch" name={header.epoch} />,
+    'Signed by': joinNames(form.certificate.signatures.map(({ replica }) => nameOf(replica))),
+    Epoch: <ExplorerLink page="epoch" name={header.epoch} />,
     Neighbours: (
       <>
         {header.height > 1 && (
           <>
-            <To page="block" name={header.height - 1}>
+            <ExplorerLink page="block" name={header.height - 1}>
               Previous
-            </To>{' '}
+            </ExplorerLink>{' '}
             ·{' '}
           </>
         )}
-        <To page="block" name={header.height + 1}>
+        <ExplorerLink page="block" name={header.height + 1}>
           Next
-        </To>
+        </ExplorerLink>
       </>
     ),
   };
 
-  const [results, executed] = await Promise.all([resultsAt(header.height), executionOf(chain, found)]);
+  const [results, executed] = await Promise.all([fetchClaimedResults(header.height), tryFetchExecution(chain, found)]);
   const body = (
     <>
       <Proved title="Block" trust={trust}>
         <Facts of={facts} />
-        <Save name={`block-${header.height}.chain`} label="Save the proof" make={() => chain.chainFile(found)} />
+        <SaveButton
+          name={`block-${header.height}.chain`}
+          label="Save the proof"
+          makeFile={() => chain.buildChainFile(found)}
+        />
       </Proved>
       {executed !== null && executed.steps.length > 0 && (
         <Proved title="Hook and timers" trust={executed.steps[0]!.provedAt.trust}>
           <ul class="rows">
             {executed.steps.map((step) => (
               <li key={step.number}>
-                <To page="outcome" name={step.number}>
+                <ExplorerLink page="outcome" name={step.number}>
                   Outcome {step.number}
-                </To>
-                <span class="line">{subjectOf(step)}</span>
-                <span class="small">{statusOf(step)}</span>
+                </ExplorerLink>
+                <span class="line">{describeHookOrTimer(step)}</span>
+                <span class="small">{describeOutcomeStatus(step)}</span>
               </li>
             ))}
           </ul>
           {executed.places === null && <p class="soft small">The node does not prove that this list is complete.</p>}
         </Proved>
       )}
-      <Proved title={count(header.transactionCount, 'transaction')} trust={trust}>
+      <Proved title={pluralize(header.transactionCount, 'transaction')} trust={trust}>
         <Transactions block={found} claims={results} places={executed?.places} />
       </Proved>
     </>
@@ -174,9 +178,10 @@ async function blockPage(chain: ExploredChain, name: string): Promise<ExplorerPa
   return { title: `Block ${header.height}`, body };
 }
 
-const statusOf = ({ refused }: ProvenOutcome) => (refused === undefined ? 'applied' : `refused: ${visible(refused)}`);
-const subjectOf = ({ timer }: ProvenOutcome) =>
-  timer === undefined ? "The block's hook" : `The timer ${visibleJson(timer)}`;
+const describeOutcomeStatus = ({ refused }: ProvenOutcome) =>
+  refused === undefined ? 'applied' : `refused: ${escapeForDisplay(refused)}`;
+const describeHookOrTimer = ({ timer }: ProvenOutcome) =>
+  timer === undefined ? "The block's hook" : `The timer ${jsonForDisplay(timer)}`;
 
 interface TransactionsProps {
   readonly block: ProvedBlock;
@@ -190,7 +195,7 @@ function Preview({ bytes, chainId }: { bytes: Bytes; chainId: Bytes }) {
   return (
     <span class="mono line">
       {'signer' in signed && <span class="signer soft small">{signed.signer.slice(0, 8)}… signs </span>}
-      {visibleBytes('signer' in signed ? bodyIn(bytes) : bytes, PREVIEW_BYTES)}
+      {bytesForDisplay('signer' in signed ? bodyBytesOf(bytes) : bytes, PREVIEW_BYTES)}
     </span>
   );
 }
@@ -202,12 +207,14 @@ function Transactions({ block: { header, transactions }, claims, places }: Trans
       <ul class="rows">
         {transactions.slice(0, shown).map(({ bytes }, index) => (
           <li key={String(index)}>
-            <To page="transaction" name={`${header.height}/${index}`}>
+            <ExplorerLink page="transaction" name={`${header.height}/${index}`}>
               Number {index}
-            </To>
+            </ExplorerLink>
             <Preview bytes={bytes} chainId={header.chainId} />
             {places && (
-              <span class="small">{places.has(index) ? statusOf(places.get(index)!) : 'no outcome here'}</span>
+              <span class="small">
+                {places.has(index) ? describeOutcomeStatus(places.get(index)!) : 'no outcome here'}
+              </span>
             )}
             {claims[index] && !places?.has(index) && (
               <span class="claim stamp small">the node claims: {claims[index]}</span>
@@ -225,7 +232,7 @@ function Transactions({ block: { header, transactions }, claims, places }: Trans
 }
 
 /** Returns the place of the transaction with this position, `HEIGHT/INDEX` or hash. The caller must check its block. */
-async function locate(chain: ExploredChain, name: string) {
+async function locateTransaction(chain: ExploredChain, name: string) {
   if (isPosition(name)) {
     const given = parsePosition(name, chain.epochs);
     if (typeof given === 'string') throw new Error(FOREIGN_POSITION);
@@ -236,19 +243,19 @@ async function locate(chain: ExploredChain, name: string) {
 
   const [height = 0, index = 0] = name.split('/').map(Number);
   if (name.includes('/')) return { stage: 'decided', height, index, words: '', given: null };
-  return { ...(await jsonAt(`v1/explain/${encodeURIComponent(name)}`, positionSchema)), given: null };
+  return { ...(await fetchJson(`v1/explain/${encodeURIComponent(name)}`, positionSchema)), given: null };
 }
 
-async function transaction(chain: ExploredChain, name: string): Promise<ExplorerPage> {
-  const position = await locate(chain, name);
+async function transactionPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const position = await locateTransaction(chain, name);
   if (position.stage !== 'decided')
     return {
       title: 'Not in a block',
-      body: <Claimed title="Transaction">{sentence(visible(position.words))}</Claimed>,
+      body: <Claimed title="Transaction">{toSentence(escapeForDisplay(position.words))}</Claimed>,
     };
 
-  const found = await chain.block(position.height ?? 0);
-  if (position.given !== null && !liesIn(position.given, found)) throw new Error(FOREIGN_POSITION);
+  const found = await chain.fetchVerifiedBlock(position.height ?? 0);
+  if (position.given !== null && !isPositionInBlock(position.given, found)) throw new Error(FOREIGN_POSITION);
   const at = position.index ?? 0;
   const { header, transactions } = found;
   if (transactions[at] === undefined) throw new Error(`block ${header.height} has no transaction ${at}`);
@@ -258,31 +265,35 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
 
   const signed = readSigned(bytes, chain.genesis.chainId);
   const facts = {
-    Position: <span class="mono">{positionsIn(found)(at + 1)}</span>,
+    Position: <span class="mono">{positionFormatter(found)(at + 1)}</span>,
     Place: (
       <>
         number {at} in{' '}
-        <To page="block" name={header.height}>
+        <ExplorerLink page="block" name={header.height}>
           block {header.height}
-        </To>
-        , {dateOf(header.time)}
+        </ExplorerLink>
+        , {formatDate(header.time)}
       </>
     ),
     'SHA-256': <span class="mono">{hashOf(bytes)}</span>,
     'Submitted by': <Hex of={bundle.client} />,
     'Signed by': 'signer' in signed && <span class="mono">{signed.signer}</span>,
-    Id: 'signer' in signed && visible(signed.id),
-    Expires: 'signer' in signed && dateOf(signed.expires),
-    'Signed body': 'signer' in signed && <BytesView of={bodyIn(bytes)} />,
-    [count(bytes.length, 'byte')]: <BytesView of={bytes} />,
+    Id: 'signer' in signed && escapeForDisplay(signed.id),
+    Expires: 'signer' in signed && formatDate(signed.expires),
+    'Signed body': 'signer' in signed && <BytesView of={bodyBytesOf(bytes)} />,
+    [pluralize(bytes.length, 'byte')]: <BytesView of={bytes} />,
   };
 
   const body = (
     <>
-      {await fateSheet(chain, found, at)}
+      {await renderFate(chain, found, at)}
       <Proved title="Order" trust={chain.epochs.trustUpTo(header.epoch)}>
         <Facts of={facts} />
-        <Save name={`${header.height}-${at}.receipt`} label="Save the receipt" make={() => chain.receipt(found, at)} />
+        <SaveButton
+          name={`${header.height}-${at}.receipt`}
+          label="Save the receipt"
+          makeFile={() => chain.buildReceipt(found, at)}
+        />
       </Proved>
     </>
   );
@@ -295,24 +306,24 @@ const NEVER = {
 };
 
 /** Shows the fate of a transaction's bytes, and whether it is the copy at this index that had the effect. */
-async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number) {
+async function renderFate(chain: ExploredChain, block: ProvedBlock, index: number) {
   const { header, transactions } = block;
   const { bytes } = transactions[index]!;
-  const fate = await fateAt(chain, bytes, header.height);
-  const save = (proof: string) => (
-    <Save name={`${hashOf(bytes).slice(0, 8)}.fate`} label="Save the proof" make={() => proof} />
+  const fate = await fetchFate(chain, bytes, header.height);
+  const renderSaveButton = (proof: string) => (
+    <SaveButton name={`${hashOf(bytes).slice(0, 8)}.fate`} label="Save the proof" makeFile={() => proof} />
   );
 
   if (fate === null || !('proof' in fate)) {
-    const claim = (await resultsAt(header.height))[index];
+    const claim = (await fetchClaimedResults(header.height))[index];
     return (
       <Claimed title="Outcome">
-        <p class="value">{claim ? capital(claim) : 'Unknown'}</p>
+        <p class="value">{claim ? capitalize(claim) : 'Unknown'}</p>
         <p class="soft">
           {fate?.status === 'pruned'
             ? 'The node says that it has pruned the outcome or the id. Ask a node with more history.'
             : 'No outcome is proved. The same bytes may have had an effect in another place, or may have one later.'}
-          {fate?.status === 'unknown' && ` The transaction expires at ${dateOf(fate.until)}.`}
+          {fate?.status === 'unknown' && ` The transaction expires at ${formatDate(fate.until)}.`}
         </p>
       </Claimed>
     );
@@ -323,16 +334,17 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
       <Proved title="Outcome" trust={fate.provedAt.trust}>
         <p class="value">Never applied</p>
         <p>{NEVER[fate.status]} It has had no effect, and never will.</p>
-        {fate.status === 'never' && <p>{capital(describeUnusedId(fate.unusedSince))}.</p>}
-        {save(fate.proof)}
+        {fate.status === 'never' && <p>{capitalize(describeUnusedId(fate.unusedSince))}.</p>}
+        {renderSaveButton(fate.proof)}
       </Proved>
     );
 
   const isThisBlock = fate.height === header.height;
   const isAlone =
     fate.transaction === hashOf(bytes) && transactions.filter((each) => equalBytes(each.bytes, bytes)).length === 1;
-  const places = isThisBlock && !isAlone ? (await executionOf(chain, block))?.places : null;
-  if (isThisBlock && (isAlone || places?.has(index))) return <Outcome of={fate}>{save(fate.proof)}</Outcome>;
+  const places = isThisBlock && !isAlone ? (await tryFetchExecution(chain, block))?.places : null;
+  if (isThisBlock && (isAlone || places?.has(index)))
+    return <Outcome of={fate}>{renderSaveButton(fate.proof)}</Outcome>;
 
   const original = [...(places ?? [])].find(([, { number }]) => number === fate.number)?.[0];
   return (
@@ -340,13 +352,13 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
       <p class="value">{isThisBlock && !places ? 'One of several copies' : 'A copy, which had no effect'}</p>
       <p>
         This transaction was executed only once, in{' '}
-        <To page="block" name={fate.height}>
+        <ExplorerLink page="block" name={fate.height}>
           block {fate.height}
-        </To>
+        </ExplorerLink>
         {original !== undefined && ` as number ${original}`}.{' '}
-        <To page="outcome" name={fate.number}>
+        <ExplorerLink page="outcome" name={fate.number}>
           See that outcome
-        </To>
+        </ExplorerLink>
         .
       </p>
     </Proved>
@@ -356,14 +368,14 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
 function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChildren }) {
   const { height, transaction, value, events, provedAt } = of;
   const facts = {
-    Of: transaction === undefined ? subjectOf(of) : <span class="mono">{transaction}</span>,
+    Of: transaction === undefined ? describeHookOrTimer(of) : <span class="mono">{transaction}</span>,
     Executed: (
       <>
         in{' '}
-        <To page="block" name={height}>
+        <ExplorerLink page="block" name={height}>
           block {height}
-        </To>
-        , {dateOf(of.time)}
+        </ExplorerLink>
+        , {formatDate(of.time)}
       </>
     ),
     Value: value !== undefined && <Json of={value} />,
@@ -372,7 +384,7 @@ function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChild
 
   return (
     <Proved title="Outcome" trust={provedAt.trust}>
-      <p class="value">{capital(statusOf(of))}</p>
+      <p class="value">{capitalize(describeOutcomeStatus(of))}</p>
       <Facts of={facts} />
       {children}
     </Proved>
@@ -380,11 +392,11 @@ function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChild
 }
 
 /** The name is a number in the log of outcomes. The outcome may be that of a transaction, a timer or the hook. */
-async function outcome(chain: ExploredChain, name: string): Promise<ExplorerPage> {
-  const { found, proof } = await outcomeNumbered(chain, Number(name));
+async function outcomePage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const { found, proof } = await fetchOutcomeByNumber(chain, Number(name));
   const body = (
     <Outcome of={found}>
-      <Save name={`${found.number}.outcomes`} label="Save the proof" make={() => proof} />
+      <SaveButton name={`${found.number}.outcomes`} label="Save the proof" makeFile={() => proof} />
     </Outcome>
   );
   return { title: `Outcome ${found.number}`, body };
@@ -397,39 +409,39 @@ const listPage =
     const [prefix, after]: [string, string?] = isLater ? JSON.parse(name) : [name];
     const { entries, next, trust, proof, ...state } = await ledger.list({ prefix, after });
     const facts = {
-      Prefix: <span class="mono">{visibleJson(prefix)}</span>,
-      After: after !== undefined && <span class="mono">{visibleJson(after)}</span>,
+      Prefix: <span class="mono">{jsonForDisplay(prefix)}</span>,
+      After: after !== undefined && <span class="mono">{jsonForDisplay(after)}</span>,
       'As of': <AsOf {...state} />,
     };
 
     const body = (
-      <Proved title={count(entries.length, 'key')} trust={trust}>
+      <Proved title={pluralize(entries.length, 'key')} trust={trust}>
         <Facts of={facts} />
         <ul class="rows entries">
           {entries.map(([key, value]) => (
             <li key={key}>
               <span class="mono">
                 {isWellFormed(key) ? (
-                  <To page="key" name={key}>
-                    {visible(key)}
-                  </To>
+                  <ExplorerLink page="key" name={key}>
+                    {escapeForDisplay(key)}
+                  </ExplorerLink>
                 ) : (
-                  visible(key)
+                  escapeForDisplay(key)
                 )}
               </span>
-              <span class="mono line">{visibleJson(value)}</span>
+              <span class="mono line">{jsonForDisplay(value)}</span>
             </li>
           ))}
         </ul>
         <p>
           {next === null ? 'No key is missing here, and no more follow.' : 'No key is missing here, and more follow. '}
           {next !== null && (
-            <To page="list-after" name={JSON.stringify([prefix, next])}>
+            <ExplorerLink page="list-after" name={JSON.stringify([prefix, next])}>
               Next page
-            </To>
+            </ExplorerLink>
           )}
         </p>
-        <Save name="list.proof" label="Save the proof" make={() => proof} />
+        <SaveButton name="list.proof" label="Save the proof" makeFile={() => proof} />
       </Proved>
     );
     return { title: 'A list of keys', body };
@@ -439,18 +451,18 @@ function AsOf({ height, time }: { height: number; time: number }) {
   if (height === 0) return <>the first state</>;
   return (
     <>
-      <To page="block" name={height}>
+      <ExplorerLink page="block" name={height}>
         block {height}
-      </To>
-      , {dateOf(time)}
+      </ExplorerLink>
+      , {formatDate(time)}
     </>
   );
 }
 
-async function key({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> {
+async function keyPage({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> {
   const { value, trust, proof, ...state } = await ledger.value(name);
   const facts = {
-    Key: <span class="mono">{visible(name)}</span>,
+    Key: <span class="mono">{escapeForDisplay(name)}</span>,
     Value:
       value === undefined ? 'The key is absent.' : <BytesView of={new TextEncoder().encode(JSON.stringify(value))} />,
     'As of': <AsOf {...state} />,
@@ -459,13 +471,13 @@ async function key({ ledger }: ExploredChain, name: string): Promise<ExplorerPag
   const body = (
     <Proved title="State" trust={trust}>
       <Facts of={facts} />
-      <Save name="value.proof" label="Save the proof" make={() => proof} />
+      <SaveButton name="value.proof" label="Save the proof" makeFile={() => proof} />
     </Proved>
   );
   return { title: 'A key of the state', body };
 }
 
-async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<ExplorerPage> {
+async function epochPage({ epochs, genesis }: ExploredChain, name: string): Promise<ExplorerPage> {
   const document = epochs.at(asEpoch(Number(name)));
   if (document === undefined) throw new Error(`the node proves no epoch above ${epochs.last.epoch}`);
 
@@ -479,20 +491,20 @@ async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<
       ) : (
         <>
           after{' '}
-          <To page="block" name={start.height}>
+          <ExplorerLink page="block" name={start.height}>
             block {start.height}
-          </To>
+          </ExplorerLink>
           , which ends{' '}
-          <To page="epoch" name={epoch - 1}>
+          <ExplorerLink page="epoch" name={epoch - 1}>
             epoch {epoch - 1}
-          </To>
+          </ExplorerLink>
         </>
       ),
-    Change: control && 'body' in control && visible(control.body.changes.map(describeChange).join('; ')),
+    Change: control && 'body' in control && escapeForDisplay(control.body.changes.map(describeChange).join('; ')),
     'Followed by': epoch < epochs.last.epoch && (
-      <To page="epoch" name={epoch + 1}>
+      <ExplorerLink page="epoch" name={epoch + 1}>
         epoch {epoch + 1}
-      </To>
+      </ExplorerLink>
     ),
     Protocol: `${protocol}, with a quorum of ${quorumsOf(document).quorum} of ${members.length}`,
     Members: members.map((member) => (
@@ -507,18 +519,18 @@ async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<
   const body = (
     <Proved title="Epoch" trust={epochs.trustUpTo(asEpoch(Math.max(0, epoch - 1)))}>
       <Facts of={facts} />
-      <Save
+      <SaveButton
         name={`${epoch}.epochs`}
         label="Save the proofs"
-        make={() => encodeEpochsFile(genesis.chainId, epochs.proofs.slice(0, epoch))}
+        makeFile={() => encodeEpochsFile(genesis.chainId, epochs.proofs.slice(0, epoch))}
       />
     </Proved>
   );
   return { title: `Epoch ${epoch}`, body };
 }
 
-async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage> {
-  const { file, pieces } = await chain.evidence(id);
+async function evidencePage(chain: ExploredChain, id: string): Promise<ExplorerPage> {
+  const { file, pieces } = await chain.fetchVerifiedEvidence(id);
   const body = (
     <Proved title="Evidence" trust={chain.epochs.trustUpTo(chain.epochs.last.epoch)}>
       {pieces.length === 0 && <p>The signatures in this file accuse nobody.</p>}
@@ -528,11 +540,14 @@ async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage>
             {culprit.name} {describeOffence(conflict)}.
           </p>
           <Facts
-            of={{ 'Signed by': <Hex of={culprit.publicKey} />, Epoch: <To page="epoch" name={conflict.epoch} /> }}
+            of={{
+              'Signed by': <Hex of={culprit.publicKey} />,
+              Epoch: <ExplorerLink page="epoch" name={conflict.epoch} />,
+            }}
           />
         </div>
       ))}
-      <Save name="evidence.witness" label="Save the proof" make={() => file} />
+      <SaveButton name="evidence.witness" label="Save the proof" makeFile={() => file} />
     </Proved>
   );
   return { title: 'Evidence', body };
@@ -540,13 +555,13 @@ async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage>
 
 export const pages = new Map(
   Object.entries({
-    blocks,
+    blocks: blocksPage,
     block: blockPage,
-    transaction,
-    outcome,
-    key,
-    epoch,
-    evidence,
+    transaction: transactionPage,
+    outcome: outcomePage,
+    key: keyPage,
+    epoch: epochPage,
+    evidence: evidencePage,
     list: listPage(false),
     'list-after': listPage(true),
   }),
@@ -556,7 +571,7 @@ export const pages = new Map(
  * Returns the address of the page that a search means.
  * A hash may also be a key, so the node's claim decides between those.
  */
-export async function searched(text: string): Promise<string> {
+export async function resolveSearch(text: string): Promise<string> {
   const [, page, name] = /^(block|transaction|outcome|key|list|epoch|evidence) (.*)$/s.exec(text) ?? [];
   if (page !== undefined) return explorerAddress(page, name!);
 
@@ -565,10 +580,10 @@ export async function searched(text: string): Promise<string> {
   if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);
 
   const { stage } = /^[0-9a-f]{64}$/.test(term)
-    ? await jsonAt(`v1/explain/${term}`, positionSchema)
+    ? await fetchJson(`v1/explain/${term}`, positionSchema)
     : { stage: 'unknown' };
   if (stage !== 'unknown') return explorerAddress('transaction', term);
 
-  const { evidence = [] } = /^[0-9a-f]{32}$/.test(term) ? await jsonAt('v1/evidence', evidenceSchema) : {};
+  const { evidence = [] } = /^[0-9a-f]{32}$/.test(term) ? await fetchJson('v1/evidence', evidenceSchema) : {};
   return evidence.some(({ id }) => id === term) ? explorerAddress('evidence', term) : explorerAddress('key', text);
 }

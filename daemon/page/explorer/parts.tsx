@@ -7,17 +7,25 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
-import { decodeUtf8, visible, visibleJson } from '../../../crypto/exact-text.ts';
+import { decodeUtf8, escapeForDisplay, jsonForDisplay } from '../../../crypto/exact-text.ts';
 import type { Trust } from '../../../protocol/base/modes.ts';
 import { explorerAddress } from '../format.ts';
 
 /** A user may sign an expiry that is beyond the range of `Date`. */
-export const dateOf = (time: number): string =>
+export const formatDate = (time: number): string =>
   Number.isNaN(new Date(time).getTime())
     ? `${time} ms after 1970`
     : new Date(time).toLocaleString('en-GB', { timeZoneName: 'short' });
 
-export function To({ page, name, children }: { page: string; name: string | number; children?: ComponentChildren }) {
+export function ExplorerLink({
+  page,
+  name,
+  children,
+}: {
+  page: string;
+  name: string | number;
+  children?: ComponentChildren;
+}) {
   return <a href={explorerAddress(page, name)}>{children ?? name}</a>;
 }
 
@@ -59,18 +67,26 @@ export function Facts({ of }: { of: Readonly<Record<string, ComponentChildren>> 
  * Returns the value as JSON, indented unless it is deeply nested. Each level indents every line below it, so hostile
  * JSON could swell a thousandfold.
  */
-function indented(value: unknown): string {
-  const text = visibleJson(value);
-  return text.length * text.split(/[[{]/).length > 1 << 22 ? text : visibleJson(value, 2);
+function formatJson(value: unknown): string {
+  const text = jsonForDisplay(value);
+  return text.length * text.split(/[[{]/).length > 1 << 22 ? text : jsonForDisplay(value, 2);
 }
 
 export const Hex = ({ of }: { of: Bytes }) => <span class="mono">{toHex(of)}</span>;
-export const Json = ({ of }: { of: unknown }) => <pre class="mono">{indented(of)}</pre>;
+export const Json = ({ of }: { of: unknown }) => <pre class="mono">{formatJson(of)}</pre>;
 
-export function Save({ name, label, make }: { name: string; label: string; make(): Promise<Bytes> | Bytes | string }) {
+export function SaveButton({
+  name,
+  label,
+  makeFile,
+}: {
+  name: string;
+  label: string;
+  makeFile(): Promise<Bytes> | Bytes | string;
+}) {
   const [failed, setFailed] = useState(false);
   const save = async () => {
-    const href = URL.createObjectURL(new Blob([(await make()) as BlobPart]));
+    const href = URL.createObjectURL(new Blob([(await makeFile()) as BlobPart]));
     Object.assign(document.createElement('a'), { href, download: name }).click();
     setTimeout(() => URL.revokeObjectURL(href), 60_000);
   };
@@ -97,24 +113,24 @@ export function Save({ name, label, make }: { name: string; label: string; make(
 }
 
 /** Returns indented JSON, unless the bytes could not be restored from it, as with a rounded number. */
-function asJson(text: string): string | undefined {
+function tryFormatAsJson(text: string): string | undefined {
   try {
     const value = JSON.parse(text);
-    return typeof value === 'object' && JSON.stringify(value) === text ? indented(value) : undefined;
+    return typeof value === 'object' && JSON.stringify(value) === text ? formatJson(value) : undefined;
   } catch {
     return undefined;
   }
 }
 
 /** Returns the ways in which these bytes can be read, the best first. */
-function readingsOf(bytes: Bytes) {
+function displayFormatsOf(bytes: Bytes) {
   const text = decodeUtf8(bytes);
-  const readings = { JSON: text && asJson(text), Text: text && visible(text), Hex: toHex(bytes) };
+  const readings = { JSON: text && tryFormatAsJson(text), Text: text && escapeForDisplay(text), Hex: toHex(bytes) };
   return Object.entries(readings).filter(([, each]) => each !== undefined);
 }
 
 export function BytesView({ of }: { of: Bytes }) {
-  const readings = readingsOf(of);
+  const readings = displayFormatsOf(of);
   const [chosen, choose] = useState(0);
   return (
     <div>

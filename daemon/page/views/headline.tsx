@@ -5,18 +5,18 @@
 // all the time, so screen readers get a hidden copy that changes only with the words or the tone.
 
 import { useMemo } from 'preact/hooks';
-import { sentence } from '../format.ts';
+import { toSentence } from '../format.ts';
 import type { HealthStatus } from '../model.ts';
 
 export function Headline({ tone, words, action }: HealthStatus) {
   const [first = '', ...rest] = words.split('; ');
   // A screen reader hears a new cause, but not each new height or age.
-  const spoken = useMemo(() => sentence(first), [tone, first.replace(/\d[\d.,]*( m?s\b)?/g, '')]);
+  const spoken = useMemo(() => toSentence(first), [tone, first.replace(/\d[\d.,]*( m?s\b)?/g, '')]);
   return (
     <div class={`headline ${tone}`}>
-      <h1>{sentence(first)}</h1>
-      {rest.length > 0 && <p class="more">{sentence(rest.join('; '))}</p>}
-      {action !== null && <p class="do">{sentence(action)}</p>}
+      <h1>{toSentence(first)}</h1>
+      {rest.length > 0 && <p class="more">{toSentence(rest.join('; '))}</p>}
+      {action !== null && <p class="do">{toSentence(action)}</p>}
       <p class="unseen" role="status">
         {spoken}
       </p>

@@ -4,7 +4,7 @@
 // Filled seats come first, so the seats are not in the order of ids. Filled seats beyond the line are the members that
 // may still fail, and an empty seat before the line means that there is no quorum.
 
-import { hue } from '../format.ts';
+import { replicaColour } from '../format.ts';
 import type { SeatView } from '../model.ts';
 
 /** `words` replaces the caption, for protocols whose margin is not a simple count. */
@@ -20,7 +20,7 @@ export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; qu
           <li
             key={id}
             class={`${counts ? '' : 'empty'} ${index === quorum - 1 ? 'last' : ''}`}
-            style={{ '--c': hue(id) }}
+            style={{ '--c': replicaColour(id) }}
             title={name}
           >
             <span aria-hidden="true">{/\d{1,2}$/.exec(name)?.[0] ?? name.charAt(0).toUpperCase()}</span>
@@ -34,9 +34,9 @@ export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; qu
 }
 
 /** A replica's name with its colour. */
-export function Who({ id, name, down = false }: { id: number; name: string; down?: boolean }) {
+export function MemberLabel({ id, name, down = false }: { id: number; name: string; down?: boolean }) {
   return (
-    <span class={down ? 'who down' : 'who'} style={{ '--c': hue(id) }}>
+    <span class={down ? 'who down' : 'who'} style={{ '--c': replicaColour(id) }}>
       {name}
     </span>
   );

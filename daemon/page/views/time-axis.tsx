@@ -5,7 +5,7 @@
 // ring. Marks on the same pixels are drawn once, so the size of the drawing depends on its width, and not on the load.
 
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { capital, count, duration, hue } from '../format.ts';
+import { capitalize, formatDuration, pluralize, replicaColour } from '../format.ts';
 import type { Timeline } from '../model.ts';
 
 interface Props {
@@ -43,16 +43,16 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
   const [ref, width] = useWidth();
   const span = Math.max(1, to - from);
   const inner = width - LEFT - RIGHT;
-  const x = (at: number) => LEFT + inner * clamp((at - from) / span);
-  const shown = ({ at }: { at: number }) => at >= from && at <= Math.min(to, now);
-  const blocks = timeline.blocks.filter(shown);
+  const timeToX = (at: number) => LEFT + inner * clamp((at - from) / span);
+  const isVisible = ({ at }: { at: number }) => at >= from && at <= Math.min(to, now);
+  const blocks = timeline.blocks.filter(isVisible);
 
   // Marks on the same pixels are drawn once, and each colour is one path.
   // The cost depends on the width, not on the load.
   const bars = new Map<string, Set<string>>();
   for (const { at, transactions, proposer } of blocks) {
-    const bar = `M${Math.round(x(at))} 92v-${Math.min(38, Math.round(8 + 3 * Math.log2(1 + transactions)))}`;
-    bars.set(hue(proposer), (bars.get(hue(proposer)) ?? new Set<string>()).add(bar));
+    const bar = `M${Math.round(timeToX(at))} 92v-${Math.min(38, Math.round(8 + 3 * Math.log2(1 + transactions)))}`;
+    bars.set(replicaColour(proposer), (bars.get(replicaColour(proposer)) ?? new Set<string>()).add(bar));
   }
 
   const done = new Set<string>();
@@ -63,7 +63,7 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
     if (end < from || at > Math.min(to, now)) continue;
     longest = Math.max(longest, end - at);
     const dots = tookMs === null || at + tookMs > now ? waiting : done;
-    dots.add(`M${Math.round(x(at))} ${Math.round(y(end - at))}h0`);
+    dots.add(`M${Math.round(timeToX(at))} ${Math.round(latencyToY(end - at))}h0`);
   }
 
   const seek = (event: PointerEvent) => {
@@ -73,7 +73,7 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
 
   const last = blocks.at(-1);
   const summary =
-    last === undefined ? 'No blocks' : `Blocks up to ${last.height}, the last one ${duration(now - last.at)} ago`;
+    last === undefined ? 'No blocks' : `Blocks up to ${last.height}, the last one ${formatDuration(now - last.at)} ago`;
   const views = timeline.views
     .map((view, index) => ({ ...view, end: Math.min(now, timeline.views[index + 1]?.at ?? now) }))
     .filter(({ at, end }) => end > from && at <= Math.min(to, now));
@@ -83,35 +83,35 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
       <svg
         height={220}
         role="img"
-        aria-label={`Time axis of ${duration(span)}. ${count(new Set(views.map(({ view }) => view)).size, 'view')}. ${summary}. Longest wait: ${duration(longest)}.`}
+        aria-label={`Time axis of ${formatDuration(span)}. ${pluralize(new Set(views.map(({ view }) => view)).size, 'view')}. ${summary}. Longest wait: ${formatDuration(longest)}.`}
       >
         <text y={37}>Views</text>
         <text y={86}>Blocks</text>
         <text y={146}>Time to</text>
         <text y={162}>commit</text>
-        <ViewBands views={views} names={names} x={x} />
-        <Notes notes={timeline.notes.filter(shown)} width={width} x={x} />
+        <ViewBands views={views} names={names} timeToX={timeToX} />
+        <Notes notes={timeline.notes.filter(isVisible)} width={width} timeToX={timeToX} />
         <path class="rule" d={`M${LEFT} 92.5h${inner}`} />
         {[...bars].map(([colour, path]) => (
           <path key={colour} class="bars" stroke={colour} d={[...path].join('')} />
         ))}
         {[10, 100, 1000, 10_000].map((ms) => (
           <g key={ms}>
-            <path class="rule" stroke-dasharray="2 4" d={`M${LEFT} ${y(ms)}h${inner}`} />
-            <text class="soft" x={width} y={y(ms) + 4} text-anchor="end">
-              {ms === 100 ? '0.1 s' : duration(ms)}
+            <path class="rule" stroke-dasharray="2 4" d={`M${LEFT} ${latencyToY(ms)}h${inner}`} />
+            <text class="soft" x={width} y={latencyToY(ms) + 4} text-anchor="end">
+              {ms === 100 ? '0.1 s' : formatDuration(ms)}
             </text>
           </g>
         ))}
         <path class="dots" stroke="var(--ink)" stroke-width={4.5} d={[...done].join('')} />
         <path class="dots" stroke="var(--bad)" stroke-width={8} d={[...waiting].join('')} />
         <path class="dots" stroke="var(--sheet)" stroke-width={4} d={[...waiting].join('')} />
-        {ticks(span, inner).map((offset) => (
-          <text key={offset} class="soft" x={x(label ? from + offset : to - offset)} y={212} text-anchor="middle">
-            {label?.(from + offset) ?? (offset === 0 ? 'now' : `${duration(offset)} ago`)}
+        {tickOffsets(span, inner).map((offset) => (
+          <text key={offset} class="soft" x={timeToX(label ? from + offset : to - offset)} y={212} text-anchor="middle">
+            {label?.(from + offset) ?? (offset === 0 ? 'now' : `${formatDuration(offset)} ago`)}
           </text>
         ))}
-        {cursor !== undefined && <path stroke="var(--ink)" stroke-width={1.5} d={`M${x(cursor)} 16V198`} />}
+        {cursor !== undefined && <path stroke="var(--ink)" stroke-width={1.5} d={`M${timeToX(cursor)} 16V198`} />}
       </svg>
     </div>
   );
@@ -120,21 +120,21 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
 type Scale = (at: number) => number;
 
 /** Each note has a flag, and also its words if they fit. */
-function Notes({ notes, width, x }: { notes: Timeline['notes']; width: number; x: Scale }) {
+function Notes({ notes, width, timeToX }: { notes: Timeline['notes']; width: number; timeToX: Scale }) {
   let free = 0;
   return notes.map(({ at, words }) => {
     const text = words.slice(0, width / LETTER);
-    const left = Math.min(x(at), width - text.length * LETTER);
+    const left = Math.min(timeToX(at), width - text.length * LETTER);
     const fits = left >= free;
     if (fits) free = left + text.length * LETTER + 12;
 
     return (
       <g key={`${at} ${words}`}>
         <title>{words}</title>
-        <path class="flag" d={`M${x(at)} 15v7`} />
+        <path class="flag" d={`M${timeToX(at)} 15v7`} />
         {fits && (
           <text class="warn" x={left} y={11}>
-            {capital(text)}
+            {capitalize(text)}
           </text>
         )}
       </g>
@@ -144,16 +144,23 @@ function Notes({ notes, width, x }: { notes: Timeline['notes']; width: number; x
 
 type Band = Timeline['views'][number] & { readonly end: number };
 
-function ViewBands({ views, names, x }: { views: readonly Band[]; names: readonly string[]; x: Scale }) {
+function ViewBands({ views, names, timeToX }: { views: readonly Band[]; names: readonly string[]; timeToX: Scale }) {
   return views.map(({ at, end, view, primary }) => {
-    const room = Math.max(1, x(end) - x(at) - 1);
+    const room = Math.max(1, timeToX(end) - timeToX(at) - 1);
     const words = primary === null ? 'view change' : `view ${view} under ${names[primary] ?? primary}`;
     const text = [words, primary === null ? '' : `view ${view}`].find(({ length }) => length * LETTER + 12 < room);
     return (
       <g key={`${at} ${words}`}>
         <title>{words}</title>
-        <rect x={x(at)} y={22} width={room} height={22} rx={3} fill={primary === null ? 'var(--line)' : hue(primary)} />
-        <text x={x(at) + 7} y={37} fill={primary === null ? 'var(--ink)' : 'var(--sheet)'}>
+        <rect
+          x={timeToX(at)}
+          y={22}
+          width={room}
+          height={22}
+          rx={3}
+          fill={primary === null ? 'var(--line)' : replicaColour(primary)}
+        />
+        <text x={timeToX(at) + 7} y={37} fill={primary === null ? 'var(--ink)' : 'var(--sheet)'}>
           {text}
         </text>
       </g>
@@ -162,11 +169,11 @@ function ViewBands({ views, names, x }: { views: readonly Band[]; names: readonl
 }
 
 /** The scale is logarithmic, from 3 ms to 30 s, so that it shows both a usual commit and an outage. */
-function y(ms: number): number {
+function latencyToY(ms: number): number {
   return 194 - 90 * clamp(Math.log10(Math.max(3, ms) / 3) / 4);
 }
 
-function ticks(span: number, pixels: number): number[] {
+function tickOffsets(span: number, pixels: number): number[] {
   const least = (span * 90) / pixels;
   const unit =
     least > 20_000

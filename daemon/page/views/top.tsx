@@ -6,7 +6,7 @@
 
 import type { ComponentChildren } from 'preact';
 
-export function Top({ children }: { children: ComponentChildren }) {
+export function TopBar({ children }: { children: ComponentChildren }) {
   const icon = document.querySelector<HTMLLinkElement>('link[rel=icon]')?.href;
   return (
     <header class="top">
@@ -15,14 +15,14 @@ export function Top({ children }: { children: ComponentChildren }) {
         synod
       </span>
       {children}
-      <button type="button" aria-label="Switch between light and dark" onClick={switchLook}>
+      <button type="button" aria-label="Switch between light and dark" onClick={toggleTheme}>
         <span class="half" />
       </button>
     </header>
   );
 }
 
-function switchLook(): void {
+function toggleTheme(): void {
   const root = document.documentElement;
   const look =
     root.getAttribute('data-look') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light');

@@ -13,7 +13,7 @@ import {
   OPERATORS_DIRECTORY,
   REPLICA_KEY_FILE,
 } from '../../../cli/shared/network-files.ts';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { fetchEpochs, postTransaction } from '../../../cli/shared/replica-http.ts';
 import { native } from '../../../crypto/native.ts';
 import type { NodeConfigDocument } from '../../../daemon/config.ts';
@@ -40,7 +40,7 @@ export async function makeObserver({ directory, genesis, names }: BenchCluster, 
   mkdirSync(join(directory, name));
   await makeKey(join(directory, name, REPLICA_KEY_FILE), genesis);
   await writeKeyFile(join(directory, OPERATORS_DIRECTORY, `${name}.key`), SecretKey.generate(), null);
-  const port = await freePortRange('127.0.0.1', 2);
+  const port = await findFreePortRange('127.0.0.1', 2);
   const [first, second] = names.slice(0, 2).map((other) => configOf(join(directory, other, CONFIG_FILE)));
   const document: NodeConfigDocument = {
     genesis: `../${names[0]}/genesis.json`,

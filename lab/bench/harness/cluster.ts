@@ -89,7 +89,7 @@ export class BenchCluster {
   readonly #processes = new LocalCluster([], {
     exit: (name, exit) => {
       this.#started.delete(name);
-      if (!this.#leaving.delete(name) && !exit.asked)
+      if (!this.#leaving.delete(name) && !exit.wasRequested)
         process.stderr.write(`bench: ${name} ended by itself: ${describeExit(exit)}\n`);
     },
   });

@@ -7,7 +7,7 @@
 import { RLP } from '@ethereumjs/rlp';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { bytesOf, hex } from '../../../apps/drivers/evm/geth.ts';
+import { fromPrefixedHex, hex } from '../../../apps/drivers/evm/geth.ts';
 
 export const CHAIN_ID = 1337;
 
@@ -66,7 +66,7 @@ export class EthAccount {
   }
 }
 
-export const transactionHash = (raw: string): string => hex(keccak_256(bytesOf(raw)));
+export const transactionHash = (raw: string): string => hex(keccak_256(fromPrefixedHex(raw)));
 
 /** Returns the `alloc` of the settings that funds these accounts. */
 export const funding = (accounts: readonly EthAccount[]) =>

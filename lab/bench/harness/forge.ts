@@ -18,7 +18,7 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
-import { known } from '../../../protocol/engine/recover.ts';
+import { assertDecoded } from '../../../protocol/engine/recover.ts';
 import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-text.ts';
 import { decodeBundle, encodeBundlePayload, encodeCheckpointCertificate } from '../../../protocol/wire/codec.ts';
 import { type LogOptions, openLogStore } from '../../../storage/log-store.ts';
@@ -59,7 +59,9 @@ export async function forgeBlocks(network: string, plan: ForgePlan): Promise<voi
     const transactions = [randomBytes(plan.transactionBytes)];
     const payload = encodeBundlePayload({ client: client.publicKey, session, sequence, validUntil, transactions });
     const signature = client.signBundle(asHash(sha256(payload)));
-    const bundle = known(decodeBundle({ payload, signature }, { sha256, parameters: observer.document.parameters }));
+    const bundle = assertDecoded(
+      decodeBundle({ payload, signature }, { sha256, parameters: observer.document.parameters }),
+    );
 
     records.push(...decideBlock(observer, bundle, voters));
     plan.onBlock?.(observer.height, bundle);

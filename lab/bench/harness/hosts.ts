@@ -9,7 +9,7 @@
 
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import type { Address } from '../../../daemon/config.ts';
 import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
 import { relayTo, SHAPE, Uplink } from './relay.ts';
@@ -27,7 +27,7 @@ export const hostAndPort = ({ host, port }: Address): string => `${host}:${port}
 
 export async function onLoopback(count: number): Promise<Host[]> {
   const host = '127.0.0.1';
-  const base = await freePortRange(host, 2 * count);
+  const base = await findFreePortRange(host, 2 * count);
   const peers = Array.from({ length: count }, (_, i) => ({ host, port: base + i }));
   return peers.map((listen) => ({ launcher: [], listen, api: { host, port: listen.port + count }, peers }));
 }

@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { Agent, get } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { HOLD_MS } from '../../../client/ledger/ask-node.ts';
-import { decodeRangeProof, frontierIn } from '../../../client/ledger/outcome-log.ts';
+import { decodeRangeProof, parseLogHead } from '../../../client/ledger/outcome-log.ts';
 
 export interface SubscribersTask {
   readonly kind: 'subscribers';
@@ -51,7 +51,7 @@ export async function follow(task: SubscribersTask, signal: AbortSignal, onLive:
       }
       const { value, proof, height } = JSON.parse(text);
       const lines = value === '' ? [] : Buffer.from(value, 'hex').toString().split('\n');
-      if (seen === '') next = frontierIn(decodeRangeProof(Buffer.from(proof, 'hex')).head).size;
+      if (seen === '') next = parseLogHead(decodeRangeProof(Buffer.from(proof, 'hex')).head).size;
       if (seen === '' && --waiting === 0) onLive();
       if (lines[0] && waiting === 0) followed.agesMs.push(Date.now() - JSON.parse(lines[0]).time);
       next += lines.length;

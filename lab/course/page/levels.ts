@@ -5,7 +5,7 @@
 // stolen keys, are counted in the script. The last level cannot be won, on purpose: a win there would be a bug in
 // synod's audit.
 
-import { list } from '../../../daemon/page/format.ts';
+import { joinNames } from '../../../daemon/page/format.ts';
 import { isPaid, proposedIn } from '../play/moment.ts';
 import type { Run } from '../play/play.ts';
 import type { Verb } from '../play/script.ts';
@@ -33,7 +33,7 @@ export const TOOL_LABELS: Partial<Record<Verb, string>> = {
 
 const count = ({ script }: Run, verb: Verb): number => script.acts.filter((each) => each.verb === verb).length;
 const isStalled = ({ decisions }: Run): boolean => decisions.every(({ payments }) => payments.length === 0);
-const convicted = ({ culprits }: Run): string => list(culprits.map(({ member }) => member.name));
+const convicted = ({ culprits }: Run): string => joinNames(culprits.map(({ member }) => member.name));
 
 /** True if honest replicas have received two different proposals for the first slot, in the first view. */
 function hasShownTwo({ flights, frames, ms }: Run): boolean {

@@ -4,14 +4,14 @@
 
 import '../../../daemon/page/look.css';
 import { render } from 'preact';
-import { Top } from '../../../daemon/page/views/top.tsx';
+import { TopBar } from '../../../daemon/page/views/top.tsx';
 import { Playground } from './index.tsx';
 
 render(
   <>
-    <Top>
+    <TopBar>
       <span class="soft">Learn Paxos by playing it</span>
-    </Top>
+    </TopBar>
     <main>
       <Playground />
     </main>

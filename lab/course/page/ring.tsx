@@ -4,7 +4,7 @@
 // The arcs are arranged like the members in the picture (lab/course/play/circle.ts), and by default a voter's arc has
 // the voter's colour. So a grey arc shows at a glance whose vote is missing.
 
-import { hue } from '../../../daemon/page/format.ts';
+import { replicaColour } from '../../../daemon/page/format.ts';
 import { onCircle } from '../play/circle.ts';
 
 interface Props {
@@ -14,7 +14,7 @@ interface Props {
   readonly colourOf?: (id: number) => string;
 }
 
-export function Ring({ radius, members, voters, colourOf = hue }: Props) {
+export function Ring({ radius, members, voters, colourOf = replicaColour }: Props) {
   const end = (position: number) => onCircle(position, members).map((value) => value * radius);
   return (
     <g class="ring">

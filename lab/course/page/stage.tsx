@@ -10,7 +10,7 @@
 //     replica has a place of its own for its name and two more lines, so labels do not overlap at any moment.
 // With more than five members, the stage leaves out most words.
 
-import { hue } from '../../../daemon/page/format.ts';
+import { replicaColour } from '../../../daemon/page/format.ts';
 import { along, PEOPLE, type Point, positionsOf, STAGE } from '../play/circle.ts';
 import { nameOf, WALLET_LABELS } from '../play/moment.ts';
 import { colourNumberOf, shortNameOf } from '../play/payments.ts';
@@ -39,7 +39,7 @@ const CHAR_WIDTH = 6.7;
 const ROOMY_MEMBERS_MAX = 5;
 
 /** Returns the CSS colour of a value, or grey if the value pays nobody. */
-export const colourOf = (value: string): string => hue(colourNumberOf(value));
+export const colourOf = (value: string): string => replicaColour(colourNumberOf(value));
 
 /** A refusal is outlined, so that nobody takes its red for a value. */
 const paintOf = ({ shape, value }: MessagePicture) => ({ class: shape, style: { '--c': colourOf(value) } });

@@ -26,14 +26,14 @@
 //   model.ts, stories.ts      small models of the papers (paxos-model.ts, raft-model.ts), and what the course plays
 
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
-import { hasLeader, isByzantine, mainsOf } from '../../../protocol/base/modes.ts';
+import { hasLeader, isByzantine, mainMemberIds } from '../../../protocol/base/modes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Ready } from '../../../protocol/core.ts';
 import type { Explanation, HeightExplanation } from '../../../protocol/explanation.ts';
 import { Audit, type Culprit } from '../../../protocol/verify/audit.ts';
 import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
-import { describeMessage, valueIn } from '../../../protocol/wire/describe.ts';
+import { describeMessage, proposedValueOf } from '../../../protocol/wire/describe.ts';
 import type { ReplicaMessage, ReplicaPledge, SignedMessage } from '../../../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../../sim/failure.ts';
 import { Operators } from '../../sim/users/operators.ts';
@@ -186,7 +186,7 @@ class Player {
       const { message } = signed;
       const isRepeat = this.#isRepeat(`${from} ${to}`, message);
       const flight = { from, to, signed, isRepeat, at: this.#now, until: this.#now + ms, lost: false };
-      const block = message.kind === 'pre-prepare' ? message.block : valueIn(message);
+      const block = message.kind === 'pre-prepare' ? message.block : proposedValueOf(message);
       if (block !== null) this.#names.set(toHex(block.hash), blockName(block));
       if (block?.bundles[0] && this.#thief.invented.has(toHex(block.hash)))
         this.#doubles.push({ ...paymentIn(block.bundles[0]), at: this.#now });
@@ -317,7 +317,7 @@ class Player {
 
   /** The running replicas, without auxiliaries. */
   get #mains(): number[] {
-    const mains: readonly number[] = mainsOf(this.#cluster.latestEpoch);
+    const mains: readonly number[] = mainMemberIds(this.#cluster.latestEpoch);
     return this.#cluster.live().filter((id) => mains.includes(id));
   }
 
@@ -406,7 +406,7 @@ class Player {
     for (const { signed, lost, until } of this.#flights) {
       if (lost || until > this.#now || !('epoch' in signed.message) || !chain.at(signed.message.epoch)) continue;
       const verified = epochs.verify(signed.message.epoch, signed);
-      if (!('refused' in verified)) audit.statement(verified);
+      if (!('refused' in verified)) audit.addStatement(verified);
     }
     return audit.report(null).culprits;
   }

@@ -9,7 +9,7 @@ import type { Crypto } from '../../../crypto/provider.ts';
 import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { grantIn, grantSigningBytes, isGrant } from '../../../protocol/chain/grant.ts';
+import { grantChangeIn, grantSigningBytes, isGrant } from '../../../protocol/chain/grant.ts';
 import {
   type Control,
   controlSigningBytes,
@@ -17,7 +17,7 @@ import {
   isControl,
   joinSigningBytes,
 } from '../../../protocol/epoch/control.ts';
-import { agreedOf, type EpochDocument } from '../../../protocol/epoch/document.ts';
+import { type EpochDocument, lastAgreedEpoch } from '../../../protocol/epoch/document.ts';
 import { fail } from '../failure.ts';
 
 const SIGNATURE_BYTES = 64;
@@ -84,7 +84,7 @@ export class AuthorityChecks {
 
   /** Records a grant. Returns what is wrong with it, or null. */
   #takeGrant(bundle: SignedBundle, { chainId, issuers = [], epoch }: EpochDocument): string | null {
-    const grant = grantIn(bundle);
+    const grant = grantChangeIn(bundle);
     if (grant === null) return 'a malformed grant';
     if (!issuers.some((key) => equalBytes(key, grant.issuer))) return 'a grant of a key that is not an issuer';
     const signature = bundle.transactions[0]!.subarray(-SIGNATURE_BYTES); // a grant is the only transaction
@@ -107,7 +107,7 @@ export class AuthorityChecks {
     if ('refused' in control) return 'a malformed change';
 
     const { body, digest } = control;
-    const isOfEpoch = body.epoch >= agreedOf(epoch).epoch && body.epoch <= epoch.epoch;
+    const isOfEpoch = body.epoch >= lastAgreedEpoch(epoch).epoch && body.epoch <= epoch.epoch;
     if (!isOfEpoch || !equalBytes(body.chainId, epoch.chainId)) return `a change for epoch ${body.epoch}`;
     if (body.validUntil < height) return 'an expired change';
     if (this.#changes.has(toHex(digest))) return 'a change that has been decided before';

@@ -9,7 +9,7 @@
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { Epoch, Hash, ReplicaId } from '../../../protocol/base/types.ts';
-import { hardStateIn } from '../../../protocol/engine/recover.ts';
+import { hardStateOfEpoch } from '../../../protocol/engine/recover.ts';
 import { decodeHardState } from '../../../protocol/paxos/hard-state.ts';
 import { decodeHardState as decodeRaftState } from '../../../protocol/raft/hard-state.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
@@ -154,13 +154,13 @@ export function holdsAccepted(
 }
 
 const acceptorOn = (disk: DiskContent, epoch: Epoch) => {
-  const bytes = hardStateIn(disk, epoch);
+  const bytes = hardStateOfEpoch(disk, epoch);
   return bytes === null ? undefined : decodeHardState(bytes);
 };
 
 /** Returns the stored term, vote and last index of a Raft server, if any. */
 function serverOn(disk: DiskContent, epoch: Epoch): ReturnType<typeof decodeRaftState> {
-  const bytes = hardStateIn(disk, epoch);
+  const bytes = hardStateOfEpoch(disk, epoch);
   return bytes === null ? undefined : decodeRaftState(bytes);
 }
 

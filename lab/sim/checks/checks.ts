@@ -32,7 +32,7 @@
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { heightsMax } from '../../../keys/guard/marks.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
-import { proofOf } from '../../../protocol/base/modes.ts';
+import { proofKindOf } from '../../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../../../protocol/chain/block.ts';
 import type { Decided, Ready } from '../../../protocol/core.ts';
@@ -412,7 +412,7 @@ export class Checks {
           `node-${replica} decides height ${height} by a certificate that does not verify: ${problem.refused}`,
         );
       if (
-        certificate.phase !== proofOf({ protocol: this.#contextOf(certificate.epoch)?.protocol }).phase ||
+        certificate.phase !== proofKindOf({ protocol: this.#contextOf(certificate.epoch)?.protocol }).phase ||
         certificate.height !== height ||
         !equalBytes(certificate.hash, block.hash)
       )

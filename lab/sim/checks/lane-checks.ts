@@ -20,7 +20,7 @@ import { nameOf } from '../../../protocol/pbft/lanes.ts';
 import type { HeldBatch } from '../../../protocol/pbft/lanes-state.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
-import { epochIn } from '../../../protocol/verify/verify.ts';
+import { epochOfMessage } from '../../../protocol/verify/verify.ts';
 import type { BatchName, BundleBatch, ReplicaMessage, SignedMessage } from '../../../protocol/wire/replica-messages.ts';
 import { fail } from '../failure.ts';
 import { memberIn, nodeOf } from '../membership.ts';
@@ -141,7 +141,7 @@ export class LaneChecks {
     const member = this.#historyOf(replica.id);
 
     // [EPO-22] A frame of the next epoch waits for that epoch.
-    const isEarly = ({ message }: Arrival) => epochIn(message) === s.epoch + 1 || ready.ended !== null;
+    const isEarly = ({ message }: Arrival) => epochOfMessage(message) === s.epoch + 1 || ready.ended !== null;
     const taken = member.arrivals;
     member.arrivals = taken.filter(isEarly);
     if (replica.inputFilter !== null) this.#filtered.add(s.lanes);
@@ -227,7 +227,7 @@ export class LaneChecks {
     const hasBeenDue = batch.dueAt !== null || batch.stuckAt !== null;
     if (!hasBeenDue || due?.batch === batch) return;
 
-    const hasHadTurn = due?.lanes === s.lanes && isSettled(s, due.batch) && due.batch.open.size > 0;
+    const hasHadTurn = due?.lanes === s.lanes && isSettled(s, due.batch) && due.batch.openBundles.size > 0;
     if (hasHadTurn) failAt(replica, `times the batch ${name} again, which it had dropped after its turn`);
     history.due = { batch, lanes: s.lanes };
   }

@@ -19,10 +19,16 @@ import { asEpoch, type Epoch } from '../../../protocol/base/types.ts';
 import { type Block, type BlockHeader, decodeHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { genesisBlock } from '../../../protocol/chain/genesis-block.ts';
-import { grantIn } from '../../../protocol/chain/grant.ts';
+import { grantChangeIn } from '../../../protocol/chain/grant.ts';
 import type { StoredBlock } from '../../../protocol/chain/log-records.ts';
-import { documentIn } from '../../../protocol/engine/chain-state.ts';
-import { accessProblem, type Grants, grantsAfter, grantsAtStart, withChange } from '../../../protocol/engine/grants.ts';
+import { epochInLogChunk } from '../../../protocol/engine/chain-state.ts';
+import {
+  accessProblem,
+  type Grants,
+  grantsAtStart,
+  grantsForNextEpoch,
+  withGrantChange,
+} from '../../../protocol/engine/grants.ts';
 import { isControl } from '../../../protocol/epoch/control.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
@@ -67,7 +73,7 @@ export class OfflineClient {
     this.#node = node;
     for (const range of splitAtGaps(blocks)) this.#verifyRange(range);
 
-    const own = logChunk.length === 0 ? null : documentIn(this.#parts.crypto.sha256, logChunk);
+    const own = logChunk.length === 0 ? null : epochInLogChunk(this.#parts.crypto.sha256, logChunk);
     if (own !== null && !equalBytes(own.hash, this.#proveEpochsTo(own.epoch).last.hash))
       this.#fail(`its state is of another epoch ${own.epoch} than the proved one`);
   }
@@ -93,7 +99,8 @@ export class OfflineClient {
       if (isRefusal(proven)) this.#fail(`block ${stored.height}: ${proven.refused} ${proven.field}`);
 
       if (grants !== null) grants = this.#replayGrants(grants, document, parent, block);
-      if (grants !== null && epochs.last !== document) grants = grantsAfter(document, grants, epochs.last, false);
+      if (grants !== null && epochs.last !== document)
+        grants = grantsForNextEpoch(document, grants, epochs.last, false);
       parent = block.header;
     }
     if (verifier.pending > 0) this.#fail(`no certificate covers block ${parent.height}`);
@@ -127,7 +134,7 @@ export class OfflineClient {
     for (const bundle of block.bundles) {
       if (!verifyBundle(bundle, { crypto, chainId }))
         this.#fail(`block ${height}: a client's or an issuer's signature`);
-      const issuer = grantIn(bundle)?.issuer;
+      const issuer = grantChangeIn(bundle)?.issuer;
       if (issuer !== undefined && !issuers.some((key) => equalBytes(key, issuer)))
         this.#fail(`block ${height}: a grant of a key that is not an issuer`);
       if (bundle.transactions.some(isControl) && controlIn(block.bundles) === null)
@@ -141,10 +148,10 @@ export class OfflineClient {
   #replayGrants(before: Grants, document: EpochDocument, parent: BlockHeader, { header, bundles }: Block): Grants {
     let after = before;
     for (const bundle of bundles) {
-      const change = grantIn(bundle);
+      const change = grantChangeIn(bundle);
       const problem = accessProblem(change === null ? before : after, document, parent, bundle);
       if (problem !== null) this.#fail(`block ${header.height}: ${problem}`);
-      if (change !== null) after = withChange(after, change, parent.time);
+      if (change !== null) after = withGrantChange(after, change, parent.time);
     }
     return after;
   }

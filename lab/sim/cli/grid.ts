@@ -5,9 +5,9 @@
 
 import { randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
-import { parametersOf } from '../../../cli/genesis/init.ts';
+import { parseParameters } from '../../../cli/genesis/init.ts';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
-import { note, writeLine } from '../../../cli/shared/output.ts';
+import { printNotice, writeLine } from '../../../cli/shared/output.ts';
 import { moduleUrl } from '../../../daemon/own-files.ts';
 import { parameterDefaults, parameterProblem } from '../../../protocol/chain/genesis.ts';
 import { Random } from '../random.ts';
@@ -23,7 +23,7 @@ function replayOf(cell: GridCell): string {
 /** Returns the exit code. */
 export async function runGrid(options: SimOptions): Promise<number> {
   const { grid, cell: name, param = [], jobs = availableParallelism(), json } = options;
-  const parameters = parametersOf(param);
+  const parameters = parseParameters(param);
   const invalid = parameterProblem({ ...parameterDefaults, ...parameters }, 'pbft');
   if (invalid !== null)
     throw usageError(`--param ${invalid.field}: ${invalid.problem}`, 'docs/reference/wire.md lists the parameters.');
@@ -47,7 +47,7 @@ export async function runGrid(options: SimOptions): Promise<number> {
 
       // A long run may be stopped before its report, so a failure is printed at once.
       const verdict = result.failure === null ? 'passes' : `${result.failure}\n      replay: ${replayOf(cell)}`;
-      note(`cell ${nameOfCell(cell)}: ${verdict}`);
+      printNotice(`cell ${nameOfCell(cell)}: ${verdict}`);
     },
   });
   const failed = results.filter(({ failure }) => failure !== null);

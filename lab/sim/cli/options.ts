@@ -1,7 +1,7 @@
 // The options and the help of `npm run sim`. sim.ts checks their combinations, and selects the mode that runs.
 
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { collected, type OptionsOf, wholeNumber } from '../../../cli/shared/options.ts';
+import { collectValues, integerParser, type OptionsOf } from '../../../cli/shared/options.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 
 /** Seeds are 32 bits. */
@@ -17,25 +17,25 @@ export const defineSimCommand = () =>
         'faults and lying replicas. Each run is determined by a number, its seed, so a failure can be repeated ' +
         'exactly.',
     )
-    .option('--seed <n>', 'run only this seed; with --search, the seed of the search', wholeNumber(0, SEED_MAX))
+    .option('--seed <n>', 'run only this seed; with --search, the seed of the search', integerParser(0, SEED_MAX))
     .option('--seeds <a..b>', 'run this range of seeds, including both ends (default: 1..100)', seedRange)
     .addOption(new Option('--protocol <name>', 'the consensus protocol to simulate').choices(protocols).default('pbft'))
     .option(
       '--n <n>',
       'the number of replicas: at most 31, and at least 4 for pbft or 3 for the other protocols (default: a ' +
         'random number up to 7, determined by the seed)',
-      wholeNumber(3, 31),
+      integerParser(3, 31),
     )
     .option(
       '--f <n>',
       'the number of replicas that may be faulty at the same time, by staying down, lying or losing their data ' +
         '(default: as many as the cluster tolerates)',
-      wholeNumber(0, 15),
+      integerParser(0, 15),
     )
     .option(
       '--ms <ms>',
       'the simulated milliseconds during which faults are injected; afterwards the cluster must recover',
-      wholeNumber(1_000, 3_600_000),
+      integerParser(1_000, 3_600_000),
       60_000,
     )
     .option(
@@ -55,7 +55,7 @@ export const defineSimCommand = () =>
     .option(
       '--jobs <n>',
       'the number of processes that simulate in parallel (default: one for each processor core)',
-      wholeNumber(1, 256),
+      integerParser(1, 256),
     )
     .option('--trace', 'with --seed or --script: print every event of the run')
     .option(
@@ -79,7 +79,7 @@ export const defineSimCommand = () =>
         "instead of seeds, search for this many seconds for an attack in which Byzantine members break pbft's " +
           'safety, or its promised limits on waiting time, throughput or leader changes (see SECURITY.md)',
       )
-        .argParser(wholeNumber(1, 604_800))
+        .argParser(integerParser(1, 604_800))
         .conflicts([...RUN_OPTIONS, 'script', 'attack']),
     )
     .addOption(
@@ -94,7 +94,7 @@ export const defineSimCommand = () =>
         'instead of seeds, load honest pbft networks of many sizes, uplinks and distances, and crash their ' +
           'primaries; with a time, run a random part of this grid',
       )
-        .argParser(wholeNumber(1, 604_800))
+        .argParser(integerParser(1, 604_800))
         .conflicts([...RUN_OPTIONS, 'script', 'seed', 'search', 'attack']),
     )
     .addOption(
@@ -105,7 +105,7 @@ export const defineSimCommand = () =>
     .option(
       '--param <name=value>',
       'with --grid or --cell: set a parameter of the chain; repeat for several',
-      collected,
+      collectValues,
     )
     .option('--json', 'print JSON')
     .addHelpText(

@@ -13,18 +13,18 @@ import { native } from '../../../crypto/native.ts';
 import {
   type Ending,
   encodeEnd,
+  encodeExceptionRecord,
   encodeHead,
   encodeState,
   encodeStepRecord,
-  encodeThrew,
 } from '../../../daemon/inspect/replay/format.ts';
 import { segmentName } from '../../../daemon/replica/segment-files.ts';
 import { version } from '../../../daemon/version.ts';
 import type { Core } from '../../../protocol/core.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { encodeEpoch } from '../../../protocol/epoch/document.ts';
-import { digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
-import { contentOf } from '../../../storage/files.ts';
+import { digestOfReady, encodeStep } from '../../../protocol/recording/recording.ts';
+import { listFolderContent } from '../../../storage/files.ts';
 import type { FaultKind } from '../faults/faults.ts';
 import { drawPlan } from '../plan.ts';
 import type { SimulationOptions } from '../run.ts';
@@ -52,7 +52,7 @@ export function withReplayableSignatures(setup: SimulationOptions): SimulationOp
   return operators || issuers !== undefined ? { ...setup, realSignatures: true } : setup;
 }
 
-/** Returns the fields that the heads of all segments share. @throws Complaint if no replay could repeat the run */
+/** Returns the fields that the heads of all segments share. @throws CommandError if no replay could repeat the run */
 function headOf(setup: SimulationOptions) {
   const { n, parameters, realSignatures, operators, issuers, rules, faults } = drawPlan(setup);
   const number = faults.findIndex(({ kind }, at) => kind in UNREPEATABLE && setup.only?.includes(at) !== false);
@@ -66,10 +66,11 @@ function headOf(setup: SimulationOptions) {
   return { chainId: genesis.chainId, genesis: document, software: version(), gap: 'none', missed: 0 } as const;
 }
 
-/** Returns recording replicas for this run. @throws Complaint if the directory is not empty, or a system error */
+/** Returns recording replicas for this run. @throws CommandError if the directory is not empty, or a system error */
 export function recordTo(directory: string, setup: SimulationOptions): Recorded {
   mkdirSync(directory, { recursive: true });
-  if (contentOf(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
+  if (listFolderContent(directory).length > 0)
+    throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
   const about = headOf(setup);
   const running = new Map<SimReplica, { readonly core: Core; fd: number; bytes: number; steps: number }>();
   const numbers = new Map<SimReplica, number>();
@@ -98,7 +99,7 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
   };
   const end = (replica: SimReplica, why: Ending) => {
     const { core, fd, steps } = running.get(replica)!; // likewise
-    const keyframe = core.keyframe();
+    const keyframe = core.encodeKeyframe();
     write(replica, encodeEnd({ why, steps, state: native.sha256(keyframe) }), 0);
     closeSync(fd);
     running.delete(replica);
@@ -111,23 +112,23 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
       if (running.has(this)) end(this, 'stopped');
       const core = super.makeCore(recovery);
       const run = core.step.bind(core);
-      begin(this, core, core.keyframe());
-      const takeOver = core.takeOver.bind(core);
+      begin(this, core, core.encodeKeyframe());
+      const takeOver = core.inheritFrom.bind(core);
       // A replay has only steps, so a segment must begin after this change of the state.
-      core.takeOver = (before) => {
+      core.inheritFrom = (before) => {
         end(this, 'stopped');
         takeOver(before);
-        begin(this, core, core.keyframe());
+        begin(this, core, core.encodeKeyframe());
       };
       core.step = (inputs, now) => {
         if (running.get(this)!.bytes > SEGMENT_BYTES) begin(this, core, end(this, 'full'));
         const step = encodeStep({ now, inputs });
         try {
           const ready = run(inputs, now);
-          write(this, encodeStepRecord(digestOf(ready), step), 1);
+          write(this, encodeStepRecord(digestOfReady(ready), step), 1);
           return ready;
         } catch (error) {
-          write(this, encodeThrew(error, step), 0);
+          write(this, encodeExceptionRecord(error, step), 0);
           throw error;
         }
       };

@@ -10,11 +10,11 @@ import { createReadStream } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { buffer } from 'node:stream/consumers';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
-import { note, paletteFor, writeLine } from '../../../cli/shared/output.ts';
+import { paletteFor, printNotice, writeLine } from '../../../cli/shared/output.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { encodeUtf8 } from '../../../crypto/utf8.ts';
-import { textOf } from '../../../keys/text-file.ts';
+import { decodeTextFile } from '../../../keys/text-file.ts';
 import { filmOf } from '../../course/film.ts';
 import { describeEnding, play } from '../../course/play/play.ts';
 import { momentIn, parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../course/play/script.ts';
@@ -140,18 +140,18 @@ interface Finding {
 
 /** Writes a failure to standard error, with the command that repeats it. */
 function noteFailure(setup: SimulationOptions, { check, message }: Failure): void {
-  note(`seed ${setup.seed} fails ${check}: ${message}\n      replay: ${replayOf(setup)}`);
+  printNotice(`seed ${setup.seed} fails ${check}: ${message}\n      replay: ${replayOf(setup)}`);
 }
 
 async function findingOf(setup: SimulationOptions, result: RunResult, mayShrink: boolean): Promise<Finding> {
   const failure = result.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {
-    note(`seed ${setup.seed}: looking for the faults that cause the failure`);
+    printNotice(`seed ${setup.seed}: looking for the faults that cause the failure`);
     shrunk = await shrink(setup, failure, {
       runsMax: SHRINK_RUNS_MAX,
       onRun: (runs, faults) => {
-        if (runs % 20 === 0) note(`  ${runs} runs, tried ${faults} faults`);
+        if (runs % 20 === 0) printNotice(`  ${runs} runs, tried ${faults} faults`);
       },
     });
   }
@@ -284,7 +284,9 @@ export async function runScript(source: string, { json, trace, svg }: SimOptions
 async function read(source: string): Promise<{ readonly script: Script; readonly moment: number | null }> {
   try {
     const isLink = /^https?:|protocol=/.test(source);
-    const text = isLink ? source : textOf(await buffer(createReadStream(source, { end: SCRIPT_LIMITS.characters })));
+    const text = isLink
+      ? source
+      : decodeTextFile(await buffer(createReadStream(source, { end: SCRIPT_LIMITS.characters })));
     return { script: parseScript(text), moment: momentIn(text) };
   } catch (error) {
     if (error instanceof ScriptError) throw usageError(error.message);

@@ -8,7 +8,7 @@
 import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
-import { note, writeLine } from '../../../cli/shared/output.ts';
+import { printNotice, writeLine } from '../../../cli/shared/output.ts';
 import { moduleUrl } from '../../../daemon/own-files.ts';
 import { type Attack, attackIn, type Upheaval } from '../search/attack.ts';
 import { playTask, type SafetyResult } from '../search/safety.ts';
@@ -59,7 +59,7 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
     do for (const task of search.nextRound()) if ('lies' in task || hasTime()) yield task;
     while (hasTime());
   }
-  note(`searching for ${seconds} s, from seed ${usedSeed}`);
+  printNotice(`searching for ${seconds} s, from seed ${usedSeed}`);
   await askAll(moduleUrl('lab/sim/cli/worker.ts'), attacks(), {
     jobs: jobs ?? availableParallelism(),
     nameOf: replayOf,
@@ -69,16 +69,16 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
         if ('upheaval' in outcome.attack) upheavals += 1;
         if (outcome.failure === null || unsafe.some((earlier) => kindOf(earlier) === kindOf(outcome))) return;
         unsafe.push(outcome);
-        return note(lineOnSafety(outcome));
+        return printNotice(lineOnSafety(outcome));
       }
 
       // A long search may be stopped before its report. A milder attack may show another bug, so each is printed.
-      for (const bound of BOUNDS) if (outcome.harm[bound].share > 1) note(lineOn(bound, outcome));
+      for (const bound of BOUNDS) if (outcome.harm[bound].share > 1) printNotice(lineOn(bound, outcome));
       search.add(outcome);
       if (performance.now() - shownAt < PROGRESS_MS) return;
       shownAt = performance.now();
       const harms = BOUNDS.map((bound) => `${bound} ${search.worst(bound)?.harm[bound].share.toFixed(2)}`);
-      note(
+      printNotice(
         `${search.trials} attacks in ${Math.round((shownAt - began) / 1_000)} s; of the bounds: ${harms.join(', ')}`,
       );
     },

@@ -4,14 +4,14 @@
 // A result depends only on its task, so it does not matter which worker gets a task. The worker ends when its parent
 // disconnects or dies.
 
-import { takeSignals } from '../../../daemon/signals.ts';
+import { installSignalHandlers } from '../../../daemon/signals.ts';
 import type { SimulationOptions } from '../run.ts';
 import type { Attack, Upheaval } from '../search/attack.ts';
 import { type GridCell, tryCell } from '../search/grid.ts';
 import { playTask } from '../search/safety.ts';
 import { simulateWithLog } from '../trials/real-log.ts';
 
-takeSignals({ hold: false });
+installSignalHandlers({ hold: false });
 process.on('message', async (task: SimulationOptions | Attack | Upheaval | GridCell) => {
   if ('setting' in task) process.send?.(playTask(task, { isHasty: true }));
   else process.send?.('layout' in task ? tryCell(task) : await simulateWithLog(task));

@@ -6,7 +6,7 @@
 // and names the task, so that no seed is silently skipped.
 
 import { type ChildProcess, fork } from 'node:child_process';
-import { Complaint } from '../../../cli/shared/errors.ts';
+import { CommandError } from '../../../cli/shared/errors.ts';
 import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
 import { moduleUrl } from '../../../daemon/own-files.ts';
 import type { RunResult, SimulationOptions } from '../run.ts';
@@ -77,7 +77,7 @@ function ask(child: ChildProcess, task: object, name: string): Promise<unknown> 
   return new Promise((resolve, reject) => {
     const ended = (code: number | null, signal: NodeJS.Signals | null) =>
       reject(
-        new Complaint({
+        new CommandError({
           code: 'sim-worker-ended',
           sentence: `the process with ${name} ended (${signal ?? `exit code ${code}`})`,
           remedy: 'Run that seed or attack alone; was there enough memory for so many --jobs?',

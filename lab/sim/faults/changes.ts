@@ -7,7 +7,14 @@
 // the change.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
-import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../../../protocol/base/modes.ts';
+import {
+  isByzantine,
+  mainMemberIds,
+  membersMin,
+  protocols,
+  quorumsAmong,
+  quorumsOf,
+} from '../../../protocol/base/modes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../../protocol/chain/genesis.ts';
@@ -100,7 +107,7 @@ export class Changes {
   /** The members that store the log. In Cheap Paxos not all do. */
   get mains(): readonly number[] {
     const { epoch } = this.#operators;
-    return mainsOf(epoch).map((id) => nodeOf(epoch, id));
+    return mainMemberIds(epoch).map((id) => nodeOf(epoch, id));
   }
 
   /** Submits the change to every running replica. Does nothing if the change is impossible now. */

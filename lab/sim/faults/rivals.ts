@@ -39,7 +39,7 @@ export class Rivals {
       const extension = block && this.#chainState.extend([], block);
       if (extension === undefined || 'refused' in extension) return;
       this.#chainState.apply(extension);
-      if (extension.next !== null) this.#chainState = this.#chainState.succeed();
+      if (extension.next !== null) this.#chainState = this.#chainState.beginNextEpoch();
     }
   }
 

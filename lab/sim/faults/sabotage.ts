@@ -22,7 +22,7 @@ import type { CoreOutput } from '../../../protocol/engine/output.ts';
 import type { SharedState } from '../../../protocol/engine/state.ts';
 import { blockClock } from '../../../protocol/engine/wall-clock.ts';
 import { proposeBlock } from '../../../protocol/pbft/chain.ts';
-import { allBatches, nameOf, store } from '../../../protocol/pbft/lanes.ts';
+import { allBatches, nameOf, storeBatchInLane } from '../../../protocol/pbft/lanes.ts';
 import { Lanes } from '../../../protocol/pbft/lanes-state.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { Random } from '../random.ts';
@@ -91,7 +91,7 @@ export function sabotage(cluster: Cluster, fault: Sabotage, junk: Junk, isActive
     for (const { core } of victims) {
       const s: SharedState = Reflect.get(core!, 's'); // a victim has a core, whose state is protected
       if (s.chainState.ended !== null) continue;
-      const pooled = [...s.mempool.waiting()];
+      const pooled = [...s.mempool.pooledBundles()];
       if (pooled.length > 0) junk.remember(random.pick(pooled), random);
       BUGS[fault.part](s, { junk: [...bundles], random: new Random(seed) });
     }
@@ -123,9 +123,9 @@ function spoilLanes(s: PbftState, act: Act): void {
   const batch = random.pick(batches);
   if (how === 'hold') batch.passers.clear();
   if (how === 'swap') Object.assign(batch, { bundles: junk });
-  if (how !== 'hold') batch.open.clear();
+  if (how !== 'hold') batch.openBundles.clear();
   if (how === 'swap' || how === 'reopen')
-    for (const [index, { digest }] of batch.bundles.entries()) batch.open.set(hexOf(digest), index);
+    for (const [index, { digest }] of batch.bundles.entries()) batch.openBundles.set(hexOf(digest), index);
   s.mayPropose = true;
 }
 
@@ -136,7 +136,7 @@ function inventBatch(s: PbftState, { random, junk: bundles }: Act): void {
   const name = nameOf(s, owner, { number, bundles });
   if (s.lanes.held.has(name)) return;
 
-  store(s, { name, owner, signed: null, number, flight: 0, bundles });
+  storeBatchInLane(s, { name, owner, signed: null, number, flight: 0, bundles });
   if (random.chance(0.8)) for (const { id } of s.members) s.lanes.held.get(name)?.passers.add(id);
 }
 
@@ -146,15 +146,17 @@ function spoilMempool(s: SharedState, { random, junk }: Act): void {
   const { mempool } = s;
   const how = random.pick(['invent', 'invent', 'invent', 'hold', 'drop'] as const);
   if (how === 'invent') for (const bundle of junk) poolUnchecked(s, bundle);
-  if (how === 'hold') mempool.takeFresh();
-  if (how === 'drop') for (const { digest } of [...mempool.waiting()]) if (random.chance(0.5)) mempool.drop(digest);
+  if (how === 'hold') mempool.drainNewBundles();
+  if (how === 'drop')
+    for (const { digest } of [...mempool.pooledBundles()]) if (random.chance(0.5)) mempool.drop(digest);
   s.mayPropose = true;
 }
 
 /** Pools a bundle without any of the checks of `admit`, unless the mempool has a bundle in its place. */
 function poolUnchecked({ mempool, now }: SharedState, bundle: SignedBundle): void {
   const key = sessionKey(bundle);
-  if ([...mempool.waiting()].some((other) => other.sequence === bundle.sequence && sessionKey(other) === key)) return;
+  if ([...mempool.pooledBundles()].some((other) => other.sequence === bundle.sequence && sessionKey(other) === key))
+    return;
 
   const content = mempool.dump();
   const name = hexOf(asHash(bundle.client));
@@ -181,7 +183,7 @@ function proposeJunk(s: PbftState, { random, junk }: Act): void {
   if (block === null) return;
 
   // The backups have no batch with the junk, so the block travels whole.
-  (s.out as CoreOutput).say('all', { kind: 'pre-prepare', epoch: s.epoch, view: view.number, block });
+  (s.out as CoreOutput).sendTo('all', { kind: 'pre-prepare', epoch: s.epoch, view: view.number, block });
 }
 
 /** In crash-fault mode: the mempool's next choice for a block has junk, repeats and any order. */

@@ -4,13 +4,13 @@
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
-import { lacks } from '../../../protocol/chain/gaps.ts';
+import { isBlockMissing } from '../../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../../protocol/chain/genesis.ts';
 import type { RecoveredLog, StoredBlock } from '../../../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX } from '../../../protocol/chain/provable.ts';
-import { decoded } from '../../../protocol/engine/recover.ts';
-import { takeDecided, takePromises } from '../../../storage/damage/rebuild.ts';
-import { indexed, Salvage } from '../../../storage/damage/salvage.ts';
+import { decodeOwnBlock } from '../../../protocol/engine/recover.ts';
+import { restoreDecided, restorePromises } from '../../../storage/damage/rebuild.ts';
+import { Salvage, toIndexOps } from '../../../storage/damage/salvage.ts';
 import type { KvEntry } from '../../../storage/kv.ts';
 import { column, keys, parseKey } from '../../../storage/layout.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
@@ -24,7 +24,7 @@ const everything = { gte: keys.start('body'), lt: keys.end('journal') };
 const optionsOf = ({ chainId }: Genesis) => ({ sha256, chainId, floor: null, retainBlocks: 'all' }) as const;
 
 const digestsIn = ({ bytes }: StoredBlock) =>
-  decoded(bytes, { sha256, parameters: storedParameters }).bundles.map(({ digest }) => digest);
+  decodeOwnBlock(bytes, { sha256, parameters: storedParameters }).bundles.map(({ digest }) => digest);
 
 function flipped({ value }: KvEntry, random: Random) {
   const bytes = Uint8Array.from(value);
@@ -41,13 +41,13 @@ export async function checkDamagedBlocks(stores: readonly MemoryStore[], genesis
     const heights = new Set<number>();
     for await (const entry of kv.range(everything)) {
       const { kind, number: height } = parseKey(entry.key)!; // the log has written the key
-      const isOwn = height % stores.length === id && height <= log.head && !lacks(log, height);
+      const isOwn = height % stores.length === id && height <= log.head && !isBlockMissing(log, height);
       if (!isOwn || !['body', 'header', 'decided'].includes(kind) || !random.chance(0.05)) continue;
       kv.set(entry.key, flipped(entry, random));
       heights.add(height);
     }
     for await (const _ of log.scrub());
-    if ([...heights].some((height) => !lacks(log, height)))
+    if ([...heights].some((height) => !isBlockMissing(log, height)))
       fail('damage-heals', `the scrubber of node-${id} misses damaged blocks`);
     // [LOG-22] A gap also has the blocks below that have lost their proof, but it ends with a damaged one.
     if (log.damaged.some(({ to }) => !heights.has(to))) fail('damage-heals', `node-${id} gives up sound blocks`);
@@ -59,9 +59,9 @@ export async function checkDamagedBlocks(stores: readonly MemoryStore[], genesis
         const query = { from: asHeight(gap.from), to: asHeight(gap.to + CERTIFIED_RUN_MAX), bytesMax: Infinity };
         const { blocks } = await peer.readDecidedRange(query);
         const end = blocks.findIndex(({ height, certificate }) => height >= gap.to && certificate !== null);
-        if (end < 0 || gap.from + end > log.head || !lacks(log, gap.to)) continue;
+        if (end < 0 || gap.from + end > log.head || !isBlockMissing(log, gap.to)) continue;
         await log.fill(blocks.slice(0, end + 1).map((copy) => ({ ...copy, bundles: digestsIn(copy) })));
-        if (lacks(log, gap.from) || lacks(log, gap.to))
+        if (isBlockMissing(log, gap.from) || isBlockMissing(log, gap.to))
           fail('damage-heals', `a sound copy does not heal block ${gap.to}`);
       }
 }
@@ -74,12 +74,12 @@ export async function checkRebuild(store: MemoryStore, genesis: Genesis, random:
   const index = new MemoryStore();
   for await (const entry of store.range(everything)) {
     const isDamaged = random.chance(entry.key[0] === column.accepted ? 4 * share : share);
-    await index.write(indexed({ ...entry, ...(isDamaged && { value: flipped(entry, random) }), sequence: 0 }, null));
+    await index.write(toIndexOps({ ...entry, ...(isDamaged && { value: flipped(entry, random) }), sequence: 0 }, null));
   }
   const salvage = new Salvage(index, options, '');
   const { log } = await openLogStore(new MemoryStore(), options);
-  await takeDecided(log, salvage, { crypto: standInCrypto, genesis, epochs: { recoveredAt: () => null } });
-  const isTaken = (await takePromises(log, salvage, [old.log.position])) === 'taken';
+  await restoreDecided(log, salvage, { crypto: standInCrypto, genesis, epochs: { recoveredAt: () => null } });
+  const isTaken = (await restorePromises(log, salvage, [old.log.position])) === 'taken';
   if (!isTaken && share === 0 && old.log.position.sequence > 0) fail('damage-heals', 'a whole log loses its promises');
   if (isTaken && (log.head !== old.log.head || promisesIn(await log.recover()) !== promisesIn(old.recovered)))
     fail('damage-heals', 'a rebuilt log has other promises than the damaged one');

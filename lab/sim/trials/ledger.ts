@@ -18,14 +18,14 @@ import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import * as signing from '../../../protocol/app/signing.ts';
 import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
-import { appAt, skippedAt, UNNAMED } from '../../../protocol/chain/app.ts';
+import { appVersionAt, DEFAULT_APP_VERSION, skippedTransactionsAt } from '../../../protocol/chain/app.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
-import { statementsLast } from '../../../protocol/verify/in-force.ts';
+import { areStatementsStillValid } from '../../../protocol/verify/in-force.ts';
 import { fail } from '../failure.ts';
 import type { Random } from '../random.ts';
 
 const EVENTS = 200;
-const FIRST_APP = { ...UNNAMED, name: 'ledger', code: '', from: 1 };
+const FIRST_APP = { ...DEFAULT_APP_VERSION, name: 'ledger', code: '', from: 1 };
 
 /** An honest member. `restart` says what a crash loses. */
 class Host {
@@ -170,13 +170,14 @@ export class LedgerTrial {
   /** Returns what the member knows. */
   #viewOf({ epoch, record, written, atStart, hash, states, noted }: Host) {
     const documents = this.#documents.slice(0, epoch + 1);
-    const marksOf = (of: signing.SigningRecord) => signing.marksOf(this.#rules.stillBinding(of, documents));
+    const marksOf = (of: signing.SigningRecord) =>
+      signing.highWaterMarksOf(this.#rules.withoutEndedMarks(of, documents));
     const app = { height: hash.length, states, noted, floor: marksOf(atStart).at(-1)?.height ?? 0 };
     return { documents, marks: [record, written].flatMap(marksOf), app };
   }
 
   #step(host: Host, input: signing.SigningInput): boolean {
-    const next = this.#rules.signingStep(host.record, input, this.#documents.slice(0, host.epoch + 1));
+    const next = this.#rules.stepSigningRecord(host.record, input, this.#documents.slice(0, host.epoch + 1));
     host.record = next ?? host.record;
     return next !== null;
   }
@@ -188,11 +189,12 @@ export class LedgerTrial {
     const end = this.#documents[host.epoch + 1]?.start.height ?? this.#payments.length + 1;
     for (const amount of this.#payments.slice(app.height, Math.min(app.height + count, end - 1))) {
       const height = host.hash.length + 1;
-      if (!this.#rules.mayContinue(marks, app, documents, height)) return;
-      const limit = (appAt(documents, height) ?? UNNAMED).version + Number(host.hasBug);
+      if (!this.#rules.mayExecuteBlock(marks, app, documents, height)) return;
+      const limit = (appVersionAt(documents, height) ?? DEFAULT_APP_VERSION).version + Number(host.hasBug);
       host.noted = app.noted = host.epoch;
       const outcome = amount <= limit ? 'a' : 'r';
-      host.hash += this.#checked[height - 1] ?? (skippedAt(documents, height).includes(`${amount}`) ? 's' : outcome);
+      host.hash +=
+        this.#checked[height - 1] ?? (skippedTransactionsAt(documents, height).includes(`${amount}`) ? 's' : outcome);
       host.states.set(height, { hash: host.hash });
     }
   }
@@ -244,10 +246,10 @@ export class LedgerTrial {
 
   #checkProofs(): void {
     for (const later of this.#proofs) {
-      const known = { documents: this.#documents.slice(0, later.epoch + 1), endOf: () => undefined };
+      const known = { documents: this.#documents.slice(0, later.epoch + 1), endBlockOf: () => undefined };
       for (const { epoch, height, hash, keys } of this.#proofs) {
         if (epoch > later.epoch || hash.startsWith(later.hash) || later.hash.startsWith(hash)) continue;
-        if (statementsLast(known, asEpoch(epoch), height, [...keys]))
+        if (areStatementsStillValid(known, asEpoch(epoch), height, [...keys]))
           fail('one-certified-history', `"${hash}" of epoch ${epoch} and "${later.hash}" of ${later.epoch} both count`);
       }
     }

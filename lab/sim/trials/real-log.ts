@@ -22,7 +22,7 @@ import { native } from '../../../crypto/native.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import type { Hash, Height } from '../../../protocol/base/types.ts';
 import { decodeHeader } from '../../../protocol/chain/block.ts';
-import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
+import { lowestContiguousHeight } from '../../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../../protocol/chain/log-records.ts';
 import { isIncluded } from '../../../protocol/verify/inclusion.ts';
@@ -157,7 +157,7 @@ class RealLog {
   /** Throws unless the log proves that its first block above all gaps is an ancestor of its head. */
   async proveInclusion(): Promise<void> {
     const { store } = this;
-    const lowest = contiguousFrom(store);
+    const lowest = lowestContiguousHeight(store);
     const head = store.head;
     if (lowest >= head) return;
     const block = await store.readDecided(lowest);
@@ -214,7 +214,7 @@ class NotingDisk extends SimDisk {
   override pin(owner: PinOwner, height: Height): void {
     super.pin(owner, height);
     // The model refuses a retention pin whose state it has deleted, and its owner keeps the old one.
-    if (this.pins.heights(this.head).includes(height))
+    if (this.pins.expireAndListHeights(this.head).includes(height))
       this.#note(`pin ${height}`, () => this.#real.store.pin(owner, height));
   }
 

@@ -11,7 +11,7 @@
 
 import { toHex } from '../../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
-import { type EpochDocument, primaryIn } from '../../../protocol/epoch/document.ts';
+import { type EpochDocument, primaryOfView } from '../../../protocol/epoch/document.ts';
 import { boundsOf, type Harm, harmOfTime, SETTLED_TIMEOUTS } from '../checks/bounds-of-progress.ts';
 import { addRest, type Coverage, emptyCoverage } from '../checks/coverage.ts';
 import { type Excuse, isExcused } from '../checks/excuses.ts';
@@ -105,7 +105,7 @@ function reasonToRest(cluster: Cluster, epoch: EpochDocument, working: readonly 
 function waiterAt(cluster: Cluster, id: number): Waiter | null {
   const core = cluster.nodes[id]!.core!;
   const { oldest } = core.explainMempool();
-  if (oldest !== null) return { id, digest: toHex(oldest), bytes: core.pooled(oldest)?.payload.length ?? 0 };
+  if (oldest !== null) return { id, digest: toHex(oldest), bytes: core.findInMempool(oldest)?.payload.length ?? 0 };
 
   const hasBundles = core.explain().mempool.bundles > 0;
   return !hasBundles || isExcused('unorderable') ? null : { id, digest: 'unorderable', bytes: 0 };
@@ -178,7 +178,7 @@ interface Wait extends Waiter {
 function findAbsentPrimaries(cluster: Cluster, working: readonly number[]): number[] {
   const primaries = working.map((id) => {
     const { epoch, core } = cluster.nodes[id]!;
-    return nodeOf(epoch, primaryIn(epoch, core!.explain().view)); // a working member runs
+    return nodeOf(epoch, primaryOfView(epoch, core!.explain().view)); // a working member runs
   });
   return primaries.filter((primary) => isExcused('absent-primary', !working.includes(primary)));
 }

@@ -9,7 +9,7 @@ import { native } from '../../../crypto/native.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { decodeControl, isControl } from '../../../protocol/epoch/control.ts';
-import { ownerOf } from '../../../protocol/epoch/successor.ts';
+import { soleChangedMember } from '../../../protocol/epoch/successor.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { SimClient, validForIn } from './clients.ts';
 
@@ -52,7 +52,7 @@ export class Courier {
   #isVoid(signedIn: number): boolean {
     return [...this.#cluster.checks.ends].some(([epoch, end]) => {
       const control = epoch < signedIn ? null : decodeControl(native.sha256, end.control);
-      return control !== null && !('refused' in control) && ownerOf(control.body.changes) === null;
+      return control !== null && !('refused' in control) && soleChangedMember(control.body.changes) === null;
     });
   }
 }

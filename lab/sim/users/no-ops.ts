@@ -7,7 +7,7 @@
 
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import type { Height } from '../../../protocol/base/types.ts';
-import { type NoOpCause, noOpAt, QuietChain } from '../../../protocol/engine/no-op.ts';
+import { type NoOpCause, noOpAt, QuietChainDetector } from '../../../protocol/engine/no-op.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { SimClient } from './clients.ts';
 
@@ -30,15 +30,15 @@ export function fillWhileQuiet(cluster: Cluster, keyOf: (name: string) => Simula
       if (height !== last) submit(height, 'full-table');
       cluster.after(FULL_TABLE_LOOK_MS, () => expireSessions(until, height));
     };
-    let chain = new QuietChain();
+    let chain = new QuietChainDetector();
     let { life } = node;
     const look = () => {
       cluster.after(heartbeatMs, look);
       expireSessions(cluster.now + heartbeatMs, null);
       if (node.core === null || !node.guard.quarantined) return;
-      if (node.life !== life) [chain, life] = [new QuietChain(), node.life];
+      if (node.life !== life) [chain, life] = [new QuietChainDetector(), node.life];
       const explanation = node.core.explain();
-      if (chain.isDue(explanation)) submit(explanation.height, 'quarantine');
+      if (chain.pollNoOpDue(explanation)) submit(explanation.height, 'quarantine');
     };
     cluster.after(heartbeatMs, look);
   }

@@ -47,7 +47,7 @@ import { asHeight, asReplicaId, type Height, type ReplicaId } from '../../../pro
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis, GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Audience, Decided, Ready } from '../../../protocol/core.ts';
-import { type EpochDocument, genesisEpoch, primaryIn } from '../../../protocol/epoch/document.ts';
+import { type EpochDocument, genesisEpoch, primaryOfView } from '../../../protocol/epoch/document.ts';
 import { SeenSignatures } from '../../../protocol/verify/verify.ts';
 import { describeMessage } from '../../../protocol/wire/describe.ts';
 import type { ReplicaMessage, SignedMessage, Verified } from '../../../protocol/wire/replica-messages.ts';
@@ -692,7 +692,7 @@ export class Cluster {
   get primary(): number {
     const epoch = this.latestEpoch;
     const views = this.nodes.map((node) => (node.epoch.epoch === epoch.epoch ? (node.core?.explain().view ?? 0) : 0));
-    return nodeOf(epoch, primaryIn(epoch, Math.max(...views)));
+    return nodeOf(epoch, primaryOfView(epoch, Math.max(...views)));
   }
 
   live(): number[] {

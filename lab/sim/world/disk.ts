@@ -12,7 +12,13 @@ import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import type { ServedLog } from '../../../daemon/loop/server.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash, type Height, type View } from '../../../protocol/base/types.ts';
-import { contiguousFrom, type Gap, nextHeld, withGap, without } from '../../../protocol/chain/gaps.ts';
+import {
+  type Gap,
+  gapsWithout,
+  lowestContiguousHeight,
+  nextStoredHeight,
+  withGap,
+} from '../../../protocol/chain/gaps.ts';
 import type {
   BlockBytes,
   LogPosition,
@@ -118,7 +124,7 @@ export class SimDisk {
 
   /** The lowest decided height that is still here. */
   get lowest(): Height {
-    return nextHeld({ lowest: this.#trimmed, gaps: this.gaps }, 1);
+    return nextStoredHeight({ lowest: this.#trimmed, gaps: this.gaps }, 1);
   }
 
   get stable(): number {
@@ -219,7 +225,7 @@ export class SimDisk {
     if (height <= this.#stable) return;
     this.#previousStable = this.#stable;
     this.#stable = height;
-    const pinned = this.pins.heights(this.#head);
+    const pinned = this.pins.expireAndListHeights(this.#head);
     for (const [chunk, versions] of this.chunks) {
       const [first, ...needed] = [this.#previousStable, ...pinned].map((at) =>
         versions.findLastIndex((version) => version.height <= at),
@@ -240,14 +246,14 @@ export class SimDisk {
 
   /** [LOG-8] Deletes at once all blocks that neither the retention, the stable checkpoint nor a retention pin keeps. */
   #trim(): void {
-    this.pinnedFrom = Math.min(...this.pins.heights(this.#head));
+    this.pinnedFrom = Math.min(...this.pins.expireAndListHeights(this.#head));
     const below = Math.min(this.#stable, this.#head - this.retain + 1, this.pinnedFrom);
     for (; this.#trimmed < below; this.#trimmed++) {
       if (this.decided.has(this.#trimmed)) this.archive?.push(this.#storedAt(this.#trimmed));
       this.decided.delete(this.#trimmed);
       this.#blocks.delete(this.#trimmed);
     }
-    this.gaps = without(this.gaps, { from: 0, to: below - 1 });
+    this.gaps = gapsWithout(this.gaps, { from: 0, to: below - 1 });
   }
 
   /** Returns the archived and the kept decided blocks, by rising height. */
@@ -277,7 +283,7 @@ export class SimDisk {
   readDecidedRange({ from, to, bytesMax, headersOnly, toCertificate }: Parameters<ServedLog['readDecidedRange']>[0]): {
     readonly blocks: readonly StoredBlock[];
   } {
-    if (from <= this.#head - this.retain) this.pins.read(from);
+    if (from <= this.#head - this.retain) this.pins.renewBelow(from);
     const blocks: StoredBlock[] = [];
     let size = 0;
     for (let at: number = from; at <= to; at++) {
@@ -365,7 +371,7 @@ export class SimDisk {
         view,
         bytes: this.block(height, hash)!, // written before it was accepted
       })),
-      lowest: contiguousFrom(this),
+      lowest: lowestContiguousHeight(this),
     };
   }
 }

@@ -2,16 +2,21 @@
 // (keys/guard/sign-state.ts), on a simulated file.
 //
 // It has two states: the rules in memory, and the content of the file (`durable`). `beginWrite` takes a snapshot of the
-// first, and `written` makes that snapshot the second. A crash between the two loses the write, unless replica.ts calls
+// first, and `onWriteDurable` makes that snapshot the second. A crash between the two loses the write, unless replica.ts calls
 // `kept`. `open` rebuilds the rules from the file's bytes, so a field that the format omits is lost here too.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
 import type { Marks } from '../../../keys/guard/marks.ts';
 import type { PledgeLayouts } from '../../../keys/guard/pledges.ts';
-import { certificateIn, recoveryOf } from '../../../keys/guard/recovery.ts';
-import { type GivenUp, VoteGuard } from '../../../keys/guard/rules.ts';
+import { decodeStoredCertificate, guardRecoveryOf } from '../../../keys/guard/recovery.ts';
+import { type AbstentionBound, VoteGuard } from '../../../keys/guard/rules.ts';
 import type { SignState, SignStateOwner } from '../../../keys/guard/sign-state.ts';
-import { decodeSignState, encodeSignState, firstState, withoutLog } from '../../../keys/guard/sign-state.ts';
+import {
+  decodeSignState,
+  encodeSignState,
+  initialSignState,
+  stateAfterLogLoss,
+} from '../../../keys/guard/sign-state.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, type Epoch } from '../../../protocol/base/types.ts';
@@ -56,7 +61,7 @@ export class SimGuard {
       checkpointSigningBytes: (position) => checkpointSigningBytes(chainId, position),
       frameSigningBytes: (kind, payload) => frameSigningBytes(chainId, kind, payload),
     };
-    const state = firstState(owner, asEpoch(0), false);
+    const state = initialSignState(owner, asEpoch(0), false);
     this.#content = new Content({ state });
     this.#rules = new VoteGuard(this.#layouts, state);
   }
@@ -83,7 +88,7 @@ export class SimGuard {
   /** Completes the last write. */
   written(content: Content): void {
     this.#content = content;
-    this.#rules.written();
+    this.#rules.onWriteDurable();
   }
 
   /** The last write reached the disk, but the process crashed before it learned that. */
@@ -113,17 +118,17 @@ export class SimGuard {
 
   /** [REC-1] Replaces a lost file with a quarantined one (`synod node repair --readmit`). */
   lose(): void {
-    this.#begin(firstState(this.#rules.content, asEpoch(0), true));
+    this.#begin(initialSignState(this.#rules.content, asEpoch(0), true));
   }
 
   /** Resets the file to its state before the first signature. */
   forget(): void {
-    this.#begin(firstState(this.#rules.content, asEpoch(0), false));
+    this.#begin(initialSignState(this.#rules.content, asEpoch(0), false));
   }
 
   /** [REC-6] The log is given up (`synod node repair --log`). */
   giveUpLog(): void {
-    this.#begin(withoutLog(decoded(this.file)));
+    this.#begin(stateAfterLogLoss(decoded(this.file)));
   }
 
   // ---- state in memory --------------------------------------------------------------------------------------------
@@ -148,7 +153,7 @@ export class SimGuard {
 
   get lock(): Certificate | null {
     const { lock } = this.#rules.content;
-    return lock === null ? null : certificateIn(lock);
+    return lock === null ? null : decodeStoredCertificate(lock);
   }
 
   /**
@@ -164,24 +169,24 @@ export class SimGuard {
   }
 
   get recovery(): CoreRecovery['guard'] {
-    return recoveryOf(this.#rules.state);
+    return guardRecoveryOf(this.#rules.state);
   }
 
   // ---- signing ----------------------------------------------------------------------------------------------------
 
-  abstain(givenUp: GivenUp): void {
+  abstain(givenUp: AbstentionBound): void {
     this.#rules.abstain(givenUp);
   }
 
   /** The bytes to sign. @throws GuardRefusal */
   pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes {
-    return this.#rules.pledgeBytes(pledge, payload);
+    return this.#rules.authorizePledge(pledge, payload);
   }
 
   /** Returns the bytes to sign. @throws GuardRefusal, which means a bug if the core started from correct state */
   proposalBytes({ view, block }: PrePrepare): Bytes {
     const { epoch, height } = block.header;
-    return this.#rules.proposalBytes({ epoch, view, height, hash: block.hash });
+    return this.#rules.authorizeProposal({ epoch, view, height, hash: block.hash });
   }
 }
 

@@ -23,22 +23,22 @@ import { ascii, type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
 import { CarryOverQueue } from '../../../daemon/loop/carry-over-queue.ts';
-import { type Arrived, type Opener, PeerInbox } from '../../../daemon/loop/inbox.ts';
-import { canBeCarried, type FetchAnswer, type FetchRequest, isRequest } from '../../../daemon/loop/kinds.ts';
+import { type FrameDecoder, PeerInbox, type ReceivedFrame } from '../../../daemon/loop/inbox.ts';
+import { type FetchAnswer, type FetchRequest, isFetchRequest, isRelayable } from '../../../daemon/loop/kinds.ts';
 import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
 import { Loop } from '../../../daemon/loop/loop.ts';
-import { type Predecessor, readdressFrames, startAfter } from '../../../daemon/loop/next-epoch.ts';
+import { nextCoreStart, type Predecessor, readdressFrames } from '../../../daemon/loop/next-epoch.ts';
 import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending.ts';
 import { Persister, type PersisterParts, type StoredIn } from '../../../daemon/loop/persister.ts';
 import {
-  type Course,
-  type Goal,
-  hasArrived,
-  type Listing,
+  type EpochMembership,
+  isObserverAtGoal,
   mayGiveUp,
   nextRole,
+  type ObserverGoal,
   type Role,
-  type Situation,
+  type RoleFacts,
+  type RoleHistory,
 } from '../../../daemon/loop/role.ts';
 import { FetchServer } from '../../../daemon/loop/server.ts';
 import { assert } from '../../../protocol/base/assert.ts';
@@ -49,16 +49,16 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { storedParameters } from '../../../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../../../protocol/chain/log-records.ts';
-import { unprovable } from '../../../protocol/chain/provable.ts';
+import { unprovableBlocks } from '../../../protocol/chain/provable.ts';
 import type { Audience, Core, EpochEnd, Input, Ready } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
-import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
+import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import type { BlockSigner } from '../../../protocol/engine/crash-proof.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
 import { type EpochDocument, genesisEpoch } from '../../../protocol/epoch/document.ts';
-import { tracesIn } from '../../../protocol/pbft/quarantine.ts';
+import { lastLoggedPosition } from '../../../protocol/pbft/quarantine.ts';
 import type {
   CertifiedBlock,
   ReplicaMessage,
@@ -97,7 +97,7 @@ export interface Surroundings {
   /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
   sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
   /** Returns the daemon's opener for the replica's epoch. The opener reports its refusals to `refused`. */
-  openerOf(replica: SimReplica): Opener<SimFrame>;
+  openerOf(replica: SimReplica): FrameDecoder<SimFrame>;
   /** Records that the replica has refused a frame of the node `from`. */
   refused(replica: ReplicaId, from: ReplicaId, code: string, kind: string): void;
   /** [EPO-23] Returns the key that the node `from` has proved on its connection, unless the replica's epoch has it. */
@@ -143,7 +143,7 @@ export interface InterruptedWrites {
 export type SimFrame = SignedMessage<ReplicaMessage> | Bytes;
 
 /** The member whose connection has brought a frame. */
-export type Carrier = Omit<Arrived<SimFrame>, 'frame'>;
+export type Carrier = Omit<ReceivedFrame<SimFrame>, 'frame'>;
 
 /** The epoch that has just ended in this process. */
 type Ended = Predecessor & { readonly endsQuarantine: boolean };
@@ -181,7 +181,7 @@ export class SimReplica {
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
   /** This field and the next five belong to the running core. */
-  #opener: Opener<SimFrame> | null = null;
+  #opener: FrameDecoder<SimFrame> | null = null;
   #inbox: PeerInbox<SimFrame> | null = null;
   #loop: Loop<SimFrame> | null = null;
   #persister: Persister | null = null;
@@ -200,7 +200,7 @@ export class SimReplica {
   /** True if the operator starts this node with `--observe`, as after any refusal. */
   #mayObserve = false;
   /** How the last role of this process ended. `boot` takes it. */
-  #last: Course['last'] = 'none';
+  #last: RoleHistory['last'] = 'none';
 
   constructor(id: ReplicaId, world: Surroundings) {
     this.id = id;
@@ -255,10 +255,10 @@ export class SimReplica {
     }
     const quarantine = this.#quarantine(log);
     const guard = this.guard.recovery;
-    const start = before === null ? { log, connected: [] } : startAfter(before, this.disk, quarantine && log);
+    const start = before === null ? { log, connected: [] } : nextCoreStart(before, this.disk, quarantine && log);
     this.core = this.makeCore({ ...start, quarantine, guard });
     if (start.log === null) this.#assertAlike(this.core, { log, connected: start.connected, guard });
-    if (before !== null) this.core.takeOver(before.core);
+    if (before !== null) this.core.inheritFrom(before.core);
     this.#runs(this.core, this.member);
     this.wake();
     // Without operators no epoch ends.
@@ -266,24 +266,24 @@ export class SimReplica {
   }
 
   /** [EPO-35] Returns the goal if the next role is that of an observer, and null if the node is a member now. */
-  #goalAfter(last: Course['last']): Goal | null {
+  #goalAfter(last: RoleHistory['last']): ObserverGoal | null {
     const own = this.#listingIn(this.epoch);
     const latest = this.#listingIn(this.disk.latestEpoch ?? this.epoch);
     const marks = own.isMember ? this.guard.durable.marks.epoch : null;
-    const role = this.roleIn({ mayObserve: this.#mayObserve, last, own, latest, marks });
+    const role = this.roleIn({ mayObserve: this.#mayObserve, last, own, latest, guardEpoch: marks });
     if (role.kind === 'member') return null;
     if (role.kind === 'observer')
-      return hasArrived(role.until, own, latest.epoch) ? this.#goalAfter('arrived') : role.until;
+      return isObserverAtGoal(role.until, own, latest.epoch) ? this.#goalAfter('arrived') : role.until;
     assert(!own.isMember, 'no member is refused');
     this.#mayObserve = true;
     return this.#goalAfter('none');
   }
 
-  protected roleIn(situation: Situation): Role {
+  protected roleIn(situation: RoleFacts): Role {
     return nextRole(situation);
   }
 
-  #listingIn(document: EpochDocument): Listing {
+  #listingIn(document: EpochDocument): EpochMembership {
     return { epoch: document.epoch, isMember: memberIn(document, this.id) !== null };
   }
 
@@ -296,7 +296,7 @@ export class SimReplica {
   }
 
   /** Ends the current role, and begins the next one. */
-  #goOn(last: Course['last'], ...from: Parameters<SimReplica['boot']>): void {
+  #goOn(last: RoleHistory['last'], ...from: Parameters<SimReplica['boot']>): void {
     this.#last = last;
     this.boot(...from);
   }
@@ -307,35 +307,35 @@ export class SimReplica {
     const opener = world.openerOf(this);
     const inbox = new PeerInbox<SimFrame>({
       core,
-      opener: { ...opener, check: (signed, carrier) => this.accepts(signed, carrier) },
+      decoder: { ...opener, verify: (signed, carrier) => this.accepts(signed, carrier) },
       now: () => timeline.now,
-      refused: (from, code, kind) => world.refused(this.id, asReplicaId(nodeOf(this.epoch, from)), code, kind),
-      dropped: () => {},
+      onRefused: (from, code, kind) => world.refused(this.id, asReplicaId(nodeOf(this.epoch, from)), code, kind),
+      onDropped: () => {},
     });
     const persister = this.persisterOf({
       viewTimeoutMs: this.epoch.parameters.viewTimeoutMs,
       now: () => timeline.now,
       log: disk,
       guard: this.guard,
-      voice: {
-        sendStatement: (to, message) => {
+      sender: {
+        signAndSend: (to, message) => {
           // PBFT-PP-5: the signature of a proposal is a vote.
           const bytes = message.kind === 'pre-prepare' ? this.guard.proposalBytes(message) : undefined;
           world.send(this, to, world.sign(this.id, message, undefined, bytes));
         },
-        sign: ({ pledge, payload }) => {
+        signPledge: ({ pledge, payload }) => {
           this.#hasPledged = true;
           return world.sign(this.id, pledge, payload, this.pledgeBytes(pledge, payload));
         },
         send: (to, signed) => world.send(this, to, signed),
-        refused: (_, { code }) => {
+        onGuardRefusal: (_, { code }) => {
           assert(code !== 'guard-quarantined', 'a replica in quarantine signs nothing that binds');
           assert(code !== 'guard-log-behind', 'the log is not behind what was promised on it');
         },
       },
-      back: (inputs) => {
+      returnToCore: (inputs) => {
         for (const input of inputs) if (input.type === 'own') world.counted(this, input.signed);
-        loop.back(inputs);
+        loop.enqueueFromPersister(inputs);
       },
     });
     const { epoch, protocol } = this.epoch;
@@ -348,17 +348,17 @@ export class SimReplica {
         : { self, epoch, sign: (position) => world.signDecided(this.id, position) },
       wallAheadMs: () => clock.wallAheadMs(),
       isDiskLow: () => this.isDiskLow,
-      stalls: () => {
+      drainStalls: () => {
         const ms = persister.takeStallMs();
         return ms > 0 ? [{ type: 'stalled', what: 'disk', ms }] : [];
       },
       step: (inputs, now) => core.step([...this.reads.splice(0), ...(this.inputFilter?.(inputs) ?? inputs)], now),
       deliver: () => {}, // `observe` gets the blocks
-      speak: (ready) => persister.take(ready),
-      serve: ({ to, request, bytesMax }, done) =>
+      persistThenSend: (ready) => persister.sendAndQueueWrite(ready),
+      serveRequest: ({ to, request, bytesMax }, done) =>
         done(this.#serve(asReplicaId(nodeOf(this.epoch, to)), request, bytesMax)),
-      askLog: (request, take) => take(this.answer(request)),
-      wake: () => this.wake(),
+      fetchFromOwnLog: (request, take) => take(this.answer(request)),
+      scheduleTurn: () => this.wake(),
     });
     this.#opener = opener;
     this.#inbox = inbox;
@@ -383,7 +383,7 @@ export class SimReplica {
 
   /** [EPO-12] Checks that the inherited state equals the state recovered from the log. */
   #assertAlike(core: Core, recovery: CoreRecovery): void {
-    if (!equalBytes(core.keyframe(), this.#coreFrom(recovery).keyframe()))
+    if (!equalBytes(core.encodeKeyframe(), this.#coreFrom(recovery).encodeKeyframe()))
       fail(
         'no-invariant-breaks',
         `node-${this.id} begins epoch ${this.epoch.epoch} with a state that differs from its log`,
@@ -392,7 +392,7 @@ export class SimReplica {
 
   /** [EPO-12] Reads the current epoch from the log. A new key gets its own guard file. */
   #openEpoch(log: RecoveredLog): void {
-    this.epoch = epochOf(native.sha256, this.world.genesis, log);
+    this.epoch = epochOfLog(native.sha256, this.world.genesis, log);
     this.member = memberIn(this.epoch, this.id);
     if (this.member === null) return;
     this.wasMember = true;
@@ -401,7 +401,7 @@ export class SimReplica {
   }
 
   /** [EPO-17] Fetches blocks from any node until the goal is reached, as daemon/node/observer.ts does. */
-  #observe(goal: Goal): void {
+  #observe(goal: ObserverGoal): void {
     const { genesis } = this.world;
     this.#isObserving = true;
     this.member = null;
@@ -419,7 +419,7 @@ export class SimReplica {
         this.disk.write(blocks.flatMap(({ block, certificate }) => observer.take(block, certificate)));
       for (const { block } of blocks) this.world.followed(this, block);
       if (blocks.length > 0 || state !== null) progressAt = now;
-      if (hasArrived(goal, this.#listingIn(observer.document), this.#learnEpochs())) this.#goOn('arrived');
+      if (isObserverAtGoal(goal, this.#listingIn(observer.document), this.#learnEpochs())) this.#goOn('arrived');
       else if (mayGiveUp(goal) && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
       else return this.#soon(OBSERVE_MS, pull);
       this.world.began(this);
@@ -439,7 +439,7 @@ export class SimReplica {
   /** [REC-1] Makes the log's traces of this key's votes durable before catch-up overwrites them, as the daemon does. */
   #quarantine(log: RecoveredLog): QuarantineStart | null {
     if (!this.guard.quarantined) return null;
-    this.guard.abstain(tracesIn(log, this.epoch.epoch));
+    this.guard.abstain(lastLoggedPosition(log, this.epoch.epoch));
     this.guard.settle();
     const nonce = native.sha256(ascii(`nonce ${this.id} ${this.life}`));
     return { nonce, abstained: this.guard.abstained };
@@ -475,8 +475,8 @@ export class SimReplica {
   // ---- inputs -------------------------------------------------------------------------------------------------------
 
   input(input: Input): void {
-    if (input.type !== 'bundle') this.#loop?.input(input);
-    else if (this.#carryOver?.isOpen) this.#carryOver.follow(input.bundle, this.epoch.protocol);
+    if (input.type !== 'bundle') this.#loop?.enqueueInput(input);
+    else if (this.#carryOver?.hasWaitingBundles) this.#carryOver.tryEnqueue(input.bundle, this.epoch.protocol);
     else this.#loop?.submit(input.bundle);
   }
 
@@ -487,15 +487,15 @@ export class SimReplica {
   arrive(from: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     if (this.core === null) return;
     const { message } = signed;
-    if (!canBeCarried(message.kind) && this.world.hasRetiredKey(this, signed)) {
-      if (isRequest(message)) this.#serve(from, message);
+    if (!isRelayable(message.kind) && this.world.hasRetiredKey(this, signed)) {
+      if (isFetchRequest(message)) this.#serve(from, message);
     } else this.#enqueue(from, signed, this.world.newKeyOf(this, from, signed));
   }
 
   /** Ignores a node that is a member only of another epoch. It retransmits in that epoch. */
   #enqueue(node: ReplicaId, frame: SimFrame, key?: Bytes): void {
     const from = memberIn(this.epoch, node);
-    if (from !== null) this.#loop?.frame({ from, frame, key });
+    if (from !== null) this.#loop?.enqueueFrame({ from, frame, key });
   }
 
   /** Sends a node the answer to its request, and returns the bytes of the answer. */
@@ -523,7 +523,7 @@ export class SimReplica {
     signed: SignedMessage<ReplicaMessage>,
     carrier: Carrier = { from: signed.sender },
   ): Verified<ReplicaMessage> | null {
-    return this.#opener!.check(signed, carrier); // only a running core has an inbox
+    return this.#opener!.verify(signed, carrier); // only a running core has an inbox
   }
 
   // ---- a turn -------------------------------------------------------------------------------------------------------
@@ -550,7 +550,7 @@ export class SimReplica {
     if (loop === null) return;
     this.#woken = false;
     try {
-      const ready = loop.turn(this.clock.now());
+      const ready = loop.runTurn(this.clock.now());
       if (ready === null) return;
       this.#ending = ready.ended;
       this.world.observe(this, ready);
@@ -600,9 +600,9 @@ export class SimReplica {
    */
   #persist(persister: Persister): void {
     const writing = this.#writing;
-    const { records, guard } = persister.begin();
+    const { records, guard } = persister.beginWrite();
     // [LOG-22] The real log would refuse this write.
-    const [bare] = unprovable(records.filter((record) => record.type === 'decided'));
+    const [bare] = unprovableBlocks(records.filter((record) => record.type === 'decided'));
     if (bare !== undefined) fail('blocks-are-served', `node-${this.id} writes block ${bare.height} without a proof`);
     writing.log = records.length > 0 ? records : null;
     writing.guard = guard ? this.guard.beginWrite() : null;
@@ -623,7 +623,7 @@ export class SimReplica {
   #stored(file: StoredIn, persister: Persister): void {
     this.#writing[file] = null;
     this.#hasPledged = false;
-    if (!persister.stored(file)) {
+    if (!persister.onFileDurable(file)) {
       this.world.strikes(this, `${file}-written`);
       return;
     }
@@ -638,7 +638,7 @@ export class SimReplica {
     if (this.world.strikes(this, 'epoch-ended')) return;
     const { epoch: ended, world } = this;
     const core = this.core!; // it has ended, and did not crash
-    const { bundles, frames } = this.#loop!.leave(); // as above
+    const { bundles, frames } = this.#loop!.unprocessedInputs(); // as above
     const peers = core.explain().peers.flatMap(({ replica, connected }) => (connected ? replica : []));
     const carryOver = this.#carryOver ?? this.#newCarryOver();
 
@@ -649,7 +649,7 @@ export class SimReplica {
     this.#carryOver = carryOver;
     const destination = { to: next, crypto: world.crypto, submit: loop.submit.bind(loop) };
     carryOver.begin([...waiting, ...bundles], ended.protocol, destination);
-    for (const arrived of readdressFrames({ ended, next }, frames)) loop.frame(arrived);
+    for (const arrived of readdressFrames({ ended, next }, frames)) loop.enqueueFrame(arrived);
     world.began(
       this,
       peers.map((peer) => nodeOf(ended, peer)),
@@ -684,7 +684,7 @@ export class SimReplica {
       // The retained blocks, or all blocks from the stable or a pinned checkpoint on (LOG-8, LOG-20).
       decidedMax: Math.max(disk.retain, disk.head - Math.min(disk.stable, disk.pinnedFrom) + 1),
       marks: this.guard.marks.votes.size,
-      inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),
+      inbox: (this.#loop?.queuedInputs ?? 0) + (this.#inbox?.size ?? 0),
       inboxMax: LOOP_LIMITS.framesPerPeerMax * this.world.genesis.initial.members.length * 2,
     };
   }

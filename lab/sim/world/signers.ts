@@ -8,8 +8,8 @@
 // So a liar's forged certificate meets the real verifier, and a message of another epoch meets the real decoder too.
 
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
-import type { Opener } from '../../../daemon/loop/inbox.ts';
-import { frameOpener } from '../../../daemon/loop/opener.ts';
+import type { FrameDecoder } from '../../../daemon/loop/inbox.ts';
+import { createFrameDecoder } from '../../../daemon/loop/opener.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { decidedSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asReplicaId, type Hash, type ReplicaId } from '../../../protocol/base/types.ts';
@@ -89,13 +89,13 @@ export class Signers {
     return encodeFrame({ kind: message.kind, payload, sender: key, signature });
   }
 
-  #openerOf({ id, epoch: document }: SimReplica): Opener<SimFrame> {
+  #openerOf({ id, epoch: document }: SimReplica): FrameDecoder<SimFrame> {
     const { epochs, isReal, refused } = this.#options;
     const { epoch } = document;
     epochs.know(document);
-    const opener = frameOpener({
+    const opener = createFrameDecoder({
       verify: epochs.contextOf(epoch)!, // known now
-      refused: (from, code, kind) => refused(id, asReplicaId(nodeIn(document, from)), code, kind),
+      onRefused: (from, code, kind) => refused(id, asReplicaId(nodeIn(document, from)), code, kind),
       runVerification: (signed, context, key) =>
         key === undefined ? epochs.verify(epoch, signed) : verifyMessage(signed, context, key),
     });
@@ -104,11 +104,11 @@ export class Signers {
       ...opener,
       sizeOf: (frame) => ('message' in frame ? frame.payload.length : opener.sizeOf(frame)),
       kindOf: (frame) => ('message' in frame ? frame.message.kind : opener.kindOf(frame)),
-      open: ({ frame, ...sender }) => {
+      decode: ({ frame, ...sender }) => {
         const needsNoDecoding = !isReal && 'message' in frame && (originOf(frame) ?? epoch) === epoch;
         if (needsNoDecoding) return frame;
 
-        const opened = opener.open({ ...sender, frame: 'message' in frame ? this.frameOf(frame) : frame });
+        const opened = opener.decode({ ...sender, frame: 'message' in frame ? this.frameOf(frame) : frame });
         return 'message' in opened ? numberedIn(epoch, opened) : opened;
       },
     };

@@ -5,7 +5,7 @@ import t from 'tap';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
-import { frameInbox } from '../../../daemon/replica/frames.ts';
+import { createFrameInbox } from '../../../daemon/replica/frames.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -146,12 +146,12 @@ t.test('[EPO-13] a forged change is refused in a relayed batch too, but only its
 
   const blamedFor = (bundle: SignedBundle, from: number) => {
     const blamed: number[] = [];
-    const inbox = frameInbox({
+    const inbox = createFrameInbox({
       core: new Solo({ genesis }).core,
       verify: { ...signersOf(epoch, native), parameters: epoch.parameters, document: epoch },
       meter: { count() {}, gauge() {}, observe() {} },
       now: () => 0,
-      refused: (peer) => blamed.push(peer),
+      onRefused: (peer) => blamed.push(peer),
     });
     const message = batch([bundle]);
     const payload = encodePayload(message);
@@ -160,7 +160,7 @@ t.test('[EPO-13] a forged change is refused in a relayed batch too, but only its
     inbox.push({ from: asReplicaId(from), frame: encodeFrame({ kind: 'batch', payload, sender, signature }) });
 
     const inputs: Input[] = [];
-    inbox.take(inputs);
+    inbox.drainInto(inputs);
     t.strictSame(inputs, []);
     return blamed;
   };

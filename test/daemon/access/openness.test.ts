@@ -41,8 +41,8 @@ t.test('[AUTH-14] a node that was closed while nobody called stays closed after 
 
   setReading('closed');
   setReading('a mistake');
-  t.has(access.admit('read'), { code: 'token-missing' });
+  t.has(access.authorize('read'), { code: 'token-missing' });
 
   access.close();
-  t.has(beginRole().admit('read'), { code: 'token-missing' }, 'also in its next role');
+  t.has(beginRole().authorize('read'), { code: 'token-missing' }, 'also in its next role');
 });

@@ -3,25 +3,25 @@
 import { cpSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { Tokens } from '../../../daemon/access/tokens.ts';
+import { TokenStore } from '../../../daemon/access/tokens.ts';
 import { testdir } from '../../support/testdir.ts';
 
 const root = testdir(t);
-function node(name: string): Tokens {
+function node(name: string): TokenStore {
   mkdirSync(join(root, name));
-  return new Tokens(join(root, name));
+  return new TokenStore(join(root, name));
 }
 
 t.test('a token ends at its date, which nobody can move', async (t) => {
   const tokens = node('ending');
   const past = await tokens.create('past', ['read'], new Date(Date.now() - 1));
   const future = await tokens.create('future', ['read'], new Date(Date.now() + 3_600_000));
-  t.equal(tokens.find(past.token), null);
-  t.match(tokens.find(future.token), { name: 'future' });
+  t.equal(tokens.authenticate(past.token), null);
+  t.match(tokens.authenticate(future.token), { name: 'future' });
   const set = tokens.export();
   set.tokens.past!.until = undefined;
   await tokens.import(set);
-  t.equal(tokens.find(past.token), null);
+  t.equal(tokens.authenticate(past.token), null);
 });
 
 t.test('a revoked token never returns', async (t) => {
@@ -30,15 +30,19 @@ t.test('a revoked token never returns', async (t) => {
   const { token, clientKey } = await first.create('shop', ['submit']);
   const old = { ...first.export(), at: new Date(Date.now() - 1).toISOString() };
   await second.import(old);
-  t.match(second.find(token), { clientKey });
+  t.match(second.authenticate(token), { clientKey });
   await first.revoke('shop');
   cpSync(join(root, 'second/tokens'), join(root, 'first/tokens'), { recursive: true });
-  t.equal(first.find(token), null, 'not by a copied file');
+  t.equal(first.authenticate(token), null, 'not by a copied file');
   await first.import(old);
-  t.strictSame(first.names(), [], 'not by an old export');
+  t.strictSame(first.listNames(), [], 'not by an old export');
   const fresh = await first.create('shop', ['submit']);
   await second.import(first.export());
-  t.match([second.find(token), second.find(fresh.token)], [null, { name: 'shop' }], 'an import revokes too');
+  t.match(
+    [second.authenticate(token), second.authenticate(fresh.token)],
+    [null, { name: 'shop' }],
+    'an import revokes too',
+  );
 
   const restored = node('restored');
   await restored.markLost();

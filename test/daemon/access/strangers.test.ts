@@ -7,17 +7,23 @@ import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import t, { type Test } from 'tap';
-import { fetchAnswer, postTransaction } from '../../../cli/shared/replica-http.ts';
+import { fetchJsonOrProblem, postTransaction } from '../../../cli/shared/replica-http.ts';
 import { connect as connectClient } from '../../../client/index.ts';
 import { keyHintFor } from '../../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { BUDGET_LIMITS, Budget, type BudgetOptions, ownTurn, type TimeAccount } from '../../../daemon/access/budget.ts';
+import {
+  BUDGET_LIMITS,
+  type BudgetOptions,
+  type TimeAccount,
+  TimeBudget,
+  yieldToEventLoop,
+} from '../../../daemon/access/budget.ts';
 import { calibrate } from '../../../daemon/access/prices.ts';
 import { deferred } from '../../../daemon/deferred.ts';
-import { MempoolShares } from '../../../daemon/gateway/mempool-shares.ts';
-import { socketLimits } from '../../../daemon/node/sockets.ts';
+import { AddressQuota } from '../../../daemon/gateway/mempool-shares.ts';
+import { computeSocketLimits } from '../../../daemon/node/sockets.ts';
 import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { KeyHints } from '../../../daemon/transport/server.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
@@ -52,7 +58,7 @@ const nothing = () => {};
 function budgetWorld(named?: Uint8Array, more: Partial<BudgetOptions> = {}) {
   const clock = { now: 0, isBusy: true };
   const names = new Set(named === undefined ? [] : [toHex(named)]);
-  const budget = new Budget({ prices, named: names, isBusy: () => clock.isBusy, now: () => clock.now, ...more });
+  const budget = new TimeBudget({ prices, named: names, isBusy: () => clock.isBusy, now: () => clock.now, ...more });
   /**
    * Each account takes all it can for five seconds, after one second of warm-up.
    * Returns each one's percentage of that time.
@@ -61,14 +67,14 @@ function budgetWorld(named?: Uint8Array, more: Partial<BudgetOptions> = {}) {
     const got = takers.map(() => 0);
     for (let ms = 0; ms < 6_000; ms += 5, clock.now += 5)
       for (const [i, take] of takers.entries())
-        for (let account = take(); !account.defers(nothing); account = take()) {
+        for (let account = take(); !account.deferIfOverdrawn(nothing); account = take()) {
           account[how](500);
           if (ms >= 1_000) got[i]! += 500;
         }
     return got.map((micros) => Math.round(micros / 50_000));
   };
   const stays = (address: string, key: Uint8Array = randomBytes(32)) => {
-    const account = budget.ofClient(address, key);
+    const account = budget.accountOfClient(address, key);
     return () => account;
   };
   return { clock, budget, percents, stays };
@@ -98,7 +104,7 @@ t.test('BUD-2: addresses share a part of a busy event loop evenly', async (t) =>
 t.test('BUD-3: new keys earn no time', async (t) => {
   const named = randomBytes(32);
   const { clock, budget, percents, stays } = budgetWorld(named);
-  const newKeys = () => budget.ofClient('a', randomBytes(32));
+  const newKeys = () => budget.accountOfClient('a', randomBytes(32));
   const neighbour = stays('a');
   const crowd = Array.from({ length: 40 }, () => stays('a'));
   t.same(percents([newKeys, stays('b')]), [30, 30]);
@@ -125,19 +131,19 @@ t.test('expensive jobs of an account run one by one, and wait until its debt is 
   let ran = 0;
   const job = async () => {
     ran += 1;
-    await ownTurn();
+    await yieldToEventLoop();
     account.surcharge(35_000);
   };
-  const first = account.run(job);
-  const second = account.run(job);
+  const first = account.runExclusive(job);
+  const second = account.runExclusive(job);
   await first;
-  await stays('b')().run(ownTurn);
+  await stays('b')().runExclusive(yieldToEventLoop);
   t.equal(ran, 1, 'another address went on meanwhile');
   clock.now += 1_000;
   await second;
   const order: string[] = [];
   const step = async () => {
-    await ownTurn();
+    await yieldToEventLoop();
     order.push('long step');
     setImmediate(() => order.push('votes'));
   };
@@ -146,14 +152,14 @@ t.test('expensive jobs of an account run one by one, and wait until its debt is 
 });
 
 t.test('addresses that take all they can leave room in the mempool', async (t) => {
-  const shares = new MempoolShares(1_000);
+  const shares = new AddressQuota(1_000);
   const takes = (address: string) => {
     let held = 0;
-    for (; shares.hasRoom(address); held++) shares.reserve(address, 1);
+    for (; shares.hasRoom(address); held++) shares.adjustUsage(address, 1);
     return held;
   };
   t.same(['a', 'b', 'c'].map(takes), [500, 250, 125]);
-  shares.reserve('a', -500);
+  shares.adjustUsage('a', -500);
   t.equal(takes('d'), 313);
 });
 
@@ -161,14 +167,14 @@ t.test('addresses that take all they can leave room in the mempool', async (t) =
 
 t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address', async (t) => {
   const positions = new ClientSlots({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });
-  const from = (host: string, merit = 0, isNamed = false) => ({ host, isNamed, since: 0, merit: () => merit });
+  const from = (host: string, merit = 0, isNamed = false) => ({ host, isNamed, since: 0, servedCount: () => merit });
   const lone = from('b');
   const busy = from('a', 9);
   const idle = from('a');
   const lazy = from('a', 1);
   for (const each of [lone, busy, idle, lazy]) t.equal(positions.add(each), null);
   t.equal(positions.add(from('c')), idle);
-  positions.promote(10);
+  positions.updateRanks(10);
   for (let i = 0; i < 20; i++) positions.add(from('a', 99));
   t.ok(positions.all.has(busy), 'a regular client stays');
   for (let i = 0; i < 3; i++) t.not(positions.add(from('a', 0, true)), busy);
@@ -196,10 +202,10 @@ t.test('connection slots follow the limit of open files', async (t) => {
   };
   let warnings = 0;
   const socketsAt = (filesMax: number) => {
-    const { transport, http } = socketLimits(config, 4, { warn: () => warnings++ }, filesMax);
+    const { transport, http } = computeSocketLimits(config, 4, { warn: () => warnings++ }, filesMax);
     return transport.clientsMax + transport.unauthenticatedMax + http.connectionsMax + http.probeConnectionsMax;
   };
-  const limitsAt = (filesMax: number) => socketLimits(config, 4, { warn: () => {} }, filesMax);
+  const limitsAt = (filesMax: number) => computeSocketLimits(config, 4, { warn: () => {} }, filesMax);
   const { filesWanted } = limitsAt(256);
   t.same([socketsAt(Number.POSITIVE_INFINITY), socketsAt(filesWanted), warnings], [16_704, 16_704, 0]);
   t.same([socketsAt(256), warnings], [52, 1]);
@@ -218,13 +224,13 @@ t.test('NET-3: a key hint counts once, at the member that it is for', async (t) 
     members: () => members,
     key: key.publicKey,
     signStatement: signer(key),
-    nonce: () => randomBytes(32),
+    newNonce: () => randomBytes(32),
   });
   const here = as(memberKey(zero));
   const caller = as(memberKey(one));
   const keyHints = new KeyHints();
   const heard = (keyHint: string, now = 0) =>
-    keyHints.callerIn(Buffer.from(`before ${keyHint} after`), here, now)?.member ?? null;
+    keyHints.identifyCaller(Buffer.from(`before ${keyHint} after`), here, now)?.member ?? null;
   const keyHint = keyHintFor(here.key, caller);
   t.equal(heard(keyHint.slice(0, 100)), null);
   t.same([heard(keyHint), heard(keyHint)], ['r1', null]);
@@ -236,7 +242,7 @@ t.test('NET-3: a key hint counts once, at the member that it is for', async (t) 
 t.test('NET-3: a known key gets in while strangers at its address have spent the budget', async (t) => {
   const known = keyOf('known');
   const { budget } = budgetWorld(known.publicKey);
-  for (const purpose of ['handshakes', 'strangers'] as const) budget.ofAddress('127.0.0.1', purpose).charge(1e9);
+  for (const purpose of ['handshakes', 'strangers'] as const) budget.accountOfAddress('127.0.0.1', purpose).charge(1e9);
   const b = await Node.open(one, [], { budget, behindProxy: false });
   const stranger = new Stranger(b.port, '/client');
   void shake(stranger, { key: keyOf('stranger'), role: 'client' }).catch(nothing);
@@ -244,20 +250,20 @@ t.test('NET-3: a known key gets in while strangers at its address have spent the
   t.teardown(() => Promise.all([a.close(), b.close()]));
   await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
 
-  const account = budget.ofClient('', known.publicKey);
+  const account = budget.accountOfClient('', known.publicKey);
   account.charge(BUDGET_LIMITS.creditMicros);
   const impostor = new Stranger(b.port, '/client');
   await shake(impostor, { key: { ...keyOf('impostor'), publicKey: known.publicKey }, role: 'client' });
-  t.notOk(account.defers(nothing), 'a false claim costs the key nothing');
+  t.notOk(account.deferIfOverdrawn(nothing), 'a false claim costs the key nothing');
   await client(b, 'known');
-  t.ok(account.defers(nothing), 'its own handshake does');
+  t.ok(account.deferIfOverdrawn(nothing), 'its own handshake does');
   t.same([b.clients.length, stranger.got, stranger.sent.length], [1, [], 1]);
 });
 
 t.test('NET-3: a known client with a key hint gets through TLS while its address must wait', async (t) => {
   const known = keyOf('known');
   const { budget } = budgetWorld(known.publicKey);
-  budget.ofAddress('127.0.0.1', 'strangers').charge(1e9);
+  budget.accountOfAddress('127.0.0.1', 'strangers').charge(1e9);
   const node = await Node.open(one, [], { budget });
   t.teardown(() => node.close());
   const opened: string[] = [];
@@ -266,7 +272,7 @@ t.test('NET-3: a known client with a key hint gets through TLS while its address
       const key = keyOf(name);
       const keyHint = keyHintFor(memberKey(one).publicKey, {
         key: key.publicKey,
-        nonce: () => randomBytes(32),
+        newNonce: () => randomBytes(32),
         signStatement: signer(key),
       });
       const open = () => resolve(void opened.push(name));
@@ -287,7 +293,7 @@ t.test('NET-3: the SDK shows its key in a key hint only when it dials again', as
   const heard: boolean[] = [];
   const { promise, resolve } = deferred<void>();
   const openSocket: OpenSocket = (url, events, keyHint = '') => {
-    if (url === replicas[0]!.url && heard.push(keyHints.callerIn(Buffer.from(keyHint), here, 0) !== null) === 2)
+    if (url === replicas[0]!.url && heard.push(keyHints.identifyCaller(Buffer.from(keyHint), here, 0) !== null) === 2)
       resolve();
     setImmediate(() => events.closed(''));
     return { send: nothing, bufferedBytes: 0, close: nothing };
@@ -359,9 +365,9 @@ t.test('NET-2: behind a proxy, bytes without a signature cost only the connectio
   const member = new Stranger(node.port, '/peer/vote');
   await shake(member, { key: memberKey(zero) });
   const isPunished = () => node.logs.some((line) => line.includes('peer punished'));
-  node.transport.punish(zero, 'frame-malformed', false);
+  node.transport.banPeer(zero, 'frame-malformed', false);
   t.same([(await member.ended).reason, isPunished()], ['frame-malformed', false]);
-  node.transport.punish(zero, 'not-primary', true);
+  node.transport.banPeer(zero, 'not-primary', true);
   t.ok(isPunished());
 });
 
@@ -375,5 +381,5 @@ t.test('a hostile member writes no escapes to the terminal of an operator', asyn
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const plain = { code: 'busy', message: '?[2J??healthy' };
   t.same(await postTransaction(url, new Uint8Array(1), 60_000), plain);
-  t.same(await fetchAnswer(url, 60_000), { status: 503, json: { error: plain } });
+  t.same(await fetchJsonOrProblem(url, 60_000), { status: 503, json: { error: plain } });
 });

@@ -5,12 +5,12 @@ import t from 'tap';
 import {
   confirmationPayload,
   type Freshness,
-  isFresh,
   type SignedConfirmation,
+  verifyFreshness,
 } from '../../../client/ledger/freshness.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
-import { Budget } from '../../../daemon/access/budget.ts';
-import { Challenges, confirm } from '../../../daemon/gateway/challenges.ts';
+import { TimeBudget } from '../../../daemon/access/budget.ts';
+import { confirmReadHeight, FreshnessProver } from '../../../daemon/gateway/challenges.ts';
 import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
 import { frameSigningBytes } from '../../../protocol/wire/codec.ts';
@@ -21,7 +21,7 @@ t.setTimeout(0);
 const alive = setInterval(() => {}, 1_000);
 t.teardown(() => clearInterval(alive));
 
-const account = new Budget({ isBusy: () => false }).ofAddress('reader', 'http');
+const account = new TimeBudget({ isBusy: () => false }).accountOfAddress('reader', 'http');
 const challengeOf = (reader: number): Bytes => Buffer.from(String(reader).padStart(32));
 
 /** Member 0, whose application is at height 7. A member whose height is null does not answer. */
@@ -42,16 +42,16 @@ function node(heights: (number | null)[], document: EpochDocument = fx.document)
   };
   const asked = { blocks: 0 };
   const own = heights[0] ?? null;
-  const challenges = new Challenges({
+  const challenges = new FreshnessProver({
     replica: { document, ...(own !== null && { readHeight: async () => ({ height: asHeight(own) }) }) },
     epochs: { last: document },
     peers: { urls: ['1', '2', '3'], challenge },
-    reach: async (height, late) => void (height <= 7 || (await late)),
-    time: { pass: async () => ++asked.blocks },
+    waitForHeight: async (height, late) => void (height <= 7 || (await late)),
+    time: { maybeAdvance: async () => ++asked.blocks },
     publicKey: () => fx.replicas[0]!.publicKey,
     signStatement: (_, payload) => sign(0, payload),
   });
-  return { signed, asked, prove: (reader = 0) => challenges.prove(challengeOf(reader), account) };
+  return { signed, asked, prove: (reader = 0) => challenges.proveFreshness(challengeOf(reader), account) };
 }
 
 const heightsIn = (fresh: Freshness | null) => fresh?.confirmations.map(({ height }) => height).sort();
@@ -61,7 +61,7 @@ t.test('a thousand readers share two signatures of each member', async (t) => {
   const proofs = await Promise.all(Array.from({ length: 1_000 }, (_, reader) => prove(reader)));
   await turn();
   t.same([...signed.values()].sort(), [0, 0, 1, 1, 2, 2, 3, 3]);
-  for (const reader of [0, 1, 500, 999]) t.ok(isFresh(fx.document, challengeOf(reader), 7, proofs[reader]!));
+  for (const reader of [0, 1, 500, 999]) t.ok(verifyFreshness(fx.document, challengeOf(reader), 7, proofs[reader]!));
   t.not(proofs[0]?.root, proofs[1]?.root, 'a reader never joins a round that has begun');
 });
 
@@ -88,7 +88,7 @@ t.test('only a round that fails asks for a block', async (t) => {
 t.test('FRESH-3: a reader needs its own challenge, a quorum of this epoch, and a state at every height', async (t) => {
   const fresh = (await node([5, 6, 7, null]).prove())!;
   const accepts = (changed: Partial<Freshness>, height = 7, reader = 0, document = fx.document) =>
-    isFresh(document, challengeOf(reader), height, { ...fresh, ...changed });
+    verifyFreshness(document, challengeOf(reader), height, { ...fresh, ...changed });
   const [first, second, third] = fresh.confirmations as [SignedConfirmation, SignedConfirmation, SignedConfirmation];
   t.ok(accepts({}));
   t.notOk(accepts({}, 6), 'an older state');
@@ -99,7 +99,7 @@ t.test('FRESH-3: a reader needs its own challenge, a quorum of this epoch, and a
   t.notOk(accepts({}, 7, 0, { ...fx.document, members: fx.document.members.with(0, fx.document.members[3]!) }));
   const { root } = (await node([5, 6, 7, null]).prove(1))!;
   t.notOk(accepts({ root }, 7, 1), 'old signatures under a new root');
-  t.notOk(isFresh(fx.document, challengeOf(0), 7), 'no proof');
+  t.notOk(verifyFreshness(fx.document, challengeOf(0), 7), 'no proof');
 });
 
 t.test("FRESH-3: in crash-fault mode a member's own read point is enough, and an observer asks", async (t) => {
@@ -108,7 +108,7 @@ t.test("FRESH-3: in crash-fault mode a member's own read point is enough, and an
   const fresh = (await member.prove())!;
   t.same([...member.signed.values()], [0]);
   t.same(
-    [raft, fx.document].map((document) => isFresh(document, challengeOf(0), 5, fresh)),
+    [raft, fx.document].map((document) => verifyFreshness(document, challengeOf(0), 5, fresh)),
     [true, false],
   );
   t.same(heightsIn(await node([null, null, 6, null], raft).prove()), [6]);
@@ -116,8 +116,8 @@ t.test("FRESH-3: in crash-fault mode a member's own read point is enough, and an
 
 t.test('FRESH-2: a member confirms nothing if its epoch ends during the wait', async (t) => {
   const replica = { document: fx.document, readHeight: async () => ({ height: asHeight(3) }) };
-  t.same(await confirm(replica), { epoch: 0, height: 3 });
-  const confirming = confirm(replica);
+  t.same(await confirmReadHeight(replica), { epoch: 0, height: 3 });
+  const confirming = confirmReadHeight(replica);
   replica.document = { ...fx.document, epoch: asEpoch(1) };
   t.equal(await confirming, null);
 });

@@ -60,7 +60,7 @@ for (const recentBlocksMax of [1, 256])
     `[WIRE-39] streams and receipts of an epoch that has ended, ${recentBlocksMax} blocks in memory`,
     async (t) => {
       let end: EndBlock | undefined;
-      const epochs = { proofs: [], endOf: () => end };
+      const epochs = { proofs: [], endBlockOf: () => end };
       const { replica, client, gateway, url } = await world(t, { epochs, gateway: { recentBlocksMax } });
       const first = bundleOf('first');
       await replica.decide(
@@ -112,7 +112,7 @@ for (const recentBlocksMax of [1, 256])
       t.ok((await get('/v1/blocks?from=1&limit=50')).blocks.some(isGood), 'and headers');
       t.notOk('inclusion' in (await get('/v1/blocks/115')), 'a block above the end has none');
       t.equal(
-        await gateway.reader.inclusions.of({ epoch: replica.blocks[0]!.block.header.epoch, height: end.height }),
+        await gateway.reader.inclusions.readProof({ epoch: replica.blocks[0]!.block.header.epoch, height: end.height }),
         null,
       );
     },

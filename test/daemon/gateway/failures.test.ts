@@ -5,7 +5,7 @@ import { mock } from 'node:test';
 import t from 'tap';
 import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';
 import { ClientConnection } from '../../../daemon/gateway/client-connection.ts';
-import { ANSWER_BUG, failureReporter } from '../../../daemon/gateway/failures.ts';
+import { ANSWER_BUG, createFailureReporter } from '../../../daemon/gateway/failures.ts';
 import { FollowSource } from '../../../daemon/gateway/follow-source.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
@@ -42,11 +42,11 @@ const answers: Record<string, (node: World, client: GatewayClient) => unknown> =
     replica.emit({ type: 'view-entered', view: asView(2), primary: asReplicaId(2) });
   },
   'an admission'(_, client) {
-    mock.method(ClientConnection.prototype, 'admission', bug, once);
+    mock.method(ClientConnection.prototype, 'onAdmission', bug, once);
     client.submit(bundleOf());
   },
   'the making of a receipt': (node, client) =>
-    decideWith(node, client, () => mock.method(ReceiptMaker.prototype, 'deliver', bug, once)),
+    decideWith(node, client, () => mock.method(ReceiptMaker.prototype, 'receiptAt', bug, once)),
   'the sending of a receipt': (node, client) =>
     decideWith(node, client, () => mock.method(ClientConnection.prototype, 'send', bug, once)),
   'a lookup'({ replica }, client) {
@@ -58,7 +58,7 @@ const answers: Record<string, (node: World, client: GatewayClient) => unknown> =
     client.send({ kind: 'query-checkpoint' });
   },
   'a stream'(_, client) {
-    mock.method(FollowSource.prototype, 'lowest', bug, once);
+    mock.method(FollowSource.prototype, 'lowestAvailableHeight', bug, once);
     client.send({ kind: 'follow', from: asHeight(1), to: asHeight(0), credit: 1, headersOnly: false });
   },
 };
@@ -80,7 +80,7 @@ t.test('[GEN-1] the HTTP API outlives a bug in writing, and calls no decided bun
   const { url, errors, replica } = await world(t);
   mock.method(ServerResponse.prototype, 'writeHead', bug, once);
   await t.rejects(fetch(`${url}/v1/status`));
-  mock.method(ReceiptMaker.prototype, 'deliver', bug, once);
+  mock.method(ReceiptMaker.prototype, 'receiptAt', bug, once);
   const headers = { 'content-type': 'application/octet-stream' };
   const answer = fetch(`${url}/v1/transactions`, { method: 'POST', headers, body: 'a' });
   await replica.decide([[await eventually('the bundle is submitted', () => replica.submitted[0])]]);
@@ -92,7 +92,10 @@ t.test('a bug is logged and counted, and a failed read is no bug', async (t) => 
   const { metrics } = await world(t);
   const lines: string[] = [];
   const note = (_: object, message: string) => lines.push(message);
-  const report = failureReporter({ meter: metrics, logger: { debug: note, info: note, warn: note, error: note } });
+  const report = createFailureReporter({
+    meter: metrics,
+    logger: { debug: note, info: note, warn: note, error: note },
+  });
   report(planted);
   report(new StorageError('storage-closed'));
   t.same(lines, [ANSWER_BUG, 'a client got no answer']);

@@ -74,7 +74,10 @@ for (const cause of [null, 'observer-cut-off', 'catching-up'])
 
 t.test('a token is unknown only after a restored node has its tokens', async (t) => {
   let damage: Report['damage'] = [{ part: 'tokens', what: 'lost', at: 0, isHealed: false }];
-  const access = { admit: () => ({ code: 'token-unknown', message: 'unknown' }) as const, holderOf: () => null };
+  const access = {
+    authorize: () => ({ code: 'token-unknown', message: 'unknown' }) as const,
+    findTokenHolder: () => null,
+  };
   const { url } = await world(t, { access, trouble: () => ({ damage }) });
   t.match(await errorAt(`${url}/v1/deliver`), { code: 'damaged', message: /token-unknown/ });
 

@@ -3,7 +3,7 @@
 // Suite: no build.
 
 import t from 'tap';
-import { MempoolShares } from '../../../daemon/gateway/mempool-shares.ts';
+import { AddressQuota } from '../../../daemon/gateway/mempool-shares.ts';
 import { UplinkQueue } from '../../../daemon/gateway/uplink-queue.ts';
 import { RequestQueue } from '../../../daemon/http/request-queue.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
@@ -30,7 +30,7 @@ function fill(replica: FakeReplica): () => void {
   let sent = 0;
   let before = 10_000;
   const waiting = () => replica.submitted.slice(sent).reduce((sum, { payload }) => sum + payload.length, before);
-  replica.uplink = () => ({ ...thin, waitingBytes: waiting() });
+  replica.uplinkLoad = () => ({ ...thin, waitingBytes: waiting() });
   return () => {
     [sent, before] = [replica.submitted.length, 0];
   };
@@ -60,7 +60,7 @@ async function queue(here: World, count: number) {
 
 /** Frees the uplink, and decides all bundles until these requests are answered. */
 async function finish({ replica }: World, answers: Promise<Response>[]): Promise<number[]> {
-  replica.uplink = () => replica.load;
+  replica.uplinkLoad = () => replica.load;
   let decided = 0;
   const stop = setInterval(() => {
     if (replica.submitted.length > decided) void replica.decide([replica.submitted.slice(decided)]);
@@ -73,14 +73,14 @@ async function finish({ replica }: World, answers: Promise<Response>[]): Promise
 
 /** Resolves when the uplink queue has run once more, and `submitted` stands still. */
 async function settled({ replica }: World): Promise<number> {
-  const { uplink } = replica;
+  const { uplinkLoad } = replica;
   let looks = 0;
-  replica.uplink = () => {
+  replica.uplinkLoad = () => {
     looks += 1;
-    return uplink();
+    return uplinkLoad();
   };
   await eventually('the queue looks at the uplink', () => looks > 0);
-  replica.uplink = uplink;
+  replica.uplinkLoad = uplinkLoad;
   return replica.submitted.length;
 }
 
@@ -107,26 +107,26 @@ t.test('HTTP: a full uplink gets a short backlog of small bundles', async (t) =>
 
 /** True once no sender waits for a turn. */
 function settledAt({ replica, gateway }: World): boolean {
-  const { uplink } = replica;
-  replica.uplink = () => replica.load;
+  const { uplinkLoad } = replica;
+  replica.uplinkLoad = () => replica.load;
   const { isFree } = gateway.uplink;
-  replica.uplink = uplink;
+  replica.uplinkLoad = uplinkLoad;
   return isFree;
 }
 
 t.test('bundles are small if the uplink is full, or this replica sends them to all members', async (t) => {
-  const sizeAt = (load: object) => new UplinkQueue({ uplink: () => ({ ...thin, ...load }) }).bundleBytes;
+  const sizeAt = (load: object) => new UplinkQueue({ uplinkLoad: () => ({ ...thin, ...load }) }).bundleBytes;
   t.same([sizeAt({}), sizeAt({ isFull: false, wasFull: true }), sizeAt({ isFull: false })], [3_500, 3_500, 10_000]);
 });
 
 t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the uplink', async (t) => {
-  const requests = new RequestQueue(new MempoolShares(1 << 30), () => 0);
+  const requests = new RequestQueue(new AddressQuota(1 << 30), () => 0);
   for (let i = 0; i < 20; i++) requests.add({ address: 'large', bundleBytes: 50_000, transactions: [] });
   for (let i = 0; i < 999; i++) requests.add({ address: 'small', bundleBytes: 1_000, transactions: [] });
-  const large = requests.take(1_000_000, 1).filter(({ address }) => address === 'large');
+  const large = requests.takeBatch(1_000_000, 1).filter(({ address }) => address === 'large');
   t.equal(large.length, 10);
 
-  const queue = new UplinkQueue({ uplink: () => thin });
+  const queue = new UplinkQueue({ uplinkLoad: () => thin });
   const sent = new Map<number, number>();
   let left = 1_000_000;
   for (const bytes of [50_000, 1_000]) {
@@ -136,7 +136,7 @@ t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the upl
       sent.set(bytes, (sent.get(bytes) ?? 0) + bytes);
       return bytes;
     };
-    queue.join({ sendBundle });
+    queue.addSender({ sendBundle });
   }
   await eventually('all bytes are sent', () => left <= 0);
   t.ok(Math.abs(sent.get(1_000)! - sent.get(50_000)!) <= 55_000, JSON.stringify([...sent]));
@@ -223,12 +223,12 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
 });
 
 t.test('[BUD-7] behind one address, a small request overtakes large ones, and does not starve them', async (t) => {
-  const requests = new RequestQueue(new MempoolShares(1 << 30), () => 0);
+  const requests = new RequestQueue(new AddressQuota(1 << 30), () => 0);
   const add = (bundleBytes: number) => requests.add({ address: 'one', bundleBytes, transactions: [], connection: {} });
   add(3_500);
   const taken = Array.from({ length: 4 }, () => {
     add(1_000);
-    return requests.take(0, 1)[0]?.bundleBytes;
+    return requests.takeBatch(0, 1)[0]?.bundleBytes;
   });
   t.strictSame(taken, [1_000, 1_000, 1_000, 3_500]);
 });

@@ -7,7 +7,7 @@ import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { inclusionProof, leafHash, merkleRoot } from '../../../crypto/merkle.ts';
 import { MerkleTree } from '../../../crypto/tree.ts';
 import { defaultGatewayLimits } from '../../../daemon/gateway/limits.ts';
-import { certify } from '../../../daemon/gateway/receipt-tracker.ts';
+import { attachCertificates } from '../../../daemon/gateway/receipt-tracker.ts';
 import { seriesTable } from '../../../daemon/series.ts';
 import { Metrics } from '../../../daemon/telemetry/metrics.ts';
 import { assert } from '../../../protocol/base/assert.ts';
@@ -63,7 +63,7 @@ t.test('a block is covered by its own certificate or the next one (BLK-7)', asyn
     block,
     certificate: i === 1 || i === 3 ? fixture.certificate(block) : null,
   }));
-  const chains = certify(decided);
+  const chains = attachCertificates(decided);
   t.strictSame(
     chains.map(({ block, links }) => [block.header.height, links.length]),
     [
@@ -336,19 +336,22 @@ t.test('BUD-2: a client that has spent its time waits, also on a new connection 
     const { client, gateway, sockets } = await world(t, { now: () => now });
     const first = await client();
     await first.settled();
-    const account = gateway.budget.ofClient(sockets[0]!.host, fixture.client.publicKey);
-    for (let sent = 0; sent < 5000 && !account.defers(() => {}); sent++) {
+    const account = gateway.budget.accountOfClient(sockets[0]!.host, fixture.client.publicKey);
+    for (let sent = 0; sent < 5000 && !account.deferIfOverdrawn(() => {}); sent++) {
       send(first);
       await first.next(answer);
     }
-    t.equal(account.waiting, 1, `${answer}: the credit is spent`);
+    t.equal(account.queuedSteps, 1, `${answer}: the credit is spent`);
     const second = await client();
     send(second);
     let answeredAt = -1;
     const answered = second.next(answer).then(() => {
       answeredAt = now;
     });
-    await eventually('both requests wait, or the second is answered', () => account.waiting >= 2 || answeredAt >= 0);
+    await eventually(
+      'both requests wait, or the second is answered',
+      () => account.queuedSteps >= 2 || answeredAt >= 0,
+    );
     now = 5000;
     await answered;
     t.equal(answeredAt, now, `${answer}: only after time has paid the debt`);

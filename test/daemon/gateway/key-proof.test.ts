@@ -6,8 +6,8 @@ import type { AddressInfo } from 'node:net';
 import t from 'tap';
 import { WebSocketServer } from 'ws';
 import { connect } from '../../../client/index.ts';
-import { Caller, type CallerOptions } from '../../../client/net/caller.ts';
-import { Conversation } from '../../../client/net/conversation.ts';
+import { ClientAuthenticator, type ClientAuthenticatorOptions } from '../../../client/net/caller.ts';
+import { QueryConnection } from '../../../client/net/conversation.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { type Bytes, concat } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -30,11 +30,11 @@ const exporter = fx.filled(1);
 const other = fx.filled(2);
 
 /** Runs a handshake in memory. `peer` is the client as the node knows it, or the node's refusal. */
-function shake(client: Partial<CallerOptions>, server: Partial<HandshakeOptions> = {}) {
+function shake(client: Partial<ClientAuthenticatorOptions>, server: Partial<HandshakeOptions> = {}) {
   const sent: Frame[] = [];
   const send = (bytes: Bytes) => sent.push(fx.must(decodeFrame(bytes)));
   const own = { crypto: native, document: closed, signer, expected: node.publicKey, binding: null, send };
-  const caller = new Caller({ ...own, ...client });
+  const caller = new ClientAuthenticator({ ...own, ...client });
   const handshake = new Handshake({
     crypto: native,
     chainId,
@@ -52,7 +52,7 @@ function shake(client: Partial<CallerOptions>, server: Partial<HandshakeOptions>
   for (const frame of sent) {
     const step = handshake.receive(frame);
     peer = 'refused' in step ? step.refused : step.peer;
-    if (!('refused' in step)) for (const message of step.send) caller.greet(fx.frameOf(message, node));
+    if (!('refused' in step)) for (const message of step.send) caller.onHandshakeFrame(fx.frameOf(message, node));
   }
   return { peer, caller, sent };
 }
@@ -109,7 +109,7 @@ t.test('AUTH-5: a query that waits until after a revocation is not answered', as
   const verdicts = [true, false];
   const { port } = (await world(t, { mayRead: () => verdicts.shift() === true })).transport;
   const request = { epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 30_000 };
-  const talk = new Conversation({ ...request, url: `ws://127.0.0.1:${port}` });
+  const talk = new QueryConnection({ ...request, url: `ws://127.0.0.1:${port}` });
   t.equal(await talk.ask({ kind: 'query-checkpoint' }), null);
   t.equal(talk.code, 'read-refused');
 });

@@ -11,7 +11,7 @@ import { Relay } from '../../../daemon/gateway/relay.ts';
 import { asHeight, asMillis } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
-import { grantsAtStart, withChange } from '../../../protocol/engine/grants.ts';
+import { grantsAtStart, withGrantChange } from '../../../protocol/engine/grants.ts';
 import type { BundleAdmission } from '../../../protocol/wire/client-messages.ts';
 import { world } from '../../support/sockets/gateway-world.ts';
 import * as fixture from '../../support/wire/fixtures.ts';
@@ -52,7 +52,7 @@ function relayed(t: Test) {
   const chainState = new ChainState({ crypto: native, genesis: fixture.genesisWith() });
   const relay = new Relay({
     chainState: () => chainState,
-    admission: (_, code) => heard.push(code),
+    onAdmission: (_, code) => heard.push(code),
     meter: { count() {}, gauge() {}, observe() {} },
     now: () => asMillis(now),
   });
@@ -64,7 +64,7 @@ function relayed(t: Test) {
     on() {},
     onAdmission: (given: typeof listener) => (listener = given),
   };
-  relay.use(client as unknown as Client); // the relay uses only these parts
+  relay.attachClient(client as unknown as Client); // the relay uses only these parts
   return {
     relay,
     chainState,
@@ -124,7 +124,7 @@ function loaded(t: Test) {
   /** Returns the members that get new bundles now. */
   const membersInUse = () => {
     const bundles = submit(4);
-    world.relay.decided(bundles);
+    world.relay.onBundlesDecided(bundles);
     return [...new Set(bundles.flatMap(world.carriersOf))].sort();
   };
   return { ...world, submit, membersInUse };
@@ -133,14 +133,14 @@ function loaded(t: Test) {
 t.test('[RLY-5] each bundle of a heavy load goes to one member, and a faster member gets more', async (t) => {
   const { relay, submit, copies, heard } = loaded(t);
   const bundles = submit(8);
-  t.strictSame([copies(), heard, relay.uplink().isFull], [[2, 2, 2, 2, 0], [], true]);
+  t.strictSame([copies(), heard, relay.uplinkLoad().isFull], [[2, 2, 2, 2, 0], [], true]);
 
-  relay.decided([bundles[3]!, bundles[7]!]);
+  relay.onBundlesDecided([bundles[3]!, bundles[7]!]);
   bundles.push(...submit(2));
   t.strictSame(copies(), [2, 2, 2, 4, 0]);
 
-  relay.decided(bundles);
-  t.match(relay.uplink(), { isFull: false, waitingBytes: 0 });
+  relay.onBundlesDecided(bundles);
+  t.match(relay.uplinkLoad(), { isFull: false, waitingBytes: 0 });
 });
 
 t.test('[RLY-5] small bundles stop being a light load if they are many, or if uplinks are full', async (t) => {
@@ -150,7 +150,7 @@ t.test('[RLY-5] small bundles stop being a light load if they are many, or if up
     const bundle = fixture.bundle(1, [new Uint8Array(1_000).fill(1)], fixture.client, session++);
     relay.submit(bundle, OWN);
     for (const node of carriersOf(bundle).slice(0, queuedAt)) say(node, bundle, 'queued');
-    relay.decided([bundle]);
+    relay.onBundlesDecided([bundle]);
     return carriersOf(bundle).length;
   };
 
@@ -168,7 +168,7 @@ t.test('[RLY-3] [RLY-5] with `wait=accepted`, f+1 members get the bundle at once
   t.strictSame([carriersOf(bundle), heard], [[2, 3], []]);
 
   for (const node of [2, 3]) say(node, bundle, 'pooled');
-  t.strictSame([heard, relay.uplink().waitingBytes], [['pooled'], 0]);
+  t.strictSame([heard, relay.uplinkLoad().waitingBytes], [['pooled'], 0]);
 });
 
 t.test('[RLY-5] a session uses one member, and moves in its order if that member dies', async (t) => {
@@ -200,12 +200,12 @@ t.test('[RLY-8] a member that drops a bundle is avoided, and for longer the next
   const { relay, submit, carriersOf, membersInUse, pass } = loaded(t);
   for (const pauseMs of [5_000, 10_000]) {
     const [dropped, ...others] = submit(4);
-    relay.decided(others);
+    relay.onBundlesDecided(others);
     pass(1_000);
     t.strictSame(carriersOf(dropped!), [0]);
     pass(100);
     t.strictSame(carriersOf(dropped!), [0, 1]);
-    relay.decided([dropped!]);
+    relay.onBundlesDecided([dropped!]);
 
     pass(pauseMs - 100);
     t.strictSame(membersInUse(), [1, 2, 3]);
@@ -219,9 +219,9 @@ t.test('[RLY-8] a member that is much slower than the others is avoided, althoug
   for (let round = 0; round < 4; round++) {
     const bundles = submit(4);
     pass(100);
-    relay.decided(bundles.slice(1));
+    relay.onBundlesDecided(bundles.slice(1));
     pass(700);
-    relay.decided(bundles);
+    relay.onBundlesDecided(bundles);
   }
   t.strictSame(copies(), [4, 4, 4, 4, 0]);
   t.strictSame(membersInUse(), [1, 2, 3]);
@@ -231,7 +231,7 @@ t.test('[RLY-8] if all honest members are slow, no copy is sent for ten seconds'
   const { relay, submit, carriersOf, membersInUse, pass } = loaded(t);
   const [atLiar, ...waiting] = submit(4);
   const counts = () => waiting.map((bundle) => carriersOf(bundle).length);
-  relay.decided([atLiar!]);
+  relay.onBundlesDecided([atLiar!]);
   pass(10_000);
   t.strictSame(counts(), [1, 1, 1]);
 
@@ -248,7 +248,7 @@ t.test('[RLY-8] a member cannot hold a session by ordering one bundle now and th
     say(0, bundle, 'pooled');
   }
   pass(900);
-  relay.decided(bundles.slice(0, 1));
+  relay.onBundlesDecided(bundles.slice(0, 1));
   pass(400);
   t.strictSame(bundles.map(carriersOf), [[0], [0, 1], [0, 1]]);
 });
@@ -262,14 +262,14 @@ t.test('[RLY-8] a refusal counts against a member only if the bundle is then ord
     for (const node of carriersOf(invalid)) say(node, invalid, 'app-refused');
     for (const node of carriersOf(successor)) say(node, successor, 'pooled');
   });
-  t.strictSame([membersInUse(), relay.uplink().waitingBytes], [[0, 1, 2, 3], 0]);
+  t.strictSame([membersInUse(), relay.uplinkLoad().waitingBytes], [[0, 1, 2, 3], 0]);
 
   const valid = largeBundle(104);
   relay.submit(valid);
   say(0, valid, 'app-refused');
   pass(100);
   t.strictSame(carriersOf(valid), [0, 1, 2]);
-  relay.decided([valid]);
+  relay.onBundlesDecided([valid]);
   t.strictSame(membersInUse(), [1, 2, 3]);
 });
 
@@ -286,7 +286,7 @@ for (const own of [OWN, undefined])
         const isDelayed = carriersOf(bundle).includes(0);
         delayed += Number(isDelayed);
         pass(isDelayed ? 900 : 100);
-        relay.decided([bundle]);
+        relay.onBundlesDecided([bundle]);
       }
       return delayed;
     };
@@ -295,7 +295,7 @@ for (const own of [OWN, undefined])
     pass(60_000);
     const stalled = submit(4);
     pass(9_000);
-    relay.decided(stalled);
+    relay.onBundlesDecided(stalled);
     pass(10_100);
     t.ok(countDelayed() <= 5, 'the others were last measured during a view change');
   });
@@ -305,9 +305,9 @@ t.test('[RLY-8] a slow member is not excused by a fast bundle now and then', asy
   for (const delayMs of [800, 800, 800, 0, 800]) {
     const bundles = submit(4);
     pass(100);
-    relay.decided(bundles.filter((bundle) => !carriersOf(bundle).includes(0)));
+    relay.onBundlesDecided(bundles.filter((bundle) => !carriersOf(bundle).includes(0)));
     pass(delayMs);
-    relay.decided(bundles);
+    relay.onBundlesDecided(bundles);
   }
   t.strictSame(membersInUse(), [1, 2, 3]);
 });
@@ -318,13 +318,13 @@ t.test('[RLY-8] a member cannot attract bundles by losing them and coming back',
   nodes[0]!.claim.quarantined = true;
   pass(100);
   nodes[0]!.claim.quarantined = false;
-  relay.decided(lost);
+  relay.onBundlesDecided(lost);
   t.strictSame(membersInUse(), [1, 2, 3], 'after a claim of quarantine');
 
   const bundles = submit(3);
   nodes[3]!.serial = 9;
   pass(100);
-  relay.decided(bundles);
+  relay.onBundlesDecided(bundles);
   t.strictSame(membersInUse(), [1, 2], 'after a new connection');
 });
 
@@ -333,13 +333,13 @@ t.test('[RLY-5] a member and a user cannot fill the send window with bundles tha
   chainState.nextSequence = () => 2;
   const early = [3, 4, 5, 6, 7, 8].map((sequence) => largeBundle(0, sequence));
   for (const bundle of early) relay.submit(bundle);
-  t.ok(relay.uplink().isFull);
+  t.ok(relay.uplinkLoad().isFull);
 
   pass(1_000, () => {
     for (const bundle of early)
       for (const node of carriersOf(bundle)) say(node, bundle, node === 0 ? 'queued' : 'pooled');
   });
-  t.notOk(relay.uplink().isFull);
+  t.notOk(relay.uplinkLoad().isFull);
 });
 
 t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmission ends', async (t) => {
@@ -353,7 +353,7 @@ t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmiss
   pass(59_000, refuse);
   t.strictSame(heard, []);
   pass(60_000, refuse);
-  t.strictSame([heard, relay.mempool.bundles, relay.uplink().waitingBytes], [['busy'], 0, 0]);
+  t.strictSame([heard, relay.mempool.bundles, relay.uplinkLoad().waitingBytes], [['busy'], 0, 0]);
   t.ok(Math.max(...copies()) < 25, String(copies()));
 });
 
@@ -381,9 +381,9 @@ t.test('[RLY-2] a source carries bundles without a quorum of members, if it reac
   const bundle = bundleOf(1);
   relay.submit(bundle);
   say(4, bundle, 'pooled');
-  t.strictSame([copies(), heard, relay.reach().isCutOff], [[0, 0, 0, 0, 1], ['pooled'], false]);
+  t.strictSame([copies(), heard, relay.countReachableMembers().isCutOff], [[0, 0, 0, 0, 1], ['pooled'], false]);
   nodes[4]!.claim.quarantined = true;
-  t.strictSame(relay.reach(), { have: 2, need: 3, of: 4, isCutOff: true });
+  t.strictSame(relay.countReachableMembers(), { have: 2, need: 3, of: 4, isCutOff: true });
 });
 
 t.test("[RLY-6] a known key pays no surcharge for its users' new sessions", async (t) => {
@@ -393,7 +393,7 @@ t.test("[RLY-6] a known key pays no surcharge for its users' new sessions", asyn
     const { client, gateway, replica } = await world(t);
     const issuer = fixture.replicas[0]!.publicKey;
     const grant = { issuer, client: observer.publicKey, share: 1, end: 2 ** 50, epoch: 0, serial: 1 };
-    if (isKnown) replica.lists = withChange(grantsAtStart({ ...document, issuers: [issuer] }), grant, 0);
+    if (isKnown) replica.lists = withGrantChange(grantsAtStart({ ...document, issuers: [issuer] }), grant, 0);
     const connection = await client(observer);
     await connection.settled();
     const surcharge = mock.method(TimeAccount.prototype, 'surcharge');
@@ -413,7 +413,7 @@ t.test("[BLK-11] an observer takes the median of a quorum's times, or else its s
   const { relay, nodes } = relayed(t);
   const timeOf = (...times: (number | null)[]) => {
     for (const [index, node] of nodes.entries()) node.claimedTime = times[index] ?? null;
-    return relay.signedTime();
+    return relay.medianSignedTime();
   };
   t.equal(timeOf(9_000, 500, 501, 502, 9_000), 501, 'a fast member and a source move nothing');
   t.equal(timeOf(1, 500, 501), 500, 'nor does a slow member, while another one is away');

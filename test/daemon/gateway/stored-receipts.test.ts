@@ -28,16 +28,16 @@ t.test('a large stored block is hashed once, in short turns, and checked against
     return wire.sha256(...parts);
   };
   const reader = new LogReader({ log, sha256 });
-  const making = reader.certifiedChain(asHeight(1)).then((chain) => new ReceiptMaker(sha256, chain!).deliver(17));
+  const making = reader.readCertifiedBlock(asHeight(1)).then((chain) => new ReceiptMaker(sha256, chain!).receiptAt(17));
   while ((await Promise.race([making, turn()])) === undefined) hashesByTurn.unshift(0);
   t.ok(Math.max(...hashesByTurn) < 2048, `${hashesByTurn}`);
   t.equal(Math.round(hashesByTurn.reduce((a, b) => a + b) / (31 * 511)), 2, 'a leaf and a node for each transaction');
   const { block, certificate } = replica.blocks[0]!;
   const live = new ReceiptMaker(wire.sha256, { block, links: [], certificate: certificate! });
-  t.same((await making)!.receipt.proof, live.deliver(17)!.receipt.proof);
+  t.same((await making)!.receipt.proof, live.receiptAt(17)!.receipt.proof);
 
   const range = await log.readDecidedRange({ from: asHeight(1), to: asHeight(1), bytesMax: 1 });
   const bytes = { header: block.headerBytes, body: encodeBody([model]) };
   log.readDecidedRange = async () => ({ ...range, blocks: [{ ...range.blocks[0]!, bytes }] });
-  await t.rejects(reader.certifiedChain(asHeight(1)), /block 1 is not what was written: bodyHash/);
+  await t.rejects(reader.readCertifiedBlock(asHeight(1)), /block 1 is not what was written: bodyHash/);
 });

@@ -2,21 +2,21 @@
 
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
-import { agreedProgress, askMembers, progressSchema } from '../../../cli/diagnose/details.ts';
+import { agreedProgress, progressSchema, queryMembers } from '../../../cli/diagnose/details.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { native } from '../../../crypto/native.ts';
-import { EVENT_LIMITS, Events } from '../../../daemon/http/events.ts';
+import { EVENT_LIMITS, EventStreams } from '../../../daemon/http/events.ts';
 import type { Reply } from '../../../daemon/http/exchange.ts';
 import { pageRoutes } from '../../../daemon/http/page.ts';
 import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../../../daemon/inspect/reports/health-checker.ts';
-import { changeOf } from '../../../daemon/inspect/reports/network-overview.ts';
-import { Overview } from '../../../daemon/inspect/reports/overview.ts';
-import { RING_ENTRIES_MAX, Ring } from '../../../daemon/inspect/reports/ring.ts';
+import { summarizePendingChange } from '../../../daemon/inspect/reports/network-overview.ts';
+import { OverviewBuilder } from '../../../daemon/inspect/reports/overview.ts';
+import { FeedRing, RING_ENTRIES_MAX } from '../../../daemon/inspect/reports/ring.ts';
 import { decodeReport, encodeReport } from '../../../daemon/inspect/reports/self-report.ts';
 import { NEW_EPOCH_MS, SETTLE_MS } from '../../../daemon/inspect/reports/steady.ts';
-import { Nodes } from '../../../daemon/nodes/nodes.ts';
-import { Poller } from '../../../daemon/telemetry/poller.ts';
+import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
+import { ReportPoller } from '../../../daemon/telemetry/poller.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
@@ -52,7 +52,7 @@ function overviewOf(claim: object, certificate: Certificate = proof(), ms = DISP
     };
     return [name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
   });
-  const overview = new Overview({ genesis: context.genesis, epochs });
+  const overview = new OverviewBuilder({ genesis: context.genesis, epochs });
   overview.update(new Map(answers), 0);
   overview.update(new Map(answers), Math.min(ms, DISPUTE_MS));
   return overview.update(new Map(answers), ms);
@@ -88,7 +88,7 @@ t.test('reports of the old epoch are no outage while the new epoch begins', asyn
     return [name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
   });
   const moving = new EpochChain(context);
-  const overview = new Overview({ genesis: context.genesis, epochs: moving });
+  const overview = new OverviewBuilder({ genesis: context.genesis, epochs: moving });
   const levelAt = (ms: number) => overview.update(new Map(answers), ms).level;
   t.equal(levelAt(0), 'well');
   Object.defineProperty(moving, 'last', { value: { ...epochs.last, epoch: asEpoch(1) } });
@@ -104,7 +104,7 @@ t.test("the overview has each member's storage figures, and accepts a report of 
     return [name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
   });
 
-  const { members } = new Overview({ genesis: context.genesis, epochs }).update(new Map(answers), 0);
+  const { members } = new OverviewBuilder({ genesis: context.genesis, epochs }).update(new Map(answers), 0);
 
   t.hasStrict(members[0]!.own, { lowest: 2, sealingBacklog: 7, diskDaysToFull: 40 });
   t.hasStrict(members[1]!.own, { lowest: undefined, diskDaysToFull: null });
@@ -117,7 +117,7 @@ t.test('the reports of every protocol are accepted', async (t) => {
       const report = { ...rest, controls: [], commits: [], explanation: core!.explain(), certificate: null };
       return [genesis.initial.members[id]!.name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
     });
-    const overview = new Overview({ genesis, epochs: new EpochChain({ genesis, crypto: native }) });
+    const overview = new OverviewBuilder({ genesis, epochs: new EpochChain({ genesis, crypto: native }) });
     t.same(overview.update(new Map(answers), 0).causes, [], protocol);
   }
 });
@@ -140,8 +140,8 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
     learnsEpochs: true,
   };
   const pollers = [
-    new Poller(names[1]!, { ...request, nodes: new Nodes({ epochs, answerMs: 30_000, openSocket }) }),
-    new Poller(names[2]!, { ...request, nodes: new Nodes({ epochs, answerMs: 30_000 }) }),
+    new ReportPoller(names[1]!, { ...request, nodes: new RemoteNodes({ epochs, answerMs: 30_000, openSocket }) }),
+    new ReportPoller(names[2]!, { ...request, nodes: new RemoteNodes({ epochs, answerMs: 30_000 }) }),
   ];
   await eventually('both pollers have an answer', () => pollers.every(({ problem }) => problem !== 'silent'));
   t.same(
@@ -154,8 +154,8 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
 t.test('[CON-3] a member that tells only the truth gives fresh reports, or is refused', async (t) => {
   const url = `ws://127.0.0.1:${(await world(t)).transport.port}`;
   for (const shape of shapes) {
-    const nodes = new Nodes({ epochs, answerMs: 30_000, openSocket: truthfulSockets(shape) });
-    const poller = new Poller(names[1]!, { nodes, url, pauseMs: () => 0, learnsEpochs: true });
+    const nodes = new RemoteNodes({ epochs, answerMs: 30_000, openSocket: truthfulSockets(shape) });
+    const poller = new ReportPoller(names[1]!, { nodes, url, pauseMs: () => 0, learnsEpochs: true });
     t.teardown(() => poller.close());
     if (shape === 'spread') await eventually('the connection ends', () => poller.problem === 'closed');
     await eventually(shape, () =>
@@ -168,7 +168,8 @@ t.test('[CON-3] a member that tells only the truth gives fresh reports, or is re
 t.test('a detail counts for its signer, and only if it is fresh and well formed', async (t) => {
   const valid = { stage: 'decided', height: 2, words: 'paid\u001b[2J', replica: { name: names[0] } };
   const details: Record<string, unknown> = { 1: valid, 2: { ...valid, words: { type: 'img' } } };
-  const { port } = (await world(t, { detail: (topic, account) => account.run(async () => details[topic]) })).transport;
+  const { port } = (await world(t, { detail: (topic, account) => account.runExclusive(async () => details[topic]) }))
+    .transport;
   // All members' addresses lead to node-1, through a relay that may change its answers.
   let change = (frame: Buffer) => frame;
   const openSocket: OpenSocket = (url, events) =>
@@ -180,7 +181,7 @@ t.test('a detail counts for its signer, and only if it is fresh and well formed'
   const url = `ws://127.0.0.1:${port}`;
   const network = { epochs, replicas: names.map((name) => ({ name, url, http: null, isGiven: true })) };
   const ask = async (topic: string) => [
-    ...(await askMembers(network, SecretKey.generate(), topic, progressSchema, { timeoutMs: 30_000, openSocket })),
+    ...(await queryMembers(network, SecretKey.generate(), topic, progressSchema, { timeoutMs: 30_000, openSocket })),
   ];
   let recorded!: Buffer;
   change = (frame) => (recorded = frame);
@@ -220,16 +221,16 @@ t.test('one liar decides neither the stage, nor the height, nor the words of a t
 
 t.test('[CON-18] a member cannot keep its health checker busy with frames that nobody asked for', async (t) => {
   const { gateway, transport } = await world(t);
-  const poller = new Poller(names[1]!, {
+  const poller = new ReportPoller(names[1]!, {
     url: `ws://127.0.0.1:${transport.port}`,
-    nodes: new Nodes({ epochs, answerMs: 60_000 }),
+    nodes: new RemoteNodes({ epochs, answerMs: 60_000 }),
     pauseMs: () => 60_000,
     learnsEpochs: false,
   });
   t.teardown(() => poller.close());
   await eventually('the poller has settled', () => poller.isSettled);
   t.ok(poller.report);
-  for (let i = 0; i < 128; i++) gateway.enter(asEpoch(1));
+  for (let i = 0; i < 128; i++) gateway.enterEpoch(asEpoch(1));
   await eventually('the poller names a problem', () => poller.problem !== 'silent');
   t.equal(poller.problem, 'frames-unasked');
 });
@@ -241,34 +242,34 @@ t.test('only valid signatures of this epoch count', async (t) => {
   const signatures = document.members.map(({ operatorKey }) => ({ operatorKey, signature }));
   const body = { chainId: fx.chainId, epoch: document.epoch, epochHash: document.hash, changes: [] };
   const control = { digest, signatures, body } as never;
-  t.same(changeOf('file', control, document)?.signed, [names[0]]);
-  t.equal(changeOf('file', control, { ...document, hash: digest }), null);
+  t.same(summarizePendingChange('file', control, document)?.signed, [names[0]]);
+  t.equal(summarizePendingChange('file', control, { ...document, hash: digest }), null);
 });
 
 t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled ones are ended', async (t) => {
-  const ring = new Ring();
+  const ring = new FeedRing();
   for (let at = 0; at < 2 * RING_ENTRIES_MAX; at++) ring.add({ type: 'epoch', at, epoch: 1 });
   let overviews = 0;
-  const events = new Events({ ring, overview: () => overviews++ as never }, (error) => t.error(error));
+  const events = new EventStreams({ ring, overview: () => overviews++ as never }, (error) => t.error(error));
   const open = (address: string, { writableLength = 0, owes = false } = {}) => {
     const reader = { sizes: [] as number[], paid: 0, ended: 0 };
-    const account = { prices: { lookup: 1, byte: 0 }, defers: () => owes, surcharge: () => reader.paid++ };
+    const account = { prices: { lookup: 1, byte: 0 }, deferIfOverdrawn: () => owes, surcharge: () => reader.paid++ };
     const request = { socket: { destroy: () => reader.ended++ } };
-    const reply = events.answer({
+    const reply = events.openStream({
       address,
       account,
       request,
-      owner: { gone: new Promise(() => {}) },
+      owner: { cancelled: new Promise(() => {}) },
     } as never) as Reply;
     const write = (text: string) => reader.sizes.push(JSON.parse(text.slice(5)).entries.length);
     reply.stream?.({ writableLength, write } as never);
     return reply.status === 200 ? reader : null;
   };
-  events.tick();
+  events.sendUpdates();
   t.equal(overviews, 0);
   const [quick, ...slow] = [open('a'), open('a', { writableLength: 1 }), open('a', { owes: true })];
   ring.add({ type: 'epoch', at: 0, epoch: 2 });
-  for (let i = 0; i <= EVENT_LIMITS.stalledUpdatesMax; i++) events.tick();
+  for (let i = 0; i <= EVENT_LIMITS.stalledUpdatesMax; i++) events.sendUpdates();
   t.match(quick, { sizes: [RING_ENTRIES_MAX, 1, 0], paid: overviews, ended: 0 });
   for (const reader of slow) t.same(reader, { sizes: [RING_ENTRIES_MAX], paid: 1, ended: 1 });
   const admitted = (address?: string) => Array.from({ length: 99 }, (_, i) => open(address ?? `${i}`)).filter(Boolean);
@@ -284,7 +285,7 @@ t.test('[CON-1] only the files of the page are served, compressed and with a str
     ['/', '/main.js'],
   );
   const ask = async (encoding: string) =>
-    (await routes[0]!.answer({ request: { headers: { 'accept-encoding': encoding } } } as never)) as Reply;
+    (await routes[0]!.handle({ request: { headers: { 'accept-encoding': encoding } } } as never)) as Reply;
   t.equal(String(gunzipSync((await ask('br, gzip')).body)), 'page');
   t.equal(String((await ask('gzip;q=0')).body), 'page');
   t.match((await ask('')).headers, { 'content-security-policy': "default-src 'none'; script-src 'self';" });

@@ -4,7 +4,7 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { ABANDONED } from '../../../daemon/access/turns.ts';
-import { Deliveries } from '../../../daemon/http/deliver.ts';
+import { DeliverRoute } from '../../../daemon/http/deliver.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { Gap } from '../../../protocol/chain/gaps.ts';
 import { noOpTransaction } from '../../../protocol/engine/no-op.ts';
@@ -110,7 +110,7 @@ for (const [source, recentBlocksMax] of Object.entries({ memory: 256, 'the log':
 
 t.test('a position above the end of its epoch, as after a recovery, is refused at once', async (t) => {
   const end = { ...fixture.block([bundleOf()]).header, hash: bundleOf().digest, height: asHeight(5) };
-  const { url } = await world(t, { epochs: { proofs: [], endOf: () => end as never } });
+  const { url } = await world(t, { epochs: { proofs: [], endBlockOf: () => end as never } });
   t.equal(await codeAt(url, `${toHex(fixture.chainId).slice(0, 8)}-0-6-1-${'f'.repeat(64)}`), 'position-foreign');
 });
 
@@ -128,7 +128,7 @@ t.test('missing blocks are an error, and never a gap', async (t) => {
 
 t.test('waiting readers sleep through a no-op, share one page, and end with their connection', async (t) => {
   const { replica, url, http } = await world(t);
-  const calls = t.capture(Deliveries.prototype, 'answer', Deliveries.prototype.answer).calls;
+  const calls = t.capture(DeliverRoute.prototype, 'servePage', DeliverRoute.prototype.servePage).calls;
   const answers = () => Promise.all(calls.map((call) => Object(call).returned));
   const pages = Array.from({ length: 20 }, () => pageAt(url, 'start', 'timeout=60000'));
   await eventually('all wait', () => calls.length === 20);

@@ -8,7 +8,7 @@ import { connect, Server, Socket } from 'node:net';
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { TimeAccount } from '../../../daemon/access/budget.ts';
-import { receiptsFit } from '../../../daemon/http/committed.ts';
+import { doReceiptsFitInAnswer } from '../../../daemon/http/committed.ts';
 import { problems } from '../../../daemon/http/problem.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
 import { Submitter } from '../../../daemon/http/submitter.ts';
@@ -134,16 +134,16 @@ t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) =
 
 t.test('A14, WIRE-26: receipts that each prove many epochs share one answer only if it is not too large', async (t) => {
   const epochs = { proofs: Array.from({ length: 3 }, () => new Uint8Array(2048)) };
-  t.ok(receiptsFit(asEpoch(1), 2049, epochs));
-  t.notOk(receiptsFit(asEpoch(1), 2050, epochs));
-  t.notOk(receiptsFit(asEpoch(2), 2048, epochs));
-  t.ok(receiptsFit(asEpoch(0), 1 << 20, { proofs: [] }));
+  t.ok(doReceiptsFitInAnswer(asEpoch(1), 2049, epochs));
+  t.notOk(doReceiptsFitInAnswer(asEpoch(1), 2050, epochs));
+  t.notOk(doReceiptsFitInAnswer(asEpoch(2), 2048, epochs));
+  t.ok(doReceiptsFitInAnswer(asEpoch(0), 1 << 20, { proofs: [] }));
 });
 
 t.test('WIRE-54: one receipt fits into an answer, however long the history is', async (t) => {
   const epochs = { proofs: Array<Uint8Array>(5_000).fill(new Uint8Array(16_384)) };
-  t.ok(receiptsFit(asEpoch(5_000), 1, epochs));
-  t.notOk(receiptsFit(asEpoch(5_000), 2, epochs));
+  t.ok(doReceiptsFitInAnswer(asEpoch(5_000), 1, epochs));
+  t.notOk(doReceiptsFitInAnswer(asEpoch(5_000), 2, epochs));
 });
 
 t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, withdrawn', async (t) => {
@@ -775,12 +775,12 @@ t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits',
   t.ok((await priceOf(`${large}}`)) > 2 * valid, 'malformed');
   t.ok((await priceOf(hex('x'), 'unknown=1')) > small, 'refused unread');
 
-  const account = gateway.budget.ofAddress(flooder, 'http');
+  const account = gateway.budget.accountOfAddress(flooder, 'http');
   account.charge(1e6);
   const held = [postFrom(flooder, http.port, hex('late')), postFrom(flooder, http.port, '', 'unknown=1')];
-  await eventually('both requests wait', () => account.waiting === 2);
+  await eventually('both requests wait', () => account.queuedSteps === 2);
   t.equal(await postFrom(neighbour, http.port, hex('other')), 202);
-  t.same([replica.submitted.length, account.waiting], [3, 2]);
+  t.same([replica.submitted.length, account.queuedSteps], [3, 2]);
   now += 1e6;
   t.same(await Promise.all(held), [202, 400]);
 });
@@ -861,12 +861,12 @@ t.test('[HTTP-4] HTTP: scrapes are bounded for each connection, and wait only fo
   const scrapes = t.capture(metrics, 'scrape', async () => '{}');
   await rawHttp(http.port, getting('/metrics').repeat(100));
   t.equal(scrapes().length, 2);
-  gateway.budget.ofAddress(flooder, 'http').charge(1e6);
+  gateway.budget.accountOfAddress(flooder, 'http').charge(1e6);
   t.equal((await ask(`${url}/metrics`)).status, 200);
-  const account = gateway.budget.ofAddress(flooder, 'metrics');
+  const account = gateway.budget.accountOfAddress(flooder, 'metrics');
   account.charge(1e6);
   const held = ask(`${url}/metrics`);
-  await eventually('the scrape waits', () => account.waiting === 1);
+  await eventually('the scrape waits', () => account.queuedSteps === 1);
   now += 1e6;
   t.equal((await held).status, 200);
 });

@@ -1,7 +1,7 @@
 // Tests when the HTTP API's bundles leave on long paths, with a replica whose uplink and clock the test controls.
 
 import t, { type Test } from 'tap';
-import { MempoolShares } from '../../../daemon/gateway/mempool-shares.ts';
+import { AddressQuota } from '../../../daemon/gateway/mempool-shares.ts';
 import { Submitter } from '../../../daemon/http/submitter.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
@@ -17,7 +17,7 @@ async function start(t: Test) {
   const { replica, gateway } = await world(t, { now });
   const { tracker, uplink } = gateway;
   const signer = clientSigner(SecretKey.generate(), replica.genesis.chainId);
-  const submitter = new Submitter({ replica, tracker, uplink, signer, shares: new MempoolShares(1 << 30), now });
+  const submitter = new Submitter({ replica, tracker, uplink, signer, memoryQuota: new AddressQuota(1 << 30), now });
   t.teardown(() => submitter.drain());
   const request = async () => {
     const job = submitter.submit({ transactions: [new Uint8Array(8)], bundleBytes: 100 }, 'user', 60_000);

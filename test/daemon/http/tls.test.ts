@@ -130,12 +130,12 @@ t.test('HTTP-12: a crowd gets one slot for each connection, and an address in de
   t.strictSame(new Set(await Promise.all(crowd.map((request) => request()))), new Set(['first 200']));
   await hasSlots(0);
 
-  const account = gateway.budget.ofAddress('127.0.0.1', 'https');
+  const account = gateway.budget.accountOfAddress('127.0.0.1', 'https');
   account.charge(1e12);
   const debtor = sendRaw(http.port, '\x16\x03');
-  await eventually('the handshake waits', () => account.waiting === 1);
+  await eventually('the handshake waits', () => account.queuedSteps === 1);
   debtor.resetAndDestroy();
-  await eventually('the wait ends with its connection', () => account.waiting === 0);
+  await eventually('the wait ends with its connection', () => account.queuedSteps === 0);
 });
 
 t.test('a port is plain only if all its roles ask for that, and the main port never is', async (t) => {

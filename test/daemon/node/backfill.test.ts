@@ -4,7 +4,7 @@
 import t, { type Test } from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { Backfill } from '../../../daemon/node/backfill.ts';
-import { Nodes } from '../../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
 import { type Attempt, Transfer } from '../../../daemon/nodes/transfer.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
@@ -60,13 +60,13 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
   const backfill = new Backfill({
     log,
     genesis,
-    nodes: new Nodes({ epochs, list: () => nodes }),
+    nodes: new RemoteNodes({ epochs, list: () => nodes }),
     disk: {
       get isShort() {
         looks += 1;
         return isShort;
       },
-      filled: (headers) => {
+      onGapFilled: (headers) => {
         counted += headers.length;
       },
     },
@@ -87,7 +87,7 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
     world.blocks.map(({ block }) => block.hash),
   );
   const oldest = blocks[0]!;
-  const end = epochs.endOf(world.documents[0]!.epoch)!;
+  const end = epochs.endBlockOf(world.documents[0]!.epoch)!;
   t.ok(isIncluded(sha256, oldest, (await log.readInclusionProof(oldest.height, end.height)) ?? null, end));
   t.equal(await log.findBundle(world.blocks[70]!.block.bundles[0]!.digest), 71);
 });
@@ -103,8 +103,8 @@ t.test('LOG-18: a node that prunes while each request travels still gives its bl
   const backfill = new Backfill({
     log,
     genesis,
-    nodes: new Nodes({ epochs, list: () => [{ name: 'pruning', url: node.url }] }),
-    disk: { isShort: false, filled: () => {} },
+    nodes: new RemoteNodes({ epochs, list: () => [{ name: 'pruning', url: node.url }] }),
+    disk: { isShort: false, onGapFilled: () => {} },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
@@ -122,8 +122,8 @@ t.test('LOG-22: if the last block of a gap has no certificate, the blocks up to 
   const backfill = new Backfill({
     log,
     genesis,
-    nodes: new Nodes({ epochs, list: () => [{ name: 'sparse', url: node.url }] }),
-    disk: { isShort: false, filled: () => {} },
+    nodes: new RemoteNodes({ epochs, list: () => [{ name: 'sparse', url: node.url }] }),
+    disk: { isShort: false, onGapFilled: () => {} },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
@@ -139,16 +139,16 @@ t.test('LOG-22: a certified run that takes longer than a turn still arrives', as
   await log.write(new Observer({ crypto: native, genesis }, null).install(world.checkpoint()));
   const node = Object.assign(await serve(t, world), { shape: 'slow', uncertified: [1, 2, 3, 4, 5] });
   const epochs = new EpochChain({ genesis, crypto: native });
-  const nodes = new Nodes({ epochs, list: () => [{ name: 'far', url: node.url }] });
+  const nodes = new RemoteNodes({ epochs, list: () => [{ name: 'far', url: node.url }] });
   // The first turn is cut after 700 ms, and the blocks take 900 ms. A single answer may take any time.
   const patient = {
     all: nodes.all,
     signal: nodes.signal,
-    visit: ((at, use) => nodes.visit(at, use)) as Nodes['visit'],
+    withConnection: ((at, use) => nodes.withConnection(at, use)) as RemoteNodes['withConnection'],
   };
-  nodes.transfer = (options) => new Transfer(patient, { ...options, turnMs: 600, answerMs: 100 });
+  nodes.createTransfer = (options) => new Transfer(patient, { ...options, turnMs: 600, answerMs: 100 });
   const logger = { info() {}, warn() {}, debug() {} };
-  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, filled() {} } });
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, onGapFilled() {} } });
   t.teardown(() => backfill.close());
   await eventually('the gap is filled', () => log.gaps.length === 0);
   t.equal(log.lowest, 1);
@@ -166,12 +166,16 @@ t.test('LOG-18: a turn that ends during a frame keeps all blocks of that frame',
   }
   let hasEnded = false;
   const round = async (attempt: Attempt) => {
-    await attempt({ line: { isOpen: true, follow }, isOver: () => isOver, gained() {} } as never);
+    await attempt({
+      connection: { isOpen: true, followBlocks: follow },
+      isTurnOver: () => isOver,
+      recordProgress() {},
+    } as never);
     hasEnded = true;
   };
-  const nodes = { epochs, transfer: () => ({ round, pauseMs: 0 }) } as never;
+  const nodes = { epochs, createTransfer: () => ({ tryEachSource: round, pauseMs: 0 }) } as never;
   const logger = { info() {}, warn() {}, debug() {} };
-  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, filled() {} } });
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, onGapFilled() {} } });
   t.teardown(() => backfill.close());
   await eventually('the turn has ended', () => hasEnded);
   t.same(log.gaps, [{ from: 10, to: 80 }]);
@@ -190,8 +194,8 @@ t.test('[FINAL-1] a gap is unavailable only while all nodes deny it', async (t) 
     log,
     genesis,
     unavailableBlocks,
-    nodes: new Nodes({ epochs, list: () => nodes }),
-    disk: { isShort: false, filled: () => {} },
+    nodes: new RemoteNodes({ epochs, list: () => nodes }),
+    disk: { isShort: false, onGapFilled: () => {} },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
@@ -215,13 +219,13 @@ t.test('[FINAL-1] one member cannot make a gap unavailable while the others are 
       ...deniers.map((name) => ({ name, url: `${pruned.url}?${name}` })),
       { name: 'd', url: 'ws://127.0.0.1:1' },
     ];
-    const nodes = new Nodes({ epochs, list });
+    const nodes = new RemoteNodes({ epochs, list });
     const logger = { info() {}, warn() {}, debug() {} };
-    const transfer = Object.defineProperty(nodes.transfer({ what: 'blocks', logger }), 'pauseMs', { value: 0 });
-    nodes.transfer = () => transfer;
+    const transfer = Object.defineProperty(nodes.createTransfer({ what: 'blocks', logger }), 'pauseMs', { value: 0 });
+    nodes.createTransfer = () => transfer;
 
     const unavailableBlocks = { gaps: [] };
-    const disk = { isShort: false, filled() {} };
+    const disk = { isShort: false, onGapFilled() {} };
     const backfill = new Backfill({ log, genesis, unavailableBlocks, nodes, disk, logger });
     t.teardown(() => backfill.close());
     return { transfer, unavailableBlocks };

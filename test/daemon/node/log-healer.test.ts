@@ -1,7 +1,7 @@
 // [DMG-3] The healer takes blocks from the old files as soon as the new log can prove them.
 
 import t from 'tap';
-import { withOwnLog } from '../../../cli/shared/own-keys.ts';
+import { withNodeLog } from '../../../cli/shared/own-keys.ts';
 import { native } from '../../../crypto/native.ts';
 import { dataPaths, type NodeConfig } from '../../../daemon/config.ts';
 import { LogHealer } from '../../../daemon/node/log-healer.ts';
@@ -35,13 +35,13 @@ t.test('LOG-22: blocks below a checkpoint return when a peer has supplied their 
   await setLogAside(config.logDir);
 
   const healer = new LogHealer(config, { debug() {}, info() {}, warn() {}, error() {} });
-  await healer.prepare(genesis, []);
-  await withOwnLog({ config, genesis }, null, async ({ log }) => {
-    await healer.look(log);
+  await healer.rebuildLogIfDamaged(genesis, []);
+  await withNodeLog({ config, genesis }, null, async ({ log }) => {
+    await healer.advanceRepair(log);
     t.same(log.gaps, [{ from: 1, to: 4 }]);
     await log.write(records[4]!);
-    await healer.look(log);
+    await healer.advanceRepair(log);
     t.same(log.gaps, []);
   });
-  await healer.finish();
+  await healer.finishRepair();
 });

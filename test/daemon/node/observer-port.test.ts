@@ -23,16 +23,21 @@ t.test('[RLY-2] an observer that is cut off or behind takes nothing, and is not 
   t.equal(port.chainTime(), block(1).header.time, 'it knows the time before the next block comes');
 
   const serves = () => {
-    const { ready } = diagnose({ explanation: port.explain(), reach: port.reach(), draining: false, writingMs: 0 });
+    const { ready } = diagnose({
+      explanation: port.explain(),
+      reach: port.memberReachability(),
+      draining: false,
+      writingMs: 0,
+    });
     return [ready, port.submit(block(6).bundles[0]!)];
   };
   t.strictSame(serves(), [false, false], 'it reaches nobody');
-  port.relay.reach = () => ({ have: 3, need: 3, of: 4, isCutOff: false });
-  port.saw(asHeight(2));
+  port.relay.countReachableMembers = () => ({ have: 3, need: 3, of: 4, isCutOff: false });
+  port.recordSeenHeight(asHeight(2));
   t.strictSame(serves(), [false, false], 'it lacks a block from before its start');
   observer.take(block(2), entry(2).certificate);
-  port.took([entry(2)]);
-  port.saw(asHeight(3));
+  port.onBlocksApplied([entry(2)]);
+  port.recordSeenHeight(asHeight(3));
   t.strictSame(serves(), [true, true], 'one block is on its way');
   now += port.document.parameters.viewTimeoutMs + 1;
   t.strictSame(serves(), [false, false], 'that block does not come');

@@ -6,13 +6,13 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
-import { askEpochs } from '../../../cli/shared/replica-http.ts';
+import { fetchEpochsFromAll } from '../../../cli/shared/replica-http.ts';
 import { type ClientOptions, connect } from '../../../client/index.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import { native } from '../../../crypto/native.ts';
 import { fetchCheckpoint } from '../../../daemon/node/checkpoint-fetch.ts';
-import { Nodes } from '../../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
 import { type Attempt, Transfer } from '../../../daemon/nodes/transfer.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
@@ -116,18 +116,21 @@ async function deadlinesIn(rounds: number, needs: Record<string, number>) {
   const deadlines: Record<string, number[]> = {};
   const warnings: object[] = [];
   const all = Object.keys(needs).map((name) => ({ name, url: name }));
-  const visit: Nodes['visit'] = (node, use, answerMs = 0) => {
+  const visit: RemoteNodes['withConnection'] = (node, use, answerMs = 0) => {
     deadlines[node.name] = [...(deadlines[node.name] ?? []), answerMs];
     return use({ code: answerMs < needs[node.name]! ? 'silent' : 'closed' } as never);
   };
-  const attempt: Attempt = async ({ line, gained }) => {
-    if (line.code !== 'silent') gained(1);
+  const attempt: Attempt = async ({ connection, recordProgress }) => {
+    if (connection.code !== 'silent') recordProgress(1);
     return false;
   };
 
   const warn = (fields: object) => void warnings.push(fields);
-  const transfer = new Transfer({ all, visit, signal: undefined }, { what: 'pieces', logger: { ...logger, warn } });
-  for (let round = 0; round < rounds; round++) await transfer.round(attempt);
+  const transfer = new Transfer(
+    { all, withConnection: visit, signal: undefined },
+    { what: 'pieces', logger: { ...logger, warn } },
+  );
+  for (let round = 0; round < rounds; round++) await transfer.tryEachSource(attempt);
   return { deadlines, warnings };
 }
 
@@ -145,13 +148,13 @@ t.test('[NET-8] a silent liar gains no time in a transfer', async (t) => {
 t.test(
   '[NET-8] the node that has raised the deadline comes last, also in the next transfer of that work',
   async (t) => {
-    const nodes = new Nodes({ list: () => names.map((name) => ({ name, url: name })), epochs: newEpochs() });
-    nodes.visit = (node, use) => use({ code: node.name === 'b' ? 'silent' : 'closed' } as never);
+    const nodes = new RemoteNodes({ list: () => names.map((name) => ({ name, url: name })), epochs: newEpochs() });
+    nodes.withConnection = (node, use) => use({ code: node.name === 'b' ? 'silent' : 'closed' } as never);
 
     // No node has anything to give, so no fast turn restores the deadline.
     const lastNodes: string[] = [];
     for (let i = 0; i < 20; i++)
-      await nodes.transfer({ what: 'pieces', logger }).round(async ({ node }) => {
+      await nodes.createTransfer({ what: 'pieces', logger }).tryEachSource(async ({ node }) => {
         lastNodes[i] = node.name;
         return false;
       });
@@ -161,9 +164,9 @@ t.test(
 
 t.test('[NET-8] a checkpoint arrives from one slow source, although each fetch gives up', async (t) => {
   const { addresses } = await serve(t, world, ['a']);
-  const nodes = new Nodes({ list: () => addresses, epochs: newEpochs(), openSocket: slowSockets('state-here') });
-  const transfer = nodes.transfer.bind(nodes);
-  nodes.transfer = (options) => transfer({ ...options, answerMs: FIRST_MS });
+  const nodes = new RemoteNodes({ list: () => addresses, epochs: newEpochs(), openSocket: slowSockets('state-here') });
+  const transfer = nodes.createTransfer.bind(nodes);
+  nodes.createTransfer = (options) => transfer({ ...options, answerMs: FIRST_MS });
   const request = { nodes, folder: testdir(t), above: asHeight(0), logger };
   t.ok(await eventually('the state is whole', () => fetchCheckpoint(request)));
 });
@@ -171,24 +174,29 @@ t.test('[NET-8] a checkpoint arrives from one slow source, although each fetch g
 async function slowNodes(t: Test, kind: string) {
   const { nodes, addresses } = await serve(t, reconfigured);
   for (const node of nodes) node.app = () => Buffer.from('statement');
-  return new Nodes({ list: () => addresses, epochs: newEpochs(), answerMs: FIRST_MS, openSocket: slowSockets(kind) });
+  return new RemoteNodes({
+    list: () => addresses,
+    epochs: newEpochs(),
+    answerMs: FIRST_MS,
+    openSocket: slowSockets(kind),
+  });
 }
 
 t.test('[NET-8] a node learns slow epochs from all nodes at once', async (t) => {
   const nodes = await slowNodes(t, 'epochs');
-  await nodes.learnFromAll();
+  await nodes.fetchEpochsFromAll();
   t.equal(nodes.epochs.last.epoch, 1);
 });
 
 t.test('[NET-8] a node learns slow epochs from one node after another, as the scout does', async (t) => {
   const nodes = await slowNodes(t, 'epochs');
-  await eventually('the epoch is known', async () => (await nodes.learnEpochs(nodes.all[0]!)).epochs === 1);
+  await eventually('the epoch is known', async () => (await nodes.fetchEpochsFrom(nodes.all[0]!)).epochs === 1);
   t.pass();
 });
 
 t.test('[NET-8] a state sync gets slow statements', async (t) => {
   const nodes = await slowNodes(t, 'app-here');
-  const answers = await nodes.visitAll((line) => line.askApp('statement', 1));
+  const answers = await nodes.withConnectionToEach((line) => line.askApp('statement', 1));
   t.ok(answers.filter((answer) => answer !== null).length >= 2);
 });
 
@@ -201,6 +209,9 @@ t.test('[NET-8] a command gets a slow file of epochs', async (t) => {
   await once(server, 'listening');
 
   const endpoints = [{ http: null }, { http: `http://127.0.0.1:${(server.address() as AddressInfo).port}` }];
-  const known = await eventually('the file is whole', async () => (await askEpochs(endpoints, genesis, FIRST_MS))[1]);
+  const known = await eventually(
+    'the file is whole',
+    async () => (await fetchEpochsFromAll(endpoints, genesis, FIRST_MS))[1],
+  );
   t.equal(known.last.epoch, 1);
 });

@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { connect } from '../../../client/index.ts';
 import { native } from '../../../crypto/native.ts';
-import { Healer } from '../../../daemon/app/healing/healer.ts';
+import { AppHealer } from '../../../daemon/app/healing/healer.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { Backfill } from '../../../daemon/node/backfill.ts';
 import { fetchCheckpoint } from '../../../daemon/node/checkpoint-fetch.ts';
-import { observe } from '../../../daemon/node/observer.ts';
-import { Nodes } from '../../../daemon/nodes/nodes.ts';
+import { runObserver } from '../../../daemon/node/observer.ts';
+import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
-import { unprovable } from '../../../protocol/chain/provable.ts';
+import { unprovableBlocks } from '../../../protocol/chain/provable.ts';
 import { STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
@@ -42,7 +42,12 @@ const hashes = world.blocks.map(({ block }) => block.hash);
 const newEpochs = () => new EpochChain({ genesis, crypto: native });
 const count = (node: EpochNode, kind: string) => node.heard.filter((each) => each === kind).length;
 const nodesOf = (list: readonly EpochNode[], signal?: AbortSignal) =>
-  new Nodes({ list: () => list.map(({ url }) => ({ name: url, url })), epochs: newEpochs(), answerMs: 60_000, signal });
+  new RemoteNodes({
+    list: () => list.map(({ url }) => ({ name: url, url })),
+    epochs: newEpochs(),
+    answerMs: 60_000,
+    signal,
+  });
 
 async function serve(t: Test, shape: Shape | null, history = world, name = 'a'): Promise<EpochNode> {
   const node = new EpochNode(history, replicaKey(name));
@@ -61,7 +66,7 @@ async function liarFirst(t: Test, shape: Shape, kind: string) {
   const liar = await serve(t, shape);
   const honest = await serve(t, null);
   const list = () => (count(liar, kind) === 0 ? [liar] : [liar, honest]).map(({ url }) => ({ name: url, url }));
-  return { liar, honest, nodes: new Nodes({ list, epochs: newEpochs() }) };
+  return { liar, honest, nodes: new RemoteNodes({ list, epochs: newEpochs() }) };
 }
 
 function everyShape(title: string, run: (t: Test, shape: Shape, folder: string) => Promise<void>): void {
@@ -78,11 +83,11 @@ everyShape('[LOG-18] a gap is filled with blocks that can be proved', async (t, 
   const take = (at: number) => observer.take(world.blocks[at]!.block, world.blocks[at]!.certificate);
   await log.write([...take(0), ...observer.install(state), ...take(150), ...take(151)]);
   const { honest, nodes } = await liarFirst(t, shape, 'follow');
-  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, filled() {} } });
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, onGapFilled() {} } });
   t.teardown(() => backfill.close());
   await eventually(`${shape}: the gap is filled`, () => log.gaps.length === 0);
   const { blocks } = await log.readDecidedRange({ from: asHeight(1), to: log.head, bytesMax: 1 << 30 });
-  t.same([blocks.length, unprovable(blocks)], [152, []], shape);
+  t.same([blocks.length, unprovableBlocks(blocks)], [152, []], shape);
   if (shape === 'slow') t.ok(count(honest, 'follow'), 'the slow node is left');
 });
 
@@ -130,10 +135,10 @@ for (let i = 0; i < 20; i++) manyEpochs.end({ changes: [set('blockBytesMax', 262
 everyShape('[EPO-18] the epochs are learnt, and a liar gets only a few questions', async (t, shape) => {
   const list = [await serve(t, shape, manyEpochs)];
   const nodes = nodesOf(list);
-  await nodes.learnFromAll();
+  await nodes.fetchEpochsFromAll();
   t.ok(count(list[0]!, 'query-epochs') < 8, shape);
   list.push(await serve(t, null, manyEpochs));
-  await nodes.learnFromAll();
+  await nodes.fetchEpochsFromAll();
   t.equal(nodes.epochs.last.epoch, 20, shape);
 });
 
@@ -149,12 +154,12 @@ everyShape('the lacking outcomes arrive', async (t, shape) => {
   };
   const ending = new AbortController();
   t.teardown(() => ending.abort());
-  new Healer({
-    executor: { process: { has: { healing: true }, fill }, trouble: null },
+  new AppHealer({
+    executor: { process: { has: { healing: true }, fillOutcomes: fill }, trouble: null },
     replica: { log: { lowest: 1, gaps: [] } },
     damage: { has: () => false },
     host: { clearDraft() {} },
-    fallback: { renew() {} },
+    fallback: { maybeRenew() {} },
     isDiskShort: async () => false,
     peers: { nodes },
     signal: ending.signal,
@@ -223,6 +228,6 @@ everyShape('[EPO-17] an observer stores an ended epoch', async (t, shape, dataDi
   const config = { ...loaded, listen: { ...listen, port: 0 } };
   const keys = [{ path: files.key, secret: SecretKey.generate() }];
   const signal = AbortSignal.timeout(120_000);
-  await eventually(`${shape}: it arrives`, () => observe({ config, keys, until: asEpoch(1), logger, signal }));
+  await eventually(`${shape}: it arrives`, () => runObserver({ config, keys, until: asEpoch(1), logger, signal }));
   t.pass(shape);
 });

@@ -11,10 +11,10 @@ import { native } from '../../../crypto/native.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import {
   encodeEnd,
+  encodeExceptionRecord,
   encodeHead,
   encodeState,
   encodeStepRecord,
-  encodeThrew,
   readSegment,
   SEGMENT_BYTES_MAX,
   type Segment,
@@ -29,7 +29,7 @@ import {
   type RecorderOptions,
   segmentBytesOf,
 } from '../../../daemon/replica/recorder.ts';
-import { folderAt, type RecordingFolder, segmentName } from '../../../daemon/replica/segment-files.ts';
+import { type RecordingFolder, recordingFolderAt, segmentName } from '../../../daemon/replica/segment-files.ts';
 import { randomFrom } from '../../../lab/sim/random.ts';
 import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { LayoutWriter } from '../../../protocol/base/layout.ts';
@@ -88,9 +88,9 @@ class Flight {
 
   step(...inputs: readonly Step[]): Out {
     this.solo.now += 10;
-    this.recorder.before(this.solo.core, inputs, asMillis(this.solo.now));
+    this.recorder.beforeStep(this.solo.core, inputs, asMillis(this.solo.now));
     const out = this.solo.step(...inputs);
-    this.recorder.after(out);
+    this.recorder.afterStep(out);
     return out;
   }
 
@@ -132,7 +132,7 @@ function segment(file: string): Segment {
 /** A small recording: the file, and the flight that made it. */
 async function record(t: Test, name = 'recorder'): Promise<{ file: string; directory: string; flight: Flight }> {
   const directory = join(testdir(t), name);
-  const flight = new Flight({ folder: folderAt(directory) });
+  const flight = new Flight({ folder: recordingFolderAt(directory) });
   flight.step({ type: 'leading', view: asView(0) });
   for (const peer of [1, 2, 3]) flight.step({ type: 'connected', peer: asReplicaId(peer) });
   const out = flight.step({ type: 'bundle', bundle: flight.solo.client.bundle([text('one')]) });
@@ -148,12 +148,12 @@ async function record(t: Test, name = 'recorder'): Promise<{ file: string; direc
 
 t.test('FLR-3: the steps of the next epoch have a segment of their own', async (t) => {
   const directory = join(testdir(t), 'recorder');
-  const flight = new Flight({ folder: folderAt(directory) });
+  const flight = new Flight({ folder: recordingFolderAt(directory) });
   flight.step({ type: 'leading', view: asView(0) });
   flight.step({ type: 'connected', peer: asReplicaId(1) });
   const epoch = genesisEpoch(native.sha256, settingOf(4).genesis);
-  flight.recorder.enter({ epoch, self: asReplicaId(0) }, flight.solo.core);
-  flight.recorder.enter({ epoch, self: asReplicaId(0) }, flight.solo.core);
+  flight.recorder.enterEpoch({ epoch, self: asReplicaId(0) }, flight.solo.core);
+  flight.recorder.enterEpoch({ epoch, self: asReplicaId(0) }, flight.solo.core);
   flight.step({ type: 'bundle', bundle: flight.solo.client.bundle([text('one')]) });
   await flight.close();
   t.equal(flight.recorder.waitingBytes, 0);
@@ -173,7 +173,7 @@ t.test('FLR-3: the steps of the next epoch have a segment of their own', async (
 
 t.test('a ring never takes more than its bytes, and each segment replays by itself', async (t) => {
   const directory = join(testdir(t), 'recorder');
-  const flight = new Flight({ folder: folderAt(directory) });
+  const flight = new Flight({ folder: recordingFolderAt(directory) });
   let most = 0;
   for (let i = 0; i < 30; i++) {
     await flight.fly(1 * MiB);
@@ -209,7 +209,7 @@ t.test('a ring never takes more than its bytes, and each segment replays by itse
 t.test('a restart continues the ring of the previous process; other files stay', async (t) => {
   const { directory, flight } = await record(t);
   writeFileSync(join(directory, 'notes.txt'), 'mine');
-  const next = new Flight({ folder: folderAt(directory) });
+  const next = new Flight({ folder: recordingFolderAt(directory) });
   next.step();
   await next.close();
   t.same(filesIn(directory), [segmentName(1), segmentName(2), 'notes.txt']);
@@ -217,7 +217,7 @@ t.test('a restart continues the ring of the previous process; other files stay',
   t.equal(flight.warnings.length, 0);
   // Many very short runs leave few bytes and few files.
   for (let i = 0; i < RECORDER_LIMITS.filesMin + 3; i++) {
-    const short = new Flight({ folder: folderAt(directory) });
+    const short = new Flight({ folder: recordingFolderAt(directory) });
     short.step();
     await short.close();
   }
@@ -226,17 +226,17 @@ t.test('a restart continues the ring of the previous process; other files stay',
 
 t.test('a ring that is made smaller, and one with less room than a step', async (t) => {
   const directory = join(testdir(t), 'recorder');
-  const large = new Flight({ folder: folderAt(directory) });
+  const large = new Flight({ folder: recordingFolderAt(directory) });
   await large.fly(12 * MiB);
   await large.close();
   t.ok(bytesIn(directory) > 8 * MiB);
-  const small = new Flight({ folder: folderAt(directory), bytesMax: 1 * MiB });
+  const small = new Flight({ folder: recordingFolderAt(directory), bytesMax: 1 * MiB });
   await small.fly(4 * MiB);
   await small.close();
   t.ok(bytesIn(directory) <= 1 * MiB, 'what was there before counts as well');
   t.match(await replay(directory, '--quiet'), { code: 0, stdout: /identical\n$/ });
   const before = filesIn(directory);
-  const tiny = new Flight({ folder: folderAt(directory), bytesMax: MiB / 2 });
+  const tiny = new Flight({ folder: recordingFolderAt(directory), bytesMax: MiB / 2 });
   for (let i = 0; i < 5; i++) tiny.step(tiny.large);
   await tiny.close();
   t.equal(tiny.counts.get('synod_recorder_missed_total step-too-large'), 5);
@@ -250,7 +250,7 @@ t.test('a ring that is made smaller, and one with less room than a step', async 
 
 /** A folder whose disk the test controls. */
 function folderWith(directory: string, append: (bytes: number) => Promise<void>): RecordingFolder {
-  const real = folderAt(directory);
+  const real = recordingFolderAt(directory);
   return {
     ...real,
     async create(number) {
@@ -318,25 +318,25 @@ t.test('a disk that hangs: memory is bounded, and the rest of the segment is lef
 
 t.test('a state that is slow to write, or too large, leaves a gap', async (t) => {
   const directory = join(testdir(t), 'recorder');
-  const flight = new Flight({ folder: folderAt(directory) });
-  const { keyframe } = flight.solo.core;
+  const flight = new Flight({ folder: recordingFolderAt(directory) });
+  const { encodeKeyframe: keyframe } = flight.solo.core;
   // A keyframe that takes a second.
   const slow = (): Uint8Array => {
     flight.now += 1_000;
     return keyframe.call(flight.solo.core, Number.POSITIVE_INFINITY) as Uint8Array; // of any size
   };
-  flight.solo.core.keyframe = slow;
+  flight.solo.core.encodeKeyframe = slow;
   for (let i = 0; i < 40; i++) flight.step(flight.large);
   t.ok(flight.counts.get('synod_recorder_missed_total paced')! > 0, 'one part of fifty of the time');
   flight.now += RECORDER_LIMITS.pace * 1_000;
   flight.step();
   await flight.settle();
-  const none = (() => null) as unknown as typeof flight.solo.core.keyframe; // as when the state exceeds the bound
-  flight.solo.core.keyframe = none;
+  const none = (() => null) as unknown as typeof flight.solo.core.encodeKeyframe; // as when the state exceeds the bound
+  flight.solo.core.encodeKeyframe = none;
   flight.now += RECORDER_LIMITS.pace * 1_000;
   for (let i = 0; i < 40; i++) flight.step(flight.large);
   t.ok(flight.counts.get('synod_recorder_missed_total state-too-large')! > 0);
-  flight.solo.core.keyframe = () => {
+  flight.solo.core.encodeKeyframe = () => {
     throw new Error('a bug');
   };
   flight.now += RECORDER_LIMITS.pauseMs;
@@ -354,17 +354,17 @@ t.test('a state that is slow to write, or too large, leaves a gap', async (t) =>
 
 t.test('if a core throws, the recording ends with its last inputs', async (t) => {
   const directory = join(testdir(t), 'recorder');
-  const flight = new Flight({ folder: folderAt(directory) });
+  const flight = new Flight({ folder: recordingFolderAt(directory) });
   flight.step();
   const { core } = flight.solo;
   // Time that runs backwards is the caller's bug, so the core throws.
   const early = asMillis(flight.solo.now - 1_000);
-  flight.recorder.before(core, [], early);
+  flight.recorder.beforeStep(core, [], early);
   t.throws(() => {
     try {
       core.step([], early);
     } catch (error) {
-      flight.recorder.threw(error);
+      flight.recorder.recordThrow(error);
       throw error;
     }
   });
@@ -434,7 +434,7 @@ function written(
   { head, keyframe, steps, end }: Pick<Segment, 'head' | 'keyframe' | 'steps' | 'end'>,
 ): void {
   const records = steps.flatMap(({ digest, threw, inputs }) =>
-    digest === null ? encodeThrew(threw, [inputs]) : encodeStepRecord(digest, [inputs]),
+    digest === null ? encodeExceptionRecord(threw, [inputs]) : encodeStepRecord(digest, [inputs]),
   );
   writeFileSync(
     file,
@@ -619,7 +619,7 @@ t.test('FLR-3: a small file never causes a large allocation', async (t) => {
   t.match(decodeStep(concat(...encodeStep({ now: asMillis(7), inputs: [other, other] })), context), {
     problem: /input 2 is unknown/,
   });
-  const bundle = new Flight({ folder: folderAt('') }).solo.client.bundle([
+  const bundle = new Flight({ folder: recordingFolderAt('') }).solo.client.bundle([
     new Uint8Array(100_000),
     new Uint8Array(100_000),
   ]);

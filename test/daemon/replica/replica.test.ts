@@ -13,8 +13,8 @@ import { SHARE_LIMITS, SHARE_PRICES } from '../../../daemon/loop/shares.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
 import type { Logger, Meter, PeerTransport } from '../../../daemon/ports.ts';
 import { Clock } from '../../../daemon/replica/clock.ts';
-import { frameInbox } from '../../../daemon/replica/frames.ts';
-import { Speaker } from '../../../daemon/replica/persist-then-send.ts';
+import { createFrameInbox } from '../../../daemon/replica/frames.ts';
+import { ReplicaOutput } from '../../../daemon/replica/persist-then-send.ts';
 import { Replica } from '../../../daemon/replica/replica.ts';
 import { channels } from '../../../daemon/transport/options.ts';
 import { GuardRefusal } from '../../../keys/errors.ts';
@@ -40,9 +40,9 @@ import type { Core, Evidence, Input, Ready } from '../../../protocol/core.ts';
 import { CoreOutput } from '../../../protocol/engine/output.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import {
+  decodePeerFrame,
   firstSpan,
   genesisEpoch,
-  openFrame,
   signingBytes,
   type VerifyContext,
 } from '../../../protocol/verify/verify.ts';
@@ -99,7 +99,7 @@ class TestNetwork implements PeerTransport {
 
   send(to: number | 'all', bytes: Bytes): void {
     const frame = decodeFrame(bytes);
-    const signed = isRefusal(frame) ? frame : openFrame(frame, this.#stage.verify);
+    const signed = isRefusal(frame) ? frame : decodePeerFrame(frame, this.#stage.verify);
     if (isRefusal(signed)) throw new Error(`it sends what nobody can read: ${signed.refused}`);
     this.sent.push({ to, message: signed.message });
     const { trace } = this.#stage;
@@ -112,7 +112,7 @@ class TestNetwork implements PeerTransport {
     this.send('all', bytes);
   }
 
-  punish(peer: number, code: string): void {
+  banPeer(peer: number, code: string): void {
     this.punished.push({ peer, code });
   }
 
@@ -152,7 +152,7 @@ class TestGuard implements Guard {
     throw new Error('nobody asks in these tests');
   }
 
-  stateIn(): GuardState {
+  previewStateIn(): GuardState {
     throw new Error('no epoch ends in these tests');
   }
 
@@ -166,7 +166,7 @@ class TestGuard implements Guard {
 
   readonly rules: Guard['rules'] = {
     endQuarantine: () => {},
-    rememberAllowed: (batch, refused) => {
+    recordAllowedPledges: (batch, refused) => {
       if (batch.pledges.length === 0 && batch.lock === null) return [];
       this.batches.push(batch);
       this.#isWriteDue = true;
@@ -176,7 +176,7 @@ class TestGuard implements Guard {
         return !isRefused;
       });
     },
-    leadIfAllowed: () => {
+    tryRecordLead: () => {
       this.#stage.trace.push('lead');
       return true;
     },
@@ -185,7 +185,7 @@ class TestGuard implements Guard {
     },
   };
 
-  async settle(): Promise<void> {
+  async flushToDisk(): Promise<void> {
     if (!this.#isWriteDue) return;
     this.#isWriteDue = false;
     this.#stage.trace.push('guard begins');
@@ -194,8 +194,8 @@ class TestGuard implements Guard {
     this.#stage.trace.push('guard done');
   }
 
-  async remember(): Promise<void> {}
-  async lead(): Promise<void> {}
+  async recordPledges(): Promise<void> {}
+  async recordLead(): Promise<void> {}
   async readmit(): Promise<void> {}
 
   sign(pledge: ReplicaPledge, payload: Bytes): Bytes {
@@ -232,9 +232,9 @@ class TestCore implements Core {
   readonly grants = () => [];
   readonly steps: { readonly inputs: readonly Input[]; readonly now: Millis }[] = [];
   answer: (inputs: readonly Input[], now: Millis) => Partial<Ready> = () => ({});
-  wants: Core['wants'] = () => true;
-  presses?: NonNullable<Core['presses']>;
-  found: Core['found'] = [];
+  isWorthVerifying: Core['isWorthVerifying'] = () => true;
+  needsStepNow?: NonNullable<Core['needsStepNow']>;
+  unreportedEvidence: Core['unreportedEvidence'] = [];
   successor: Core['successor'] = null;
 
   step(inputs: readonly Input[], now: Millis): Ready {
@@ -242,7 +242,7 @@ class TestCore implements Core {
     return outOf({ wakeAt: asMillis(now + 60_000), ...this.answer(inputs, now) });
   }
 
-  pooled(): undefined {
+  findInMempool(): undefined {
     return undefined;
   }
 
@@ -254,7 +254,7 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
-  uplink(): ReturnType<Core['uplink']> {
+  uplinkLoad(): ReturnType<Core['uplinkLoad']> {
     return {
       isFull: false,
       wasFull: false,
@@ -266,7 +266,7 @@ class TestCore implements Core {
   }
   explainMempool = () => ({ oldestMs: null, oldest: null, controls: [] });
 
-  takeOver(): never {
+  inheritFrom(): never {
     throw new Error('not asked for');
   }
 
@@ -274,7 +274,7 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
-  keyframe(): never {
+  encodeKeyframe(): never {
     throw new Error('not asked for');
   }
 
@@ -289,7 +289,7 @@ class TestCore implements Core {
 }
 
 function outOf(ready: Partial<Ready>): Ready {
-  return { ...new CoreOutput().ready(asMillis(0)), ...ready };
+  return { ...new CoreOutput().toReady(asMillis(0)), ...ready };
 }
 
 const pledged = (...pledges: ReplicaPledge[]): Pick<Ready, 'pledges'> => ({
@@ -397,7 +397,7 @@ class Stage {
       meter: this.#meter,
       logger: this.#logger,
       head: { height: asHeight(0), hash: other(9), certificate: null },
-      evidence: { found: (piece) => this.evidence.push(piece), entered: () => {} },
+      evidence: { storeEvidence: (piece) => this.evidence.push(piece), storeNewViews: () => {} },
       recorder: null,
     });
     test.teardown(() => replica.stop());
@@ -407,21 +407,21 @@ class Stage {
 
   speaker(test: { teardown(end: () => unknown): void }) {
     const back: Input[] = [];
-    const speaker = new Speaker({
+    const speaker = new ReplicaOutput({
       document: this.verify.document,
       self: asReplicaId(this.self),
       log: this.log,
       guard: this.guard,
       meter: this.#meter,
       logger: this.#logger,
-      back: (inputs) => back.push(...inputs),
-      failed: (error) => {
+      returnToCore: (inputs) => back.push(...inputs),
+      onWriteFailed: (error) => {
         throw error;
       },
     });
     speaker.start(this.network);
     test.teardown(() => speaker.stop());
-    return { speaker, back, say: (ready: Partial<Ready>) => speaker.speak(outOf(ready)) };
+    return { speaker, back, say: (ready: Partial<Ready>) => speaker.persistThenSend(outOf(ready)) };
   }
 }
 
@@ -464,7 +464,7 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
   const stage = await Stage.open(t);
   const core = new TestCore();
   const looked = new Map<number, number>();
-  core.wants = (_, sender) => {
+  core.isWorthVerifying = (_, sender) => {
     looked.set(sender, (looked.get(sender) ?? 0) + 1);
     return false;
   };
@@ -474,8 +474,8 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
   const honest = stage.frame(2, status());
   const dropped = () => stage.counts.get('synod_queue_dropped_total') ?? 0;
   for (let round = 1; round <= 2; round++) {
-    for (let i = 0; i < framesPerPeerMax + 7; i++) replica.frame(asReplicaId(1), flood);
-    for (let i = 0; i < 5; i++) replica.frame(asReplicaId(2), honest);
+    for (let i = 0; i < framesPerPeerMax + 7; i++) replica.onFrame(asReplicaId(1), flood);
+    for (let i = 0; i < 5; i++) replica.onFrame(asReplicaId(2), honest);
     t.equal(replica.queueDepths().frames, framesPerPeerMax + 5);
     t.equal(replica.queueDepths().frameBytes, framesPerPeerMax * flood.length + 5 * honest.length);
     t.equal(dropped(), 7 * round, 'counted');
@@ -489,7 +489,7 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
     t.equal(replica.queueDepths().frameBytes, 0);
   }
   const request = stage.frame(1, { kind: 'fetch-checkpoint' });
-  for (let i = 0; i < framesPerPeerMax / 2; i++) replica.frame(asReplicaId(1), request);
+  for (let i = 0; i < framesPerPeerMax / 2; i++) replica.onFrame(asReplicaId(1), request);
   const paused = [1, 2].flatMap((id) =>
     channels.filter((channel) => replica.overloaded(asReplicaId(id), channel)).map((channel) => `${id} ${channel}`),
   );
@@ -499,7 +499,7 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
 t.test('a turn takes no further frame when its time is up, and the next one takes the rest (A32)', async (t) => {
   const stage = await Stage.open(t);
   const core = new TestCore();
-  core.wants = () => {
+  core.isWorthVerifying = () => {
     // A frame that takes more than a whole turn.
     const end = performance.now() + LOOP_LIMITS.turnMsMax + 5;
     while (performance.now() < end);
@@ -509,7 +509,7 @@ t.test('a turn takes no further frame when its time is up, and the next one take
   await turns();
   core.steps.length = 0;
   const order = [1, 2, 0, 1, 2];
-  for (const id of order) replica.frame(asReplicaId(id), stage.frame(id, status()));
+  for (const id of order) replica.onFrame(asReplicaId(id), stage.frame(id, status()));
   const between: number[] = [];
   const watch = setInterval(() => between.push(core.steps.length), 1);
   t.teardown(() => clearInterval(watch));
@@ -556,12 +556,12 @@ t.test('only the peer that breaks a rule is punished, with the code of that rule
     [1, stage.frame(2, status()), 'not-the-sender'],
     [2, stage.frame(0, proposal(stage.solo.block())), 'not-the-sender'],
   ];
-  for (const [from, bytes] of honest) replica.frame(asReplicaId(from), bytes);
+  for (const [from, bytes] of honest) replica.onFrame(asReplicaId(from), bytes);
   await eventually('the core has heard the honest messages', () => core.heard.flat().length === honest.length);
   t.strictSame(core.heard.flat(), [1, 2, 2, 2], 'pledges prove themselves, whoever brings them');
   t.strictSame(stage.network.punished, []);
   for (const [i, [from, bytes, code]] of faulty.entries()) {
-    replica.frame(asReplicaId(from), bytes);
+    replica.onFrame(asReplicaId(from), bytes);
     await eventually(`the sender is punished for ${code}`, () => stage.network.punished.length > i);
     t.strictSame(stage.network.punished[i], { peer: from, code }, 'whoever brought it');
   }
@@ -569,7 +569,7 @@ t.test('only the peer that breaks a rule is punished, with the code of that rule
   t.equal(stage.counts.get('synod_refusals_total'), faulty.length);
 
   core.answer = () => ({ refusals: [{ from: asReplicaId(2), kind: 'commit', code: 'equivocation' }] });
-  replica.frame(asReplicaId(1), stage.frame(2, commit));
+  replica.onFrame(asReplicaId(1), stage.frame(2, commit));
   await eventually(
     'the sender of a message that the core refuses is punished',
     () => stage.network.punished.length > faulty.length,
@@ -578,9 +578,9 @@ t.test('only the peer that breaks a rule is punished, with the code of that rule
 
   // A late message is not an offence, and is not worth checking.
   core.answer = () => ({});
-  core.wants = () => false;
+  core.isWorthVerifying = () => false;
   const { checked } = stage;
-  for (const [from, bytes] of honest) replica.frame(asReplicaId(from), bytes);
+  for (const [from, bytes] of honest) replica.onFrame(asReplicaId(from), bytes);
   await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   await turns();
   t.equal(stage.network.punished.length, faulty.length + 1);
@@ -600,8 +600,8 @@ t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for th
     });
   const early = [stage.frame(1, of(1)), carried(1), stage.frame(2, of(1))];
   const others = [stage.frame(1, of(2)), carried(2)];
-  for (const bytes of [...early.slice(0, 2), ...others]) replica.frame(asReplicaId(1), bytes);
-  replica.frame(asReplicaId(2), early[2]!);
+  for (const bytes of [...early.slice(0, 2), ...others]) replica.onFrame(asReplicaId(1), bytes);
+  replica.onFrame(asReplicaId(2), early[2]!);
   await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   await turns();
   t.strictSame(stage.network.punished, [], 'nobody is blamed');
@@ -627,22 +627,22 @@ t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for th
       headerBytes: later.headerBytes,
     },
   ];
-  for (const answer of answers) replica.frame(asReplicaId(1), stage.frame(1, answer));
+  for (const answer of answers) replica.onFrame(asReplicaId(1), stage.frame(1, answer));
   await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   t.strictSame([stage.network.punished, core.heard.flat()], [[], []]);
-  replica.frame(asReplicaId(1), carried(0));
+  replica.onFrame(asReplicaId(1), carried(0));
   await eventually('a stranger to this epoch is punished', () => stage.network.punished.length === 1);
   // A block exceeds these limits, and a batch does not.
   const block = stage.solo.block();
   const { parameters } = stage.verify;
   Object.assign(stage.verify, { parameters: { ...parameters, blockBundlesMax: 0 } });
-  replica.frame(asReplicaId(2), stage.frame(2, batch(block.bundles)));
-  replica.frame(asReplicaId(0), stage.frame(0, proposal(block)));
+  replica.onFrame(asReplicaId(2), stage.frame(2, batch(block.bundles)));
+  replica.onFrame(asReplicaId(0), stage.frame(0, proposal(block)));
   await eventually('the block is refused, and the bundles are not', () => stage.network.punished.length === 2);
   t.match(stage.network.punished[1], { peer: 0 });
-  for (let i = 0; i < LOOP_LIMITS.earlyFramesPerPeerMax; i++) replica.frame(asReplicaId(2), early[2]!);
+  for (let i = 0; i < LOOP_LIMITS.earlyFramesPerPeerMax; i++) replica.onFrame(asReplicaId(2), early[2]!);
   await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
-  const { frames } = replica.leave();
+  const { frames } = replica.stopAndTakeInputs();
   t.strictSame(
     frames.filter(({ from }) => from === 1).map(({ frame }) => frame),
     early.slice(0, 2),
@@ -671,19 +671,19 @@ t.test('[EPO-23] any frame under the key of a later epoch is kept for that epoch
     new Uint8Array(50),
   ];
   const one = asReplicaId(1);
-  for (const bytes of said) replica.frame(one, bytes, next.publicKey);
+  for (const bytes of said) replica.onFrame(one, bytes, next.publicKey);
   await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   // An answer to a request from this replica's own epoch.
-  replica.frame(one, under({ kind: 'block-data', block }), next.publicKey);
+  replica.onFrame(one, under({ kind: 'block-data', block }), next.publicKey);
   await eventually('the answer has arrived', () => core.heard.flat().length > 0);
   t.strictSame(core.heard.flat(), [1], 'and nothing else');
   t.strictSame(stage.network.sent, []);
   t.strictSame(stage.network.punished, []);
   // Unread frames that were sent under the previous key belong to this epoch.
-  replica.frame(one, stage.frame(1, vote('commit', block)));
+  replica.onFrame(one, stage.frame(1, vote('commit', block)));
   const waits = under({ kind: 'fetch-checkpoint' });
-  replica.frame(one, waits, next.publicKey);
-  const { frames } = replica.leave();
+  replica.onFrame(one, waits, next.publicKey);
+  const { frames } = replica.stopAndTakeInputs();
   t.strictSame(
     frames.map(({ from, key }) => [from, key]),
     [...said.map(() => [1, next.publicKey]), [1, undefined], [1, next.publicKey]],
@@ -692,12 +692,12 @@ t.test('[EPO-23] any frame under the key of a later epoch is kept for that epoch
   // Answers are checked as usual, and the peer still has only one share.
   const other = await Stage.open(t);
   const second = other.replica(t, new TestCore());
-  second.frame(one, under({ kind: 'block-data', block }, simulationKey('nobody')), next.publicKey);
+  second.onFrame(one, under({ kind: 'block-data', block }, simulationKey('nobody')), next.publicKey);
   await eventually('a stranger’s answer is refused', () => other.network.punished.length === 1);
   const { earlyFramesPerPeerMax } = LOOP_LIMITS;
-  for (let i = 0; i < earlyFramesPerPeerMax + 5; i++) second.frame(one, said[2]!, next.publicKey);
+  for (let i = 0; i < earlyFramesPerPeerMax + 5; i++) second.onFrame(one, said[2]!, next.publicKey);
   await eventually('the queue of frames is empty', () => second.queueDepths().frames === 0);
-  t.equal(second.leave().frames.length, earlyFramesPerPeerMax);
+  t.equal(second.stopAndTakeInputs().frames.length, earlyFramesPerPeerMax);
 });
 
 for (const when of ['in epoch 0', 'where headers name a document'] as const)
@@ -729,8 +729,8 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
       const refused = () => stage.network.punished.length;
       const taken = () => core.heard.flat().length;
 
-      replica.frame(one, answer(voteBy(0), voteBy(1), voteBy(2)), next.publicKey);
-      replica.frame(one, answer(voteBy(0), voteBy(2), voteBy(3)), next.publicKey);
+      replica.onFrame(one, answer(voteBy(0), voteBy(1), voteBy(2)), next.publicKey);
+      replica.onFrame(one, answer(voteBy(0), voteBy(2), voteBy(3)), next.publicKey);
       await eventually('both are read', () => taken() + refused() === 2);
       t.strictSame(stage.network.punished, [], 'nobody is blamed');
       t.strictSame(core.heard.flat(), [1, 1]);
@@ -743,7 +743,7 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
       ] as const) {
         const heard = taken();
         const before = refused();
-        replica.frame(one, bad, next.publicKey);
+        replica.onFrame(one, bad, next.publicKey);
         await eventually(what, () => taken() + refused() > heard + before);
         t.strictSame([taken(), refused()], [heard, before + 1], what);
       }
@@ -766,9 +766,9 @@ t.test('[EPO-22] [EPO-23] at the switch, frames are assigned to the member that 
   const after = (await Stage.open(t)).replica(t, new TestCore());
   Object.defineProperty(after, 'document', { value: { ...document, members } });
   const heard: (readonly [number, number])[] = [];
-  Object.defineProperty(after, 'frame', { value: (from: number, bytes: Bytes) => heard.push([from, bytes[0]!]) });
+  Object.defineProperty(after, 'onFrame', { value: (from: number, bytes: Bytes) => heard.push([from, bytes[0]!]) });
   const say = (from: number, what: number, key?: Bytes) =>
-    succession.frame(asReplicaId(from), Uint8Array.of(what), key);
+    succession.onFrame(asReplicaId(from), Uint8Array.of(what), key);
   say(0, 1);
   say(1, 2);
   say(1, 3, newOfOne.publicKey);
@@ -777,7 +777,7 @@ t.test('[EPO-22] [EPO-23] at the switch, frames are assigned to the member that 
   // By then the key belongs to a different member, so this peer is a thief.
   say(2, 6, newOfOne.publicKey);
   say(2, 7, stage.keys[2]!.publicKey);
-  succession.enter(after, stage.network, []);
+  succession.switchTo(after, stage.network, []);
   t.strictSame(heard, [
     [0, 3],
     [1, 4],
@@ -797,7 +797,7 @@ t.test('one turn checks no more votes than a quorum needs (PBFT-P-2)', async (t)
   const peers = [0, 1, 2, 4, 5, 6];
   const checks = async (frames: readonly (readonly [number, Bytes])[]): Promise<number> => {
     const before = stage.checked;
-    for (const [from, bytes] of frames) replica.frame(asReplicaId(from), bytes);
+    for (const [from, bytes] of frames) replica.onFrame(asReplicaId(from), bytes);
     await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
     await turns();
     return stage.checked - before;
@@ -816,13 +816,13 @@ t.test('one turn checks no more votes than a quorum needs (PBFT-P-2)', async (t)
   const own = await Stage.open(t);
   const core = new TestCore();
   const told: number[] = [];
-  core.wants = (_message, _sender, others) => {
+  core.isWorthVerifying = (_message, _sender, others) => {
     told.push(others?.size ?? -1);
     return true;
   };
   const fresh = own.replica(t, core);
   for (const ids of [[0, 1], [2]]) {
-    for (const id of ids) fresh.frame(asReplicaId(id), own.frame(id, vote('commit', first!)));
+    for (const id of ids) fresh.onFrame(asReplicaId(id), own.frame(id, vote('commit', first!)));
     await eventually('the queue of frames is empty', () => fresh.queueDepths().frames === 0);
     await turns();
   }
@@ -851,12 +851,12 @@ t.test('[LOOP-2] no needed vote is dropped unread, in whichever order a liar sen
   const completes = (phase: VotePhase, ...turns: readonly Frames[]): boolean => {
     const { core } = new Solo({ n }).connect();
     const parts = { core: core as unknown as Core, verify: context, meter }; // the core receives only its own kinds
-    const inbox = frameInbox({ ...parts, now: () => performance.now(), refused() {} });
+    const inbox = createFrameInbox({ ...parts, now: () => performance.now(), onRefused() {} });
     for (const frames of turns) {
       for (const [from, bytes] of frames) inbox.push({ from: asReplicaId(from), frame: bytes });
       while (inbox.size > 0) {
         const inputs: Input[] = [];
-        inbox.take(inputs);
+        inbox.drainInto(inputs);
         core.step(inputs as Parameters<typeof core.step>[0], asMillis(solo.now)); // as above
       }
     }
@@ -912,13 +912,13 @@ const among = <Item>(items: readonly Item[], more: readonly Item[]): (readonly I
 t.test('[LOOP-1] votes that complete no quorum wait unchecked until something else causes a turn', async (t) => {
   const stage = await Stage.open(t);
   const core = new TestCore();
-  core.presses = ({ kind }, _sender, others) => kind !== 'prepare' || others.size >= 2;
+  core.needsStepNow = ({ kind }, _sender, others) => kind !== 'prepare' || others.size >= 2;
   const replica = stage.replica(t, core);
   await turns();
   core.steps.length = 0;
   const [one, two, three] = [1, 2, 3].map(() => stage.solo.block()) as [Block, Block, Block];
   const hear = async (id: number, block: Block, { spoilt = false } = {}) => {
-    replica.frame(asReplicaId(id), stage.frame(id, vote('prepare', block), { spoilt }));
+    replica.onFrame(asReplicaId(id), stage.frame(id, vote('prepare', block), { spoilt }));
     await turns();
   };
   await hear(0, one);
@@ -929,13 +929,13 @@ t.test('[LOOP-1] votes that complete no quorum wait unchecked until something el
   t.strictSame([core.heard, replica.queueDepths().frames], [[[0, 0, 1, 1]], 0], 'all that waited, as it came');
 
   await hear(2, two);
-  replica.frame(asReplicaId(1), stage.frame(1, status()));
+  replica.onFrame(asReplicaId(1), stage.frame(1, status()));
   await turns();
   t.strictSame(core.heard.slice(1), [[2, 1]], 'with whatever comes');
 
   // This replica's own vote counts too.
   core.answer = () => pledged(vote('prepare', three));
-  replica.connected(asReplicaId(1));
+  replica.onConnected(asReplicaId(1));
   await eventually('the replica signs its own prepare', () => stage.trace.includes('signed prepare 0/3'));
   core.answer = () => ({});
   await turns();
@@ -945,11 +945,11 @@ t.test('[LOOP-1] votes that complete no quorum wait unchecked until something el
 
   // An unwanted frame causes no turn. An unreadable or unsigned frame causes one as soon as it is examined.
   const { checked } = stage;
-  core.wants = () => false;
+  core.isWorthVerifying = () => false;
   await hear(1, three);
   t.strictSame([core.steps.length, replica.queueDepths().frames, stage.checked], [4, 0, checked]);
-  core.wants = () => true;
-  replica.frame(
+  core.isWorthVerifying = () => true;
+  replica.onFrame(
     asReplicaId(2),
     encodeFrame({ ...frameOf(stage.frame(2, vote('prepare', one))), payload: Uint8Array.of(1) }),
   );
@@ -1008,7 +1008,7 @@ t.test('[BUDGET-3] the log is read for one request of each peer at a time (PBFT-
   };
   const ask = async (from: number, count: number) => {
     const bytes = stage.frame(from, { kind: 'fetch-block', height: header.height, hash });
-    for (let i = 0; i < count; i++) replica.frame(asReplicaId(from), bytes);
+    for (let i = 0; i < count; i++) replica.onFrame(asReplicaId(from), bytes);
     await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
     await turns();
   };
@@ -1034,24 +1034,24 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
   t.teardown(() => Reflect.deleteProperty(performance, 'now'));
   const replica = stage.replica(t, stage.solo.connect().core, new Clock({ wall: () => stage.solo.now }));
   const block = stage.solo.block({ bundles: [stage.solo.client.bundle([new Uint8Array(60_000)])] });
-  replica.frame(asReplicaId(0), stage.frame(0, proposal(block)));
+  replica.onFrame(asReplicaId(0), stage.frame(0, proposal(block)));
   await eventually('the replica votes', () => stage.network.names.includes('prepare 0/1'));
   const request = stage.frame(1, { kind: 'fetch-block', height: block.header.height, hash: block.hash });
   const answers = () => stage.network.names.filter((name) => name === 'block-data').length;
   const most = SHARE_LIMITS.creditMs / (SHARE_PRICES.byteOut * 60_000);
   for (let asked = 1; asked < most && !replica.overloaded(asReplicaId(1), 'bulk'); asked++) {
-    replica.frame(asReplicaId(1), request);
+    replica.onFrame(asReplicaId(1), request);
     await eventually('the answer has arrived', () => answers() === asked);
   }
   t.ok(replica.overloaded(asReplicaId(1), 'bulk') && answers() > most / 2, `after ${answers()} answers`);
   t.notOk(replica.overloaded(asReplicaId(1), 'vote'));
-  for (let ms = 0; ms < 2 * SHARE_LIMITS.creditMs; ms += SHARE_PRICES.connection) replica.connected(asReplicaId(2));
+  for (let ms = 0; ms < 2 * SHARE_LIMITS.creditMs; ms += SHARE_PRICES.connection) replica.onConnected(asReplicaId(2));
   t.ok(replica.overloaded(asReplicaId(2), 'vote'));
 
   for (now = 900; now <= 1_100; now += 200) {
     stage.solo.now += 200;
     const next = stage.solo.block();
-    replica.frame(asReplicaId(0), stage.frame(0, proposal(next)));
+    replica.onFrame(asReplicaId(0), stage.frame(0, proposal(next)));
     await eventually('the replica votes for the next block', () =>
       stage.network.names.includes(`prepare 0/${next.header.height}`),
     );
@@ -1062,7 +1062,7 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
     explanation: replica.view.core.explain(),
     draining: false,
     writingMs: 0,
-    throttled: replica.throttled(),
+    throttled: replica.throttledPeers(),
   };
   t.match(
     diagnose(report).causes.find(({ code }) => code === 'throttled'),
@@ -1131,8 +1131,8 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
       ]);
   t.strictSame(called(), [[0, 1]], 'at the start, with what the log still serves');
 
-  core.wants = () => false;
-  for (let i = 0; i < 20; i++) replica.frame(asReplicaId(1), stage.frame(1, status(i)));
+  core.isWorthVerifying = () => false;
+  for (let i = 0; i < 20; i++) replica.onFrame(asReplicaId(1), stage.frame(1, status(i)));
   await time.to(start + 99);
   await turns();
   t.equal(replica.queueDepths().frames, 0);
@@ -1142,12 +1142,12 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
   t.strictSame(called(), [[100, 0]], 'on time, though nothing came');
 
   // Each input postpones the deadline a little, so the alarm fires early and is set again.
-  core.wants = () => true;
+  core.isWorthVerifying = () => true;
   const { alarms } = time;
   for (let i = 1; i <= 50; i++) {
     time.now = start + 100 + i;
     wakeAt = start + 200 + i;
-    replica.frame(asReplicaId(1), stage.frame(1, status(i)));
+    replica.onFrame(asReplicaId(1), stage.frame(1, status(i)));
     await turns();
   }
   t.strictSame(
@@ -1164,7 +1164,7 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
   // A deadline that is earlier than the current alarm.
   time.now = start + 260;
   wakeAt = start + 270;
-  replica.frame(asReplicaId(1), stage.frame(1, status()));
+  replica.onFrame(asReplicaId(1), stage.frame(1, status()));
   await turns();
   wakeAt = start + 400;
   await time.to(start + 270);
@@ -1330,7 +1330,7 @@ t.test(
       const replica = stage.replica(t, core);
       await turns();
       const fatal: string[] = [];
-      replica.subscribe({ fatal: (error) => fatal.push(error.message) });
+      replica.subscribe({ onFatalError: (error) => fatal.push(error.message) });
       const block = stage.solo.block();
       stage.slowDisk = true;
       stage.guard.slow = true;
@@ -1339,7 +1339,7 @@ t.test(
         records: [stored(block)],
         ...pledged(vote('prepare', block)),
       });
-      replica.frame(asReplicaId(1), stage.frame(1, status()));
+      replica.onFrame(asReplicaId(1), stage.frame(1, status()));
       await eventually('the guard and the log both write', () => stage.trace.includes('guard begins') && stage.writing);
       const sent = stage.network.sent.length;
       if (what.startsWith('the log')) stage.finish('fail');
@@ -1348,7 +1348,7 @@ t.test(
         core.answer = () => {
           throw new InvariantViolation('broken');
         };
-        replica.frame(asReplicaId(1), stage.frame(1, status()));
+        replica.onFrame(asReplicaId(1), stage.frame(1, status()));
       }
       await eventually('the replica has failed', () => replica.fatal !== null);
       if (what.endsWith('after it')) {
@@ -1357,8 +1357,8 @@ t.test(
       }
       await turns();
       const calls = core.steps.length;
-      for (let i = 0; i < 3; i++) replica.frame(asReplicaId(1), stage.frame(1, status(i)));
-      replica.connected(asReplicaId(2));
+      for (let i = 0; i < 3; i++) replica.onFrame(asReplicaId(1), stage.frame(1, status(i)));
+      replica.onConnected(asReplicaId(2));
       await turns();
       t.equal(fatal.length, 1, `${what}: said once`);
       t.notOk(
@@ -1380,12 +1380,12 @@ t.test('REC-9, ACC-2: evidence that was found in the step that stops a replica i
   await turns();
   const [first, second] = [stage.solo.block(), stage.solo.block()].map((block) => said(2, vote('prepare', block)));
   core.answer = () => {
-    core.found = [{ culprit: asReplicaId(2), first: first!, second: second! }];
+    core.unreportedEvidence = [{ culprit: asReplicaId(2), first: first!, second: second! }];
     throw new InvariantViolation('guard-behind: as told');
   };
-  replica.frame(asReplicaId(1), stage.frame(1, status()));
+  replica.onFrame(asReplicaId(1), stage.frame(1, status()));
   await eventually('the replica has failed', () => replica.fatal !== null);
-  t.strictSame(stage.evidence, core.found);
+  t.strictSame(stage.evidence, core.unreportedEvidence);
 });
 
 t.test(

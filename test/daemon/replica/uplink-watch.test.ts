@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
-import { healthStatusOf, judge } from '../../../daemon/inspect/why/health.ts';
+import { assessHealth, healthStatusOf } from '../../../daemon/inspect/why/health.ts';
 import { diagnoseNetwork } from '../../../daemon/inspect/why/network.ts';
 import { UplinkWatch } from '../../../daemon/replica/uplink-watch.ts';
 import type { UplinkLoad } from '../../../protocol/explanation.ts';
@@ -19,11 +19,11 @@ function watching() {
   };
   let load = idle;
   let now = 0;
-  const watch = new UplinkWatch({ uplink: () => load });
+  const watch = new UplinkWatch({ uplinkLoad: () => load });
   /** Lets time pass under this load, and returns the report. */
   return (ms: number, more: Partial<UplinkLoad> = {}) => {
     load = { ...idle, ...more };
-    for (const end = now + ms; now < end; now += 100) watch.note(now);
+    for (const end = now + ms; now < end; now += 100) watch.sample(now);
     return watch.isFull(now);
   };
 }
@@ -47,7 +47,7 @@ t.test('`synod why` names every full uplink last, and every replica stays ready'
   const asked = ask();
   const { action } = diagnoseNetwork({ members: 4, quorum: 3, asked });
   const names = asked.map(({ replica }) => `node-${replica}`);
-  t.match(healthStatusOf(judge({ protocol: 'pbft', names, timeoutMs: T, asked })), {
+  t.match(healthStatusOf(assessHealth({ protocol: 'pbft', names, timeoutMs: T, asked })), {
     level: 'well',
     headline: 'at capacity: the uplinks of node-0 and node-1 are full',
   });

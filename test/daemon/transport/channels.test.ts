@@ -83,7 +83,8 @@ t.test(
 );
 
 const lines = (node: Node) => node.logs.filter((line) => !line.startsWith('debug') && !line.includes('peer connected'));
-const codeAt = (node: Node, peer: number) => node.transport.failures().find(({ replica }) => replica === peer)?.code;
+const codeAt = (node: Node, peer: number) =>
+  node.transport.connectionFailures().find(({ replica }) => replica === peer)?.code;
 const quick = { sweepMs: 20, backoffMsMin: 5, backoffMsMax: 20 };
 
 t.test('the reason of failed dials is reported, and logged once for each change', async (t) => {

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import t from 'tap';
-import { Connection, Flusher } from '../../../daemon/transport/connection.ts';
+import { Connection, WriteCoalescer } from '../../../daemon/transport/connection.ts';
 import { type ConnectionLimits, defaultOptions as options } from '../../../daemon/transport/options.ts';
 
 /** Sends so many bytes to a reader that answers its first `pongs` pings. Returns the seconds until it is cut off. */
@@ -11,11 +11,19 @@ function secondsUntilCut(limits: ConnectionLimits, bytes: number, pongs = 0): nu
   const ping = (payload: string) => pongs-- > 0 && ws.emit('pong', Buffer.from(payload));
   const ws: EventEmitter = Object.assign(new EventEmitter(), { send() {}, terminate() {}, ping });
   const socket = Object.assign(new EventEmitter(), { writableLength: 0, cork() {}, uncork() {} });
-  const parts = { ws, socket, options, limits, flow: { sent() {} }, flusher: new Flusher(), random: Math.random };
+  const parts = {
+    ws,
+    socket,
+    options,
+    limits,
+    flow: { countSent() {} },
+    flusher: new WriteCoalescer(),
+    random: Math.random,
+  };
   const connection = new Connection({ ...parts, now: () => now } as never);
 
   connection.send(new Uint8Array(bytes));
-  for (; connection.open; now += options.sweepMs) connection.sweep(now);
+  for (; connection.isOpen; now += options.sweepMs) connection.checkLiveness(now);
   return Math.floor(now / 1_000);
 }
 

@@ -3,18 +3,18 @@
 
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { checkSync } from '../../../cli/node/doctor/host.ts';
+import { checkFsyncTimes } from '../../../cli/node/doctor/host.ts';
 import { checkClock, checkVersions } from '../../../cli/node/doctor/peers.ts';
-import { FORGET_MS, Processes, stampOf } from '../../../daemon/transport/processes.ts';
+import { FORGET_MS, ProcessTracker, processStampOf } from '../../../daemon/transport/processes.ts';
 import { ownBuild } from '../../../daemon/version.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Node, one, zero } from '../../support/sockets/transport-world.ts';
 
 t.test('only processes whose lives overlap are duplicates', async (t) => {
-  const processes = new Processes();
+  const processes = new ProcessTracker();
   const saw = (stamp: string, provenAt: number, now: number) => {
-    processes.saw({ stamp, ip: `${stamp}@${now}`, provenAt }, now);
-    return processes.concurrent(now);
+    processes.recordSighting({ stamp, ip: `${stamp}@${now}`, provenAt }, now);
+    return processes.findConcurrentAddresses(now);
   };
   saw('a', 0, 1);
   t.strictSame([saw('a', 2, 3), saw('a', 4, 5)], [[], []], 'reconnects from other addresses');
@@ -22,7 +22,7 @@ t.test('only processes whose lives overlap are duplicates', async (t) => {
   t.strictSame(saw('a', 9, 12), [], 'a late answer of the dead process');
   t.strictSame(saw('a', 13, 14), ['a@14', 'b@11']);
   t.strictSame(saw('a', FORGET_MS + 10, FORGET_MS + 11), [], 'the second one has gone');
-  t.equal(stampOf(randomBytes(32)), stampOf(randomBytes(32)), 'a build without stamps');
+  t.equal(processStampOf(randomBytes(32)), processStampOf(randomBytes(32)), 'a build without stamps');
 });
 
 for (const [self, peer] of [
@@ -41,7 +41,7 @@ for (const [self, peer] of [
     const connected = (times: number) =>
       eventually(`the peer has connected ${times} times`, () => witness.seen(`connected ${peer}`) >= times);
     await connected(1);
-    witness.transport.punish(peer, 'cut', false);
+    witness.transport.banPeer(peer, 'cut', false);
     await connected(2);
     await first.close();
     await open(peer, [[self, witness.port]], { port });
@@ -49,10 +49,10 @@ for (const [self, peer] of [
     const gauge = `synod_peer_duplicate r${peer}`;
     witness.gauges.delete(gauge);
     await eventually('a sweep sets the gauge', () => witness.gauges.has(gauge));
-    t.strictSame(witness.transport.duplicates(), []);
+    t.strictSame(witness.transport.duplicateProcesses(), []);
     await open(peer, [[self, witness.port]]);
     await eventually('the gauge shows a duplicate', () => witness.gauges.get(gauge) === 1);
-    t.strictSame(witness.transport.duplicates(), [{ replica: peer, addresses: ['127.0.0.1'] }]);
+    t.strictSame(witness.transport.duplicateProcesses(), [{ replica: peer, addresses: ['127.0.0.1'] }]);
   });
 
 t.test('a slow disk, a wrong clock and another version', async (t) => {
@@ -62,7 +62,7 @@ t.test('a slow disk, a wrong clock and another version', async (t) => {
       [1, 1, 600],
       [1, 60, 60],
       [1, 300, 300],
-    ].map((times) => checkSync(times, 1_000).result),
+    ].map((times) => checkFsyncTimes(times, 1_000).result),
     ['ok', 'warn', 'warn', 'fail'],
   );
   const peers = (...offsets: number[]) =>

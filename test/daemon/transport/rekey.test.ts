@@ -82,7 +82,7 @@ function connection(keyA: Key = memberKey(zero), keyB: Key = memberKey(one), non
 
 /** Returns this end's announcement of its next key. */
 const rekey = (end: ConnectionKeys, key: Key, epoch: number): Frame =>
-  framed(signFrame(end.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
+  framed(signFrame(end.changeOwnKey({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
 
 const code = (end: ConnectionKeys, said: Frame) => end.receive(said)?.refused ?? 'taken';
 
@@ -94,7 +94,7 @@ const other = keyOf('other');
 t.test('[WIRE-38] a rekey is good for one connection, from one key to one other, and once', async (t) => {
   const { a, b } = connection();
   const first = rekey(a, next, 1);
-  t.equal(a.renew({ key: next.publicKey, epoch: asEpoch(2) }), null, 'the same key needs no announcement');
+  t.equal(a.changeOwnKey({ key: next.publicKey, epoch: asEpoch(2) }), null, 'the same key needs no announcement');
   const before = b.peer;
 
   t.equal(
@@ -278,13 +278,13 @@ t.test('[EPO-23] a replica with a new key switches first, and its connections st
   const { a, b, ports, toA, toB } = await pairOf(t);
   const before = figures(a, b);
   const change = { epoch: 1, keys: new Map([[zero, next]]), ports };
-  a.transport.enter(epochOf(zero, change));
+  a.transport.enterEpoch(epochOf(zero, change));
   // The lagging peer still receives the frames, and knows their key.
   t.strictSame(await toB('vote'), { from: zero, key: next.publicKey });
   t.strictSame(await toB('bulk'), { from: zero, key: next.publicKey });
   t.match(await toA(), { from: one, key: undefined });
   t.strictSame(b.transport.connectedPeers(), [zero]);
-  b.transport.enter(epochOf(one, change));
+  b.transport.enterEpoch(epochOf(one, change));
   t.strictSame(b.transport.connectedPeers(), [zero]);
   for (const channel of ['vote', 'bulk'] as const) {
     t.match(await toB(channel), { from: zero, key: undefined });
@@ -301,7 +301,7 @@ t.test(
     const { a, b, ports, toA, toB } = await pairOf(t);
     const before = figures(a, b);
     const change = { epoch: 1, keys: new Map([[zero, next]]), ports };
-    b.transport.enter(epochOf(one, change));
+    b.transport.enterEpoch(epochOf(one, change));
     t.strictSame(b.transport.connectedPeers(), []);
     const heard = b.frames.length;
     // The replica honestly sends in its own epoch, under the replaced key.
@@ -310,7 +310,7 @@ t.test(
     const comes = frame(1 << 22);
     b.transport.broadcast(waits, 'vote');
     b.transport.broadcast(comes, 'bulk');
-    a.transport.enter(epochOf(zero, change));
+    a.transport.enterEpoch(epochOf(zero, change));
     await eventually('member 0 has proved its key', () => b.seen('connected 0') >= 2);
     for (const held of [waits, comes])
       await eventually('the held frame has arrived', () =>
@@ -338,20 +338,20 @@ t.test('[EPO-23] two keys in a row while the other is behind, and both with anot
     { epoch: 3, keys: new Map([[zero, afterNext]]), ports },
     { epoch: 4, ports },
   ];
-  for (const step of steps.slice(0, 2)) a.transport.enter(epochOf(zero, step));
+  for (const step of steps.slice(0, 2)) a.transport.enterEpoch(epochOf(zero, step));
   t.strictSame(await toB(), { from: zero, key: afterNext.publicKey });
-  b.transport.enter(epochOf(one, steps[0]!));
+  b.transport.enterEpoch(epochOf(one, steps[0]!));
   t.strictSame(b.transport.connectedPeers(), [], 'it has not the key of this epoch any more');
-  b.transport.enter(epochOf(one, steps[1]!));
+  b.transport.enterEpoch(epochOf(one, steps[1]!));
   t.strictSame(b.transport.connectedPeers(), [zero]);
   t.match(await toB(), { from: zero, key: undefined });
   // Ahead by an epoch in which its key is still the same, and then by one in which it is not.
-  a.transport.enter(epochOf(zero, steps[2]!));
-  a.transport.enter(epochOf(zero, { ...steps[3]!, keys: new Map([[zero, fourth]]) }));
+  a.transport.enterEpoch(epochOf(zero, steps[2]!));
+  a.transport.enterEpoch(epochOf(zero, { ...steps[3]!, keys: new Map([[zero, fourth]]) }));
   t.strictSame(await toB(), { from: zero, key: fourth.publicKey });
-  b.transport.enter(epochOf(one, steps[2]!));
+  b.transport.enterEpoch(epochOf(one, steps[2]!));
   t.strictSame(await toB(), { from: zero, key: fourth.publicKey }, 'it was the member all the time');
-  b.transport.enter(epochOf(one, { ...steps[3]!, keys: new Map([[zero, fourth]]) }));
+  b.transport.enterEpoch(epochOf(one, { ...steps[3]!, keys: new Map([[zero, fourth]]) }));
   t.match(await toB(), { from: zero, key: undefined });
 
   const both = {
@@ -362,9 +362,9 @@ t.test('[EPO-23] two keys in a row while the other is behind, and both with anot
     ]),
     ports,
   };
-  a.transport.enter(epochOf(zero, both));
+  a.transport.enterEpoch(epochOf(zero, both));
   t.strictSame(a.transport.connectedPeers(), []);
-  b.transport.enter(epochOf(one, both));
+  b.transport.enterEpoch(epochOf(one, both));
   await eventually('the other key is proved', () => a.transport.connectedPeers().length === 1);
   t.match(await toA(), { from: one, key: undefined });
   t.match(await toB(), { from: zero, key: undefined });
@@ -380,15 +380,15 @@ t.test(
       { epoch: 1, keys: new Map([[zero, next]]), ports },
       { epoch: 2, keys: new Map([[zero, afterNext]]), ports },
     ];
-    for (const step of steps) a.transport.enter(epochOf(zero, step));
+    for (const step of steps) a.transport.enterEpoch(epochOf(zero, step));
     for (const channel of ['vote', 'bulk'] as const)
       t.strictSame(await toB(channel), { from: zero, key: afterNext.publicKey }, 'it is two epochs ahead');
-    b.transport.enter(epochOf(one, steps[0]!));
+    b.transport.enterEpoch(epochOf(one, steps[0]!));
     t.strictSame(b.transport.connectedPeers(), []);
     const waits = { vote: 1 << 23, bulk: 1 << 24 };
     const heard = a.frames.length;
     for (const channel of ['vote', 'bulk'] as const) b.transport.broadcast(frame(waits[channel]), channel);
-    b.transport.enter(epochOf(one, steps[1]!));
+    b.transport.enterEpoch(epochOf(one, steps[1]!));
     t.strictSame(b.transport.connectedPeers(), [zero]);
     await eventually('the held frames have arrived', () =>
       Object.values(waits).every((mark) => a.frames.some(({ bytes }) => numberOf(bytes) === mark)),
@@ -441,7 +441,7 @@ t.test('[EPO-23] a penalty ends when its key is replaced, and the peer is dialle
   await eventually('member 0 is connected', () => b.seen('connected 0') > 0);
   await toB('bulk');
   // A thief of 1's key misbehaves, and 1 gets a new key.
-  a.transport.punish(one, 'stolen');
+  a.transport.banPeer(one, 'stolen');
   await eventually('member 0 is cut off', () => b.seen('disconnected 0') > 0);
   const change = { epoch: 1, keys: new Map([[one, next]]), ports };
   b.enter(epochOf(one, change));
@@ -466,7 +466,7 @@ t.test('[EPO-23] at most eight proofs per epoch, even if they return to the curr
     for (let i = 0; i < count; i++) {
       said += 1;
       const key = said % 2 === 1 ? next : memberKey(zero);
-      member.send(signFrame(session.renew({ key: key.publicKey, epoch: asEpoch(said) })!, { key }));
+      member.send(signFrame(session.changeOwnKey({ key: key.publicKey, epoch: asEpoch(said) })!, { key }));
     }
     member.send(frame(said));
   };
@@ -498,7 +498,7 @@ t.test(
     await eventually('the thief is connected', () => b.seen('connected 0') > 0);
     thief.send(frame(1));
     await eventually('the thief is heard in its epoch', () => b.frames.length === 1);
-    b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
+    b.transport.enterEpoch(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
     t.strictSame(b.transport.connectedPeers(), []);
     thief.send(frame(2));
     for (const channel of ['vote', 'bulk'] as const) b.transport.broadcast(frame(3), channel);
@@ -525,17 +525,17 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
     return { thief, session };
   };
   const say = (thief: Stranger, session: ConnectionKeys, key: Key, epoch: number) =>
-    thief.send(signFrame(session.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
+    thief.send(signFrame(session.changeOwnKey({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
   const { thief, session } = await steal();
   say(thief, session, other, 7);
   thief.send(frame(1));
   await eventually('the frame for another epoch has arrived', () => b.frames.length === 1);
   t.strictSame(b.frames[0]?.key, other.publicKey, 'and whose it is, the epochs will say');
-  b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
+  b.transport.enterEpoch(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
   t.strictSame(b.transport.connectedPeers(), []);
   thief.send(frame(2));
   // The real member connects without waiting for the thief to leave.
-  b.transport.meet();
+  b.transport.applyPeerChanges();
   const member = new Stranger(b.port, '/peer/vote');
   await shake(member, { key: next, epoch: 1 }, [
     { id: zero, name: 'r0', publicKey: next.publicKey },
@@ -559,7 +559,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
     await eventually('no peer is connected', () => b.transport.connectedPeers().length === 0);
   }
   const { thief: forger, session: forged } = await steal();
-  const message = forged.renew({ key: next.publicKey, epoch: asEpoch(3) })!;
+  const message = forged.changeOwnKey({ key: next.publicKey, epoch: asEpoch(3) })!;
   forger.send(signFrame(message, { key: other, sender: next.publicKey }));
   t.match(await forger.ended, { code: 4001, reason: 'rekey-signature' });
   t.equal(b.count('synod_transport_punished_total r0'), 0, 'nobody is punished for what a thief does');
@@ -590,10 +590,10 @@ t.test('[EPO-23] clients learn the new key before it is used, on their existing 
   const session = await sessionOf(stranger, keyOf('client'), 'client');
   await eventually('a client is connected', () => node.clients.length === 1);
   const [{ socket } = { socket: null }] = node.clients;
-  node.transport.enter(epochOf(zero, { epoch: 1 }));
+  node.transport.enterEpoch(epochOf(zero, { epoch: 1 }));
   socket?.send(frame(1));
   t.equal(numberOf((await stranger.receive())!), 1, 'the same key: nothing is said');
-  node.transport.enter(epochOf(zero, { epoch: 2, keys: new Map([[zero, next]]) }));
+  node.transport.enterEpoch(epochOf(zero, { epoch: 2, keys: new Map([[zero, next]]) }));
   socket?.send(frame(2));
   socket?.send(frame(3));
   t.equal(session.receive(framed((await stranger.receive())!)), null);
@@ -626,7 +626,7 @@ t.test('[EPO-24] new members are connected, and removed ones disconnected, when 
 
   // The third member joins, and the first leaves.
   const second = { epoch: 2, ids: [one, two], ports };
-  b.transport.enter(known(one, second));
+  b.transport.enterEpoch(known(one, second));
   const heard = b.frames.length;
   const dials = b.count('synod_transport_dials_total vote');
   const refused = c.logs.length;
@@ -644,7 +644,7 @@ t.test('[EPO-24] new members are connected, and removed ones disconnected, when 
   t.equal(b.frames.length, heard, 'who goes is not heard');
   t.equal(a.seen('disconnected 1'), 0, 'and not cut off yet');
   t.equal(c.logs.length >= refused, true);
-  b.transport.meet();
+  b.transport.applyPeerChanges();
   await eventually('member 1 is cut off', () => a.seen('disconnected 1') > 0);
   await eventually('the newcomer is connected', () => b.transport.connectedPeers().length === 1);
   t.match(await caller.ended, { code: 4001, reason: 'handshake-not-a-member' });
@@ -672,7 +672,7 @@ t.test('[EPO-24] [EPO-25] a member with a new address is connected at once', asy
   for (const channel of ['vote', 'bulk'] as const) await toB(channel);
   const heard = b.frames.length;
 
-  a.transport.enter(epochOf(zero, { epoch: 2, ids, ports: new Map([...ports, [one, moved.port]]) }));
+  a.transport.enterEpoch(epochOf(zero, { epoch: 2, ids, ports: new Map([...ports, [one, moved.port]]) }));
   t.strictSame(a.transport.connectedPeers(), [two]);
   for (const channel of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 25), channel);
   await eventually('the member that has moved is connected', () => a.transport.connectedPeers().length === 2);
@@ -691,7 +691,7 @@ t.test('[EPO-24] [EPO-25] a member with a new address is connected at once', asy
 t.test('[EPO-24] nobody waits for ever', async (t) => {
   const node = await Node.open(zero, [], { options: { handshakeMsMax: 1_000 } });
   t.teardown(() => node.close());
-  node.transport.enter(epochOf(zero, { epoch: 1 }));
+  node.transport.enterEpoch(epochOf(zero, { epoch: 1 }));
   const caller = new Stranger(node.port, '/peer/vote');
   await shake(caller, { key: memberKey(one) });
   await eventually('the peer is connected', () => node.transport.connectedPeers().length === 1);
@@ -712,7 +712,7 @@ t.test('[EPO-22] a handshake from the previous epoch belongs to the current hold
   const second = await begin(two);
   const third = await begin(three);
   // 0 leaves, 2 takes the number of 1, and 3 is no longer a member.
-  b.transport.enter(epochOf(one, { epoch: 1, ids: [one, two] }));
+  b.transport.enterEpoch(epochOf(one, { epoch: 1, ids: [one, two] }));
   second.end();
   third.end();
   t.match(await third.caller.ended, { code: 4001, reason: 'not-a-peer' });

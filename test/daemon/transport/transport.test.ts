@@ -461,8 +461,8 @@ function tests(): void {
   t.test('punish: a peer is disconnected at once, refused for a growing period, then admitted', async (t) => {
     const [a, b] = await pair({ punishMsMin: 300, backoffMsMin: 10, backoffMsMax: 50 });
     let since = performance.now();
-    a.transport.punish(one, 'bad-signature\n\u001b[31m');
-    a.transport.punish(one, 'once more, in the same breath');
+    a.transport.banPeer(one, 'bad-signature\n\u001b[31m');
+    a.transport.banPeer(one, 'once more, in the same breath');
     await eventually('member 1 is disconnected', () => a.seen('disconnected 1') >= 1);
     const keyHint = new Stranger(a.port, '/peer/vote');
     await shake(keyHint, { key: memberKey(one) });
@@ -471,7 +471,7 @@ function tests(): void {
     const first = performance.now() - since;
     t.ok(first >= 295, `refused for ${first} ms`);
     since = performance.now();
-    a.transport.punish(one, 'bad-signature');
+    a.transport.banPeer(one, 'bad-signature');
     await eventually('member 1 is connected again', () => a.seen('connected 1') >= 3);
     const second = performance.now() - since;
     t.ok(second >= 595, `refused for ${second} ms`);
@@ -774,7 +774,7 @@ function tests(): void {
           return (
             meter.controlFrames === specs.filter(({ ping }) => ping).length &&
             meter.messageBytes === bytes &&
-            meter.tooSlow(1000, 1e9, 0) === open.length > 0
+            meter.isMessageTooSlow(1000, 1e9, 0) === open.length > 0
           );
         },
       ),
@@ -783,10 +783,16 @@ function tests(): void {
 
     const penalty = new Penalty({ punishMsMin: 10, punishMsMax: 35, punishForgetMs: 1000 });
     t.same(
-      [penalty.strike(0), penalty.strike(4), penalty.strike(10), penalty.strike(30), penalty.remaining(70)],
+      [
+        penalty.recordOffence(0),
+        penalty.recordOffence(4),
+        penalty.recordOffence(10),
+        penalty.recordOffence(30),
+        penalty.remainingMs(70),
+      ],
       [10, 6, 20, 35, 0],
     );
-    t.equal(penalty.strike(2000), 10);
+    t.equal(penalty.recordOffence(2000), 10);
 
     t.equal(addressGroup('::ffff:10.0.0.1'), '10.0.0.1');
     t.equal(addressGroup('2001:DB8::1'), '2001:0db8:0000:0000/64');

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import t from 'tap';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { blocksOf } from '../../support/drill/pages.ts';
 import { eventually } from '../../support/eventually.ts';
 import { succeeded } from '../../support/hosts/debian.ts';
@@ -28,7 +28,7 @@ t.test(
     const services: Program[] = [];
     const cwd = shortFolder(t, async () => void (await Promise.all(services.map((each) => each.end()))));
     const net = new EpochNet(t, cwd);
-    const port = await freePortRange('127.0.0.1', 12);
+    const port = await findFreePortRange('127.0.0.1', 12);
     const env = {
       HOME: cwd,
       SOFTHSM2_CONF: join(cwd, 'softhsm.conf'),

@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import t from 'tap';
 import { readControlFile } from '../../../cli/shared/control-file.ts';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
-import { findNetwork, readNode } from '../../../cli/shared/network.ts';
+import { findNetwork, readNodeConfig } from '../../../cli/shared/network.ts';
 import { type ConnectRequest, connect, openWebSocket } from '../../../client/index.ts';
-import { Conversation, type ConversationRequest } from '../../../client/net/conversation.ts';
+import { QueryConnection, type QueryConnectionOptions } from '../../../client/net/conversation.ts';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { ownReaderKey, ownToken } from '../../../daemon/access/own-reader.ts';
+import { readOwnReaderKey, readOwnToken } from '../../../daemon/access/own-reader.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
-import { withPasses } from '../../../keys/reader-pass.ts';
+import { attachReaderPasses } from '../../../keys/reader-pass.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { encodeControl } from '../../../protocol/epoch/control.ts';
@@ -60,9 +60,9 @@ const { height } = await writer.submit(Buffer.from('SECRET'));
 const follow = { kind: 'follow', from: asHeight(height), to: asHeight(0), headersOnly: false, credit: 9 } as const;
 
 /** Sends `follow`, and returns the kind of the answer, or the reason for the end. */
-async function read(request: Partial<ConversationRequest>, secret = key): Promise<string> {
+async function read(request: Partial<QueryConnectionOptions>, secret = key): Promise<string> {
   const own = { url: first.url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: 60_000 };
-  const talk = new Conversation({ ...own, signer: clientSigner(secret, chainId), ...request });
+  const talk = new QueryConnection({ ...own, signer: clientSigner(secret, chainId), ...request });
   const answer = await talk.ask(follow);
   talk.end();
   return answer?.message.kind ?? talk.code;
@@ -79,7 +79,7 @@ t.test('WIRE-52: a query is valid once, and only in its own session', async (t) 
   relay.calls[0]!.far.send(kept);
   t.equal(await relay.calls[0]!.closed, 'frame-signature', 'the same session');
   const request = { ...asBrowser(4), epochs, crypto: native, timeoutMs: 60_000 };
-  const talk = new Conversation({ ...request, signer: clientSigner(key, chainId) });
+  const talk = new QueryConnection({ ...request, signer: clientSigner(key, chainId) });
   t.teardown(() => talk.end());
   await talk.ready;
   relay.calls[1]!.far.send(kept);
@@ -169,18 +169,18 @@ t.test('AUTH-9: the path to an observer and to the SDK shows no transaction', as
   t.notMatch(Buffer.concat(chunks).toString('latin1'), /SECRET|Upgrade/);
 });
 
-const goneReader = ownReaderKey(readNode(at(gone.name)))!;
+const goneReader = readOwnReaderKey(readNodeConfig(at(gone.name)))!;
 
 t.test('AUTH-12: a pass lets one key read one chain, and nothing more', async (t) => {
   const fresh = () => SecretKey.generate();
   for (const sponsors of [[goneKey], [goneKey, fresh()], [fresh(), goneKey]])
-    t.equal(await read({}, withPasses(fresh(), sponsors, chainId)), 'follow-blocks');
+    t.equal(await read({}, attachReaderPasses(fresh(), sponsors, chainId)), 'follow-blocks');
   for (const [name, reader] of Object.entries({
     copied: Object.assign(fresh(), { passes: goneReader.passes }),
     short: Object.assign(fresh(), { passes: goneKey.publicKey }),
-    'of a stranger': withPasses(fresh(), [fresh()], chainId),
-    'passed on': withPasses(fresh(), [goneReader], chainId),
-    'of another chain': withPasses(fresh(), [goneKey], epochs.last.hash),
+    'of a stranger': attachReaderPasses(fresh(), [fresh()], chainId),
+    'passed on': attachReaderPasses(fresh(), [goneReader], chainId),
+    'of another chain': attachReaderPasses(fresh(), [goneKey], epochs.last.hash),
   }))
     t.equal(await read({}, reader), 'read-refused', name);
   const client = await open({ key: goneReader });
@@ -190,7 +190,7 @@ t.test('AUTH-12: a pass lets one key read one chain, and nothing more', async (t
 
 t.test("a node's own token reads at that node alone, and cannot write", async (t) => {
   const headers = {
-    authorization: `Bearer ${ownToken(readNode(at(gone.name)))}`,
+    authorization: `Bearer ${readOwnToken(readNodeConfig(at(gone.name)))}`,
     'content-type': 'application/octet-stream',
   };
   const status = async (name: string, route: string, more = {}) =>

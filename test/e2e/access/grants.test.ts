@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { writeKeyFile } from '../../../cli/shared/key-files.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { Tokens } from '../../../daemon/access/tokens.ts';
+import { TokenStore } from '../../../daemon/access/tokens.ts';
 import { dataPaths } from '../../../daemon/config.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { ChaosStage } from '../../support/chaos/stage.ts';
@@ -25,7 +25,7 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   await writeKeyFile(join(cwd, 'issuer.key'), issuer, null);
   process.env.SYNOD_TOKEN_FILE = join(cwd, 'tokens');
   for (const { name, http } of stage.network.replicas) {
-    const { token } = await new Tokens(join(cwd, 'net', name, 'data')).create('ops', ['read', 'submit']);
+    const { token } = await new TokenStore(join(cwd, 'net', name, 'data')).create('ops', ['read', 'submit']);
     appendFileSync(join(cwd, 'tokens'), `${http} ${token}\n`);
   }
   const says = async (line: string, words: RegExp, where = '--network net', env = {}) => {

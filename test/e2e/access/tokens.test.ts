@@ -7,23 +7,23 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import { orComplain } from '../../../cli/shared/errors.ts';
+import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { authorizationFor } from '../../../cli/shared/replica-http.ts';
 import { connect } from '../../../client/index.ts';
 import { certifiedQuery } from '../../../client/ledger/certified-query.ts';
-import { Conversation } from '../../../client/net/conversation.ts';
+import { QueryConnection } from '../../../client/net/conversation.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { AccessRole } from '../../../daemon/access/roles.ts';
-import { Tokens } from '../../../daemon/access/tokens.ts';
-import { Peers } from '../../../daemon/app/peers.ts';
+import { TokenStore } from '../../../daemon/access/tokens.ts';
+import { AppPeers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
-import { readingKey } from '../../../daemon/node/node-keys.ts';
-import { Nodes } from '../../../daemon/nodes/nodes.ts';
+import { chooseReadingKey } from '../../../daemon/node/node-keys.ts';
+import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
@@ -62,7 +62,7 @@ for (const name of running) {
 const base = net.api('node-0');
 const bearing = (token: string) => ({ authorization: `Bearer ${token}` });
 const tokenAt = async (node: string, name: string, ...roles: AccessRole[]) =>
-  (await new Tokens(at(node, 'data')).create(name, roles)).token;
+  (await new TokenStore(at(node, 'data')).create(name, roles)).token;
 const command = (...args: string[]) => net.ok('node', 'token', ...args, at('node-0', 'config.json'));
 
 /** Returns the error's code, or `ok`. */
@@ -156,7 +156,7 @@ t.test("a token's request counts whichever check refuses it, and a stranger's do
 t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API', async (t) => {
   const ask = async (key: SecretKey, message: object) => {
     const request = { url: replicas[0]!.url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: 60_000 };
-    const talk = new Conversation({ ...request, signer: clientSigner(key, chainId) });
+    const talk = new QueryConnection({ ...request, signer: clientSigner(key, chainId) });
     const answer = (await talk.ask(message as never))?.message;
     talk.end();
     if (answer === undefined) return talk.code;
@@ -206,7 +206,7 @@ t.test('[AUTH-3] a token submits under its printed key until it is revoked', asy
   const shop = JSON.parse((await command('create', 'shop', '--role', 'submit,read', '--json')).stdout);
   t.notMatch(readFileSync(at('node-0', 'data/tokens/shop'), 'utf8'), shop.token.slice(-64));
   t.match((await command('list')).stdout, new RegExp(`shop +read,submit .* ${shop.clientKey}`));
-  for (const { token, clientKey } of [shop, await new Tokens(at('node-0', 'data')).create('other', ['submit'])]) {
+  for (const { token, clientKey } of [shop, await new TokenStore(at('node-0', 'data')).create('other', ['submit'])]) {
     await reaches((await grant(fromHex(clientKey)!)).height);
     const headers = { ...bearing(token), 'content-type': 'application/octet-stream' };
     const response = await fetch(`${base}/v1/transactions?timeout=60000`, { method: 'POST', headers, body: 'x' });
@@ -259,15 +259,15 @@ t.test('commands, certifiedQuery and the page give each node its own token', asy
 
 t.test('applications, observers, the console and a member that is behind still read', async (t) => {
   const keys = [await keyAt('node-3', 'replica.key'), SecretKey.generate()].map((secret) => ({ path: '', secret }));
-  const peers = new Peers(
-    Nodes.of(
-      orComplain(loadConfig(at('node-3', 'config.json'))),
+  const peers = new AppPeers(
+    RemoteNodes.fromConfig(
+      unwrapOrThrow(loadConfig(at('node-3', 'config.json'))),
       epochs,
-      () => readingKey(keys, epochs.last),
+      () => chooseReadingKey(keys, epochs.last),
       new AbortController().signal,
     ),
   );
-  t.match(await peers.stateAt(1), { height: 1 });
+  t.match(await peers.fetchConfirmedState(1), { height: 1 });
 
   await net.observer('watch', { peers: net.config('node-3').peers });
   await net.nodes.get('watch')!.printed(/read-refused/);

@@ -6,7 +6,7 @@ import t from 'tap';
 import { connect } from '../../../client/index.ts';
 import { readLastWrite } from '../../../daemon/node/last-write.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
-import { asidesOf } from '../../../storage/damage/aside.ts';
+import { listDamagedCopies } from '../../../storage/damage/aside.ts';
 import { journalEntriesMin } from '../../../storage/retention.ts';
 import { signedFor } from '../../support/chaos/damage.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
@@ -119,7 +119,10 @@ for (const protocol of casesOf(protocols, ['pbft']))
     for (const name of mains) {
       await net.nodes.get(name)!.printed(/damage was found[\s\S]*the damage is healed/);
       t.match((await net.get(name, `/v1/blocks/${head}?encoding=hex`)).text, Buffer.from('last').toString('hex'));
-      await eventually(`the old files of ${name} are gone`, () => asidesOf(net.path(name, 'data/log')).length === 0);
+      await eventually(
+        `the old files of ${name} are gone`,
+        () => listDamagedCopies(net.path(name, 'data/log')).length === 0,
+      );
     }
   });
 

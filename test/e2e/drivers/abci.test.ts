@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { hashOf } from '../../../apps/drivers/abci/results.ts';
+import { txHashHex } from '../../../apps/drivers/abci/results.ts';
 import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import type { BundleReceipt } from '../../../client/index.ts';
 import { sha256 } from '../../../daemon/app/contract/driver.ts';
@@ -20,7 +20,7 @@ t.setTimeout(0);
 
 type Found = { height: string; tx_result: { code: number } };
 const find = (url: string, tx: Uint8Array) =>
-  callRpc<Found>(url, 'tx', { hash: Buffer.from(hashOf(tx), 'hex').toString('base64') });
+  callRpc<Found>(url, 'tx', { hash: Buffer.from(txHashHex(tx), 'hex').toString('base64') });
 
 const broadcast = (url: string, tx: Uint8Array | string, how = 'commit') =>
   callRpc<Found & { hash: string }>(url, `broadcast_tx_${how}`, { tx: Buffer.from(tx).toString('base64') });
@@ -119,14 +119,14 @@ async function keysAndValues(t: Test, command: string[], more?: Story): Promise<
 /** kvstore panics in Commit at a colon, which only PrepareProposal removes. */
 async function colons(t: Test, net: LedgerNet): Promise<void> {
   const { hash, height } = await broadcast(net.rpc('node-1'), 'a:b');
-  t.equal(hash, hashOf(Buffer.from('a=b')), 'the user gets the hash of the rewritten bytes');
+  t.equal(hash, txHashHex(Buffer.from('a=b')), 'the user gets the hash of the rewritten bytes');
   await net.get('node-2', `results/${height}`);
   t.match(await find(net.rpc('node-2'), Buffer.from('a=b')), { height });
   await t.rejects(broadcast(net.rpc('node-2'), 'a:b', 'sync'), /Internal error tx already exists in cache$/);
 
   const liar = await net.liar();
   const txs = ['p=1', 'p=1', 'q=1', 'c:d', 'r=1'].map((text) => Buffer.from(text));
-  const poison = hashOf(txs[3]!).toLowerCase();
+  const poison = txHashHex(txs[3]!).toLowerCase();
   const stopped = await liar.submitBundle(txs);
   await eventually('why advises the skip', async () => {
     const { stdout } = await net.synod('why', '--network', 'net/node-1');

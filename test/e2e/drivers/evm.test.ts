@@ -9,7 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { RLP } from '@ethereumjs/rlp';
 import t, { type Test } from 'tap';
 import { checkHeaders } from '../../../apps/drivers/evm/export-file.ts';
-import { bytesOf, hex, quantity } from '../../../apps/drivers/evm/geth.ts';
+import { fromPrefixedHex, hex, toHexQuantity } from '../../../apps/drivers/evm/geth.ts';
 import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import { fetchAccountProof, verifyAccountProof } from '../../../client/ledger/evm.ts';
 import { CHAIN_ID, EthAccount, funding, transactionHash } from '../../../lab/bench/harness/ethereum.ts';
@@ -78,7 +78,7 @@ function poison(): Buffer[] {
   const blob = mallory.sign({ type: 3, nonce: 0, more: [9, [`0x01${'00'.repeat(31)}`]] });
   const signed = [...faults.map((fault) => mallory.sign({ nonce: 0, ...fault })), blob];
   return [
-    ...signed.map(bytesOf),
+    ...signed.map(fromPrefixedHex),
     Buffer.from('garbage'),
     Buffer.of(2, 0xff, 0xff),
     Buffer.of(0xc0),
@@ -104,7 +104,7 @@ async function besideALiar(t: Test, net: EvmNet): Promise<void> {
   const junk = poison();
   for (const [kind, raw] of Object.entries(kinds)) {
     // This copy has the same sender and nonce, and an access list that geth cannot decode.
-    const copy = bytesOf(raw.replace(/c0(01|80)(a0|9f)/, '80$1$2'));
+    const copy = fromPrefixedHex(raw.replace(/c0(01|80)(a0|9f)/, '80$1$2'));
     const lies = [...(hex(copy) === raw ? [] : [copy]), ...junk];
     const timer = setInterval(() => liar.writable && liar.submitBundle(lies).catch(() => undefined), 200);
     const { status } = await net.send(raw, 'node-1').finally(() => clearInterval(timer));
@@ -296,7 +296,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   for (const name of ['node-0', 'node-1']) {
     const { lowest } = await eventually(`${name} answers`, () => net.status(name));
     const { number } = await net.block(name);
-    const safe = await net.block(name, quantity(Number(number) - 160));
+    const safe = await net.block(name, toHexQuantity(Number(number) - 160));
     t.ok(lowest <= Number(safe.extraData) + 1, 'it keeps the blocks that a killed geth needs');
   }
   await net.join('node-4');
@@ -316,13 +316,13 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   geth('fresh', 'init', 'node-1.state/genesis.json');
   geth('fresh', 'import', '--nocompaction', 'chain.rlp');
   geth('fresh', 'export', 'again.rlp');
-  await t.resolves(checkHeaders(net.path('again.rlp'), bytesOf(last.hash)), 'a fresh geth imports the chain');
-  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(first.hash)), /certified/, 'DRV-7: another head');
+  await t.resolves(checkHeaders(net.path('again.rlp'), fromPrefixedHex(last.hash)), 'a fresh geth imports the chain');
+  await t.rejects(checkHeaders(net.path('chain.rlp'), fromPrefixedHex(first.hash)), /certified/, 'DRV-7: another head');
   const chain = readFileSync(net.path('chain.rlp'));
   chain[100]! ^= 1;
   writeFileSync(net.path('chain.rlp'), chain);
   await t.rejects(
-    checkHeaders(net.path('chain.rlp'), bytesOf(last.hash)),
+    checkHeaders(net.path('chain.rlp'), fromPrefixedHex(last.hash)),
     /do not form a chain/,
     'DRV-7: another header',
   );

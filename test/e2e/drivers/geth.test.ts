@@ -8,12 +8,12 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { WebSocket } from 'ws';
 import { HEAVIEST } from '../../../apps/drivers/evm/cost.ts';
-import { genesisOf, readSettings } from '../../../apps/drivers/evm/genesis.ts';
-import { bytesOf, GethProcess, hex, quantity } from '../../../apps/drivers/evm/geth.ts';
-import { sendersAt } from '../../../apps/drivers/evm/senders.ts';
+import { buildGethGenesis, readSettings } from '../../../apps/drivers/evm/genesis.ts';
+import { fromPrefixedHex, GethProcess, hex, toHexQuantity } from '../../../apps/drivers/evm/geth.ts';
+import { createSenderLookup } from '../../../apps/drivers/evm/senders.ts';
 import { readTransaction } from '../../../apps/drivers/evm/transaction.ts';
 import { transactionHash as orderedHash } from '../../../apps/ledger/index.ts';
-import { Programs } from '../../../daemon/app/context.ts';
+import { HelperPrograms } from '../../../daemon/app/context.ts';
 import { readOptions } from '../../../daemon/app/contract/driver.ts';
 import { CHAIN_ID, EthAccount, type EthFields, funding, transactionHash } from '../../../lab/bench/harness/ethereum.ts';
 import { Random, seedOf } from '../../../lab/sim/random.ts';
@@ -60,9 +60,12 @@ function drawTransaction(random: Random, isAmsterdam: boolean): string {
     accessList: pick([[], [], [[STORE, []]], [[STORE, [key, key]]], [[STORE, ['0x01']]], [[STORE]], '0x']),
     more: type === 4 ? [Array.from({ length: pick([0, 1, 1, 2]) }, authorization)] : [],
   };
-  const needed = readTransaction(bytesOf(alice.sign(fields)), CHAIN_ID)?.gasNeeded(alice.address, isAmsterdam) ?? 0;
+  const needed =
+    readTransaction(fromPrefixedHex(alice.sign(fields)), CHAIN_ID)?.gasNeeded(alice.address, isAmsterdam) ?? 0;
   const least = Number.isFinite(needed) && needed > 0 ? needed : 5_000_000;
-  const bytes = bytesOf(alice.sign({ ...fields, gas: pick([least, least, least, least - 1, 2 ** 24, 2 ** 24 + 1]) }));
+  const bytes = fromPrefixedHex(
+    alice.sign({ ...fields, gas: pick([least, least, least, least - 1, 2 ** 24, 2 ** 24 + 1]) }),
+  );
   // The signature's parity, or one of the first bytes, which hold the lengths.
   const at = pick([bytes.length - 67, bytes.length - 32, random.between(0, Math.min(bytes.length, 150) - 1)]);
   if (random.chance(0.3)) bytes[at] = pick([0, 0x7f, 0x80, 0x81, 0xc0, 0xff, bytes[at]! ^ 1]);
@@ -75,13 +78,13 @@ for (const fork of ['Osaka', 'Amsterdam'])
     t.comment(`SYNOD_SEED=${seed}`);
     const random = new Random(seedOf(seed));
     const isAmsterdam = fork === 'Amsterdam';
-    const programs = new Programs();
+    const programs = new HelperPrograms();
     const directory = shortFolder(t, () => programs.stop());
     const chain = { ...programs, chainId: Buffer.of(), name: '', settings: '', options: [], directory };
-    const genesis = genesisOf(readSettings(JSON.stringify(settings)), '0x', undefined);
+    const genesis = buildGethGenesis(readSettings(JSON.stringify(settings)), '0x', undefined);
     const geth = new GethProcess(chain, readOptions([GETH, '--cache=64', '--verbosity=0'], 0), genesis);
     await geth.start(isAmsterdam ? 1 : undefined);
-    const senders = sendersAt(geth.call);
+    const senders = createSenderLookup(geth.call);
     const { hash } = await geth.call<{ hash: string }>('eth_getBlockByNumber', 'latest', false);
     const attributes = {
       ...{ timestamp: '0x1', prevRandao: hash, parentBeaconBlockRoot: hash, suggestedFeeRecipient: STORE },
@@ -91,7 +94,7 @@ for (const fork of ['Osaka', 'Amsterdam'])
     const wrong: string[] = [];
     for (let left = Number(process.env.SYNOD_FUZZ ?? 400); left > 0; left--) {
       const raw = drawTransaction(random, isAmsterdam);
-      const read = readTransaction(bytesOf(raw), CHAIN_ID);
+      const read = readTransaction(fromPrefixedHex(raw), CHAIN_ID);
       const [sender] = read === null ? [] : await senders.recover([read.signature]);
       const isAdmitted = sender === alice.address && read!.gas >= read!.gasNeeded(sender, isAmsterdam);
       const error = await geth.call('testing_buildBlockV1', hash, attributes, [raw], '0x').then(() => null, String);
@@ -110,7 +113,7 @@ for (const fork of ['Osaka', 'Amsterdam'])
     t.same(wrong, []);
     t.ok(counts.built > 50 && counts.refused > 50, `${counts.built} built, ${counts.refused} refused`);
     const deep = Array.from({ length: 30_000 }, (_, at) => `fa${(4 * (29_999 - at)).toString(16).padStart(6, '0')}`);
-    t.equal(readTransaction(bytesOf(`0x02${deep.join('')}`), CHAIN_ID), null, 'deep input');
+    t.equal(readTransaction(fromPrefixedHex(`0x02${deep.join('')}`), CHAIN_ID), null, 'deep input');
   });
 
 /** geth's verdicts, which the driver knows by their words. */
@@ -168,7 +171,7 @@ async function theFront(t: Test, lone: LoneGeth): Promise<void> {
     t.match(await (await post(body)).text(), /"error":\{"code":-32[67]0[02]/, body.slice(0, 40));
   const batch = await post('[{"id":"a","method":"eth_chainId"},{"id":2,"method":"net_version","params":[]}]');
   t.match(await batch.json(), [
-    { id: 'a', result: quantity(CHAIN_ID) },
+    { id: 'a', result: toHexQuantity(CHAIN_ID) },
     { id: 2, result: `${CHAIN_ID}` },
   ]);
   const statuses = ['https://app.example', 'https://evil.example'].map(
@@ -248,7 +251,7 @@ t.test('one geth through its life', options, async (t) => {
   await t.test('the front', { timeout: 0 }, (t) => theFront(t, lone));
 
   await t.test('[DRV-18] a skipped transaction leaves the backlog', { timeout: 0 }, async (t) => {
-    const poison = bytesOf(alice.sign({ nonce: 3, to: alice.address }));
+    const poison = fromPrefixedHex(alice.sign({ nonce: 3, to: alice.address }));
     await lone.order([poison], Buffer.alloc(32));
     lone.block.skipped = [orderedHash(poison)];
     t.same((await lone.seal()).transactions, []);
@@ -260,9 +263,9 @@ t.test('one geth through its life', options, async (t) => {
     t.match(await lone.call('eth_getTransactionReceipt', stored), { status: '0x1' }, 'an old receipt');
     await t.rejects(lone.call('eth_getStorageAt', STORE, '0x0', '0x3'), /state|trie/);
     await t.rejects(lone.call('debug_traceTransaction', stored), /ask an archive node/);
-    const snapshot = await lone.app.take();
+    const snapshot = await lone.app.takeSnapshot();
     const chunks = [];
-    for (let index = 0; index < snapshot.chunks; index++) chunks.push(await lone.app.chunk(snapshot, index));
+    for (let index = 0; index < snapshot.chunks; index++) chunks.push(await lone.app.readChunk(snapshot, index));
     const archive = await open('archive', '--gcmode', 'archive');
     await archive.app.restore(snapshot, chunks);
     await archive.app.close();

@@ -34,7 +34,7 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
   await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'window=4']));
   await inEpoch(1, names);
   await client.submit(Buffer.from('in the next epoch'));
-  const end = client.epochs.endOf(asEpoch(0))!;
+  const end = client.epochs.endBlockOf(asEpoch(0))!;
   t.ok(end.height > 100, `the first epoch has ended at ${end.height}`);
 
   const late = await connect({ genesis, replicas, epochs: client.epochs });

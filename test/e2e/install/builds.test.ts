@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { fetchBounded } from '../../../client/net/fetch-bounded.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { PrivateCa } from '../../support/certificates.ts';
@@ -68,7 +68,7 @@ t.test(
   "the chart's observer starts from an empty volume, with TLS and tokens",
   { skip: noHelm, timeout: 0 },
   async (t) => {
-    const port = await freePortRange('127.0.0.1', 3);
+    const port = await findFreePortRange('127.0.0.1', 3);
     const ports = `ports.http=${port},ports.metrics=${port + 1},ports.listen=${port + 2}`;
     const pod = await podOf(`observer.genesisConfigMap=genesis,tlsSecret=tls,passphraseSecret=words,${ports}`);
     const [init] = pod.initContainers;

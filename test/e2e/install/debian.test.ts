@@ -9,7 +9,7 @@ import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { inspectKeyFile } from '../../../cli/shared/key-files.ts';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../../../daemon/own-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { enterRoot, ownControlGroup, plainDebian, succeeded, whyNoRoot } from '../../support/hosts/debian.ts';
@@ -136,7 +136,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
   );
 
   await shell(`
-    synod init net --unencrypted --protocol raft --replicas 3 --param viewTimeoutMs=5000 --base-port ${await freePortRange('127.0.0.1', 6)}
+    synod init net --unencrypted --protocol raft --replicas 3 --param viewTimeoutMs=5000 --base-port ${await findFreePortRange('127.0.0.1', 6)}
     mv net/node-0/* .`);
   await t.rejects(probe(), { code: 1 }, 'the probe fails before the start');
   const replica = start();

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { eventually } from '../../support/eventually.ts';
 import { FoundingCommands } from '../../support/hosts/founding-page.ts';
 import { namespaces } from '../../support/hosts/namespaces.ts';
@@ -17,7 +17,7 @@ t.setTimeout(900_000);
 const root = testdir(t);
 const spaces = await namespaces(5);
 t.ok(spaces, 'each host has its own network', { skip: spaces === null && 'needs user namespaces and `ip`' });
-const basePort = await freePortRange('0.0.0.0', 8);
+const basePort = await findFreePortRange('0.0.0.0', 8);
 
 function hostOf(name: string, index: number, member = index) {
   const cwd = join(root, `host-${index}`);

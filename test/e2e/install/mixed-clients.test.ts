@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import type { Client, ReplicaAddress } from '../../../client/index.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -45,7 +45,7 @@ async function startMembers(net: MixedNet, { main }: Build, ...args: string[]): 
 }
 
 async function startObserver(net: MixedNet, { name, main }: Build): Promise<ReplicaAddress> {
-  const port = await freePortRange('127.0.0.1', 1);
+  const port = await findFreePortRange('127.0.0.1', 1);
   const args = ['observe', 'net/genesis.json', `net/${name}`, '--port', `${port}`];
   net.nodes.set(name, new Program(args, { main, cwd: net.dir }));
   await eventually(`the ${name} observer is ready`, async () => {

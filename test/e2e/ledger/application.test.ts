@@ -7,16 +7,16 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { orComplain } from '../../../cli/shared/errors.ts';
+import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
-import { checkChainBinding, noteChainBinding } from '../../../daemon/app/chain-binding.ts';
-import { appHostOf } from '../../../daemon/app/create-host.ts';
-import { Offers } from '../../../daemon/app/snapshots.ts';
+import { checkChainBinding, writeChainBinding } from '../../../daemon/app/chain-binding.ts';
+import { createAppHost } from '../../../daemon/app/create-host.ts';
+import { SnapshotOffers } from '../../../daemon/app/snapshots.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
-import { observe } from '../../../daemon/node/observer.ts';
+import { runObserver } from '../../../daemon/node/observer.ts';
 import { modulePath, moduleUrl } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { hashOf } from '../../support/counter-app.ts';
@@ -77,10 +77,10 @@ t.test('APP-8: a snapshot that has outlasted its question is offered at the next
     t.capture(performance, 'now', () => 1e12);
     return Promise.resolve({ ...position, chunks: 1 });
   };
-  const offers = new Offers({ position, take } as unknown as AppProcess);
-  await offers.atLeast(9, 'fallback');
+  const offers = new SnapshotOffers({ position, takeSnapshot: take } as unknown as AppProcess);
+  await offers.findOrTakeSnapshot(9, 'fallback');
   position.height = 20;
-  t.same([await offers.atLeast(20, 'peer'), takes], [{ height: 9, chunks: 1 }, 1]);
+  t.same([await offers.findOrTakeSnapshot(20, 'peer'), takes], [{ height: 9, chunks: 1 }, 1]);
 });
 
 t.test('a stranger gets no new snapshot during a copy, and its wait for a chunk ends', async (t) => {
@@ -94,7 +94,7 @@ t.test('a stranger gets no new snapshot during a copy, and its wait for a chunk 
   );
   const app = await AppProcess.start({ ...optionsIn(join(module, '..')), module });
   t.teardown(() => app.kill());
-  const offers = new Offers(app);
+  const offers = new SnapshotOffers(app);
   const next = async (height: number, isOwn: boolean) => {
     await app.execute({
       height,
@@ -105,10 +105,10 @@ t.test('a stranger gets no new snapshot during a copy, and its wait for a chunk 
       transactions: [],
       submitters: [],
     });
-    return (await offers.atLeast(height, isOwn ? 'backup' : 'peer'))?.height;
+    return (await offers.findOrTakeSnapshot(height, isOwn ? 'backup' : 'peer'))?.height;
   };
   await next(1, false);
-  const waiting = t.rejects(offers.part(1, 2, 'peer'), /gone/);
+  const waiting = t.rejects(offers.readSnapshotPart(1, 2, 'peer'), /gone/);
   t.same([await next(2, false), await next(3, true), await next(4, true)], [1, 3, 4]);
   await waiting;
 });
@@ -119,7 +119,7 @@ t.test('a state is tied to its chain and to its last block, and says what is dur
   const own = { ...chain, hashAt: async (height: number) => hashes[height] };
   const foreign = { name: 'ForeignState' };
   for (const path of [modulePath('apps/examples/audit-log/ledger.ts'), module]) {
-    const host = appHostOf({ app: path, dataDir: testdir(t) })!;
+    const host = createAppHost({ app: path, dataDir: testdir(t) })!;
     const first = await host.start('state', { chain });
     const block = {
       height: 1,
@@ -133,7 +133,7 @@ t.test('a state is tied to its chain and to its last block, and says what is dur
     t.match(await first.executeCompact(block), { durable: 1 });
     await first.kill();
     // The counter stores no tie, so it depends on the note.
-    if (path === module) await noteChainBinding(host, chain.chainId, { height: 1, blockHash: toHex(block.hash) });
+    if (path === module) await writeChainBinding(host, chain.chainId, { height: 1, blockHash: toHex(block.hash) });
     const app = await host.start('state', { chain });
     await app.kill();
     await checkChainBinding(host, app, own);
@@ -157,10 +157,10 @@ t.test('an export of several chunks is imported', async (t) => {
       submitters: [hashOf(0)],
     });
   await execute(1);
-  const snapshot = await from.take();
+  const snapshot = await from.takeSnapshot();
   await execute(2);
-  await from.take([snapshot.height]);
-  const chunks = await Promise.all([0, 1].map((index) => from.chunk(snapshot, index)));
+  await from.takeSnapshot([snapshot.height]);
+  const chunks = await Promise.all([0, 1].map((index) => from.readChunk(snapshot, index)));
   t.equal(snapshot.chunks, 2);
   t.same(Buffer.from((await to.restore(snapshot, chunks)).hash), hashOf(1));
 });
@@ -305,9 +305,9 @@ t.test('a network with an application', async (t) => {
     peers: Object.fromEntries(replicas.map(({ name, url }) => [name, url])),
   });
   await net.stop('node-4');
-  const config = { ...orComplain(loadConfig(file('node-4/config.json'))), app: undefined, retainBlocks: 1 };
+  const config = { ...unwrapOrThrow(loadConfig(file('node-4/config.json'))), app: undefined, retainBlocks: 1 };
   const ending = new AbortController();
-  const skipping = observe({
+  const skipping = runObserver({
     config,
     keys: await loadKeys(config, logger),
     until: 'member',

@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { checkSnapshot } from '../../../cli/node/backup-check.ts';
 import { readManifest, writeManifest } from '../../../cli/node/backup-folder.ts';
-import { ownFilesOf } from '../../../cli/shared/own-keys.ts';
+import { loadNodeFiles } from '../../../cli/shared/own-keys.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
@@ -108,7 +108,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   t.match(await synod('restore', 'forged', '--to', 'nowhere'), { stderr: /data\/app .*\[backup-damaged\]/ });
   await writeManifest(path('forged/data'), readManifest(path('forged/data'))!, []);
   t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ });
-  const forged = await ownFilesOf(path('forged'));
+  const forged = await loadNodeFiles(path('forged'));
   await t.rejects(checkSnapshot(forged, path('forged')), /not the confirmed one/, 'the check of every backup');
 
   step(t, 'a state is set aside, and comes back from a backup');

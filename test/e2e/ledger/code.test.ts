@@ -5,10 +5,10 @@
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { inOrder, readControlFile, writeControlFile } from '../../../cli/shared/control-file.ts';
+import { readControlFile, toWireOrder, writeControlFile } from '../../../cli/shared/control-file.ts';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
-import { CERTIFIED_FILE, readCertified } from '../../../daemon/app/certified.ts';
+import { CERTIFIED_FILE, readCertifiedState } from '../../../daemon/app/certified.ts';
 import { transactionHashHex } from '../../../daemon/app/contract/skips.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
@@ -92,9 +92,9 @@ t.test('the network knows which code it runs', async (t) => {
     names.slice(1).map((name) => openKeyFile(path(`net/operators/${name}.key`), undefined)),
   );
   const signed = (payload: Uint8Array) => {
-    const { digest, body } = inOrder({ payload, signatures: [], joins: [] });
+    const { digest, body } = toWireOrder({ payload, signatures: [], joins: [] });
     const sign = (key: SecretKey) => signBytes(key, controlSigningBytes(body.chainId, digest));
-    return inOrder({
+    return toWireOrder({
       payload,
       joins: [],
       signatures: operators.map((key) => ({ operatorKey: key.publicKey, signature: sign(key) })),
@@ -151,7 +151,7 @@ t.test('the network knows which code it runs', async (t) => {
   step(t, 'a transaction crashes every copy, and version 3 patches that');
   await eventually(
     'APP-33: node-0 has stored the certified state',
-    async () => readCertified(path('net/node-0/data'))?.height === paid,
+    async () => readCertifiedState(path('net/node-0/data'))?.height === paid,
   );
   copyFileSync(path(`net/node-0/data/${CERTIFIED_FILE}`), path(CERTIFIED_FILE));
   await inTrouble(undefined, ...names);

@@ -9,11 +9,11 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import axe from 'axe-core';
 import t from 'tap';
-import { readSettings } from '../../../cli/genesis/app-option.ts';
+import { readAppSettings } from '../../../cli/genesis/app-option.ts';
 import { LedgerClient, UserKey, verifyProof } from '../../../client/index.ts';
 import { readSigned } from '../../../client/ledger/user-transaction.ts';
 import { concat, toHex } from '../../../crypto/bytes.ts';
-import { decodeUtf8, visibleBytes, visibleJson } from '../../../crypto/exact-text.ts';
+import { bytesForDisplay, decodeUtf8, jsonForDisplay } from '../../../crypto/exact-text.ts';
 import { native } from '../../../crypto/native.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
@@ -52,7 +52,7 @@ t.test('exact input and output', async (t) => {
   await t.test('[EXACT-1] settings and signed bodies', async (t) => {
     for (const text of [...INEXACT_JSON, ...UNPORTABLE_JSON]) {
       writeFileSync(at('settings.json'), text);
-      t.throws(() => readSettings(at('settings.json')), { code: 'usage' }, text);
+      t.throws(() => readAppSettings(at('settings.json')), { code: 'usage' }, text);
       // As a signer in another language would make it.
       const secret = SecretKey.fromSeed(seed);
       const content = concat(sign({}, 0).subarray(ENVELOPE_AT, ID_AT + 1), Buffer.from(text));
@@ -60,7 +60,7 @@ t.test('exact input and output', async (t) => {
       t.same(readSigned(concat(secret.publicKey, signature, content), ledger.chainId), { refused: 'malformed' }, text);
     }
     writeFileSync(at('settings.json'), '"M\xfcller"', 'latin1');
-    t.throws(() => readSettings(at('settings.json')), /not UTF-8/);
+    t.throws(() => readAppSettings(at('settings.json')), /not UTF-8/);
     for (const value of [Number.NaN, 1 / 0, 2 ** 53, 1n, [undefined], new Date(0), new Map(), seed, sign, '\ud800']) {
       t.throws(() => sign({ value }, 0), { code: 'json-inexact' });
       await t.rejects(other.send({ value }), { code: 'option-invalid', details: { option: 'body' } });
@@ -86,7 +86,7 @@ t.test('exact input and output', async (t) => {
     const range = ['--from', `${ordered[0].height}`, '--to', `${ordered.at(-1).height}`];
     const followed = (await net.ok('follow', '--network', 'net', ...range)).stdout.split('\n');
     const shown = followed.map((line) => line.replace(/^ {2}\d+ {2}/, ''));
-    for (const bytes of LOOKALIKES) t.ok(shown.includes(visibleBytes(bytes)), visibleBytes(bytes));
+    for (const bytes of LOOKALIKES) t.ok(shown.includes(bytesForDisplay(bytes)), bytesForDisplay(bytes));
     t.match(await net.synod(...submit, 'M\ufffdller'), { code: 2, stderr: /argument 7 is not UTF-8/ });
     writeFileSync(at('lines'), '\ufeffpay\r\n', 'utf16le');
     t.match(await net.synod(...submit, '--lines', '--file', 'lines'), { code: 2, stderr: /is UTF-16/ });
@@ -94,7 +94,7 @@ t.test('exact input and output', async (t) => {
 
   await t.test('[EXACT-1] a proof shows what it proves', async (t) => {
     const proof = 'proof' in echoed ? echoed.proof : '';
-    t.ok((await verifyProof(Buffer.from(proof), genesis)).text.includes(visibleJson(texts)));
+    t.ok((await verifyProof(Buffer.from(proof), genesis)).text.includes(jsonForDisplay(texts)));
     // A person would read the first of the two fields.
     const twice = proof.replace('"status":', '"status":"never","status":');
     await t.rejects(verifyProof(Buffer.from(twice), genesis), { code: 'proof-invalid' });
@@ -144,7 +144,7 @@ t.test('exact input and output', async (t) => {
       const previews = await page.locator('.rows .line').allInnerTexts();
       t.same(
         previews.slice(8),
-        LOOKALIKES.map((bytes) => visibleBytes(bytes)),
+        LOOKALIKES.map((bytes) => bytesForDisplay(bytes)),
         'different bytes look different',
       );
       await inspect('copies');

@@ -11,7 +11,7 @@ import { type AddressInfo, connect, createServer as createRelay, type Socket } f
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { users } from '../../../apps/examples/accounts/users.ts';
-import { seeded } from '../../../cli/app/blocks.ts';
+import { seededRandom } from '../../../cli/app/blocks.ts';
 import { type Fate, LedgerClient, verifyFateProof, verifyProof } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
@@ -25,7 +25,7 @@ t.setTimeout(0);
 
 const app = modulePath('apps/examples/accounts/ledger.ts');
 const seed = process.env.SYNOD_SEED ?? String(Date.now() % 1e6);
-const random = seeded(seed);
+const random = seededRandom(seed);
 const PATIENT = { timeoutMs: 180_000 };
 const { bank, alice, bob } = users;
 t.comment(`SYNOD_SEED=${seed}`);

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import t from 'tap';
 import { openSqlite } from '../../../apps/ledger/sqlite.ts';
 import { checkStoppedState } from '../../../cli/node/repair-state.ts';
-import { ownFilesOf } from '../../../cli/shared/own-keys.ts';
+import { loadNodeFiles } from '../../../cli/shared/own-keys.ts';
 import { LedgerClient, UserKey } from '../../../client/index.ts';
-import { readSaved } from '../../../daemon/app/saved-state.ts';
+import { readSavedState } from '../../../daemon/app/saved-state.ts';
 import { DamageRecord } from '../../../daemon/damage.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -72,7 +72,7 @@ t.test("an application's files heal", async (t) => {
     (['state', 'outcomes'] as const).filter((part) => new DamageRecord(data(i)).has(part));
   const healed = () => eventually('all are healed', async () => all.every((i) => recorded(i).length === 0));
   const check = async (i: number) =>
-    (await checkStoppedState(await ownFilesOf(data(i, '..')), new DamageRecord(data(i))))?.words;
+    (await checkStoppedState(await loadNodeFiles(data(i, '..')), new DamageRecord(data(i))))?.words;
   const node = (i: number) => net.nodes.get(names[i]!)!;
   const logOf = (i: number) => node(i).stdout + node(i).stderr;
 
@@ -115,7 +115,9 @@ t.test("an application's files heal", async (t) => {
   await reached(paid.height);
   const hasFallback = async (i: number) => {
     const lowest = (await net.status(names[i]!))?.lowest ?? 0;
-    return lowest > 1 && (readSaved(data(i, 'app-fallback'))?.height ?? 0) >= Math.floor((lowest + paid.height) / 2);
+    return (
+      lowest > 1 && (readSavedState(data(i, 'app-fallback'))?.height ?? 0) >= Math.floor((lowest + paid.height) / 2)
+    );
   };
   for (const i of all) await eventually('a pruned log has a fallback', () => hasFallback(i));
   const logged = logOf(3).length;

@@ -11,15 +11,15 @@ import axe from 'axe-core';
 import { buildSync } from 'esbuild';
 import t from 'tap';
 import { demoUsers } from '../../../apps/examples/auction/ledger.ts';
-import { orComplain } from '../../../cli/shared/errors.ts';
+import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { dropEpochs, LedgerClient, verifyOutcomeProof, verifyProof, verifyReceipt } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { HighWaterMarks } from '../../../daemon/app/certified.ts';
-import { Peers } from '../../../daemon/app/peers.ts';
+import { AppPeers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
-import { Nodes } from '../../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { noOpTransaction } from '../../../protocol/engine/no-op.ts';
@@ -150,16 +150,19 @@ t.test('outcomes', async (t) => {
 
     const ending = new AbortController();
     t.teardown(() => ending.abort());
-    const config = orComplain(loadConfig(at('net/node-2/config.json')));
+    const config = unwrapOrThrow(loadConfig(at('net/node-2/config.json')));
     const { epochs } = findNetwork({ network: at('net') });
-    const peers = new Peers(Nodes.of(config, epochs, SecretKey.generate, ending.signal));
+    const peers = new AppPeers(RemoteNodes.fromConfig(config, epochs, SecretKey.generate, ending.signal));
     const member = config.peers.get('node-0')!;
-    await eventually('node-0 answers over a connection', async () => (await peers.asked(member, height)) !== null);
-    peers.subscribe(height);
-    await peers.pushed(member, height);
+    await eventually(
+      'node-0 answers over a connection',
+      async () => (await peers.requestStatement(member, height)) !== null,
+    );
+    peers.subscribeToStatements(height);
+    await peers.awaitPushedStatement(member, height);
     height = await submit(serial);
-    t.match(await peers.pushed(member, height), { height });
-    const stored = new HighWaterMarks(orComplain(loadConfig(at('net/node-0/config.json'))).dataDir, epochs).all;
+    t.match(await peers.awaitPushedStatement(member, height), { height });
+    const stored = new HighWaterMarks(unwrapOrThrow(loadConfig(at('net/node-0/config.json'))).dataDir, epochs).all;
     t.ok(stored.some((highWaterMark) => highWaterMark.height >= height));
   });
 

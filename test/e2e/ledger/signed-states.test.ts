@@ -8,7 +8,7 @@ import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { statementPayload } from '../../../client/ledger/state-statement.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { CERTIFIED_FILE, readCertified } from '../../../daemon/app/certified.ts';
+import { CERTIFIED_FILE, readCertifiedState } from '../../../daemon/app/certified.ts';
 import { DamageRecord } from '../../../daemon/damage.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { frameSigningBytes } from '../../../protocol/wire/codec.ts';
@@ -96,7 +96,7 @@ t.test('what a member has signed stays true', async (t) => {
   step(t, 'SIGN-4: after a flipped bit, a member votes, signs no state, and records the damage');
   const dataDir = path('node-3/data');
   const isDamaged = async () => new DamageRecord(dataDir).has('signed-states');
-  await eventually('node-3 has a record of epoch 1', async () => readCertified(dataDir)?.epoch === 1);
+  await eventually('node-3 has a record of epoch 1', async () => readCertifiedState(dataDir)?.epoch === 1);
   await Promise.all(['node-2', 'node-3'].map(net.stop));
   const record = join(dataDir, CERTIFIED_FILE);
   writeFileSync(

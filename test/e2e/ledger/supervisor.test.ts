@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { AppProcess } from '../../../daemon/app/app-process.ts';
-import { appHostOf } from '../../../daemon/app/create-host.ts';
+import { createAppHost } from '../../../daemon/app/create-host.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from '../../../daemon/app/frames.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Program, synod } from '../../support/program.ts';
@@ -97,7 +97,7 @@ for (const way of ['a child', 'a supervisor'])
     const dataDir = scratch(t);
     if (way === 'a supervisor') await serve(t, dataDir);
     const where = way === 'a child' ? { app: join(dataDir, 'app.mjs') } : { appSocket: join(dataDir, 'app.sock') };
-    const host = appHostOf({ dataDir, ...where })!;
+    const host = createAppHost({ dataDir, ...where })!;
 
     let app = await host.start('state', options);
     const living = await workersOf(app);
@@ -133,7 +133,7 @@ for (const way of ['a child', 'a supervisor'])
 
 t.test('the end of a supervisor', async (t) => {
   const dataDir = scratch(t);
-  const host = appHostOf({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
+  const host = createAppHost({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
   await serve(t, dataDir);
   t.equal(fs.statSync(join(dataDir, 'app.sock')).mode & 0o777, 0o660);
   t.has(await synod(SERVE, { cwd: dataDir }), { code: 2 }, 'a second one leaves the socket alone');
@@ -155,7 +155,7 @@ t.test('APP-14, APP-15: a node believes nothing that comes from the socket', asy
   let onConnection = (_socket: Socket) => {};
   const server = createServer((socket) => onConnection(socket.on('error', () => {}))).listen(join(dataDir, 'app.sock'));
   t.teardown(() => void server.close());
-  const host = appHostOf({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
+  const host = createAppHost({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
   const opened = {
     position: { height: 0, hash },
     durable: 0,
@@ -222,7 +222,7 @@ t.test('APP-14, APP-15: a node believes nothing that comes from the socket', asy
 
   liar();
   const adopted = host.adoptDraft();
-  host.hurry?.();
+  host.shortenTimeouts?.();
   await t.rejects(adopted, { code: 'app-failed' }, 'silence does not hold up a stop');
 
   const heard = new Promise((resolve) => {

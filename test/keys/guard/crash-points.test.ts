@@ -6,7 +6,7 @@ import { GuardRefusal } from '../../../keys/errors.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
 import type { PledgeLayouts } from '../../../keys/guard/pledges.ts';
 import { type PledgePayload, VoteGuard } from '../../../keys/guard/rules.ts';
-import { firstState, NO_CHAIN, type SignState } from '../../../keys/guard/sign-state.ts';
+import { initialSignState, NO_CHAIN, type SignState } from '../../../keys/guard/sign-state.ts';
 import { Random } from '../../../lab/sim/random.ts';
 import { GUARDED_HEIGHTS_MAX } from '../../../protocol/base/bounds.ts';
 import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
@@ -45,7 +45,7 @@ const allowed = (ask: () => unknown): boolean => {
 /** A guard whose writes take a random time. */
 class Play {
   readonly #random: Random;
-  #file: SignState = firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false);
+  #file: SignState = initialSignState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false);
   #guard = this.#opened();
   #writing: SignState | null = null;
 
@@ -56,7 +56,7 @@ class Play {
   #opened(): VoteGuard {
     const guard = new VoteGuard(layouts, this.#file);
     guard.beginWrite();
-    guard.written();
+    guard.onWriteDurable();
     return guard;
   }
 
@@ -71,10 +71,10 @@ class Play {
     const view = asView(this.#random.between(0, 3));
     switch (this.#random.between(0, 6)) {
       case 0:
-        allowed(() => this.#guard.remember({ pledges: [this.#vote()], lock: null, log: start }));
+        allowed(() => this.#guard.recordPledges({ pledges: [this.#vote()], lock: null, log: start }));
         return null;
       case 1:
-        allowed(() => this.#guard.lead(view));
+        allowed(() => this.#guard.recordLead(view));
         return null;
       case 2:
         if (this.#writing === null && this.#guard.isWriteDue) this.#writing = this.#guard.beginWrite();
@@ -83,7 +83,7 @@ class Play {
         if (this.#writing === null) return null;
         this.#file = this.#writing;
         this.#writing = null;
-        this.#guard.written();
+        this.#guard.onWriteDurable();
         return null;
       case 4:
         if (this.#random.between(0, 9) > 0) return null;
@@ -99,17 +99,17 @@ class Play {
   }
 
   #signs(one: PledgePayload): string | null {
-    if (!allowed(() => this.#guard.pledgeBytes(one.pledge, one.payload))) return null;
+    if (!allowed(() => this.#guard.authorizePledge(one.pledge, one.payload))) return null;
     const { kind, view, height, hash } = one.pledge as ReturnType<typeof vote>['pledge']; // made above
     const other = vote(kind, view, height, hash === A ? B : A);
-    const forgot = allowed(() => this.#opened().remember({ pledges: [other], lock: null, log: start }));
+    const forgot = allowed(() => this.#opened().recordPledges({ pledges: [other], lock: null, log: start }));
     return forgot ? `a ${kind} for view ${view}, height ${height} was signed, and the file does not know it` : null;
   }
 
   #proposes(view: ReturnType<typeof asView>): string | null {
     const position = proposal(view, this.#random.between(1, 3), A);
-    if (!allowed(() => this.#guard.proposalBytes(position))) return null;
-    return allowed(() => this.#opened().lead(view)) ? `view ${view} could be led again after a crash` : null;
+    if (!allowed(() => this.#guard.authorizeProposal(position))) return null;
+    return allowed(() => this.#opened().recordLead(view)) ? `view ${view} could be led again after a crash` : null;
   }
 }
 
@@ -129,20 +129,20 @@ t.test('GRD-1, GRD-2, GRD-6, GRD-7: every signed vote is durable, at every crash
   t.equal(wrongIn(200), null);
 });
 
-const { beginWrite, written } = VoteGuard.prototype;
+const { beginWrite, onWriteDurable } = VoteGuard.prototype;
 const planted = {
   'a mark that came while a write was under way counts as durable with it': patched(VoteGuard, {
-    written(this: VoteGuard) {
-      written.call(this);
+    onWriteDurable(this: VoteGuard) {
+      onWriteDurable.call(this);
       if (!this.isWriteDue) return;
       beginWrite.call(this);
-      written.call(this);
+      onWriteDurable.call(this);
     },
   }),
   'a mark counts as durable as its write begins': patched(VoteGuard, {
     beginWrite(this: VoteGuard) {
       const content = beginWrite.call(this);
-      written.call(this);
+      onWriteDurable.call(this);
       return content;
     },
   }),
@@ -157,11 +157,11 @@ for (const [name, plant] of Object.entries(planted)) {
 }
 
 t.test('GRD-19: the first floor above 0 is written at once, so that the loss of a young log is noticed', async (t) => {
-  const guard = new VoteGuard(layouts, firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
+  const guard = new VoteGuard(layouts, initialSignState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
   const floorAfter = (sequence: number) => {
-    guard.remember({ pledges: [vote('prepare', 0, 1, A)], lock: null, log: { ...start, sequence } });
+    guard.recordPledges({ pledges: [vote('prepare', 0, 1, A)], lock: null, log: { ...start, sequence } });
     if (guard.isWriteDue) guard.beginWrite();
-    guard.written();
+    guard.onWriteDurable();
     return guard.floor.sequence;
   };
   t.same([0, 1, 2, 64, 65].map(floorAfter), [0, 1, 1, 1, 65]);
@@ -175,24 +175,25 @@ t.test('GRD-1: every allowed pledge of a batch can be signed, however many a slo
   };
   const pledges = Array.from({ length: 4 * GUARDED_HEIGHTS_MAX + 2 }, (_, i) => pledgeOf(2, i + 1));
   for (const refused of [[], [pledgeOf(1, 1)]]) {
-    const guard = new VoteGuard(layouts, firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
-    const signable = () => pledges.filter(({ pledge, payload }) => allowed(() => guard.pledgeBytes(pledge, payload)));
-    const kept = guard.rememberAllowed({ pledges: [...pledges, ...refused], lock: null, log: start }, () => {});
+    const guard = new VoteGuard(layouts, initialSignState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
+    const signable = () =>
+      pledges.filter(({ pledge, payload }) => allowed(() => guard.authorizePledge(pledge, payload)));
+    const kept = guard.recordAllowedPledges({ pledges: [...pledges, ...refused], lock: null, log: start }, () => {});
     guard.beginWrite();
-    guard.written();
+    guard.onWriteDurable();
     t.strictSame([kept.length, signable().length], [pledges.length, pledges.length], `${refused.length} refused`);
-    guard.remember({ pledges: [], lock: null, log: start });
+    guard.recordPledges({ pledges: [], lock: null, log: start });
     t.equal(signable().length, 4 * GUARDED_HEIGHTS_MAX, 'the next batch drops the oldest');
   }
 });
 
 t.test('GRD-6: no proposal is signed before the lead is durable', async (t) => {
-  const guard = new VoteGuard(layouts, firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
-  guard.lead(asView(1));
+  const guard = new VoteGuard(layouts, initialSignState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
+  guard.recordLead(asView(1));
   guard.beginWrite();
-  t.throws(() => guard.proposalBytes(proposal(1, 1, A)), { code: 'guard-not-leading' });
-  guard.written();
-  t.ok(guard.proposalBytes(proposal(1, 1, A)));
+  t.throws(() => guard.authorizeProposal(proposal(1, 1, A)), { code: 'guard-not-leading' });
+  guard.onWriteDurable();
+  t.ok(guard.authorizeProposal(proposal(1, 1, A)));
 });
 
 t.test('a guard that is bound to no chain does not open', async (t) => {

@@ -146,7 +146,7 @@ t.test('GRD-1 and GRD-7: a process killed after its promise, before or after it 
   await primary.end();
   guard = await openGuard(optionsFor(path));
   await t.rejects(promise(guard, prepare(5, 8, B)), { code: 'guard-view-burned' });
-  await t.rejects(guard.lead(asView(5)), { code: 'guard-view-burned' });
+  await t.rejects(guard.recordLead(asView(5)), { code: 'guard-view-burned' });
   await guard.close();
 });
 
@@ -216,11 +216,11 @@ t.test('GRD-1: a pledge is signed only after a write that began behind its promi
   const bench = new Bench();
   const first = prepare(0, 1, A);
   const second = prepare(0, 2, A);
-  bench.guard.remember({ pledges: [first], lock: null, log: start });
+  bench.guard.recordPledges({ pledges: [first], lock: null, log: start });
   bench.guard.beginWrite();
-  bench.guard.remember({ pledges: [second], lock: null, log: start });
+  bench.guard.recordPledges({ pledges: [second], lock: null, log: start });
   t.equal(bench.sign(first), 'guard-not-promised');
-  bench.guard.written();
+  bench.guard.onWriteDurable();
   t.same([bench.sign(first), bench.sign(second)], ['ok', 'guard-not-promised']);
 });
 
@@ -232,7 +232,7 @@ t.test('GRD-1, GRD-13: a refused pledge is reported, and the other pledges and t
       const bench = new Bench();
       bench.remember(viewChange(1, A));
       const refused: PledgePayload[] = [];
-      const allowed = bench.guard.rememberAllowed({ pledges, lock, log: start }, (one) => refused.push(one));
+      const allowed = bench.guard.recordAllowedPledges({ pledges, lock, log: start }, (one) => refused.push(one));
       bench.write();
       t.same(
         [allowed, refused, bench.guard.state.lock, bench.sign(good) === 'ok'],
@@ -252,7 +252,7 @@ t.test('GRD-1: the promises that come during a write share the next one', async 
 t.test('GRD-7: a view that was led is burned at the next start', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
-  await guard.lead(asView(3));
+  await guard.recordLead(asView(3));
   guard.signProposal(proposal(3, 1, A));
   await promise(guard, prepare(3, 1, A));
   guard = await reopened(guard, path);
@@ -260,7 +260,7 @@ t.test('GRD-7: a view that was led is burned at the next start', async (t) => {
   for (const view of [2, 3]) {
     await t.rejects(promise(guard, prepare(view, 1, A)), { code: 'guard-view-burned' });
     await t.rejects(promise(guard, commit(view, 9, A)), { code: 'guard-view-burned' });
-    await t.rejects(guard.lead(asView(view)), { code: 'guard-view-burned' });
+    await t.rejects(guard.recordLead(asView(view)), { code: 'guard-view-burned' });
     t.throws(() => guard.signProposal(proposal(view, 2, B)), { code: 'guard-view-burned' });
   }
   await promiseAndSign(guard, viewChange(4, A));
@@ -274,8 +274,8 @@ t.test('GRD-7: a view that was led is burned at the next start', async (t) => {
 t.test('GRD-10: marks belong to one key, one chain and one epoch', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
-  await guard.remember({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
-  await guard.lead(asView(5));
+  await guard.recordPledges({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
+  await guard.recordLead(asView(5));
   const wrong = { ...prepare(5, 1, A), pledge: { ...prepare(5, 1, A).pledge, epoch: asEpoch(1) } };
   await t.rejects(promise(guard, wrong), { code: 'guard-wrong-epoch' });
   t.throws(() => guard.signProposal({ ...proposal(5, 1, A), epoch: asEpoch(1) }), { code: 'guard-wrong-epoch' });
@@ -285,7 +285,7 @@ t.test('GRD-10: marks belong to one key, one chain and one epoch', async (t) => 
   guard = await openGuard(optionsFor(path, { epoch: asEpoch(2) }));
   t.match(guard.state, { epoch: 2, view: 0, led: null, burned: null, lock: null, marks: [] });
   await t.rejects(
-    guard.lead(asView(0)).then(() => promise(guard, prepare(0, 1, A))),
+    guard.recordLead(asView(0)).then(() => promise(guard, prepare(0, 1, A))),
     { code: 'guard-wrong-epoch' },
   );
   const again = { pledge: { ...checkpoint(64, B).pledge, epoch: asEpoch(2) }, payload: none };
@@ -300,9 +300,9 @@ t.test('GRD-10: marks belong to one key, one chain and one epoch', async (t) => 
 t.test('GRD-10: a guard that enters the next epoch equals a guard that was opened in that epoch', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
-  await guard.lead(asView(3));
+  await guard.recordLead(asView(3));
   guard.signProposal(proposal(3, 1, A));
-  await guard.remember({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
+  await guard.recordPledges({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
   t.throws(() => guard.beginEpoch(asEpoch(0)), { code: 'guard-epoch-passed' }, 'the same one');
   guard.beginEpoch(asEpoch(2));
   t.match(guard.state, { epoch: 2, view: 0, led: null, burned: null, lock: null, marks: [] });
@@ -315,7 +315,7 @@ t.test('GRD-10: a guard that enters the next epoch equals a guard that was opene
   t.throws(() => guard.beginEpoch(asEpoch(1)), { code: 'guard-epoch-passed' });
   const again = { pledge: { ...checkpoint(64, B).pledge, epoch: asEpoch(2) }, payload: none };
   await t.rejects(promise(guard, again), { code: 'guard-conflict' }, 'heights go on');
-  await guard.lead(asView(0));
+  await guard.recordLead(asView(0));
   guard.signProposal({ ...proposal(0, 1, B), epoch: asEpoch(2) });
   await guard.close();
   // A guard that reopens the file finds the same state.
@@ -328,7 +328,7 @@ t.test('GRD-10, GRD-12: the next epoch inherits the abstention, but no lead', as
   const path = newPath();
   let guard = await freshGuard(path);
   await guard.abstain({ view: asView(1), height: asHeight(50) });
-  await guard.lead(asView(2));
+  await guard.recordLead(asView(2));
   guard.signProposal(proposal(2, 51, A));
   const next = asEpoch(1);
   const inNext = (height: number) => ({ pledge: { ...prepare(2, height, A).pledge, epoch: next }, payload: none });
@@ -349,25 +349,25 @@ t.test('GRD-10: a guard can report its state for a later epoch before it enters 
   const path = newPath();
   let guard = await freshGuard(path);
   await guard.abstain({ view: asView(1), height: asHeight(2) });
-  await guard.lead(asView(3));
+  await guard.recordLead(asView(3));
   guard.signProposal(proposal(3, 3, A));
   const promised = prepare(5, 3, A);
-  await guard.remember({ pledges: [promised, checkpoint(64, A)], lock: A, log: start });
+  await guard.recordPledges({ pledges: [promised, checkpoint(64, A)], lock: A, log: start });
   const { state } = guard;
-  t.throws(() => guard.stateIn(asEpoch(0)), { name: 'GuardError', code: 'guard-epoch-passed' }, 'the same one');
-  const foreseen = guard.stateIn(asEpoch(2));
+  t.throws(() => guard.previewStateIn(asEpoch(0)), { name: 'GuardError', code: 'guard-epoch-passed' }, 'the same one');
+  const foreseen = guard.previewStateIn(asEpoch(2));
   t.strictSame(guard.state, state, 'nothing has changed');
   const signedBytes = voteSigningBytes(chainId, { phase: 'prepare', ...promised.pledge });
   t.ok(verifies(signedBytes, sign(guard, promised)), 'and what was promised is signed');
   guard.beginEpoch(asEpoch(2));
   t.strictSame(guard.state, foreseen);
   for (const passed of [0, 1, 2])
-    t.throws(() => guard.stateIn(asEpoch(passed)), { name: 'GuardError', code: 'guard-epoch-passed' });
+    t.throws(() => guard.previewStateIn(asEpoch(passed)), { name: 'GuardError', code: 'guard-epoch-passed' });
   t.strictSame(guard.state, foreseen);
   await guard.close();
   // The query does not change the epoch: the file is still of the previous one.
   guard = await openGuard(optionsFor(path));
-  t.strictSame(guard.stateIn(asEpoch(2)), foreseen);
+  t.strictSame(guard.previewStateIn(asEpoch(2)), foreseen);
   await guard.close();
 });
 
@@ -386,11 +386,11 @@ t.test('GRD-10: a promise or a lead of one epoch means nothing in another', asyn
   t.equal(bench.guard.state.burned, null);
   t.equal(bench.sign(old), 'guard-not-promised');
   t.equal(
-    outcome(() => bench.guard.proposalBytes(next.pledge)),
+    outcome(() => bench.guard.authorizeProposal(next.pledge)),
     'guard-not-leading',
   );
   t.same(
-    [bench.remember(old), bench.propose(1, 1), outcome(() => bench.guard.decidedBytes(old.pledge))],
+    [bench.remember(old), bench.propose(1, 1), outcome(() => bench.guard.authorizeDecision(old.pledge))],
     Array(3).fill('guard-wrong-epoch'),
   );
 });
@@ -418,22 +418,22 @@ t.test('GRD-13: the lock and the floor of the log are kept with the marks', asyn
   let guard = await freshGuard(path);
   const log = { sequence: 9, hash: filled(9) };
   const lock = new Uint8Array(lockBytesMax).fill(7);
-  await guard.remember({ pledges: [prepare(0, 1, A)], lock, log });
-  await guard.remember({ pledges: [prepare(0, 2, A)], lock: null, log });
+  await guard.recordPledges({ pledges: [prepare(0, 1, A)], lock, log });
+  await guard.recordPledges({ pledges: [prepare(0, 2, A)], lock: null, log });
   for (const wrong of [start, { sequence: 9, hash: filled(8) }, { sequence: 8, hash: filled(9) }]) {
-    await t.rejects(guard.remember({ pledges: [prepare(0, 3, A)], lock: null, log: wrong }), {
+    await t.rejects(guard.recordPledges({ pledges: [prepare(0, 3, A)], lock: null, log: wrong }), {
       code: 'guard-log-behind',
     });
   }
   const tooLong = new Uint8Array(lockBytesMax + 1);
-  await t.rejects(guard.remember({ pledges: [], lock: tooLong, log }), { code: 'guard-lock-too-large' });
-  await t.rejects(guard.remember({ pledges: [], lock: null, log: { sequence: 10, hash: none } }), {
+  await t.rejects(guard.recordPledges({ pledges: [], lock: tooLong, log }), { code: 'guard-lock-too-large' });
+  await t.rejects(guard.recordPledges({ pledges: [], lock: null, log: { sequence: 10, hash: none } }), {
     name: 'InvariantViolation',
   });
   guard = await reopened(guard, path);
   t.strictSame([guard.state.floor.sequence, toHex(guard.state.floor.hash)], [9, toHex(log.hash)]);
   t.ok(equalBytes(guard.state.lock ?? none, lock));
-  await guard.remember({ pledges: [], lock: A, log });
+  await guard.recordPledges({ pledges: [], lock: A, log });
   await guard.resetFloor(start);
   guard = await reopened(guard, path);
   t.ok(equalBytes(guard.state.lock ?? none, A));
@@ -486,7 +486,7 @@ t.test('GRD-14: after a failed write nothing is signed, until the process starts
   t.throws(() => guard.signStatement('status', A), { code: 'guard-poisoned' });
   t.throws(() => guard.signProposal(proposal(0, 9, A)), { code: 'guard-poisoned' });
   await t.rejects(promise(guard, prepare(0, 1, A)), { code: 'guard-poisoned' });
-  await t.rejects(guard.lead(asView(1)), { code: 'guard-poisoned' });
+  await t.rejects(guard.recordLead(asView(1)), { code: 'guard-poisoned' });
   await t.rejects(guard.close(), { code: 'EBADF' });
   guard = await openGuard(optionsFor(path));
   await promiseAndSign(guard, prepare(0, 2, A));

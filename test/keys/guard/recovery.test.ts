@@ -5,19 +5,24 @@ import { copyFile, readFile, rename, rm } from 'node:fs/promises';
 import t from 'tap';
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { type Guard, openGuard } from '../../../keys/guard/guard.ts';
-import { assertAtHome, homeFileOf } from '../../../keys/guard/home.ts';
+import { identityNotePathOf, pinOrCheckFileIdentity } from '../../../keys/guard/home.ts';
 import {
   contentBytesMax,
   decodeSignState,
   encodeSignState,
-  firstState,
-  frozen,
+  initialSignState,
   isFrozen,
   lockBytesMax,
-  withoutLog,
+  stateAfterLogLoss,
+  withFrozenEpoch,
 } from '../../../keys/guard/sign-state.ts';
-import { createQuarantined, giveUpLog, inspectSignState, undoQuarantine } from '../../../keys/guard/sign-state-file.ts';
-import { decodeFile } from '../../../keys/guard/slots.ts';
+import {
+  createQuarantinedSignState,
+  inspectSignState,
+  recordLogLoss,
+  undoQuarantine,
+} from '../../../keys/guard/sign-state-file.ts';
+import { decodeSlotFile } from '../../../keys/guard/slots.ts';
 import { asEpoch, asHeight, asView, type Hash } from '../../../protocol/base/types.ts';
 import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
 import { Bench, nextEpoch, outcome, stateWith, upTo, used, voteFor } from '../../support/guard-bench.ts';
@@ -54,14 +59,14 @@ t.test(
   async (t) => {
     const path = newPath();
     const owner = { publicKey: optionsFor(path).secret.publicKey, chainId };
-    t.ok(await createQuarantined(path, owner, asEpoch(0)));
-    t.notOk(await createQuarantined(path, owner, asEpoch(0)), 'one that is there is never replaced');
+    t.ok(await createQuarantinedSignState(path, owner, asEpoch(0)));
+    t.notOk(await createQuarantinedSignState(path, owner, asEpoch(0)), 'one that is there is never replaced');
     let guard = await openGuard(optionsFor(path));
     for (let round = 0; round < 2; round++) {
       t.ok(guard.state.quarantined);
       for (const pledge of [prepare(9, 99, A), commit(9, 99, A), checkpoint(64, A), viewChange(9, A)])
         await t.rejects(promise(guard, pledge), { code: 'guard-quarantined' });
-      await t.rejects(guard.lead(asView(9)), { code: 'guard-quarantined' });
+      await t.rejects(guard.recordLead(asView(9)), { code: 'guard-quarantined' });
       t.throws(() => guard.signProposal(proposal(9, 99, A)), { code: 'guard-not-leading' });
       t.ok(verifies(frameSigningBytes(chainId, 'status', A), guard.signStatement('status', A)));
       await guard.abstain({ view: asView(2), height: asHeight(7) });
@@ -93,7 +98,7 @@ t.test(
 );
 
 t.test('REC-1, REC-4: a readmitted key votes in the next view, and never asks for that view', async (t) => {
-  const bench = new Bench(firstState(owner, epoch, true));
+  const bench = new Bench(initialSignState(owner, epoch, true));
   const readmit = (bytes: number) =>
     bench.change(() => bench.guard.readmit({ ...upTo(2, 5), lock: new Uint8Array(bytes) }));
   t.equal(readmit(lockBytesMax + 1), 'guard-lock-too-large');
@@ -106,9 +111,9 @@ t.test('REC-1, REC-4: a readmitted key votes in the next view, and never asks fo
 });
 
 t.test('REC-1: in quarantine an empty batch passes, and a lock does not', async (t) => {
-  const { guard } = new Bench(firstState(owner, epoch, true));
+  const { guard } = new Bench(initialSignState(owner, epoch, true));
   const ask = (lock: Uint8Array | null) =>
-    outcome(() => guard.rememberAllowed({ pledges: [], lock, log: start }, () => {}));
+    outcome(() => guard.recordAllowedPledges({ pledges: [], lock, log: start }, () => {}));
   t.same([ask(null), ask(A)], ['ok', 'guard-quarantined']);
 });
 
@@ -126,20 +131,20 @@ t.test('REC-6: without its log a replica keeps its marks, and votes in no view t
   const owner = { publicKey: optionsFor(path).secret.publicKey, chainId };
   const order: string[] = [];
   await t.rejects(
-    giveUpLog([{ path, owner }], async () => void order.push('moved')),
+    recordLogLoss([{ path, owner }], async () => void order.push('moved')),
     { code: 'guard-missing' },
   );
   let guard = await freshGuard(path);
   const log = { sequence: 9, hash: filled(9) };
-  await guard.remember({ pledges: [prepare(3, 8, A), checkpoint(8, A)], lock: A, log });
+  await guard.recordPledges({ pledges: [prepare(3, 8, A), checkpoint(8, A)], lock: A, log });
   await t.rejects(
-    giveUpLog([{ path, owner }], async () => void order.push('moved')),
+    recordLogLoss([{ path, owner }], async () => void order.push('moved')),
     { code: 'guard-locked' },
   );
   t.strictSame(order, [], 'nothing is moved under a running replica, or without marks');
   await guard.close();
   await t.rejects(
-    giveUpLog([{ path, owner }], () => Promise.reject(new Error('disk'))),
+    recordLogLoss([{ path, owner }], () => Promise.reject(new Error('disk'))),
     { message: 'disk' },
   );
   t.match(
@@ -147,7 +152,7 @@ t.test('REC-6: without its log a replica keeps its marks, and votes in no view t
     { hasSigned: true, view: 3, floor: { sequence: 9 } },
     'the floor stands',
   );
-  await giveUpLog([{ path, owner }], async () => void order.push('moved'));
+  await recordLogLoss([{ path, owner }], async () => void order.push('moved'));
   t.strictSame(order, ['moved']);
   t.match(await inspectSignState(path, owner), { quarantined: false, floor: { sequence: 0 } });
   guard = await openGuard(optionsFor(path));
@@ -160,9 +165,9 @@ t.test('REC-6: without its log a replica keeps its marks, and votes in no view t
 });
 
 t.test('REC-6: a lost log costs a key its view, unless the key has never signed', async (t) => {
-  t.equal(withoutLog(stateWith({})).marks.abstainedView, null);
+  t.equal(stateAfterLogLoss(stateWith({})).marks.abstainedView, null);
   t.strictSame(
-    used.map((state) => withoutLog(state).marks.abstainedView),
+    used.map((state) => stateAfterLogLoss(state).marks.abstainedView),
     used.map(({ marks }) => marks.view),
   );
 });
@@ -176,15 +181,15 @@ t.test('REC-12: a running quarantine can be undone, with exactly the memory that
   const readmit = async () => {
     const aside = `${path}.aside-${++asides}`;
     const digest = (await inspectSignState(path, owner))?.digest ?? null;
-    await assertAtHome(path);
+    await pinOrCheckFileIdentity(path);
     await rename(path, aside);
-    await rename(homeFileOf(path), homeFileOf(aside));
-    await createQuarantined(path, owner, asEpoch(0), digest);
+    await rename(identityNotePathOf(path), identityNotePathOf(aside));
+    await createQuarantinedSignState(path, owner, asEpoch(0), digest);
     return aside;
   };
   let guard = await freshGuard(path);
   await promiseAndSign(guard, prepare(3, 8, A));
-  await guard.remember({ pledges: [commit(3, 8, A)], lock: A, log: { sequence: 9, hash: filled(9) } });
+  await guard.recordPledges({ pledges: [commit(3, 8, A)], lock: A, log: { sequence: 9, hash: filled(9) } });
   await guard.close();
   t.notOk(await undoQuarantine(position, [path]), 'there is no quarantine');
 
@@ -222,7 +227,7 @@ t.test('REC-12: a running quarantine can be undone, with exactly the memory that
   await guard.close();
   t.notOk(await undoQuarantine(position, [aside, second]), 'the quarantine has ended');
   await rm(path);
-  await createQuarantined(path, owner, asEpoch(0));
+  await createQuarantinedSignState(path, owner, asEpoch(0));
   t.notOk(await undoQuarantine(position, [aside, second]), 'it has replaced nothing');
   await rm(path);
   await t.rejects(undoQuarantine(position, [aside, second]), { code: 'guard-missing' });
@@ -236,16 +241,16 @@ t.test('REC-20: a freeze keeps the marks of its epoch, or begins a later epoch',
   const bench = new Bench();
   bench.remember(prepare(2, 1, A));
   t.notOk(isFrozen(bench.guard.state));
-  const same = new Bench(frozen(bench.guard.content, epoch));
+  const same = new Bench(withFrozenEpoch(bench.guard.content, epoch));
   t.same(same.marks, ['prepare 1']);
   t.equal(same.remember(prepare(9, 2, A)), 'guard-view-burned');
-  const { state } = new Bench(frozen(bench.guard.content, nextEpoch)).guard;
+  const { state } = new Bench(withFrozenEpoch(bench.guard.content, nextEpoch)).guard;
   t.same([state.epoch, state.marks, isFrozen(state)], [1, [], true]);
 });
 
 async function stateAfterLoss(guard: Guard, path: string, owner: { publicKey: Bytes; chainId: Hash }) {
   await guard.close();
-  await giveUpLog([{ path, owner }], async () => {});
+  await recordLogLoss([{ path, owner }], async () => {});
   const again = await openGuard(optionsFor(path));
   const { view, abstained } = again.state;
   await again.close();
@@ -260,19 +265,19 @@ t.test('GRD-18: the request for a view is kept until something else is marked th
   await promiseAndSign(guard, prepare(2, 8, A));
   t.equal(guard.state.request, null);
   const log = { sequence: 9, hash: filled(9) };
-  await guard.remember({ pledges: [viewChange(3, payload)], lock: A, log });
+  await guard.recordPledges({ pledges: [viewChange(3, payload)], lock: A, log });
   guard = await reopened(guard, path);
   t.ok(equalBytes(guard.state.request ?? none, payload), 'across a restart');
-  t.equal(decodeFile(await readFile(path))?.content[0], 3, 'a layout that an earlier build refuses');
+  t.equal(decodeSlotFile(await readFile(path))?.content[0], 3, 'a layout that an earlier build refuses');
   await guard.close();
-  await giveUpLog([{ path, owner }], async () => {});
+  await recordLogLoss([{ path, owner }], async () => {});
   guard = await openGuard(optionsFor(path));
   t.match(guard.state, { view: 3, abstained: { view: 2 } }, 'nothing that the request says rests on a log (REC-6)');
   await promiseAndSign(guard, viewChange(3, payload));
   await t.rejects(promise(guard, viewChange(3, A)), { code: 'guard-conflict' });
   t.ok(equalBytes(guard.state.request ?? none, payload));
   await t.rejects(
-    guard.remember({ pledges: [viewChange(4, new Uint8Array(contentBytesMax))], lock: null, log }),
+    guard.recordPledges({ pledges: [viewChange(4, new Uint8Array(contentBytesMax))], lock: null, log }),
     { code: 'guard-lock-too-large' },
     'more than the certificates of 128 replicas',
   );
@@ -283,7 +288,7 @@ t.test('GRD-18: the request for a view is kept until something else is marked th
   await promise(guard, newView(4, A));
   t.equal(guard.state.request, null, 'a new-view');
   await promiseAndSign(guard, viewChange(5, payload));
-  await guard.lead(asView(5));
+  await guard.recordLead(asView(5));
   t.equal(guard.state.request, null, 'a lead');
   await promise(guard, viewChange(6, payload), prepare(7, 9, A));
   t.equal(guard.state.request, null, 'a later view');

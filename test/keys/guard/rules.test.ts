@@ -8,7 +8,7 @@ import { GuardRefusal } from '../../../keys/errors.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
 import { checkpointsMax, heightsMax } from '../../../keys/guard/marks.ts';
 import type { GuardState, PledgePayload, ProposalPosition } from '../../../keys/guard/rules.ts';
-import { lockBytesMax, withoutLog } from '../../../keys/guard/sign-state.ts';
+import { lockBytesMax, stateAfterLogLoss } from '../../../keys/guard/sign-state.ts';
 import { FILE_BYTES } from '../../../keys/guard/slots.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { voteSigningBytes } from '../../../protocol/base/certificate.ts';
@@ -318,7 +318,7 @@ t.test(
               break;
             case 'lead': {
               const led = Math.max(view + step.ahead, 0);
-              model.lead(led, await settled(guard.lead(asView(led))));
+              model.lead(led, await settled(guard.recordLead(asView(led))));
               break;
             }
             case 'propose': {
@@ -433,7 +433,7 @@ t.test('GRD-5: heights that are decided in the log are forgotten and refused, al
   let guard = await freshGuard(path);
   for (let height = 1; height <= 9; height++) await promise(guard, prepare(1, height, A), commit(1, height, A));
   const decided = asHeight(7);
-  await guard.remember({ pledges: [prepare(1, 10, A)], lock: null, log: start, decided });
+  await guard.recordPledges({ pledges: [prepare(1, 10, A)], lock: null, log: start, decided });
   for (let round = 0; round < 2; round++) {
     t.strictSame(
       guard.state.marks.map(({ height }) => Number(height)),
@@ -443,10 +443,15 @@ t.test('GRD-5: heights that are decided in the log are forgotten and refused, al
     await t.rejects(promise(guard, commit(1, 2, B)), { code: 'guard-height-passed' });
     await t.rejects(promise(guard, prepare(1, 8, B)), { code: 'guard-conflict' }, 'what is not decided is remembered');
     guard = await reopened(guard, path);
-    await guard.remember({ pledges: [prepare(1, 9, A)], lock: null, log: start, decided: asHeight(3) });
+    await guard.recordPledges({ pledges: [prepare(1, 9, A)], lock: null, log: start, decided: asHeight(3) });
   }
   await t.rejects(
-    guard.remember({ pledges: [prepare(1, 10, A), prepare(1, 9, B)], lock: null, log: start, decided: asHeight(9) }),
+    guard.recordPledges({
+      pledges: [prepare(1, 10, A), prepare(1, 9, B)],
+      lock: null,
+      log: start,
+      decided: asHeight(9),
+    }),
     { code: 'guard-height-passed' },
   );
   t.equal(guard.state.marks.length, 5, 'a batch is all or nothing, what it forgets too');
@@ -497,10 +502,10 @@ t.test('GRD-5, GRD-6: no prepare is promised at the height of a forgotten propos
 t.test('GRD-6: a proposal is signed at once in a view whose lead is durable, at rising heights', async (t) => {
   const guard = await freshGuard();
   t.throws(() => guard.signProposal(proposal(0, 1, A)), { code: 'guard-not-leading' });
-  const leading = guard.lead(asView(0));
+  const leading = guard.recordLead(asView(0));
   t.throws(() => guard.signProposal(proposal(0, 1, A)), { code: 'guard-not-leading' }, 'not durable yet');
   await leading;
-  await guard.lead(asView(0));
+  await guard.recordLead(asView(0));
   const signature = guard.signProposal(proposal(0, 1, A));
   t.ok(verifies(voteSigningBytes(chainId, { phase: 'prepare', ...proposal(0, 1, A) }), signature));
   t.ok(equalBytes(signature, guard.signProposal(proposal(0, 1, A))));
@@ -524,17 +529,17 @@ t.test('GRD-6: a proposal is signed at once in a view whose lead is durable, at 
   const changing = promise(guard, viewChange(1, A));
   t.throws(() => guard.signProposal(proposal(0, 900, A)), { code: 'guard-view-passed' }, 'from the promise on');
   await changing;
-  await t.rejects(guard.lead(asView(0)), { code: 'guard-view-passed' });
-  await guard.lead(asView(1));
+  await t.rejects(guard.recordLead(asView(0)), { code: 'guard-view-passed' });
+  await guard.recordLead(asView(1));
   guard.signProposal(proposal(1, 1, B));
-  await guard.lead(asView(2));
+  await guard.recordLead(asView(2));
   guard.signProposal(proposal(2, 1, A));
   t.equal(guard.state.burned, null, 'none of these contradicts anything');
   t.throws(() => guard.signProposal(proposal(2, 1, B)), { code: 'guard-conflict' });
-  await guard.lead(asView(3));
+  await guard.recordLead(asView(3));
   await promiseAndSign(guard, prepare(3, 1, B));
   t.throws(() => guard.signProposal(proposal(3, 1, A)), { code: 'guard-conflict' });
-  await guard.lead(asView(4));
+  await guard.recordLead(asView(4));
   guard.signProposal(proposal(4, 1, A));
   await t.rejects(promise(guard, prepare(4, 1, B)), { code: 'guard-conflict' });
   await guard.close();
@@ -543,7 +548,7 @@ t.test('GRD-6: a proposal is signed at once in a view whose lead is durable, at 
 t.test('GRD-6 and PBFT-NV-3: a primary prepares the base of its view after it has proposed above it', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
-  await guard.lead(asView(4));
+  await guard.recordLead(asView(4));
   guard.signProposal(proposal(4, 11, A));
   const base = prepare(4, 10, B);
   const signature = await promiseAndSign(guard, base);
@@ -564,7 +569,7 @@ t.test('GRD-6 and PBFT-NV-3: a primary prepares the base of its view after it ha
 
   await t.rejects(promise(guard, prepare(4, 10, A)), { code: 'guard-conflict' }, 'there is one base');
   t.throws(() => guard.signProposal(proposal(4, 16, A)), { code: 'guard-view-burned' });
-  await guard.lead(asView(5));
+  await guard.recordLead(asView(5));
   await promiseAndSign(guard, prepare(5, 10, A));
   guard.signProposal(proposal(5, 11, A));
   guard = await reopened(guard, path);
@@ -649,7 +654,7 @@ t.test('GRD-12: a replica signs nothing that it abstains from, before or after a
   for (let round = 0; round < 2; round++) {
     t.throws(() => sign(guard, prepare(1, 1, A)), { code: 'guard-not-promised' });
     await t.rejects(promise(guard, commit(4, 101, A)), { code: 'guard-view-burned' });
-    await t.rejects(guard.lead(asView(4)), { code: 'guard-view-burned' });
+    await t.rejects(guard.recordLead(asView(4)), { code: 'guard-view-burned' });
     await t.rejects(promise(guard, viewChange(4, A)), { code: 'guard-view-burned' });
     await t.rejects(promise(guard, prepare(5, 100, A)), { code: 'guard-height-passed' });
     await t.rejects(promise(guard, checkpoint(64, A)), { code: 'guard-height-passed' });
@@ -658,7 +663,7 @@ t.test('GRD-12: a replica signs nothing that it abstains from, before or after a
   await promiseAndSign(guard, prepare(5, 101, A));
   await guard.abstain({ view: asView(2), height: asHeight(50) });
   await t.rejects(promise(guard, prepare(6, 100, A)), { code: 'guard-height-passed' }, 'it only rises');
-  await guard.lead(asView(7));
+  await guard.recordLead(asView(7));
   await guard.abstain({ view: asView(7), height: asHeight(0) });
   t.throws(() => guard.signProposal(proposal(7, 200, A)), { code: 'guard-view-burned' });
   await guard.close();
@@ -711,7 +716,7 @@ t.test('GRD-17: after a vote that contradicts a mark no vote of its view is prom
       await t.rejects(promise(guard, pledge), { code: 'guard-view-burned' }, 'at a free height, and what is held too');
     }
     t.throws(() => sign(guard, prepare(3, 8, A)), { code: 'guard-not-promised' });
-    await t.rejects(guard.lead(asView(3)), { code: 'guard-view-burned' });
+    await t.rejects(guard.recordLead(asView(3)), { code: 'guard-view-burned' });
     t.throws(() => guard.signProposal(proposal(3, 8, A)), { code: 'guard-view-burned' });
     await t.rejects(promise(guard, viewChange(4, A), prepare(3, 8, A)), { code: 'guard-view-burned' });
     t.equal(guard.state.marks.length, 2);
@@ -723,7 +728,7 @@ t.test('GRD-17: after a vote that contradicts a mark no vote of its view is prom
     await promiseAndSign(guard, newView(4, A));
     await promiseAndSign(guard, prepare(4, 7, B));
     await promiseAndSign(guard, commit(4, 7, B));
-    await guard.lead(asView(5));
+    await guard.recordLead(asView(5));
     t.equal(guard.signProposal(proposal(5, 8, A)).length, 64);
     t.equal(guard.state.burned, 3);
     await guard.close();
@@ -757,7 +762,7 @@ t.test('GRD-17: a prepare that contradicts a proposal burns the view; other refu
   t.equal(guard.state.burned, null);
   await promiseAndSign(guard, prepare(2, 2, A));
 
-  await guard.lead(asView(3));
+  await guard.recordLead(asView(3));
   guard.signProposal(proposal(3, 5, A));
   await t.rejects(promise(guard, prepare(3, 5, B)), { code: 'guard-conflict' });
   t.throws(() => guard.signProposal(proposal(3, 6, A)), { code: 'guard-view-burned' });
@@ -766,7 +771,7 @@ t.test('GRD-17: a prepare that contradicts a proposal burns the view; other refu
   await t.rejects(promise(guard, commit(3, 5, A)), { code: 'guard-view-burned' });
   await promiseAndSign(guard, viewChange(4, A));
 
-  await guard.lead(asView(5));
+  await guard.recordLead(asView(5));
   await promise(guard, prepare(5, 2, A)); // of the view's base
   guard.signProposal(proposal(5, 1, A));
   guard.signProposal(proposal(5, 3, A));
@@ -779,7 +784,7 @@ t.test('GRD-17: a proposal that contradicts a proposal or a mark burns the view 
   for (const marked of [false, true]) {
     const path = newPath();
     const guard = await freshGuard(path);
-    await guard.lead(asView(3));
+    await guard.recordLead(asView(3));
     // The guard signs at height 5. Then it is asked for another block there, as if the core had forgotten the first.
     const held = prepare(3, 5, A);
     if (marked) await promise(guard, held);
@@ -800,11 +805,11 @@ t.test('GRD-17: a proposal that contradicts a proposal or a mark burns the view 
       await t.rejects(promise(guard, prepare(3, height, hash)), { code: 'guard-view-burned' });
       await t.rejects(promise(guard, commit(3, height, hash)), { code: 'guard-view-burned' });
     }
-    await t.rejects(guard.lead(asView(3)), { code: 'guard-view-burned' });
+    await t.rejects(guard.recordLead(asView(3)), { code: 'guard-view-burned' });
     t.ok(equalBytes(before, await readFile(path)), 'nothing was written');
     if (marked) t.equal(sign(guard, held).length, 64, 'what was promised stands');
     await promiseAndSign(guard, viewChange(4, A));
-    await guard.lead(asView(7));
+    await guard.recordLead(asView(7));
     guard.signProposal(proposal(7, 5, B));
     await guard.close();
   }
@@ -849,7 +854,7 @@ t.test('GRD-18, REC-6: a view-change outlives a lost log until something else is
     const bench = new Bench();
     bench.remember(viewChange(3, A));
     act(bench);
-    const { request, abstainedView } = withoutLog(bench.guard.content).marks;
+    const { request, abstainedView } = stateAfterLogLoss(bench.guard.content).marks;
     return [request, abstainedView];
   };
   t.same(
@@ -899,7 +904,7 @@ t.test('GRD-19: a key votes for one candidate in a term', async (t) => {
 
 t.test('GRD-20: at each of the last 128 heights one block is called decided', async (t) => {
   const { guard } = new Bench();
-  const say = (height: number, hash = A) => outcome(() => guard.decidedBytes(proposal(0, height, hash)));
+  const say = (height: number, hash = A) => outcome(() => guard.authorizeDecision(proposal(0, height, hash)));
   for (let height = 1; height <= heightsMax; height++) say(height);
   t.same([say(1, B), say(1, A)], ['guard-conflict', 'ok']);
   say(heightsMax + 1);
@@ -913,7 +918,7 @@ t.test('GEN-1: a number that the file cannot hold is a bug, and no refusal', asy
   t.throws(() => bench.remember(checkpoint(0.5, A)), InvariantViolation);
   t.throws(() => bench.guard.abstain(upTo(0.5, 1)), InvariantViolation);
   t.throws(() => bench.guard.abstain(upTo(1, 0.5)), InvariantViolation);
-  t.throws(() => bench.guard.leadIfAllowed(asView(0.5), () => {}), InvariantViolation);
+  t.throws(() => bench.guard.tryRecordLead(asView(0.5), () => {}), InvariantViolation);
   const batch = { pledges: [appended(0.5)], lock: null, log: start };
-  t.throws(() => bench.guard.rememberAllowed(batch, () => {}), InvariantViolation);
+  t.throws(() => bench.guard.recordAllowedPledges(batch, () => {}), InvariantViolation);
 });

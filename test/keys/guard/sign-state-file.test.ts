@@ -13,10 +13,10 @@ import {
   contentBytesMax,
   decodeSignState,
   encodeSignState,
-  fits,
+  fitsInSlot,
   lockBytesMax,
 } from '../../../keys/guard/sign-state.ts';
-import { decodeFile, encodeSlot, FILE_BYTES, offsetOf, SLOT_BYTES } from '../../../keys/guard/slots.ts';
+import { decodeSlotFile, encodeSlot, FILE_BYTES, SLOT_BYTES, slotOffsetOf } from '../../../keys/guard/slots.ts';
 import { asView } from '../../../protocol/base/types.ts';
 import { guardInMemory, mark, stateWith, used } from '../../support/guard-bench.ts';
 import {
@@ -51,13 +51,13 @@ function write(
 ): Buffer {
   const slot = encodeSlot({ number, content: new Uint8Array(bytes).fill(fill) });
   const from = (only ?? 0) * SECTOR;
-  file.set(only === undefined ? slot : slot.subarray(from, from + SECTOR), offsetOf(number) + from);
+  file.set(only === undefined ? slot : slot.subarray(from, from + SECTOR), slotOffsetOf(number) + from);
   return file;
 }
 
 const fileOf = (...numbers: number[]) =>
   numbers.reduce<Buffer>((file, number) => write(file, number), Buffer.alloc(FILE_BYTES));
-const newest = (file: Bytes) => decodeFile(file)?.number ?? 'damaged';
+const newest = (file: Bytes) => decodeSlotFile(file)?.number ?? 'damaged';
 
 t.test('GRD-15: a missing or damaged file is not replaced and not guessed at', async (t) => {
   const path = newPath();
@@ -97,14 +97,14 @@ t.test(
   async (t) => {
     const fileOf = (...generations: { number: number; content: Bytes }[]): Buffer => {
       const file = Buffer.alloc(FILE_BYTES);
-      for (const generation of generations) file.set(encodeSlot(generation), offsetOf(generation.number));
+      for (const generation of generations) file.set(encodeSlot(generation), slotOffsetOf(generation.number));
       return file;
     };
     const content = (length: number, byte: number) => new Uint8Array(length).fill(byte);
     const older = { number: 8, content: content(2600, 8) };
     const old = { number: 9, content: content(1700, 9) };
     const fresh = { number: 10, content: content(3300, 10) };
-    const read = (file: Bytes) => decodeFile(file)?.number;
+    const read = (file: Bytes) => decodeSlotFile(file)?.number;
 
     t.equal(read(fileOf(old, older)), 9);
     t.equal(read(fileOf(old, fresh)), 10);
@@ -112,7 +112,7 @@ t.test(
     t.equal(read(fileOf(old)), undefined, 'a slot that was never written beside one of a later generation');
     t.equal(read(fileOf({ number: 7, content: none }, fresh)), undefined, 'a generation is missing');
     const stale = fileOf(old, { number: 6, content: content(2600, 6) });
-    stale.set(encodeSlot(older).subarray(0, 512), offsetOf(8));
+    stale.set(encodeSlot(older).subarray(0, 512), slotOffsetOf(8));
     t.equal(read(stale), undefined, 'a cut-off write that is older than the newest');
 
     // Every way in which a disk can cut off the write: each sector old or new, in any order.
@@ -122,9 +122,9 @@ t.test(
     for (let subset = 0; subset < 2 ** sectors; subset++) {
       const torn = Buffer.from(before);
       for (let i = 0; i < sectors; i++) {
-        if (subset & (2 ** i)) torn.set(written.subarray(512 * i, 512 * (i + 1)), offsetOf(10) + 512 * i);
+        if (subset & (2 ** i)) torn.set(written.subarray(512 * i, 512 * (i + 1)), slotOffsetOf(10) + 512 * i);
       }
-      const got = decodeFile(torn);
+      const got = decodeSlotFile(torn);
       const expected = subset === 2 ** sectors - 1 ? fresh : old;
       if (got?.number !== expected.number || !equalBytes(got.content, expected.content)) t.fail(`sectors ${subset}`);
     }
@@ -133,8 +133,8 @@ t.test(
     const first = encodeSlot({ number: 10, content: content(3300, 1) });
     for (let i = 1; i < sectors; i++) {
       const torn = fileOf(old);
-      torn.set(first, offsetOf(10));
-      torn.set(written.subarray(0, 512 * i), offsetOf(10));
+      torn.set(first, slotOffsetOf(10));
+      torn.set(written.subarray(0, 512 * i), slotOffsetOf(10));
       t.equal(read(torn), 9);
     }
 
@@ -143,7 +143,7 @@ t.test(
     for (let at = 0; at < FILE_BYTES; at += at % SLOT_BYTES < written.length ? 3 : 997) {
       const rotten = Buffer.from(valid);
       rotten.writeUInt8(rotten.readUInt8(at) ^ (1 << (at % 8)), at);
-      const got = decodeFile(rotten);
+      const got = decodeSlotFile(rotten);
       const inUse = at < SLOT_BYTES ? at < written.length : at - SLOT_BYTES < encodeSlot(old).length;
       const right = inUse ? got === undefined : got?.number === 10 && equalBytes(got.content, fresh.content);
       if (!right) t.fail(`a flipped bit at ${at} gives ${got?.number}`);
@@ -166,15 +166,15 @@ t.test('GRD-15: the content is read back unchanged, also at its largest size', a
   const pledges: PledgePayload[] = [viewChange(9, A), newView(9, B)];
   for (let height = 1; height <= heightsMax; height++) pledges.push(prepare(9, height, A), commit(9, height, B));
   for (let i = 1; i <= checkpointsMax; i++) pledges.push(checkpoint(64 * i, A));
-  await guard.remember({
+  await guard.recordPledges({
     pledges,
     lock: new Uint8Array(lockBytesMax).fill(1),
     log: { sequence: 2 ** 53 - 1, hash: A },
   });
-  await guard.lead(asView(9));
+  await guard.recordLead(asView(9));
   const { state } = guard;
   await guard.close();
-  const content = decodeFile(await readFile(path))?.content ?? none;
+  const content = decodeSlotFile(await readFile(path))?.content ?? none;
   t.equal(content.length, contentBytesMax);
   const decoded = decodeSignState(content);
   t.ok(decoded !== undefined && equalBytes(encodeSignState(decoded), content));
@@ -304,5 +304,5 @@ t.test('GRD-18, PBFT-B-1: the longest view-change that fits fills the slot', asy
   const asking = (bytes: number) =>
     stateWith({ request: new Uint8Array(bytes), checkpoints: Array(checkpointsMax).fill(mark) }, { lock: A });
   const room = contentBytesMax - encodeSignState(asking(0)).length;
-  t.same([fits(asking(room)), fits(asking(room + 1))], [true, false]);
+  t.same([fitsInSlot(asking(room)), fitsInSlot(asking(room + 1))], [true, false]);
 });

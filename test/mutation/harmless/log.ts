@@ -9,6 +9,6 @@ export const log: Readonly<Record<string, readonly string[]>> = {
     'storage/log-store.ts prune: this.#purge === undefined => false',
   ],
   'The caller has verified the new headers, and the reader the stored ones.': [
-    'storage/apply.ts admit: header !== undefined => true',
+    'storage/apply.ts selectProvableBlocks: header !== undefined => true',
   ],
 };

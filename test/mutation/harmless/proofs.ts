@@ -2,15 +2,15 @@
 
 export const proofs: Readonly<Record<string, readonly string[]>> = {
   'Only saves work: if all later epochs name the same application, the search finds no changed block.': [
-    'protocol/app/signing.ts firstChanged: documents.slice(epoch + 1).every(({ app, skips }) => !skips && (app == ... | isSameApp(named, app))) => false',
-    'protocol/app/signing.ts firstChanged: epoch + 1 => epoch',
-    'protocol/app/signing.ts firstChanged: isSameApp(named, app) => false',
+    'protocol/app/signing.ts firstChangedHeight: documents.slice(epoch + 1).every(({ app, skips }) => !skips && (app == ... | isSameApp(named, app))) => false',
+    'protocol/app/signing.ts firstChangedHeight: epoch + 1 => epoch',
+    'protocol/app/signing.ts firstChangedHeight: isSameApp(named, app) => false',
   ],
   'The memory of valid signatures only saves work.': [
     'protocol/verify/epoch-chain.ts constructor: this.#seen = seen; => nothing',
   ],
   'If the control transaction is refused, the recovery is null already.': [
-    "protocol/verify/epoch-chain.ts recoveryOf: 'refused' in control => false #2",
+    "protocol/verify/epoch-chain.ts decodeRecovery: 'refused' in control => false #2",
   ],
   'Documents and spans grow together, so each check implies the other.': [
     'protocol/verify/epoch-chain.ts signersOf: document === undefined => false',
@@ -20,7 +20,7 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
     'protocol/epoch/control.ts isControl: transaction.length < controlTag.length => false',
   ],
   'Null counts as height 0, at which nothing has expired and nobody is behind.': [
-    'protocol/epoch/successor.ts discontinuous: height !== null => true',
+    'protocol/epoch/successor.ts checkContinuity: height !== null => true',
     'protocol/epoch/successor.ts epochMismatch: height !== null => true',
   ],
   'No member has the name null, so the second half refuses too.': [
@@ -33,10 +33,10 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
     'protocol/verify/evidence.ts verifyAfterEnd: header === undefined => false',
   ],
   'Without a control transaction only the end comes to this line.': [
-    'protocol/verify/verify-chain.ts endEpoch: control === null => false',
+    'protocol/verify/verify-chain.ts maybeEndEpoch: control === null => false',
   ],
   'Callers take their signers from the same chain of epochs, so entering the same epoch again changes nothing.': [
-    'protocol/verify/verify-chain.ts enterEpochOf: epoch === this.#signers.epoch => false',
+    'protocol/verify/verify-chain.ts maybeEnterEpochOf: epoch === this.#signers.epoch => false',
   ],
   'The hash of a decoded block is the hash of its header: using it only saves work.': [
     "protocol/verify/verify-chain.ts feed: 'block' in block => false #2",
@@ -45,18 +45,18 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
     "protocol/verify/verify-chain.ts feed: 'inclusion' in block => true",
   ],
   'Height and hash are absent only with the epoch. An absent epoch has no end, so nothing is ruled out.': [
-    'protocol/verify/verify-chain.ts forked: epoch === undefined => false',
-    'protocol/verify/verify-chain.ts forked: epoch === undefined || height === undefined || hash === undefined => false',
-    'protocol/verify/verify-chain.ts forked: hash === undefined => false',
-    'protocol/verify/verify-chain.ts forked: height === undefined => false',
+    'protocol/verify/verify-chain.ts forkRefusal: epoch === undefined => false',
+    'protocol/verify/verify-chain.ts forkRefusal: epoch === undefined || height === undefined || hash === undefined => false',
+    'protocol/verify/verify-chain.ts forkRefusal: hash === undefined => false',
+    'protocol/verify/verify-chain.ts forkRefusal: height === undefined => false',
   ],
   'A refusal with two more fields is still the same refusal.': [
-    'protocol/verify/verify-chain.ts open: isRefusal(opened) => false',
+    'protocol/verify/verify-chain.ts decodeBody: isRefusal(opened) => false',
   ],
   'Copying a payload of exactly 16,384 bytes only saves memory.': [
-    'protocol/verify/verify-message.ts openFrame: frame.payload.length <= ownedPayloadBytesMax => frame.payload.length < ownedPayloadBytesMax',
+    'protocol/verify/verify-message.ts decodePeerFrame: frame.payload.length <= ownedPayloadBytesMax => frame.payload.length < ownedPayloadBytesMax',
   ],
   "The key defaults to the member's, so it is undefined only if the member is.": [
-    'protocol/verify/verify-message.ts verifyMessage: under === undefined => false',
+    'protocol/verify/verify-message.ts verifyMessage: signerKey === undefined => false',
   ],
 };

@@ -9,7 +9,7 @@ import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Operators } from '../../../lab/sim/users/operators.ts';
 import { Cluster, type ClusterOptions } from '../../../lab/sim/world/cluster.ts';
 import type { CrashPoint } from '../../../lab/sim/world/replica.ts';
-import { mainsOf, type Protocol } from '../../../protocol/base/modes.ts';
+import { mainMemberIds, type Protocol } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { boundsOf, msUntil, text } from '../../support/core/cluster-world.ts';
@@ -29,7 +29,7 @@ function begin(protocol: Protocol, options: ClusterOptions = {}) {
   const client = new SimClient(cluster.genesis, 'alice');
   const first = client.bundle([text('first')]);
   cluster.submit(cluster.primary, first);
-  const mains = mainsOf(cluster.genesis.initial).map(Number);
+  const mains = mainMemberIds(cluster.genesis.initial).map(Number);
   cluster.until(() => mains.every((id) => cluster.has(id, first)), 4 * T);
   return { cluster, client, leader: cluster.primary };
 }
@@ -210,7 +210,7 @@ t.test('A30 a collision in a fast round, and the coordinator crashes: what may h
 
 /** Every member that keeps a log is in the next epoch. */
 const hasChanged = ({ nodes, genesis }: Cluster) =>
-  mainsOf(genesis.initial).every((id) => nodes[id]!.core === null || nodes[id]!.epoch.epoch >= 1);
+  mainMemberIds(genesis.initial).every((id) => nodes[id]!.core === null || nodes[id]!.epoch.epoch >= 1);
 const documents = ({ nodes }: Cluster) =>
   new Set(nodes.flatMap(({ epoch }) => (epoch.epoch >= 1 ? [toHex(epoch.hash)] : []))).size;
 
@@ -376,7 +376,7 @@ t.test('PXS-P-2: Paxos Made Simple, section 2.2, a chosen value binds every late
 // ---- A32 ------------------------------------------------------------------------------------------------------------
 
 const everybodyHas = (cluster: Cluster, bundle: SignedBundle) =>
-  mainsOf(cluster.genesis.initial).every((id) => cluster.has(Number(id), bundle));
+  mainMemberIds(cluster.genesis.initial).every((id) => cluster.has(Number(id), bundle));
 
 t.test('A32 CFT-T-1: a replica that hangs unseats no leader, and a leader that hangs is replaced once', async (t) => {
   for (const protocol of [...ELECTED, 'cheap-paxos'] as const) {

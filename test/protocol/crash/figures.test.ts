@@ -9,7 +9,7 @@ import { play } from '../../../lab/course/play/play.ts';
 import { countsAt, raceScript } from '../../../lab/course/play/race.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster, calm } from '../../../lab/sim/world/cluster.ts';
-import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../../../protocol/base/modes.ts';
+import { mainMemberIds, membersMin, type Protocol, protocols, quorumsOf } from '../../../protocol/base/modes.ts';
 import { fastQuorum } from '../../../protocol/base/quorum.ts';
 
 t.setTimeout(0);
@@ -38,7 +38,7 @@ function measure(protocol: Protocol, n: number, what: 'delays' | 'writes', at: '
   cluster.faults =
     what === 'delays' ? { ...calm, delayMs: step, writeMs: [0, 0] } : { ...calm, delayMs: [0, 0], writeMs: step };
   const leader = cluster.primary;
-  const mains = mainsOf(cluster.genesis.initial).map(Number);
+  const mains = mainMemberIds(cluster.genesis.initial).map(Number);
   const to = at === 'leader' ? leader : mains.find((id) => id !== leader)!;
   const order = () => {
     const bundle = client.bundle([text(`${cluster.now}`)]);
@@ -79,7 +79,7 @@ function failover(protocol: Protocol, n: number): number {
   const client = new SimClient(cluster.genesis, 'alice');
   cluster.run(3_000);
   const leader = cluster.primary;
-  const other = mainsOf(cluster.genesis.initial)
+  const other = mainMemberIds(cluster.genesis.initial)
     .map(Number)
     .find((id) => id !== leader)!;
   const warm = client.bundle([text('warm')]);

@@ -3,8 +3,8 @@
 
 import t from 'tap';
 import { asReplicaId } from '../../../protocol/base/types.ts';
-import { mempoolForwarded } from '../../../protocol/crash/forward.ts';
-import { partOfShare } from '../../../protocol/engine/send-queue.ts';
+import { admitForwardedBundles } from '../../../protocol/crash/forward.ts';
+import { peerQuotaFraction } from '../../../protocol/engine/send-queue.ts';
 import { batch, sized, submitted } from '../../support/core/batches.ts';
 import { type CrashSolo, connected, heard, plain, stateOf } from '../../support/core/crash-solo.ts';
 import {
@@ -80,11 +80,11 @@ t.test('[LINK-2] a peer fills only its own share of the mempool', async (t) => {
   const state = stateOf();
   // Many members make the share small.
   const s = { ...state, members: new Array(128).fill(state.members[0]) };
-  const share = Math.ceil(1 / partOfShare(s, { bundles: 1, cost: 0 }));
+  const share = Math.ceil(1 / peerQuotaFraction(s, { bundles: 1, cost: 0 }));
   const peers = [0, 1].map(asReplicaId);
-  for (const peer of peers) mempoolForwarded(s, peer, several(share + 1, plain));
+  for (const peer of peers) admitForwardedBundles(s, peer, several(share + 1, plain));
   t.same(
-    peers.map((peer) => s.mempool.usedBy(peer).bundles),
+    peers.map((peer) => s.mempool.usageBySource(peer).bundles),
     [share, share],
   );
 });

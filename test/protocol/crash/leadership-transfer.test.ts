@@ -5,9 +5,14 @@ import t from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
-import { mainsOf, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
+import { mainMemberIds, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId } from '../../../protocol/base/types.ts';
-import { beginTransfer, isWell, type Lead, transferLeadership } from '../../../protocol/crash/leadership-transfer.ts';
+import {
+  beginTransfer,
+  isPeerHealthy,
+  maybeFinishTransfer,
+  type TransferHooks,
+} from '../../../protocol/crash/leadership-transfer.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { decodeStep, encodeStep } from '../../../protocol/recording/recording.ts';
 import { text } from '../../support/core/cluster-world.ts';
@@ -34,7 +39,7 @@ const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as cons
 function begin(protocol: Protocol, n = membersMin(protocol)) {
   const cluster = new Cluster({ seed: 7, n, protocol });
   cluster.run(3 * T);
-  const mains = mainsOf(cluster.genesis.initial).map(Number);
+  const mains = mainMemberIds(cluster.genesis.initial).map(Number);
   const client = new SimClient(cluster.genesis, 'alice');
   const leader = cluster.primary;
   const first = client.bundle([text('first')]);
@@ -53,7 +58,7 @@ const leads = (cluster: Cluster, id: number) => {
 
 const NOW = 10_000;
 
-const willing: Lead = { mayLead: () => true, holdsAll: () => true, yieldTo() {} };
+const willing: TransferHooks = { mayLead: () => true, isCaughtUp: () => true, transferTo() {} };
 
 for (const protocol of LED)
   for (const n of [membersMin(protocol), membersMin(protocol) + 2])
@@ -136,13 +141,13 @@ t.test(
 
 t.test('CFT-H-1: a peer is well if it is connected, in this epoch, heard within T and within a window', async (t) => {
   const at = (height: number) => ({ status: statusWith({ height: asHeight(height) }) });
-  for (const change of [silentFor(T), at(3)]) t.ok(isWell(withPeers(change), asReplicaId(0)));
+  for (const change of [silentFor(T), at(3)]) t.ok(isPeerHealthy(withPeers(change), asReplicaId(0)));
   for (const change of [silentFor(T + 1), at(2), inOtherEpoch, { connected: false }, { status: null }])
-    t.notOk(isWell(withPeers(change), asReplicaId(0)));
+    t.notOk(isPeerHealthy(withPeers(change), asReplicaId(0)));
 });
 
 t.test('CFT-H-1: the successor is the next replica that is well and may lead, and is chosen once', async (t) => {
-  const successors = (s: CrashState, lead: Lead | null) => {
+  const successors = (s: CrashState, lead: TransferHooks | null) => {
     beginTransfer(s, lead);
     beginTransfer(s, lead);
     return s.out.events.flatMap((event) => (event.type === 'transferring-leadership' ? event.to : []));
@@ -210,7 +215,10 @@ t.test('CFT-H-2: a transfer ends when the successor holds all, after T, or with 
     beginTransfer(s, willing);
     s.now = asMillis(NOW + ms);
     s.mayPropose = false;
-    transferLeadership(s, leads ? { ...willing, holdsAll: () => holdsAll, yieldTo: (to) => told.push(to) } : null);
+    maybeFinishTransfer(
+      s,
+      leads ? { ...willing, isCaughtUp: () => holdsAll, transferTo: (to) => told.push(to) } : null,
+    );
     return { told, isOver: s.transfer === null && s.mayPropose };
   };
   t.same(after(T), { told: [0], isOver: true });

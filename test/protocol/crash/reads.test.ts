@@ -9,11 +9,11 @@ import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { READS_PENDING_MAX } from '../../../protocol/base/bounds.ts';
-import { mainsOf, type Protocol, protocols } from '../../../protocol/base/modes.ts';
+import { mainMemberIds, type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { type Parameters, parameterProblem } from '../../../protocol/chain/genesis.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
-import { countedMs, Lease } from '../../../protocol/crash/lease.ts';
+import { Lease, usableLeaseMs } from '../../../protocol/crash/lease.ts';
 import type { ReadContext } from '../../../protocol/crash/reads.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { decodeEpoch, encodeEpoch, epochDocument, genesisEpoch } from '../../../protocol/epoch/document.ts';
@@ -50,7 +50,7 @@ function begin({ protocol = 'multi-paxos', n = 3, leaseMs = 0 }: Options = {}) {
   const cluster = new Cluster({ n, protocol, parameters: { checkpointInterval: 16, leaseMs } });
   const client = new SimClient(cluster.genesis, 'alice');
   cluster.run(3 * T);
-  return { cluster, client, mains: mainsOf(cluster.genesis.initial).map(Number) };
+  return { cluster, client, mains: mainMemberIds(cluster.genesis.initial).map(Number) };
 }
 
 function orders(cluster: Cluster, client: SimClient, ids: readonly number[], ms = 4 * T): boolean {
@@ -93,8 +93,8 @@ const leading = (ballot = 5): ReadContext => ({
   follows: null,
   top: asHeight(3),
   held: asHeight(0),
-  back: () => true,
-  confirms: ({ size }) => size >= 2,
+  tryConfirmLeader: () => true,
+  isReadQuorum: ({ size }) => size >= 2,
 });
 const following = (ballot = 3): ReadContext => ({ ...leading(), leads: null, follows: asView(ballot) });
 
@@ -109,7 +109,7 @@ class Reader {
   }
 
   read(id: number): this {
-    this.s.reads.ask(this.s, id, this.reading);
+    this.s.reads.enqueue(this.s, id, this.reading);
     return this;
   }
 
@@ -225,7 +225,7 @@ t.test('CFT-RP-2: a former leader drops the questions of its followers', async (
 });
 
 t.test('CFT-RP-2: a leader that needs no other replica answers at once', async (t) => {
-  t.same(new Reader({ ...leading(), confirms: () => true }).read(1).at(0), ['read 1: 3']);
+  t.same(new Reader({ ...leading(), isReadQuorum: () => true }).read(1).at(0), ['read 1: 3']);
 });
 
 t.test('CFT-RP-2: a second question waits for the next millisecond, and only that needs a timer', async (t) => {
@@ -363,11 +363,11 @@ t.test('reads that wait are in a keyframe', async (t) => {
   const { cluster } = begin({ protocol: 'raft' });
   const { core, clock, epoch } = cluster.nodes[(cluster.primary + 1) % 3]!;
   core!.step([{ type: 'read', id: 7 }], clock.now());
-  const keyframe = core!.keyframe();
+  const keyframe = core!.encodeKeyframe();
   const options = { genesis: cluster.genesis, epoch: epoch.epoch, document: epoch, self: core!.explain().self };
   const restored = restoreCore({ ...options, crypto: native }, keyframe);
   if ('refused' in restored) return t.fail(restored.problem);
-  t.same(restored.keyframe(), keyframe);
+  t.same(restored.encodeKeyframe(), keyframe);
   const late = asMillis(clock.now() + 5 * T);
   t.same(restored.step([], late), core!.step([], late), 'and goes on as the other does');
 });
@@ -494,17 +494,17 @@ t.test('PXS-R-2 PXS-R-3: what an acceptor keeps of a lease', async (t) => {
   const two = asReplicaId(2);
   const at = (ms: number) => asMillis(1_000 + ms);
   const lease = new Lease(at(0), leaseMs);
-  t.ok(lease.binds(one, at(leaseMs - 1)), 'after a start it may have granted one to anybody');
-  t.notOk(lease.grant(one, at(0), leaseMs), 'and grants none to another meanwhile');
-  t.notOk(lease.binds(one, at(leaseMs)));
-  t.ok(lease.grant(one, at(500), leaseMs));
-  t.notOk(lease.binds(one, at(501)), 'its holder may have a higher ballot');
-  t.ok(lease.binds(two, at(500 + leaseMs - 1)));
-  t.notOk(lease.grant(two, at(600), leaseMs), 'one holder at a time');
-  t.ok(lease.grant(two, at(500 + leaseMs), leaseMs));
-  t.notOk(new Lease(at(0), 0).binds(one, at(0)), 'without leases nothing is waited for');
-  t.equal(countedMs(0), 0);
-  t.ok(countedMs(leaseMs) * 10 < leaseMs * 9, 'its holder counts on nine tenths, less what clocks round off');
+  t.ok(lease.forbidsPromiseTo(one, at(leaseMs - 1)), 'after a start it may have granted one to anybody');
+  t.notOk(lease.tryGrant(one, at(0), leaseMs), 'and grants none to another meanwhile');
+  t.notOk(lease.forbidsPromiseTo(one, at(leaseMs)));
+  t.ok(lease.tryGrant(one, at(500), leaseMs));
+  t.notOk(lease.forbidsPromiseTo(one, at(501)), 'its holder may have a higher ballot');
+  t.ok(lease.forbidsPromiseTo(two, at(500 + leaseMs - 1)));
+  t.notOk(lease.tryGrant(two, at(600), leaseMs), 'one holder at a time');
+  t.ok(lease.tryGrant(two, at(500 + leaseMs), leaseMs));
+  t.notOk(new Lease(at(0), 0).forbidsPromiseTo(one, at(0)), 'without leases nothing is waited for');
+  t.equal(usableLeaseMs(0), 0);
+  t.ok(usableLeaseMs(leaseMs) * 10 < leaseMs * 9, 'its holder counts on nine tenths, less what clocks round off');
 });
 
 t.test('PXS-R-2: a lease is renewed at each heartbeat, and lasts from when it was asked for', async (t) => {
@@ -512,7 +512,7 @@ t.test('PXS-R-2: a lease is renewed at each heartbeat, and lasts from when it wa
   t.same(reader.at(0), ['all: read-query 0']);
   t.same(reader.reply(0).at(HEARTBEAT - 1), []);
   t.same(reader.at(HEARTBEAT), [`all: read-query ${HEARTBEAT}`]);
-  const end = countedMs(LEASE);
+  const end = usableLeaseMs(LEASE);
   reader.at(end - 2);
   t.same(
     reader
@@ -584,7 +584,7 @@ t.test('PXS-R-3: a restarted acceptor promises nothing until any lease it may ha
   for (const restarts of [true, false]) {
     const { answered, handedOverMs } = orphanedLease(restarts);
     t.ok(answered > 0, `${answered} reads are answered while the lease lasts`);
-    t.ok(handedOverMs >= countedMs(leaseMs) - 100 && handedOverMs > 0, `another leads after ${handedOverMs} ms`);
+    t.ok(handedOverMs >= usableLeaseMs(leaseMs) - 100 && handedOverMs > 0, `another leads after ${handedOverMs} ms`);
   }
 });
 

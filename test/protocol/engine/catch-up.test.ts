@@ -192,14 +192,14 @@ t.test('PBFT-CU-4: a core keeps no body of a decided block, and does not grow wi
       solo.all(...proposals([block]), ...votes('prepare', block));
       solo.all(...votes('commit', block));
     }
-    return solo.core.keyframe().length;
+    return solo.core.encodeKeyframe().length;
   };
   // The core keeps the last 128 prepares of the primary (ACC-5).
   // The log tree has as many peaks at height 386 as at 388.
   t.equal(sizeAfter(386), sizeAfter(2));
   t.equal(solo.core.explain().height, 388);
   solo.decide(solo.block({ bundles: [solo.client.bundle([text('a decided transaction')])] }));
-  t.notOk(Buffer.from(solo.core.keyframe()).includes('a decided transaction'));
+  t.notOk(Buffer.from(solo.core.encodeKeyframe()).includes('a decided transaction'));
 });
 
 t.test('PBFT-CU-4: a decided base that arrives after a restart gets no vote', async (t) => {

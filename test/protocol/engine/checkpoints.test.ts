@@ -8,7 +8,7 @@ import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { encodeHeader } from '../../../protocol/chain/block.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
-import { inherit, recoverChainState } from '../../../protocol/engine/recover.ts';
+import { inheritChainState, recoverChainState } from '../../../protocol/engine/recover.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../../protocol/wire/codec.ts';
 import type { CheckpointContent, CheckpointVote, Status } from '../../../protocol/wire/replica-messages.ts';
 import { A, B, checkpointAt, Host, signatures } from '../../support/core/engine-kit.ts';
@@ -77,7 +77,7 @@ t.test('PBFT-CP-1: after a restart the vote for a checkpoint comes with the firs
 
 t.test('PBFT-CP-1, EPO-10: votes are kept for the start of the epoch and for the next 16 intervals', async (t) => {
   const host = new Host(5);
-  host.checkpoints.adopt(certified(checkpointAt(4)));
+  host.checkpoints.adoptStable(certified(checkpointAt(4)));
   for (const height of [4, 5, 6, 8, 68, 72]) host.hear(checkpointAt(height), 0);
   t.same(host.kept, [5, 8, 68]);
   t.same(
@@ -103,7 +103,7 @@ t.test('PBFT-CP-1: after a restart the vote for a checkpoint is cast again, unle
       chunks,
     };
     recoverChainState(host, { ...new SimDisk().recover(), checkpoint, stable: certificate && checkpoint }, () => {});
-    host.checkpoints.sayResumed(host);
+    host.checkpoints.castScheduledVote(host);
     return host.pledged;
   });
   t.same(pledged, [[4], []]);
@@ -131,13 +131,13 @@ t.test('PBFT-CP-2: a quorum of equal votes makes it stable; f wrong ones do noth
 
 t.test('PBFT-CP-2: a checkpoint is awaited until a quorum has signed the same', async (t) => {
   const host = new Host();
-  t.equal(host.checkpoints.awaited(), null);
+  t.equal(host.checkpoints.lowestUnstable(), null);
   const content = host.take();
   host.hear(checkpointAt(4), 3);
   host.hear(content, 0, 1);
-  t.same(host.checkpoints.awaited(), { height: 4, voters: [0, 1] });
+  t.same(host.checkpoints.lowestUnstable(), { height: 4, voters: [0, 1] });
   host.hear(content, 2);
-  t.same([host.checkpoints.stableHeight, host.checkpoints.awaited(), host.kept], [4, null, []]);
+  t.same([host.checkpoints.stableHeight, host.checkpoints.lowestUnstable(), host.kept], [4, null, []]);
 });
 
 t.test('PBFT-CP-2: early votes count as soon as the checkpoint is taken', async (t) => {
@@ -152,16 +152,16 @@ t.test("PBFT-CP-2: a peer's certificate counts once, and only for a checkpoint t
   const host = new Host();
   const content = host.take();
   for (const each of [checkpointAt(3), checkpointAt(8), content, content])
-    host.checkpoints.learn(host, certified(each));
+    host.checkpoints.learnStable(host, certified(each));
   t.same(host.out.events, [{ type: 'checkpoint-stable', height: 4 }]);
 });
 
 t.test('PBFT-CP-3: data below a stable checkpoint is neither requested nor kept', async (t) => {
   const { solo, own } = atCheckpoint();
-  t.ok(solo.core.wants(own, asReplicaId(0)));
+  t.ok(solo.core.isWorthVerifying(own, asReplicaId(0)));
   t.equal(resentKinds(solo.all({ type: 'connected', peer: asReplicaId(1) }), 'checkpoint').length, 1);
   solo.all(heard(0, own), heard(1, own));
-  t.notOk(solo.core.wants(own, asReplicaId(0)));
+  t.notOk(solo.core.isWorthVerifying(own, asReplicaId(0)));
   t.equal(resentKinds(solo.all({ type: 'connected', peer: asReplicaId(1) }), 'checkpoint').length, 0);
   solo.disk.retain = 1;
   solo.decide(solo.block());
@@ -179,12 +179,12 @@ t.test('PBFT-CP-3: the stable checkpoint only rises, and needs no more votes', a
   const host = new Host();
   const stable = certified(checkpointAt(8));
   for (const each of [certified(checkpointAt(4)), stable, { ...stable }, certified(checkpointAt(4))])
-    host.checkpoints.adopt(each);
+    host.checkpoints.adoptStable(each);
   t.equal(host.checkpoints.stable, stable);
   for (let i = 0; i < 3; i++) host.take();
   t.same(host.pledged, [12]);
   t.same(
-    [8, 12].map((height) => host.checkpoints.wants(checkpointAt(height))),
+    [8, 12].map((height) => host.checkpoints.needsVote(checkpointAt(height))),
     [false, true],
   );
 });
@@ -217,7 +217,7 @@ t.test('ACC-1: a second vote for a checkpoint is evidence only if it differs', a
 t.test('EPO-12: the next core knows the lowest block, and votes once for the inherited state', async (t) => {
   const host = new Host(3);
   for (let i = 0; i < 3; i++) host.decide();
-  inherit(host, { chainState: host.chainState, lowest: asHeight(2) });
-  for (let i = 0; i < 2; i++) host.checkpoints.sayResumed(host);
+  inheritChainState(host, { chainState: host.chainState, lowest: asHeight(2) });
+  for (let i = 0; i < 2; i++) host.checkpoints.castScheduledVote(host);
   t.same([host.lowest, host.pledged], [2, [3]]);
 });

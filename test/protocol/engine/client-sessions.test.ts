@@ -11,8 +11,8 @@ import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import { type ChainState, type Extension, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import {
   BLOCK_OPENINGS_MAX,
-  bucketOf,
   type ClientSession,
+  homeBucketOf,
   SESSION_BUCKETS,
   SessionTable,
   sessionKey,
@@ -131,9 +131,9 @@ const copyOf = (block: Block): Block => {
 
 /** Returns the same bundle in the next session that falls into its bucket. */
 function neighbourOf(bundle: SignedBundle): SignedBundle {
-  const bucket = bucketOf(sha256, bundle);
+  const bucket = homeBucketOf(sha256, bundle);
   let session = bundle.session + 1;
-  while (bucketOf(sha256, { client: bundle.client, session }) !== bucket) session += 1;
+  while (homeBucketOf(sha256, { client: bundle.client, session }) !== bucket) session += 1;
   return { ...bundle, session };
 }
 
@@ -208,12 +208,12 @@ t.test('SES-3: a session is forgotten when all its bundles have expired, and not
   t.equal(refusal(chainState, [], unchecked(chainState, [first])), 'block-bundle-out-of-date', 'and one after it');
   const anew = client.bundle([text('anew')], { sequence: 1, validUntil: 40 });
   t.equal(refusal(chainState, [], unchecked(chainState, [anew])), 'accepted', 'a new life of the session');
-  t.equal(chainState.session([], first, asHeight(20))?.lastSequence, 2, 'kept in the table until a checkpoint');
+  t.equal(chainState.findLiveSession([], first, asHeight(20))?.lastSequence, 2, 'kept in the table until a checkpoint');
   advanceTo(chainState, 32);
   const kept = chainState.sessionCount;
   chainState.checkpoint();
   t.equal(chainState.sessionCount, kept);
-  t.equal(chainState.session([], first, asHeight(20)), undefined, 'which forgets it');
+  t.equal(chainState.findLiveSession([], first, asHeight(20)), undefined, 'which forgets it');
 });
 
 t.test('SES-3, SES-5: a full bucket has room above the checkpoint that forgets its sessions', async (t) => {
@@ -230,8 +230,8 @@ t.test('SES-3: a session is forgotten above its expiry, in its bucket and in its
   const table = new SessionTable();
   table.set(...entry(0, 1, 5));
   const after = (height: number) => {
-    table.forget(asHeight(height));
-    return [table.size, table.sizeOf(0), table.takeChanged().map(({ bytes }) => bytes.length > 0)];
+    table.evictExpired(asHeight(height));
+    return [table.size, table.bucketSize(0), table.drainChangedBuckets().map(({ bytes }) => bytes.length > 0)];
   };
   t.same(after(5), [1, 1, [true]]);
   t.same(after(6), [0, 0, [false]]);
@@ -241,11 +241,11 @@ t.test('SES-3: a session is forgotten above its expiry, in its bucket and in its
 t.test('SES-3, SES-5: the table keeps no trace of a forgotten session', async (t) => {
   const table = new SessionTable();
   table.set(...entry(0, 1, 5));
-  table.forget(asHeight(8));
+  table.evictExpired(asHeight(8));
   const [key, bucketed] = entry(0, 1, 500);
   table.set(key, bucketed);
   const looks = t.intercept(bucketed.session, 'expires', { value: 500 });
-  table.forget(asHeight(12));
+  table.evictExpired(asHeight(12));
   t.equal(looks().length, 0, 'a new session of that name is not looked at before its own time');
 });
 
@@ -308,7 +308,7 @@ t.test('SES-4, SES-3: a state restored from its chunks is the same state', async
   const digest = toHex(chainState.checkpoint().stateDigest);
   apply(chainState, [fresh()]);
   t.not(toHex(chainState.checkpoint().stateDigest), digest, 'and another state has another digest');
-  const receipt: ClientSession | undefined = chainState.session(
+  const receipt: ClientSession | undefined = chainState.findLiveSession(
     [],
     { ...fresh(), client: new Uint8Array(32) },
     asHeight(1),
@@ -321,7 +321,7 @@ t.test('SES-4: the digest does not remember in which order sessions came', async
   const inFirst: SignedBundle[] = [];
   for (let i = 0; inFirst.length < 2; i++) {
     const bundle = new SimClient(genesis, `order-${i}`).bundle([text('x')], { validUntil: 40 });
-    if (bucketOf(native.sha256, bundle) === 0) inFirst.push(bundle);
+    if (homeBucketOf(native.sha256, bundle) === 0) inFirst.push(bundle);
   }
   const [low, high] = inFirst.sort((a, b) => (toHex(a.client) < toHex(b.client) ? -1 : 1));
   const chainState = newChainState();
@@ -369,20 +369,20 @@ t.test('SES-4: a restored chunk replaces the sessions of its bucket, and later c
   const table = new SessionTable();
   for (const number of [2, 4, 6]) source.set(...entry(0, number, 50));
   table.set(...entry(0, 1, 5));
-  table.restore(0, source.dump().buckets[0]![1]);
-  table.forget(asHeight(8));
+  table.restoreBucket(0, source.dump().buckets[0]![1]);
+  table.evictExpired(asHeight(8));
   for (const each of [source, table]) for (const number of [7, 4, 3]) each.set(...entry(0, number, 60));
-  t.same(table.takeChanged(), source.takeChanged());
+  t.same(table.drainChangedBuckets(), source.drainChangedBuckets());
 });
 
 t.test('SES-4: a session that opens again in another bucket leaves the same chunks, forgotten or not', async (t) => {
   const [forgotten, kept] = [8, 0].map((height) => {
     const table = new SessionTable();
     table.set(...entry(0, 1, 5));
-    table.takeChanged();
-    table.forget(asHeight(height));
+    table.drainChangedBuckets();
+    table.evictExpired(asHeight(height));
     table.set(...entry(1, 1, 50));
-    return table.takeChanged().map(({ bytes }) => bytes.length);
+    return table.drainChangedBuckets().map(({ bytes }) => bytes.length);
   });
   t.same([forgotten, kept], Array(2).fill([0, 72]));
 });
@@ -392,7 +392,7 @@ t.test('SES-5: the last entry of the table is taken once, also before its block 
   const first = world.bundle('x');
   const second = world.bundle('y');
   world.crowd(first, 1);
-  fillOtherBuckets(t, bucketOf(sha256, first));
+  fillOtherBuckets(t, homeBucketOf(sha256, first));
   t.notOk(world.chainState.isSessionTableFull(first, world.chainState.height));
   for (const bundles of [
     [first, second],
@@ -431,7 +431,7 @@ t.test('SES-5: a session that an undecided block renews takes one entry, wheneve
     for (const free of [0, 1]) {
       const world = new World();
       const bundle = world.bundle('x');
-      const bucket = bucketOf(sha256, bundle);
+      const bucket = homeBucketOf(sha256, bundle);
       world.crowd(bundle, free);
       const until = (height: number) => ({
         ...world.build([world.bundle('y')])!,
@@ -447,7 +447,7 @@ t.test('SES-6: a session remembers the positions of the transactions of its last
   const world = new World();
   const bundle = world.bundle('z');
   world.decide(world.bundle('x', 'y'), bundle);
-  t.has(world.chainState.session([], bundle, bundle.validUntil), {
+  t.has(world.chainState.findLiveSession([], bundle, bundle.validUntil), {
     height: 1,
     firstTransaction: 2,
     transactionCount: 1,
@@ -476,7 +476,7 @@ t.test('SES-8: a control transaction is ordered although the table is full', asy
   const plain = world.bundle('x');
   const control = { ...world.bundle(world.control()), session: plain.session };
   world.crowd(plain, 0);
-  fillOtherBuckets(t, bucketOf(sha256, plain));
+  fillOtherBuckets(t, homeBucketOf(sha256, plain));
   t.notOk(world.chainState.isSessionTableFull(control, world.chainState.height));
   t.equal(world.build([control])?.next?.epoch, 1);
 });
@@ -485,7 +485,7 @@ t.test('SES-8: a control transaction takes no entry in a full table', async (t) 
   const world = new World();
   const bundle = world.bundle('x');
   world.crowd(bundle, 0);
-  fillOtherBuckets(t, bucketOf(sha256, bundle));
+  fillOtherBuckets(t, homeBucketOf(sha256, bundle));
   t.equal(world.build([{ ...bundle, transactions: [world.control()] }])?.sessions.size, 0);
 });
 
@@ -493,6 +493,6 @@ t.test('a restored bucket forgets the sessions that it held before', async (t) =
   const table = new SessionTable();
   const [key, bucketed] = entry(0, 1, 5);
   table.set(key, bucketed);
-  table.restore(0, new Uint8Array(0));
-  t.strictSame([table.get(key), table.sizesAt(asHeight(8))[0]], [undefined, 0]);
+  table.restoreBucket(0, new Uint8Array(0));
+  t.strictSame([table.get(key), table.bucketSizesAt(asHeight(8))[0]], [undefined, 0]);
 });

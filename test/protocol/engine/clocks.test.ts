@@ -11,10 +11,10 @@ import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asMillis, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import {
   blockClock,
+  blockTimeSkewMs,
   type Clocks,
   clockOffset,
   explainClock,
-  timeProblem,
 } from '../../../protocol/engine/wall-clock.ts';
 import { asVerified } from '../../../protocol/wire/replica-messages.ts';
 import { begin, between, boundsOf, clientOf, everywhere, orders, text } from '../../support/core/cluster-world.ts';
@@ -121,7 +121,7 @@ t.test('[BLK-4] a time is voted for from E - D to L + D, and f clocks widen noth
   /** Returns the earliest and the latest time that a voter accepts, relative to `now`. */
   const taken = (clocks: Clocks, parent: number, heldUpMs = 0) => {
     const problem = (ms: number) =>
-      timeProblem(clocks, asWallTime(now + ms), { parent: asWallTime(now + parent), heldUpMs });
+      blockTimeSkewMs(clocks, asWallTime(now + ms), { parent: asWallTime(now + parent), heldUpMs });
     const isTaken = (ms: number) => problem(ms) === 0;
     const search = (good: number, bad: number): number => {
       if (Math.abs(good - bad) === 1) return good;
@@ -143,8 +143,8 @@ t.test('[BLK-4] a time is voted for from E - D to L + D, and f clocks widen noth
   t.same(taken(clocksOf(0, [0, 0, 0]), long, 500), [-drift - 500, drift], 'BLK-10');
   const ahead = { parent: asWallTime(now + 2 * drift), heldUpMs: 0 };
   const clocks = clocksOf(0, [0, 0, 0]);
-  t.equal(timeProblem(clocks, ahead.parent, ahead), 0, 'a chain that is ahead goes on at its own time');
-  t.equal(timeProblem(clocks, asWallTime(ahead.parent + 1), ahead), 2 * drift + 1, 'and no faster');
+  t.equal(blockTimeSkewMs(clocks, ahead.parent, ahead), 0, 'a chain that is ahead goes on at its own time');
+  t.equal(blockTimeSkewMs(clocks, asWallTime(ahead.parent + 1), ahead), 2 * drift + 1, 'and no faster');
 });
 
 // ---- whole clusters -------------------------------------------------------------------------------------------------
@@ -339,7 +339,7 @@ t.test('[BLK-4] a primary cannot hold the time back, and lies about its clock ha
 
 t.test('BLK-4, BLK-10: a time may lie D beyond the clocks of the voter and of a quorum', async (t) => {
   const problem = (time: number, parent = 0, heldUpMs = 0) =>
-    timeProblem(tightClocksOf(500, [100, 600, 900]), asWallTime(time), { parent: asWallTime(parent), heldUpMs });
+    blockTimeSkewMs(tightClocksOf(500, [100, 600, 900]), asWallTime(time), { parent: asWallTime(parent), heldUpMs });
   t.same(
     [399, 400, 600, 601].map((time) => problem(time)),
     [-101, 0, 0, 101],
@@ -351,7 +351,7 @@ t.test('BLK-4, BLK-10: a time may lie D beyond the clocks of the voter and of a 
     "a time below the parent's is for the chain state to refuse",
   );
   const confirmed = (time: number) =>
-    timeProblem(tightClocksOf(700, [100, 100, 900]), asWallTime(time), { parent: asWallTime(0), heldUpMs: 0 });
+    blockTimeSkewMs(tightClocksOf(700, [100, 100, 900]), asWallTime(time), { parent: asWallTime(0), heldUpMs: 0 });
   t.same([800, 801].map(confirmed), [0, 101], 'one other clock confirms its own');
   t.same([problem(390, 0, 10), problem(389, 0, 10)], [0, -111]);
 });

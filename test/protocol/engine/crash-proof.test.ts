@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { asHeight, asMillis, asReplicaId } from '../../../protocol/base/types.ts';
-import { attested } from '../../../protocol/engine/crash-proof.ts';
+import { attestDecidedBlocks } from '../../../protocol/engine/crash-proof.ts';
 import { encodeCertificate } from '../../../protocol/wire/codec.ts';
 import { A, Host } from '../../support/core/engine-kit.ts';
 import { epoch, signatureOf } from '../../support/core/solo.ts';
@@ -17,7 +17,7 @@ t.test('CFT-PR-1: only the decision of a delivered block gets the proof', async 
   ] as const;
   host.out.deliver.push({ block, certificate: null });
   host.out.records.push(decided, ...others);
-  const { deliver, records } = attested(host.out.ready(asMillis(0)), {
+  const { deliver, records } = attestDecidedBlocks(host.out.toReady(asMillis(0)), {
     self: asReplicaId(0),
     epoch,
     sign: () => signatureOf(0),
@@ -32,6 +32,10 @@ t.test('CFT-PR-1, EPO-11: the epoch proof gets the proof of the last block', asy
   for (const block of [first, last]) host.out.deliver.push({ block, certificate: null });
   const next = { ...host.chainState.document, start: { height: last.header.height, hash: last.hash } };
   host.out.ended = { next, proof: { headerBytes: last.headerBytes, certificate: null, control: A }, waiting: [] };
-  const { ended } = attested(host.out.ready(asMillis(0)), { self: asReplicaId(0), epoch, sign: () => signatureOf(0) });
+  const { ended } = attestDecidedBlocks(host.out.toReady(asMillis(0)), {
+    self: asReplicaId(0),
+    epoch,
+    sign: () => signatureOf(0),
+  });
   t.has(ended?.proof, { certificate: { phase: 'decided', height: 2 } });
 });

@@ -9,7 +9,7 @@ import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { OpenLoad } from '../../../lab/sim/users/open-load.ts';
 import { Cluster, calm } from '../../../lab/sim/world/cluster.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
-import { Requests } from '../../../protocol/base/requests.ts';
+import { OpenRequests } from '../../../protocol/base/requests.ts';
 import { asHeight, asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import type { FetchBlocks } from '../../../protocol/wire/replica-messages.ts';
 import { overload } from '../../support/core/overload.ts';
@@ -245,13 +245,14 @@ t.test('[PBFT-CU-10] a slow request is repeated at one idle peer in each T, and 
 t.test('[LINK-21] slow answers raise the deadline only if f+1 peers gave them, and only to 16 T', async (t) => {
   /** Returns the deadline of a further peer in T, after each of some peers has answered after so many T. */
   const deadline = (...answers: readonly number[]) => {
-    const requests = new Requests();
-    for (const peer of answers.keys()) requests.sent(asReplicaId(peer), 1, 0, asMillis(0));
-    requests.expire(asMillis(T), T, 2);
-    for (const [peer, timeouts] of answers.entries()) requests.answered(asReplicaId(peer), 1, asMillis(timeouts * T));
-    requests.sent(asReplicaId(FAR), 2, 0, asMillis(100 * T));
+    const requests = new OpenRequests();
+    for (const peer of answers.keys()) requests.recordSent(asReplicaId(peer), 1, 0, asMillis(0));
+    requests.expireOverdue(asMillis(T), T, 2);
+    for (const [peer, timeouts] of answers.entries())
+      requests.recordAnswer(asReplicaId(peer), 1, asMillis(timeouts * T));
+    requests.recordSent(asReplicaId(FAR), 2, 0, asMillis(100 * T));
     let timeouts = 0;
-    while (requests.expire(asMillis((100 + timeouts) * T), T, 2).length === 0) timeouts += 1;
+    while (requests.expireOverdue(asMillis((100 + timeouts) * T), T, 2).length === 0) timeouts += 1;
     return timeouts;
   };
   t.same([deadline(), deadline(5), deadline(3, 5), deadline(2, 3, 50), deadline(50, 50)], [1, 1, 6, 6, 16]);
@@ -287,15 +288,15 @@ t.test("[LINK-21] one peer's false claim does not raise the deadline", async (t)
 });
 
 t.test('[LINK-21] the last 24 overdue answers still count after the peer is asked again', async (t) => {
-  const requests = new Requests();
+  const requests = new OpenRequests();
   const peer = asReplicaId(1);
   const keys = [...Array(30).keys()];
   for (const key of keys) {
-    requests.sent(peer, key, 0, asMillis(key * T));
-    requests.expire(asMillis((key + 1) * T), T, 2);
+    requests.recordSent(peer, key, 0, asMillis(key * T));
+    requests.expireOverdue(asMillis((key + 1) * T), T, 2);
   }
-  requests.sent(peer, 30, 0, asMillis(30 * T));
-  t.same(requests.owed(peer), [30, ...keys.slice(-24)]);
+  requests.recordSent(peer, 30, 0, asMillis(30 * T));
+  t.same(requests.keysOwedBy(peer), [30, ...keys.slice(-24)]);
 });
 
 t.test('[PBFT-CU-10] if the first peer is silent, the next range goes to another peer after T', async (t) => {

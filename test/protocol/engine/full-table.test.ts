@@ -21,9 +21,9 @@ const VALID_BLOCKS = 60;
 const parameters = { window: 2, checkpointInterval: 8 };
 
 // Only the first bucket has room, and only for a few sessions.
-const { sizeOf } = SessionTable.prototype;
-SessionTable.prototype.sizeOf = function (bucket) {
-  return BUCKET_SESSIONS_MAX + (bucket === 0 ? sizeOf.call(this, bucket) - POSITIONS : 0);
+const { bucketSize } = SessionTable.prototype;
+SessionTable.prototype.bucketSize = function (bucket) {
+  return BUCKET_SESSIONS_MAX + (bucket === 0 ? bucketSize.call(this, bucket) - POSITIONS : 0);
 };
 
 const firstOf = (

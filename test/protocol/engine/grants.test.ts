@@ -6,7 +6,7 @@ import t from 'tap';
 import { isForApp } from '../../../client/system.ts';
 import { type Bytes, concat, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { Budget } from '../../../daemon/access/budget.ts';
+import { TimeBudget } from '../../../daemon/access/budget.ts';
 import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
@@ -16,18 +16,18 @@ import { keyPair } from '../../../lab/sim/world/signatures.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../../../protocol/base/types.ts';
 import type { Bundle, SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { encodeGrant, type GrantChange, grantIn, NO_END, SHARE_MAX } from '../../../protocol/chain/grant.ts';
+import { encodeGrant, type GrantChange, grantChangeIn, NO_END, SHARE_MAX } from '../../../protocol/chain/grant.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX } from '../../../protocol/engine/client-sessions.ts';
 import {
   accessProblem,
-  endsBetween,
+  activeGrantAt,
+  anyGrantEndsBetween,
   type Grants,
-  grantAt,
   grantsAtStart,
   ISSUER_GRANTS_MAX,
   isSelfAuthorised,
-  withChange,
+  withGrantChange,
 } from '../../../protocol/engine/grants.ts';
 import { Mempool } from '../../../protocol/engine/mempool.ts';
 import { noOpAt } from '../../../protocol/engine/no-op.ts';
@@ -76,7 +76,7 @@ const usualChange: GrantChange = { issuer, client, epoch: 0, serial: 1, share: 1
 const encoded = (fields: Partial<GrantChange> = {}) =>
   encodeGrant(epoch.chainId, { ...usualChange, ...fields }, () => new Uint8Array(64));
 const listOf = (fields: Partial<GrantChange>): Grants =>
-  withChange([{ issuer, since: 0, serial: 0, grants: new Map() }], { ...usualChange, ...fields }, 0);
+  withGrantChange([{ issuer, since: 0, serial: 0, grants: new Map() }], { ...usualChange, ...fields }, 0);
 
 t.test('GRANT-2: a grant is signed for this chain, and carries nothing else', async (t) => {
   const { w } = closed();
@@ -93,7 +93,7 @@ t.test('GRANT-2: a grant is signed for this chain, and carries nothing else', as
 });
 
 t.test('GRANT-2: a grant has its tag, its exact length, and every number in range', async (t) => {
-  t.ok(grantIn({ transactions: [encoded({ share: SHARE_MAX })] }));
+  t.ok(grantChangeIn({ transactions: [encoded({ share: SHARE_MAX })] }));
   const malformed = {
     tag: encoded().fill(0, 1, 2),
     length: concat(encoded(), Uint8Array.of(0)),
@@ -103,7 +103,8 @@ t.test('GRANT-2: a grant has its tag, its exact length, and every number in rang
     padding: encoded({ name: 'a\0b' }),
     end: encoded({ end: NO_END + 1 }),
   };
-  for (const [field, bytes] of Object.entries(malformed)) t.equal(grantIn({ transactions: [bytes] }), null, field);
+  for (const [field, bytes] of Object.entries(malformed))
+    t.equal(grantChangeIn({ transactions: [bytes] }), null, field);
 });
 
 t.test('GRANT-3 GRANT-4 GRANT-5: each change runs once, in the list of its issuer', async (t) => {
@@ -137,7 +138,7 @@ t.test('GRANT-4: a full list takes no new client until a grant ends', async (t) 
   const { w, change, problem } = closed();
   const nth = (serial: number) => ({ ...usual, serial, client: sha256(text(`${serial}`)) });
   let grants = w.chainState.grants();
-  for (let i = 1; i <= ISSUER_GRANTS_MAX; i++) grants = withChange(grants, nth(i), 0);
+  for (let i = 1; i <= ISSUER_GRANTS_MAX; i++) grants = withGrantChange(grants, nth(i), 0);
   w.chainState.load({ ...w.chainState.dump(), grants });
   t.same([problem(change({ serial: 900 })), problem(change({}, south))], ['grant-refused', null]);
   w.decide(change({ ...nth(1), serial: 800, end: start }));
@@ -148,12 +149,12 @@ t.test('GRANT-4: a full list takes no new client until a grant ends', async (t) 
 t.test('GRANT-4: a grant is gone at its end, and a revocation leaves no row', async (t) => {
   const lists = listOf({ end: 10 });
   t.strictSame(
-    [8, 9, 10].map((from) => endsBetween(lists, from, from + 1)),
+    [8, 9, 10].map((from) => anyGrantEndsBetween(lists, from, from + 1)),
     [false, true, false],
   );
   const revocation = { ...usualChange, client: issuer, serial: 2, share: 0 };
   t.strictSame(
-    [9, 10].map((time) => withChange(lists, revocation, time)[0]!.grants.size),
+    [9, 10].map((time) => withGrantChange(lists, revocation, time)[0]!.grants.size),
     [1, 0],
   );
 });
@@ -345,7 +346,7 @@ for (const protocol of protocols)
       for (const id of cluster.live()) cluster.submit(id, bundle);
       return cluster.until(() => cluster.has(1, bundle), 500) || (tries > 1 && isOrdered(bundle, tries - 1));
     };
-    const isGranted = () => grantAt(nodes[0]!.core!.grants(), alice.publicKey, 0) !== null;
+    const isGranted = () => activeGrantAt(nodes[0]!.core!.grants(), alice.publicKey, 0) !== null;
     for (const { disk } of nodes) disk.retain = 2;
     cluster.crash(0);
     t.ok(isOrdered(courier.bundle([grant(genesis)])));
@@ -380,7 +381,7 @@ t.test('both APIs refuse strangers, ended grants and forged grants', async (t) =
     });
   const answers = async (share: number, end: number) => {
     replica.lists = [connection.key, apiKey].reduce(
-      (lists, { publicKey }) => withChange(lists, { ...usual, client: publicKey, share, end }, 0),
+      (lists, { publicKey }) => withGrantChange(lists, { ...usual, client: publicKey, share, end }, 0),
       grantsAtStart(replica.document),
     );
     connection.submit(bundleOf());
@@ -389,7 +390,7 @@ t.test('both APIs refuse strangers, ended grants and forged grants', async (t) =
       (await connection.admission()).code,
       status,
       headers.has('retry-after'),
-      gateway.budget.hasOwnShare(apiKey.publicKey),
+      gateway.budget.isKnownKey(apiKey.publicKey),
     ];
   };
   t.same(await answers(0, NO_END), ['not-granted', 403, false, false]);
@@ -414,14 +415,14 @@ t.test('a client keeps its share while others flood from the same address', asyn
     [north.publicKey, 20],
     [south.publicKey, 9],
   ]);
-  const budget = new Budget({ isBusy: () => true, now: () => now, shareOf: (key) => shares.get(key) });
-  const accounts = [north, south, alice].map(({ publicKey }) => budget.ofClient('a', publicKey));
+  const budget = new TimeBudget({ isBusy: () => true, now: () => now, shareOf: (key) => shares.get(key) });
+  const accounts = [north, south, alice].map(({ publicKey }) => budget.accountOfClient('a', publicKey));
   const nothing = () => {};
   const percents = () => {
     const got = [0, 0, 0];
     for (let ms = 0; ms < 1_500; ms += 5, now += 5)
       for (const [i, account] of accounts.entries())
-        for (; !account.defers(nothing); account.charge(500)) if (ms >= 500) got[i]! += 500;
+        for (; !account.deferIfOverdrawn(nothing); account.charge(500)) if (ms >= 500) got[i]! += 500;
     return got.map((micros) => Math.round(micros / 10_000));
   };
   t.same(percents(), [40, 18, 2]);
@@ -436,7 +437,7 @@ t.test('a granted key has a few protected connections, while its grant lasts', a
     host: 'a',
     isNamed: false,
     since: 0,
-    merit: () => 0,
+    servedCount: () => 0,
     grant: { key, isValid: () => key !== 'calm' || !isRevoked },
   });
   const flood = () => Array.from({ length: 30 }, () => slots.add(from('flooder')));
@@ -444,7 +445,7 @@ t.test('a granted key has a few protected connections, while its grant lasts', a
   slots.add(calm);
   t.same([flood().includes(calm), slots.all.size], [false, 1 + 4 + 2]);
   isRevoked = true;
-  slots.promote(0);
+  slots.updateRanks(0);
   t.ok(flood().includes(calm));
   const crowded = new ClientSlots({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
   for (let key = 0; key < 30; key++) crowded.add(from(`${key}`));
@@ -453,16 +454,16 @@ t.test('a granted key has a few protected connections, while its grant lasts', a
 
 t.test('both APIs serve a granted key while its address has no time left', async (t) => {
   const secret = SecretKey.generate();
-  const admit = () => ({ name: 'shop', roles: [], clientKey: toHex(secret.publicKey), secret: () => secret });
+  const admit = () => ({ name: 'shop', roles: [], clientKey: toHex(secret.publicKey), deriveSecretKey: () => secret });
   // The clock stands still, so no debt is ever paid.
-  const { replica, url, client, gateway } = await world(t, { now: () => 0, access: { admit } });
+  const { replica, url, client, gateway } = await world(t, { now: () => 0, access: { authorize: admit } });
   const connection = await client();
   replica.document = { ...replica.document, issuers: [north.publicKey] };
   replica.lists = grantsAtStart(replica.document);
   for (const { publicKey } of [secret, connection.key])
-    replica.lists = withChange(replica.lists, { ...usual, client: publicKey }, 0);
-  gateway.budget.ofAddress('127.0.0.1', 'http').charge(1e9);
-  gateway.budget.ofClient('127.0.0.1', south.publicKey).charge(1e9);
+    replica.lists = withGrantChange(replica.lists, { ...usual, client: publicKey }, 0);
+  gateway.budget.accountOfAddress('127.0.0.1', 'http').charge(1e9);
+  gateway.budget.accountOfClient('127.0.0.1', south.publicKey).charge(1e9);
   connection.submit(bundleOf());
   t.equal((await connection.admission()).code, 'pooled');
   const headers = { 'content-type': 'application/octet-stream' };
@@ -471,7 +472,7 @@ t.test('both APIs serve a granted key while its address has no time left', async
 
 t.test('the first of the largest shares counts', async (t) => {
   const lists = [1, 3, 3, 2].flatMap((share, index) => listOf({ share, end: 10 + index }));
-  t.has(grantAt(lists, client, 0), { share: 3, end: 11 });
+  t.has(activeGrantAt(lists, client, 0), { share: 3, end: 11 });
 });
 
 t.test('issuers are whole, valid and distinct keys', async (t) => {

@@ -31,7 +31,7 @@ function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   };
   const decide = (bundles: readonly SignedBundle[]) => {
     chainState.apply(build(bundles));
-    return mempool.settle(bundles, state.now);
+    return mempool.removeDecided(bundles, state.now);
   };
   return { genesis, chainState, mempool, state, admit, pick, build, decide };
 }
@@ -73,7 +73,7 @@ t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t
   t.strictSame(decide([bundle(1)]), []);
   t.equal(admit(bundle(1)), 'sequence-passed');
   t.strictSame(
-    mempool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
+    mempool.evictInvalid(chainState).map(({ digest, code }) => [toHex(digest), code]),
     [[toHex(bundle(2, { validUntil: 1 }).digest), 'expired']],
     'and what can never be ordered any more is given back',
   );
@@ -93,7 +93,7 @@ t.test('[SES-12] the first block after the time of expiry is the last that can h
   t.equal(chainState.draft([first])(late), 'block-bundle-out-of-date');
   t.strictSame(pick([first]), [timely]);
   decide([bundle(3)]);
-  t.strictSame(mempool.sweep(chainState), [{ digest: late.digest, code: 'expired' }]);
+  t.strictSame(mempool.evictInvalid(chainState), [{ digest: late.digest, code: 'expired' }]);
   t.equal(admit(late), 'expired');
 });
 
@@ -153,7 +153,7 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
       const sequence = large.chainState.nextSequence([], bundle(9), asHeight(large.chainState.height + 1));
       large.decide([bundle(9, { sequence, validUntil: large.chainState.height + 1 })]);
     }
-    large.mempool.sweep(large.chainState);
+    large.mempool.evictInvalid(large.chainState);
     t.equal(large.mempool.bytes, 0);
     return large.mempool.cost;
   };
@@ -243,7 +243,7 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
   gap.decide([bundle(9)]);
   t.strictSame(gap.pick().map(name), ['1.1.1'], 'no gap is jumped');
   t.strictSame(
-    gap.mempool.sweep(gap.chainState).map(({ code }) => code),
+    gap.mempool.evictInvalid(gap.chainState).map(({ code }) => code),
     ['expired', 'sequence-gap'],
     'REQ-3: and what follows one is given back',
   );
@@ -269,7 +269,7 @@ t.test('LINK-2: a forwarded bundle counts for its source, and for its client’s
   admit(first!);
   t.equal(mempool.admit(second!, state, peer), 'client-quota');
   t.equal(mempool.admit(bundle(2), state, peer), 'pooled');
-  t.strictSame([mempool.usedBy(peer).bundles, mempool.usedBy(null).bundles], [1, 1]);
+  t.strictSame([mempool.usageBySource(peer).bundles, mempool.usageBySource(null).bundles], [1, 1]);
 });
 
 t.test('REQ-2: a bundle waits only while it could be ordered', async (t) => {
@@ -347,7 +347,7 @@ t.test('LINK-40: an early bundle is dropped if its session stands still', async 
   const { admit, decide, mempool, state } = world();
   const after = (timeouts: number) => {
     state.now = asMillis(state.now + timeouts * state.parameters.viewTimeoutMs);
-    return mempool.sweepEarly(state).map(({ code }) => code);
+    return mempool.sweepEarlyBundles(state).map(({ code }) => code);
   };
   decide([bundle(1)]);
   for (const sequence of [4, 5]) admit(bundle(1, { sequence }));
@@ -360,13 +360,13 @@ t.test('LINK-40: an early bundle is dropped if its session stands still', async 
 
 t.test('LINK-40: an early bundle is sent again when its gap has closed', async (t) => {
   const { admit, decide, mempool, state } = world();
-  const fresh = () => mempool.takeFresh().map(name);
+  const fresh = () => mempool.drainNewBundles().map(name);
   const early = bundle(1, { sequence: 3 });
   decide([bundle(1)]);
   admit(early);
   t.strictSame([fresh(), fresh(), mempool.isEarly(early.digest)], [['1.1.3'], [], true]);
   decide([bundle(1, { sequence: 2 })]);
-  mempool.sweepEarly(state);
+  mempool.sweepEarlyBundles(state);
   t.strictSame([fresh(), mempool.isEarly(early.digest)], [['1.1.3'], false]);
 });
 
@@ -410,7 +410,7 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
             inside.delete(toHex(digest));
           }
           report(dropped);
-        } else report(mempool.sweep(chainState));
+        } else report(mempool.evictInvalid(chainState));
         const bytes = [...inside.values()].reduce((sum, { payload }) => sum + payload.length, 0);
         if (mempool.bundles !== inside.size || mempool.bytes !== bytes) throw new Error('the counts differ');
         for (const one of inside.values()) if (!mempool.has(one.digest)) throw new Error('a bundle vanished');
@@ -425,7 +425,7 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
             }),
           ].map((b) => b),
         );
-      report(mempool.sweep(chainState));
+      report(mempool.evictInvalid(chainState));
       return inside.size === 0 && mempool.bundles === 0 && mempool.bytes === 0 && pick().length === 0;
     }),
     { seed: 21, numRuns: 60 },

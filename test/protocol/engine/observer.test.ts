@@ -7,7 +7,7 @@ import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
-import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
+import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { EpochWorld, longWorld, sha256, start } from '../../support/core/epoch-world.ts';
@@ -32,7 +32,7 @@ t.test('[EPO-17] an observer keeps the log that a member starts from, through ev
   }
   t.same(observer.document.hash, world.epoch.hash);
   const recovered = disk.recover();
-  t.same(epochOf(sha256, world.genesis, recovered).hash, world.epoch.hash, 'the log says which epoch goes on');
+  t.same(epochOfLog(sha256, world.genesis, recovered).hash, world.epoch.hash, 'the log says which epoch goes on');
   const { epoch } = world;
   const core = new Pbft(
     { genesis: world.genesis, document: epoch, self: asReplicaId(1), crypto: native },
@@ -96,6 +96,6 @@ t.test('[EPO-20] an observer installs the state of a later epoch, and goes on th
 t.test('[REC-24] an observer at the base enters the next epoch when it learns of the recovery', async (t) => {
   const observer = new Observer({ crypto: native, genesis }, null);
   for (const height of [1, 2]) observer.take(block(height), null);
-  t.strictSame(heightsOf(observer.recover(chainOf(recoveryProof)), 'checkpoint'), [2]);
+  t.strictSame(heightsOf(observer.applyRecoveries(chainOf(recoveryProof)), 'checkpoint'), [2]);
   t.equal(observer.document.epoch, 1);
 });

@@ -50,7 +50,7 @@ t.test(
       cluster.run(70);
       for (const { id, core } of cluster.nodes) {
         const { peers, pace, phase } = core!.explain(); // none crashes
-        const { isFull, wasFull } = core!.uplink();
+        const { isFull, wasFull } = core!.uplinkLoad();
         if (peers.some(({ votes }) => votes?.silentSince !== null)) problems.add(`${id} finds a peer silent`);
         if (isFull || wasFull) problems.add(`${id} finds its uplink full`);
         if (pace?.lateMs) problems.add(`${id} finds the primary late`);

@@ -38,8 +38,8 @@ function near(options: Parameters<typeof replica>[0] = {}): Solo {
 /** Sends this part of the window, and has it acknowledged after `ms`. Returns the sign of the window's change. */
 function round(window: SendWindow, ms: number, part = 1): number {
   const before = window.bytesMax;
-  window.sent(1, part * before, asMillis(0));
-  window.delivered(1, asMillis(ms));
+  window.recordSent(1, part * before, asMillis(0));
+  window.recordAck(1, asMillis(ms));
   return Math.sign(window.bytesMax - before);
 }
 
@@ -85,7 +85,7 @@ t.test('[LINK-1] lost flights leave the window after 20 T, or when a later probe
     t.equal(batchesIn(solo.all(...submitted(...several(solo, 3, LARGE)))).length, 2);
     solo.holders = holders;
     solo.wait(timeouts * T);
-    return solo.core.uplink().waitingBytes > 0;
+    return solo.core.uplinkLoad().waitingBytes > 0;
   };
   t.strictSame([waitsAfter(19, []), waitsAfter(22, []), waitsAfter(2, [1, 2])], [true, false, false]);
 });
@@ -162,7 +162,7 @@ t.test('[LINK-4] the delay that a busy event loop explains is no queue', async (
     const flight = flightIn(join(solo.decide(solo.block()), solo.wait(100)));
     solo.wait(200);
     for (const peer of solo.others) solo.hear(peer, ack(flight));
-    return solo.core.uplink().isFull;
+    return solo.core.uplinkLoad().isFull;
   };
   t.strictSame([0, 80].map(isFull), [true, false]);
 });
@@ -170,7 +170,7 @@ t.test('[LINK-4] the delay that a busy event loop explains is no queue', async (
 t.test('[LINK-5] a core reports its full uplink, and the bytes that wait for it', async (t) => {
   const solo = unanswered();
   const load = () => {
-    const { isFull, wasFull, waitingBytes } = solo.core.uplink();
+    const { isFull, wasFull, waitingBytes } = solo.core.uplinkLoad();
     return [isFull, wasFull, waitingBytes];
   };
   t.strictSame(load(), [false, false, 0]);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { compareBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { describeAction, formatterOf, headline } from '../../../daemon/inspect/why/words.ts';
+import { createFormatter, describeAction, replicaHeadline } from '../../../daemon/inspect/why/words.ts';
 import { BlockBudget, DiskWatch } from '../../../daemon/node/disk.ts';
 import { Random } from '../../../lab/sim/random.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
@@ -21,8 +21,8 @@ import { encodeGrant } from '../../../protocol/chain/grant.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import {
   BUCKET_SESSIONS_MAX,
-  bucketOf,
   type ClientSession,
+  homeBucketOf,
   SESSION_BYTES,
   SessionTable,
   sessionKey,
@@ -85,10 +85,10 @@ t.test('SES-8: operators need no entry in the table', async (t) => {
   const { chainState, build } = chainStateOf(cluster);
   const change = changeOf(cluster);
   const template = client.bundle([text('x')]);
-  const bucket = bucketOf(sha256, change);
+  const bucket = homeBucketOf(sha256, change);
   const crowd = [] as SignedBundle[];
   for (let session = 1; crowd.length <= BUCKET_SESSIONS_MAX; session++)
-    if (bucketOf(sha256, { client: template.client, session }) === bucket) crowd.push({ ...template, session });
+    if (homeBucketOf(sha256, { client: template.client, session }) === bucket) crowd.push({ ...template, session });
   while (crowd.length > 1) chainState.apply(build(...crowd.splice(0, 64))!);
   t.ok(build(...crowd), 'SES-5: one full bucket keeps nobody out');
   fillOtherBuckets(t, bucket);
@@ -116,11 +116,11 @@ t.test('SES-3, SES-4: a chunk that was changed many times holds the live session
       live.set(sessionKey(name), session);
       table.set(sessionKey(name), { bucket: 0, session });
     }
-    table.forget(asHeight(height));
+    table.evictExpired(asHeight(height));
     for (const [key, { expires }] of live) if (expires < height) live.delete(key);
     const restored = new SessionTable();
-    const { bytes } = table.takeChanged()[0]!;
-    restored.restore(0, bytes);
+    const { bytes } = table.drainChangedBuckets()[0]!;
+    restored.restoreBucket(0, bytes);
     const wanted = [...live.values()].sort((a, b) => compareBytes(a.client, b.client) || a.session - b.session);
     const found = Array.from({ length: bytes.length / SESSION_BYTES }, (_, i) => {
       const row = new LayoutReader(bytes.subarray(i * SESSION_BYTES));
@@ -183,8 +183,8 @@ t.test('one low disk is a warning, and f+1 are why nothing is ordered', async (t
     const report = () => {
       const diagnosis = own(cluster, 0);
       const explanation = cluster.nodes[0]!.core!.explain();
-      const formatter = formatterOf(explanation, ['a', 'b', 'c', 'd']);
-      return `${headline(diagnosis, explanation, formatter)}. ${describeAction(diagnosis.action!, formatter)}`;
+      const formatter = createFormatter(explanation, ['a', 'b', 'c', 'd']);
+      return `${replicaHeadline(diagnosis, explanation, formatter)}. ${describeAction(diagnosis.action!, formatter)}`;
     };
     t.same(after(2, true), ['idle', ['disk-low 2'], 1], protocol);
     t.match(report(), /^degraded: the disk of c is nearly full.* free some space on c:/);
@@ -202,7 +202,7 @@ t.test('the budget in bytes follows the sizes of blocks', async (t) => {
   let height = 0;
   const after = (count: number, bytes: number) => {
     for (let i = 0; i < count; i++)
-      budget.add({ height: asHeight(++height), payloadBytes: bytes - 1_024, bundleCount: 0 });
+      budget.countNewBlock({ height: asHeight(++height), payloadBytes: bytes - 1_024, bundleCount: 0 });
     return budget.blocksMax;
   };
   t.same(
@@ -216,7 +216,7 @@ t.test('a gap takes no space until it is filled', async (t) => {
   t.equal(new BlockBudget(1.5e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 }).blocksMax, 9_950);
   const budget = new BlockBudget(2e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 });
   t.equal(budget.blocksMax, Number.POSITIVE_INFINITY);
-  budget.insert([{ height: asHeight(101), payloadBytes: 2e5 - 1_024, bundleCount: 0 }]);
+  budget.countBackfilledBlocks([{ height: asHeight(101), payloadBytes: 2e5 - 1_024, bundleCount: 0 }]);
   t.equal(budget.blocksMax, 9_980);
 });
 
@@ -247,7 +247,7 @@ t.test('when space is short, only recordings are deleted', async (t) => {
     const watch = await DiskWatch.open({
       config: { dataDir, recorderDir, diskReserveMiB },
       log: (await openLogStore(new MemoryDisk().open(), options())).log,
-      recorder: { rest: async () => void rests++ },
+      recorder: { pauseAndCloseFile: async () => void rests++ },
       meter: { gauge: () => {} },
       logger: { warn: () => {}, info: () => {} },
     });

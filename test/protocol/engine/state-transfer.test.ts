@@ -204,7 +204,7 @@ t.test('PBFT-CU-3, A16: a liar costs one chunk, and its other requests go to oth
   t.strictSame(first, owed(liar), 'as soon as the others have room');
   t.notOk(again.some(({ to }) => to === liar));
   const [chunk] = owed(liar);
-  t.notOk(solo.core.wants(snapshot.answer(chunk!), asReplicaId(liar)), 'nor would the truth be, from it');
+  t.notOk(solo.core.isWorthVerifying(snapshot.answer(chunk!), asReplicaId(liar)), 'nor would the truth be, from it');
 
   // The others answer in their own time: the liar is not asked again for a while.
   const open = [...again];

@@ -26,11 +26,11 @@ t.test('PBFT-P-2, PBFT-P-3: votes are counted once, by replica and hash', async 
     const honest = Array.from({ length: quorums.quorum - 1 }, (_, i) => n - 1 - i);
     for (const id of honest) add(id);
     const repeated = honest.map((id) => add(id));
-    const early = votes.certificate('prepare', asView(3), height, hash(1));
+    const early = votes.tryBuildCertificate('prepare', asView(3), height, hash(1));
     const last = n - quorums.quorum;
     if (last < quorums.f) t.fail(`n = ${n}: the honest are too few`);
     add(last);
-    const certificate = votes.certificate('prepare', asView(3), height, hash(1));
+    const certificate = votes.tryBuildCertificate('prepare', asView(3), height, hash(1));
     const signers = certificate?.signatures.map(({ replica }) => Number(replica)) ?? [];
     const rising = signers.every((id, i) => i === 0 || id > signers[i - 1]!);
     t.ok(
@@ -39,8 +39,8 @@ t.test('PBFT-P-2, PBFT-P-3: votes are counted once, by replica and hash', async 
         early === undefined &&
         signers.length === quorums.quorum &&
         rising &&
-        votes.certificate('commit', asView(3), height, hash(1)) === undefined &&
-        votes.certificate('prepare', asView(3), asHeight(2), hash(1)) === undefined,
+        votes.tryBuildCertificate('commit', asView(3), height, hash(1)) === undefined &&
+        votes.tryBuildCertificate('prepare', asView(3), asHeight(2), hash(1)) === undefined,
       `n = ${n}`,
     );
     t.ok(equalBytes(votes.quorumHash('prepare', height) ?? hash(9), hash(1)));
@@ -56,7 +56,7 @@ t.test('PBFT-P-2, PBFT-P-3, LOOP-2: votes count by hash, one for each replica', 
   const add = (id: number, hash = A) => box.add('prepare', height, hash, asReplicaId(id), signatureOf(id));
   const quorum = () => [
     box.quorumHash('prepare', height),
-    box.certificate('prepare', asView(0), height, A)?.signatures,
+    box.tryBuildCertificate('prepare', asView(0), height, A)?.signatures,
   ];
   t.same(box.votersAgainst(height, A), []);
   t.same([add(3, B), add(3, B), add(3), add(2), add(1)], ['counted', 'repeated', 'conflicting', 'counted', 'counted']);
@@ -66,7 +66,7 @@ t.test('PBFT-P-2, PBFT-P-3, LOOP-2: votes count by hash, one for each replica', 
   t.same(quorum(), [A, signatures]);
   box.add('commit', height, C, asReplicaId(1), signatureOf(1));
   t.same(box.votersAgainst(height, A), [3]);
-  t.same(box.hashes(height), [B, A, C]);
+  t.same(box.votedHashes(height), [B, A, C]);
   box.add('commit', asHeight(2), C, asReplicaId(1), signatureOf(1));
   box.forgetUpTo(height);
   t.same(box.heights(), [2]);
@@ -83,7 +83,7 @@ t.test('PBFT-P-3: a tally holds one value for each replica', async (t) => {
       }
       return ['a', 'b', 'c'].every((key) => {
         const expected = [...model].filter(([, [k]]) => k === key).sort(([x], [y]) => x - y);
-        const found = tally.withKey(key) as [ReplicaId, number][];
+        const found = tally.entriesWithKey(key) as [ReplicaId, number][];
         return (
           found.length === expected.length &&
           found.every(([id, v], i) => id === expected[i]![0] && v === expected[i]![1][1])

@@ -13,11 +13,11 @@ import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../pro
 import { type Block, blockHash, encodeHeader } from '../../../protocol/chain/block.ts';
 import { bodyMarks } from '../../../protocol/chain/transaction-tree.ts';
 import {
+  buildAfterEndEvidence,
   decodeEvidence,
   EpochChain,
   type EpochDocument,
   encodeEvidence,
-  evidenceAfterEnd,
   signingBytes,
   verifyEvidence,
 } from '../../../protocol/verify/verify.ts';
@@ -99,8 +99,8 @@ class Files {
 
   async chain(name: string, blocks: readonly Written[], links: readonly Uint8Array[] = []): Promise<string> {
     const file = await ChainFileWriter.create(this.path(name), this.#world.genesis);
-    for (const link of links) await file.proof(link);
-    for (const { block, certificate } of blocks) await file.append({ ...block, certificate });
+    for (const link of links) await file.appendEpochProof(link);
+    for (const { block, certificate } of blocks) await file.appendBlock({ ...block, certificate });
     await file.commit();
     return this.path(name);
   }
@@ -273,7 +273,7 @@ t.test('EVD-6: a vote is evidence only if its block extends a block that may end
   const voteFor = ({ header, hash }: Block, of: Partial<Vote> = {}) => signed({ height: header.height, hash, ...of });
   const verdict = (vote: SignedMessage<Vote>, blocks: readonly Block[], by: Uint8Array = control) => {
     const headers = blocks.map(({ headerBytes }) => headerBytes);
-    const piece = encodeEvidence(evidenceAfterEnd(document, vote, { control: by, headers }));
+    const piece = encodeEvidence(buildAfterEndEvidence(document, vote, { control: by, headers }));
     const proven = verifyEvidence(piece, { genesis, crypto: native, epochs });
     return 'refused' in proven ? `${proven.refused} ${proven.field}`.trim() : proven.conflict.offence;
   };
@@ -307,7 +307,7 @@ t.test('EVD-6: a vote is evidence only if its block extends a block that may end
   t.equal(verdict(voteFor(onJunk), [junk, onJunk], few), 'epoch-control control.signatures');
   // Any change makes the evidence invalid.
   const headers = [end, next].map(({ headerBytes }) => headerBytes);
-  const piece = encodeEvidence(evidenceAfterEnd(document, voteFor(next), { control, headers }));
+  const piece = encodeEvidence(buildAfterEndEvidence(document, voteFor(next), { control, headers }));
   t.strictSame(encodeEvidence(must(decodeEvidence(piece))), piece, 'decoding and encoding again');
   for (let at = 0; at < piece.length; at += 3) {
     const changed = Uint8Array.from(piece);

@@ -189,7 +189,7 @@ t.test('[EPO-15] an own change drops the batches with a change that has arrived 
   const inherited = { chainState: solo.core.successor!, lowest: asHeight(1) };
   const options = { genesis, document: next, self: asReplicaId(solo.self), crypto: native };
   const core = makeCore(options, { ...noMarks, inherited }, asMillis(solo.now));
-  core.takeOver(solo.core);
+  core.inheritFrom(solo.core);
   const kept = reported(core.step(solo.others.map(connected), asMillis(solo.now)), 'held');
   t.strictSame([...new Set(kept)], [names[0]]);
 });

@@ -410,7 +410,7 @@ t.test(
     t.equal(mempool.bundles, 3);
     world.idle(2);
     t.strictSame(
-      mempool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
+      mempool.evictInvalid(chainState).map(({ digest, code }) => [toHex(digest), code]),
       [[toHex(late.digest), 'control-refused']],
     );
   },

@@ -10,10 +10,10 @@ import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } 
 import { blockHash, encodeHeader, memberSetHash } from '../../../protocol/chain/block.ts';
 import { isWithinLimits } from '../../../protocol/chain/bundle.ts';
 import { parameterNames, parseGenesis } from '../../../protocol/chain/genesis.ts';
-import { goesOn } from '../../../protocol/engine/begin-epoch.ts';
+import { survivesEpochChange } from '../../../protocol/engine/begin-epoch.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
-import { addressOf, givenByConfig } from '../../../protocol/epoch/address.ts';
+import { chooseDialAddress, configuredAddress } from '../../../protocol/epoch/address.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import {
@@ -251,7 +251,7 @@ t.test('[EPO-12] a core inherits the same state that it would read from the log'
   const read = new Pbft(options, { log: disk.recover(), connected, guard }, asMillis(now));
   const inherited = { chainState, lowest: asHeight(disk.lowest) };
   const core = new Pbft(options, { log: null, inherited, connected, guard }, asMillis(now));
-  t.same(core.keyframe(), read.keyframe());
+  t.same(core.encodeKeyframe(), read.encodeKeyframe());
   const first = core.step([], asMillis(now));
   t.strictSame([first.send, first.pledges], [[], []], 'nothing that the first block would wait for');
   now += epoch.parameters.heartbeatMs;
@@ -299,20 +299,20 @@ t.test('[EPO-15] a waiting bundle must meet each limit of the next epoch', async
 
 t.test('[EPO-25] an address from a config counts until an epoch moves that member', async (t) => {
   const epochs = chainOf(link1);
-  const given = givenByConfig(epochs, 'b', 'ws://tunnel:1');
+  const given = configuredAddress(epochs, 'b', 'ws://tunnel:1');
   const first = epoch0.members[1]!.address;
-  t.equal(addressOf(first, given), 'ws://tunnel:1');
-  t.equal(addressOf(undefined, given), 'ws://tunnel:1');
-  t.equal(addressOf('ws://moved:1', given), 'ws://moved:1');
-  t.equal(addressOf(first, givenByConfig(epochs, 'b', undefined)), first);
+  t.equal(chooseDialAddress(first, given), 'ws://tunnel:1');
+  t.equal(chooseDialAddress(undefined, given), 'ws://tunnel:1');
+  t.equal(chooseDialAddress('ws://moved:1', given), 'ws://moved:1');
+  t.equal(chooseDialAddress(first, configuredAddress(epochs, 'b', undefined)), first);
 });
 
 t.test('[CFT-W-2] waiting bundles are checked again only when crash-fault mode ends', async (t) => {
   const signed = block(1).bundles[0]!;
   const unsigned = { ...signed, signature: noSignature };
   const passage = (from: Protocol, protocol: Protocol) => ({ from, to: { ...epoch1, protocol }, crypto: native });
-  t.ok(goesOn(signed, passage('raft', 'pbft')));
-  t.notOk(goesOn(unsigned, passage('raft', 'pbft')));
-  t.ok(goesOn(unsigned, passage('pbft', 'pbft')));
-  t.ok(goesOn(unsigned, passage('raft', 'raft')));
+  t.ok(survivesEpochChange(signed, passage('raft', 'pbft')));
+  t.notOk(survivesEpochChange(unsigned, passage('raft', 'pbft')));
+  t.ok(survivesEpochChange(unsigned, passage('pbft', 'pbft')));
+  t.ok(survivesEpochChange(unsigned, passage('raft', 'raft')));
 });

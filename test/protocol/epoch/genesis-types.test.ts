@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
-import { isByzantine, proofOf, quorumsOf } from '../../../protocol/base/modes.ts';
+import { isByzantine, proofKindOf, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { EpochChain, type EpochDocument, verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
 import * as fx from '../../support/wire/fixtures.ts';
@@ -26,7 +26,7 @@ export const mistakes = (genesis: Genesis, document: EpochDocument) => [
   // @ts-expect-error So is the quorum.
   quorumsOf(genesis),
   // @ts-expect-error A missing protocol would mean PBFT.
-  proofOf(genesis),
+  proofKindOf(genesis),
   // @ts-expect-error The rules are those of an epoch.
   genesis.rules,
 ];

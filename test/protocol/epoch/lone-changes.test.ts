@@ -4,7 +4,7 @@ import t from 'tap';
 import { describeLoneLimit } from '../../../cli/reconfigure/epoch-plan.ts';
 import { concat } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { warnOfLoneOperators } from '../../../daemon/inspect/reports/lone-operators.ts';
+import { loneOperatorWarnings } from '../../../daemon/inspect/reports/lone-operators.ts';
 import { asEpoch, asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { type Change, encodeControl } from '../../../protocol/epoch/control.ts';
@@ -65,7 +65,7 @@ class World extends EpochWorld {
 
   warnings() {
     const chain = this.verified();
-    return warnOfLoneOperators(chain, chain.last);
+    return loneOperatorWarnings(chain, chain.last);
   }
 }
 

@@ -8,7 +8,7 @@ import { asEpoch, asHash } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { type Change, controlFlaw, encodeControl } from '../../../protocol/epoch/control.ts';
-import { agreedOf, decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
+import { decodeEpoch, encodeEpoch, lastAgreedEpoch } from '../../../protocol/epoch/document.ts';
 import { rulesPayload } from '../../../protocol/epoch/rules.ts';
 import { judgeControl, judgeRecovery } from '../../../protocol/epoch/successor.ts';
 import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
@@ -71,7 +71,7 @@ t.test('EPO-33 EPO-34: a change outlives own changes, runs once, and every verif
   for (const epoch of [0, 3]) t.equal(wrong({ epoch, epochHash: asHash(new Uint8Array(32)) }), 'control-epoch');
 
   w.decide(w.bundle(files[1]!));
-  t.equal(agreedOf(w.epoch).epoch, 4);
+  t.equal(lastAgreedEpoch(w.epoch).epoch, 4);
   for (const file of files) t.equal(w.verdict(file), 'control-epoch');
   const again = w.signed(removal);
   w.veto();

@@ -8,7 +8,7 @@ import { native } from '../../../crypto/native.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Operators } from '../../../lab/sim/users/operators.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
-import { type Protocol, proofOf } from '../../../protocol/base/modes.ts';
+import { type Protocol, proofKindOf } from '../../../protocol/base/modes.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, EpochChain } from '../../../protocol/verify/verify.ts';
@@ -106,7 +106,7 @@ t.test('EPO-10, EPO-12: all protocols in turn on one chain, under load, with a c
     if ('refused' in fed) return t.fail(`${fed.refused} ${fed.field} at ${height}`);
     for (const each of fed) {
       proven += 1;
-      if (each.certificate !== null) t.equal(each.certificate.phase, proofOf(epochs.at(each.header.epoch)!).phase);
+      if (each.certificate !== null) t.equal(each.certificate.phase, proofKindOf(epochs.at(each.header.epoch)!).phase);
     }
   }
   t.equal(proven, disk.head);

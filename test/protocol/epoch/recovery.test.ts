@@ -4,13 +4,13 @@
 
 import { join } from 'node:path';
 import t from 'tap';
-import { certifiedIn } from '../../../cli/reconfigure/memory-file.ts';
-import { planLatest, planRecovery } from '../../../cli/reconfigure/recovery-plan.ts';
+import { collectLatestCertificates } from '../../../cli/reconfigure/memory-file.ts';
+import { planLatestRecovery, planRecovery } from '../../../cli/reconfigure/recovery-plan.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';
 import { transactionReceipts } from '../../../daemon/http/committed.ts';
-import { keepEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
+import { loadAndUpdateEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
 import { openOwnLog } from '../../../daemon/node/own-log.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
 import { freezeEpoch } from '../../../keys/guard/sign-state-file.ts';
@@ -19,19 +19,19 @@ import { standInCrypto } from '../../../lab/sim/world/signatures.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
+import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import {
+  buildTransactionReceipt,
   controlVerdict,
   EpochChain,
   genesisEpoch,
   judgeRecovery,
-  transactionReceipt,
   verifyDecided,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
-import { bodyOf } from '../../../protocol/wire/codec.ts';
+import { reuseOrEncodeBody } from '../../../protocol/wire/codec.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { openStore } from '../../../storage/open.ts';
 import {
@@ -152,7 +152,7 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
   t.equal(verdict(below, prepared(world, base), [base.block.headerBytes]), 'ok', 'and all that is below');
   t.equal(verdict(below, prepared(world, below)), 'certificate-phase', 'no other prepared block');
   t.equal(verdict(above, above.certificate), 'certificate-span', 'a certified block that the recovery has left out');
-  t.ok(epochs.rulesOut({ epoch: asEpoch(0), height: above.block.header.height, hash: above.block.hash }));
+  t.ok(epochs.rulesOutBlock({ epoch: asEpoch(0), height: above.block.header.height, hash: above.block.hash }));
   const { last } = epochs;
   world.recover(last);
   world.idle(1);
@@ -186,9 +186,14 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
     [base, prepared(world, base)],
     [after, after.certificate],
   ] as const) {
-    const file = transactionReceipt(receiptOf(entry, certificate), context, entry.block.bundles[0]!.transactions, 0);
+    const file = buildTransactionReceipt(
+      receiptOf(entry, certificate),
+      context,
+      entry.block.bundles[0]!.transactions,
+      0,
+    );
     t.match(file, { recoveries: [toHex(hash)] }, 'it tells of the recovery');
-    const delivered = new ReceiptMaker(native.sha256, { block: entry.block, links: [], certificate }).deliver(0)!;
+    const delivered = new ReceiptMaker(native.sha256, { block: entry.block, links: [], certificate }).receiptAt(0)!;
     t.same(transactionReceipts(delivered, { first: 0, count: 1 }, epochs), [file], 'the HTTP API gives the same');
     const verified = (json: object, of: Genesis) =>
       verifyTransactionReceipt(JSON.stringify(json), { genesis: of, crypto: native, epochs: chainOf(of).epochs });
@@ -206,10 +211,10 @@ t.test('[REC-31] the block that began an epoch is a base, also twice in a row', 
   const { genesis, epoch } = world;
   const once = recover(world, { ...last, epoch }, {}, ['c2', 'd2'], last.certificate);
   const { epochs, codes } = chainOf(accepting(genesis, once.hash), first);
-  t.notOk(epochs.knows(once.link), 'its block is known as an end, but of another epoch');
+  t.notOk(epochs.hasProof(once.link), 'its block is known as an end, but of another epoch');
   t.strictSame([...codes, codeOf(epochs.add(once.link))], ['ok', 'ok']);
   t.match(epochs.last, { epoch: 2, start: epoch.start });
-  t.ok(epochs.knows(once.link));
+  t.ok(epochs.hasProof(once.link));
   const twice = recover(world, { ...last, epoch: epochs.last }, {}, ['c3', 'd3'], last.certificate);
   const told = accepting(genesis, once.hash, twice.hash);
   const all = chainOf(told, first, once.link, twice.link);
@@ -231,10 +236,16 @@ t.test('[REC-31] the block that began an epoch is a base, also twice in a row', 
   const own = await openOwnLog(kv, { config, genesis: told, floor: null, logger: quiet });
   const observer = new Observer({ crypto: native, genesis }, null);
   for (const { block, certificate } of world.blocks) await own.log.write(observer.take(block, certificate));
-  await own.log.write(observer.recover(all.epochs));
-  const document = epochOf(sha256, genesis, await own.log.recover());
+  await own.log.write(observer.applyRecoveries(all.epochs));
+  const document = epochOfLog(sha256, genesis, await own.log.recover());
   t.same([document.hash, observer.head.epoch], [all.epochs.last.hash, 0]);
-  const kept = await keepEpochs({ path: config.epochsFile, genesis: told, log: own.log, document, logger: quiet });
+  const kept = await loadAndUpdateEpochs({
+    path: config.epochsFile,
+    genesis: told,
+    log: own.log,
+    document,
+    logger: quiet,
+  });
   t.equal(kept.last.epoch, 1, 'without the file, the log proves what it can');
   await own.log.close();
 
@@ -244,28 +255,28 @@ t.test('[REC-31] the block that began an epoch is a base, also twice in a row', 
     found: [{ certificate, header: block.headerBytes }],
   });
   const atStart = { epoch: { epoch: 3 }, base: { certificate: { height: 4 } } };
-  t.match(planLatest(all.epochs, [file(last)]), { ...atStart, lost: { length: 0 } });
+  t.match(planLatestRecovery(all.epochs, [file(last)]), { ...atStart, lost: { length: 0 } });
   const older = { epoch: { epoch: 0 }, base: { certificate: { height: 3 } }, lost: { length: 3 } };
-  t.match(planLatest(all.epochs, [file(world.blocks[2]!)]), older, 'no log reaches the later epochs');
-  t.equal(planLatest(all.epochs, []).base, null);
+  t.match(planLatestRecovery(all.epochs, [file(world.blocks[2]!)]), older, 'no log reaches the later epochs');
+  t.equal(planLatestRecovery(all.epochs, []).base, null);
 });
 
 t.test('[REC-20] a frozen key signs nothing more in its epoch, and anything in the next', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   const batch = { lock: A, log: start };
-  await guard.remember({ ...batch, pledges: [prepare(2, 5, A), commit(2, 5, A)] });
+  await guard.recordPledges({ ...batch, pledges: [prepare(2, 5, A), commit(2, 5, A)] });
   await t.rejects(freezeEpoch({ path, owner }, asEpoch(0)), { code: 'guard-locked' }, 'not while the replica runs');
   await guard.close();
   t.same(await freezeEpoch({ path, owner }, asEpoch(0)), A, 'the certificate that it has promised to remember');
   t.same(await freezeEpoch({ path, owner }, asEpoch(0)), A, 'as often as wanted');
   guard = await openGuard(optionsFor(path));
   for (const view of [2, 3, 2 ** 40])
-    await t.rejects(guard.remember({ ...batch, pledges: [prepare(view, 6, B)] }), { name: 'GuardRefusal' });
-  await t.rejects(guard.lead(asView(9)), { name: 'GuardRefusal' });
+    await t.rejects(guard.recordPledges({ ...batch, pledges: [prepare(view, 6, B)] }), { name: 'GuardRefusal' });
+  await t.rejects(guard.recordLead(asView(9)), { name: 'GuardRefusal' });
   guard.beginEpoch(asEpoch(1));
   const inNext = prepare(0, 6, B);
-  await guard.remember({
+  await guard.recordPledges({
     ...batch,
     lock: null,
     pledges: [{ ...inNext, pledge: { ...inNext.pledge, epoch: asEpoch(1) } }],
@@ -330,7 +341,7 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
       await log.write(observer.take(block, certificate));
     for (const { block } of world.blocks.slice(decided, accepted)) {
       const at = { height: block.header.height, hash: block.hash };
-      const bytes = { header: block.headerBytes, body: bodyOf(block.bundles) };
+      const bytes = { header: block.headerBytes, body: reuseOrEncodeBody(block.bundles) };
       await log.write([
         { type: 'block', ...at, bytes },
         { type: 'accepted', ...at, view: asView(0) },
@@ -341,7 +352,7 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
   };
   const inEpoch = async (kv: Awaited<ReturnType<typeof logWith>>, by = options) => {
     const { log, recovered } = await openOwnLog(kv, by);
-    const position = [epochOf(sha256, genesis, recovered).epoch, log.head];
+    const position = [epochOfLog(sha256, genesis, recovered).epoch, log.head];
     await log.close();
     return position;
   };
@@ -384,7 +395,7 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
         return decided && { height, ...decided, bytes: disk.block(height, decided.hash)! };
       };
       const log = { head: asHeight(disk.head), lowest: asHeight(disk.lowest), readDecided };
-      const found = await certifiedIn({ log, recovered }, guard.durable.lock);
+      const found = await collectLatestCertificates({ log, recovered }, guard.durable.lock);
       const hashAt = (height: number) => {
         const hash = disk.decided.get(height)?.hash ?? recovered.accepted.find((each) => each.height === height)?.hash;
         return hash && toHex(hash);

@@ -12,7 +12,7 @@ import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { EpochScout } from '../../../daemon/node/epoch-scout.ts';
-import { observe } from '../../../daemon/node/observer.ts';
+import { runObserver } from '../../../daemon/node/observer.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
@@ -124,7 +124,7 @@ t.test('[EPO-31] an observer learns of an end that differs from the one it knows
     if ('refused' in loaded) throw new Error(JSON.stringify(loaded));
     const config = { ...loaded, listen: { ...loaded.listen, port: 0 } };
     const keys = [{ path: at('x.key'), secret }];
-    return observe({ config, keys, until: 'member', logger, signal: AbortSignal.timeout(ms) });
+    return runObserver({ config, keys, until: 'member', logger, signal: AbortSignal.timeout(ms) });
   };
   await t.rejects(run('new', [0, 1, 2, 3]), { code: 'epoch-fork' }, 'it has kept nothing, and cannot tell');
   t.equal(await run('late', [0, 1], 4_000), false, 'liars are all that it reaches');
@@ -154,18 +154,18 @@ t.test(
       const { header, hash } = world.blocks[height - 1]!.block;
       const found = new Promise<string>((resolve) => {
         const scout = new EpochScout({
-          outgrown: () => t.fail('the rules are known'),
+          onUnknownRules: () => t.fail('the rules are known'),
           own: truth.documents[0]!,
           epochs,
           addresses: () => [node!.url],
-          isLonely: () => false,
+          hasTooFewPeers: () => false,
           head: () => ({ height: header.height, hash }),
-          learnt: async () => {
+          onEpochsLearnt: async () => {
             if (verdict === 'none') resolve('none');
           },
-          recovered: () => {},
-          behind: () => resolve('behind'),
-          forked: (at) => resolve(`forked at ${at}`),
+          onUnknownRecovery: () => {},
+          onLeftBehind: () => resolve('behind'),
+          onFork: (at) => resolve(`forked at ${at}`),
           logger,
         });
         t.teardown(() => scout.close());

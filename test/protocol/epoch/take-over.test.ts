@@ -6,7 +6,7 @@ import { native } from '../../../crypto/native.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { Change } from '../../../protocol/epoch/control.ts';
-import { decodeEpoch, encodeEpoch, primaryIn } from '../../../protocol/epoch/document.ts';
+import { decodeEpoch, encodeEpoch, primaryOfView } from '../../../protocol/epoch/document.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
 import { batch, newSession, reported, sized, submitted } from '../../support/core/batches.ts';
@@ -31,7 +31,7 @@ t.test('[PBFT-VC-8] the proposer of the last block leads the next epoch, or the 
       chain.add(world.links[0]!);
       t.same(chain.last, next, 'a verifier finds the same');
     }
-    return [0, 1].map((view) => next.members[primaryIn(next, view)]!.name).join();
+    return [0, 1].map((view) => next.members[primaryOfView(next, view)]!.name).join();
   };
   t.equal(leaders(2, agreed), 'c,d');
   t.equal(leaders(2, remove('a')), 'c,d', 'under another number');
@@ -63,7 +63,7 @@ function goOn({ core: before, genesis, now }: Solo) {
     { log: null, inherited: { chainState, lowest: asHeight(1) }, guard: { view: asView(0), led: null, lock: null } },
     asMillis(now),
   );
-  core.takeOver(before);
+  core.inheritFrom(before);
   const peers = document.members.flatMap(({ id }) => (id === self ? [] : connected(id)));
   const { send } = core.step(peers, asMillis(now));
   return { core, status: send.map(({ message }) => message).findLast((message) => message.kind === 'status') };

@@ -7,12 +7,12 @@ import { chainIdOf } from '../../../client/genesis.ts';
 import { native } from '../../../crypto/native.ts';
 import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
-import { appAt, skippedAt } from '../../../protocol/chain/app.ts';
+import { appVersionAt, skippedTransactionsAt } from '../../../protocol/chain/app.ts';
 import { parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { type Change, controlFlaw } from '../../../protocol/epoch/control.ts';
 import { controlVerdict } from '../../../protocol/epoch/control-verdict.ts';
 import { decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
-import { revokedFrom } from '../../../protocol/epoch/handover.ts';
+import { revokedFromHeight } from '../../../protocol/epoch/handover.ts';
 import { type RulesStatement, rulesPayload } from '../../../protocol/epoch/rules.ts';
 import { judgeControl, judgeRecovery, nextEpoch } from '../../../protocol/epoch/successor.ts';
 import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
@@ -132,7 +132,7 @@ t.test('APP-28 APP-29: the latest epoch that reaches down to a block names its v
   const versions = (...changes: Change[]) => {
     world.end({ changes, by });
     t.strictSame(decodeEpoch(sha256, encodeEpoch(world.epoch)), world.epoch);
-    return [1, 2, 3, 4, 5, 6].map((height) => appAt(world.documents, height)?.version ?? '-').join('');
+    return [1, 2, 3, 4, 5, 6].map((height) => appVersionAt(world.documents, height)?.version ?? '-').join('');
   };
   t.equal(versions(switchTo(1)), '-11111');
   t.equal(versions({ change: 'change-address', name: 'a', address: 'ws://a:1' }), '-11111');
@@ -156,11 +156,11 @@ t.test('APP-47 PRF-4: a skip lasts from its first block until it is undone, and 
     const next = world.epoch;
     t.strictSame(decodeEpoch(sha256, encodeEpoch(next)), next);
     const skipped = [1, 2, 3, 9].map((height) =>
-      skippedAt(world.documents, height)
+      skippedTransactionsAt(world.documents, height)
         .map(([digit]) => digit)
         .join(''),
     );
-    return [skipped.join(), revokedFrom(ended, { next, height: next.start.height, isRecovery: false })];
+    return [skipped.join(), revokedFromHeight(ended, { next, height: next.start.height, isRecovery: false })];
   };
   t.same(after(skip('b', 2)), [',b,b,b', 2]);
   t.same(after(switchTo(1)), [',b,b,b', 3], 'a later epoch keeps the skip, and revokes nothing');

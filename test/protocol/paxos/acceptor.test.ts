@@ -100,7 +100,7 @@ t.test('PXS-A-3: a value, a promise and a working set are each written once', as
   acceptor.accept(host, four, value(1));
   t.equal(written(), 'hard-state,accepted');
   for (const expected of ['hard-state', '']) {
-    acceptor.configure(host, { ballot: four, cutoff: one, members: [peer] }, peer);
+    acceptor.recordWorkingSet(host, { ballot: four, cutoff: one, members: [peer] }, peer);
     t.equal(written(), expected);
   }
 });
@@ -257,7 +257,7 @@ t.test('PXS-A-4: an acceptance from before a restart is sent when it is requeste
   const { acceptor, host, pledges } = acceptorOf();
   const accepted = [1, 2, 3].map((slot) => ({ height: asHeight(slot), ballot: asView(4), value: valueIn(slot) }));
   acceptor.restore(host, { epoch: asEpoch(0), promised: asView(4), working: null }, asView(4), accepted);
-  acceptor.forget(asHeight(1));
+  acceptor.discardUpTo(asHeight(1));
   const said = () => {
     acceptor.flush(host);
     return pledges
@@ -288,8 +288,8 @@ t.test('PXS-A-4: after a restart an acceptor keeps nothing of a slot that gets d
     four,
     [one, two].map((height) => ({ height, ballot: four, value: value(height) })),
   );
-  acceptor.forget(one);
-  t.equal(acceptor.open, 1);
+  acceptor.discardUpTo(one);
+  t.equal(acceptor.openSlotCount, 1);
   t.same([...acceptor.dump().unsentSlots], [2]);
 });
 
@@ -302,7 +302,7 @@ t.test(
     const endings: readonly ((with_: ReturnType<typeof acceptorOf>) => unknown)[] = [
       ({ acceptor, host }) => acceptor.accept(host, five, valueIn(2)),
       ({ acceptor, host }) => acceptor.prepare(host, five, asReplicaId(1)),
-      ({ acceptor, host }) => acceptor.configure(host, { ballot: five, cutoff, members: [] }, asReplicaId(1)),
+      ({ acceptor, host }) => acceptor.recordWorkingSet(host, { ballot: five, cutoff, members: [] }, asReplicaId(1)),
     ];
     for (const [number, end] of endings.entries()) {
       const made = acceptorOf();
@@ -325,14 +325,14 @@ t.test(
 t.test('PBFT-HB-2: an acceptor retransmits for open slots only', async (t) => {
   const { acceptor, host, out } = bareAcceptor();
   for (const slot of [1, 2, 3].map(asHeight))
-    acceptor.said(
+    acceptor.keepForRetransmission(
       signedBy<AcceptedMessage>(0, { kind: 'accepted', epoch, ballot: four, positions: [{ slot, hash: other(1) }] }),
       one,
     );
-  acceptor.repeat(host, 'all');
+  acceptor.retransmitAcceptances(host, 'all');
   t.equal(out.resend.splice(0).length, 2);
-  acceptor.forget(two);
-  acceptor.repeat(host, 'all');
+  acceptor.discardUpTo(two);
+  acceptor.retransmitAcceptances(host, 'all');
   t.equal(out.resend.length, 1);
 });
 
@@ -340,12 +340,12 @@ t.test('CHP-6: an acceptor neither keeps nor reports an acceptance up to the cut
   const { acceptor, host, out, slotsSaid, value } = bareAcceptor();
   for (const slot of [2, 3]) acceptor.accept(host, four, value(slot));
   out.records.length = 0;
-  acceptor.forsake(host, one);
-  acceptor.forsake(host, two);
+  acceptor.deleteAcceptedUpTo(host, one);
+  acceptor.deleteAcceptedUpTo(host, two);
   acceptor.flush(host);
   t.same(out.records, [{ type: 'forget-accepted', height: 2 }]);
   t.same(slotsSaid(), [[3]]);
-  t.equal(acceptor.open, 1);
+  t.equal(acceptor.openSlotCount, 1);
 });
 
 t.test('GEN-1: an acceptor stops if its caller gives it two values of one classic proposal', async (t) => {

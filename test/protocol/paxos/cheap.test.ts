@@ -11,7 +11,7 @@ import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { fair } from '../../../lab/sim/world/network.ts';
 import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import { settingOf } from '../../../lab/sim/world/setting.ts';
-import { checkpointQuorum, mainsOf } from '../../../protocol/base/modes.ts';
+import { checkpointQuorum, mainMemberIds } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/paxos/hard-state.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
@@ -31,7 +31,7 @@ function begin({ n = 3, seed = 1, Replica = SimReplica } = {}) {
   const cluster = new Cluster({ n, seed, protocol, parameters: { checkpointInterval: 16 }, Replica });
   const client = new SimClient(cluster.genesis, 'alice');
   cluster.run(3 * T);
-  return { cluster, client, mains: mainsOf(cluster.genesis.initial) as readonly number[] };
+  return { cluster, client, mains: mainMemberIds(cluster.genesis.initial) as readonly number[] };
 }
 
 /** Submits one more bundle. True if these mains decide it in time. */
@@ -91,7 +91,7 @@ t.test('CHP-1: the first f+1 members are mains, and auxiliaries stay idle while 
     [5, 3],
     [7, 4],
   ] as const)
-    t.equal(mainsOf(settingOf(n, {}, { realSignatures: false, protocol }).genesis.initial).length, count);
+    t.equal(mainMemberIds(settingOf(n, {}, { realSignatures: false, protocol }).genesis.initial).length, count);
   for (const n of [3, 5]) {
     const { cluster, client, mains } = begin({ n });
     t.ok(orders(cluster, client, mains));
@@ -116,7 +116,7 @@ t.test('CHP-1: the first f+1 members are mains, and auxiliaries stay idle while 
     cluster.submit(n - 1, late);
     cluster.run(4 * T);
     t.notOk(cluster.has(0, late));
-    t.equal(cluster.nodes[n - 1]!.core!.pooled(late.digest), undefined);
+    t.equal(cluster.nodes[n - 1]!.core!.findInMempool(late.digest), undefined);
     t.same(checkpointQuorum({ protocol }, 3), 1);
   }
 });

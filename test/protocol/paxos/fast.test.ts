@@ -11,7 +11,7 @@ import type { Protocol } from '../../../protocol/base/modes.ts';
 import { crashQuorums, fastQuorum } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { FastPaxos } from '../../../protocol/paxos/fast.ts';
-import type { Bound, PromisedValue } from '../../../protocol/paxos/proposer.ts';
+import type { PromisedValue, RequiredValue } from '../../../protocol/paxos/proposer.ts';
 import { HEARTBEAT, PaxosSolo } from '../../support/core/paxos-solo.ts';
 import { altered, epoch, other, T } from '../../support/core/solo.ts';
 
@@ -88,7 +88,7 @@ t.test('FST-P-1: after a fast round, a value binds if a fast quorum may have acc
   const core = new FastPaxos(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
   // The method is for subclasses; it is the rule itself.
   const { pickRequiredValue: pick } = core as unknown as {
-    pickRequiredValue(reports: readonly PromisedValue[], asked: number): Bound;
+    pickRequiredValue(reports: readonly PromisedValue[], asked: number): RequiredValue;
   };
   const hashOf = (name: number) => asHash(new Uint8Array(32).fill(name));
   const bound = (asked: number, ...reports: (readonly [by: number, round: number, name: number])[]) =>

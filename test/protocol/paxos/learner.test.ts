@@ -25,20 +25,20 @@ t.test('PXS-L-1: acceptances of one proposal make it chosen, number and value', 
   // ballot 3 may choose w.
   hear(1, hash, 0);
   hear(4, hash, 2);
-  t.equal(learner.chosen(slot), undefined, 'two ballots are two proposals');
+  t.equal(learner.chosenAt(slot), undefined, 'two ballots are two proposals');
   hear(3, other, 1);
-  t.equal(learner.chosen(slot), undefined);
+  t.equal(learner.chosenAt(slot), undefined);
   hear(4, hash, 0);
-  t.same(learner.chosen(slot)?.holders, [0, 2]);
+  t.same(learner.chosenAt(slot)?.holders, [0, 2]);
   hear(3, other, 0);
-  t.equal(learner.chosen(slot)?.hash, hash, 'what comes late changes nothing');
+  t.equal(learner.chosenAt(slot)?.hash, hash, 'what comes late changes nothing');
 });
 
 t.test('PXS-L-1: acceptances leave by rising slot, in messages that are neither empty nor too large', async (t) => {
   const { acceptor, host, slotsSaid, value } = bareAcceptor();
   const slots = Array.from({ length: 2 * ACCEPTED_SLOTS_MAX }, (_, i) => i + 1);
   for (const slot of slots.toReversed()) acceptor.accept(host, four, value(slot));
-  t.equal(acceptor.topOf(), slots.length);
+  t.equal(acceptor.highestAcceptedSlot(), slots.length);
   acceptor.flush(host);
   acceptor.flush(host);
   t.same(slotsSaid().map(String), [slots.slice(0, ACCEPTED_SLOTS_MAX), slots.slice(ACCEPTED_SLOTS_MAX)].map(String));
@@ -59,8 +59,8 @@ t.test('PXS-L-1: a learner counts the highest acceptance of each acceptor, and f
     hear(slot, 3, 0);
     hear(slot, 4, 1);
   }
-  learner.forget(one);
-  t.equal(learner.chosen(one), undefined);
-  t.same(learner.votes(one), []);
-  t.same(learner.chosen(two)?.holders, [0, 1]);
+  learner.discardUpTo(one);
+  t.equal(learner.chosenAt(one), undefined);
+  t.same(learner.votesAt(one), []);
+  t.same(learner.chosenAt(two)?.holders, [0, 1]);
 });

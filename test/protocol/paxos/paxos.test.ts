@@ -12,8 +12,8 @@ import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { decidedSigningBytes } from '../../../protocol/base/certificate.ts';
 import { crashQuorums } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
-import { chained, makeValue } from '../../../protocol/crash/value.ts';
-import { firstSpan, openFrame, verifyCertificate } from '../../../protocol/verify/verify.ts';
+import { buildBlockFromValue, makeValue } from '../../../protocol/crash/value.ts';
+import { decodePeerFrame, firstSpan, verifyCertificate } from '../../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import type { PaxosPledge, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { begin, chainState, elections, genesis, leaderOf, orders, promiseOf } from '../../support/core/paxos-kit.ts';
@@ -72,7 +72,7 @@ t.test('CFT-PR-1 CFT-W-1: no proof and no frame of one kind of chain passes in t
       signature: new Uint8Array(64),
     }) as const;
   const codeOf = (message: ReplicaMessage, protocol: 'pbft' | 'multi-paxos') => {
-    const opened = openFrame(frame(message), signers(protocol));
+    const opened = decodePeerFrame(frame(message), signers(protocol));
     return isRefusal(opened) ? opened.refused : 'opened';
   };
   const prepare: ReplicaMessage = { kind: 'paxos-prepare', epoch, ballot: asView(3) };
@@ -105,7 +105,8 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', 
   });
   const made = (pledges: readonly PaxosPledge[]) =>
     pledges.map((pledge) => ({ pledge, payload: encodePayload(pledge) }));
-  const promise = (...pledges: readonly PaxosPledge[]) => guard.remember({ pledges: made(pledges), lock: null, log });
+  const promise = (...pledges: readonly PaxosPledge[]) =>
+    guard.recordPledges({ pledges: made(pledges), lock: null, log });
   let guard = await open(true);
   await promise(accepted(3), { ...promiseOf([]), ballot: asView(7) });
   t.equal(guard.state.view, 7);
@@ -127,7 +128,7 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', 
   // Once a ballot is written, it needs no further write as the log grows. The floor still follows the log.
   await promise(accepted(7));
   const accept = (slot: number) =>
-    guard.remember({
+    guard.recordPledges({
       pledges: made([accepted(7, slot)]),
       lock: null,
       log: { sequence: slot, hash: hash(slot) },
@@ -161,7 +162,7 @@ t.test('CFT-V-2: every replica omits the same invalid content from a block', asy
   t.same(extension.block.bundles, [one, two], 'once each');
   t.equal(extension.block.header.proposer, 2, 'CFT-V-1: of who proposed it');
   const root = (block: { header: { transactionRoot: Uint8Array } }) => toHex(block.header.transactionRoot);
-  t.equal(root(chained(l, [], value).block), root(extension.block), 'CFT-V-4: what is left is said anew');
+  t.equal(root(buildBlockFromValue(l, [], value).block), root(extension.block), 'CFT-V-4: what is left is said anew');
   t.not(root(extension.block), root(value));
   const whole = makeValue(context, {
     slot: asHeight(1),
@@ -169,8 +170,12 @@ t.test('CFT-V-2: every replica omits the same invalid content from a block', asy
     time: asWallTime(1),
     proposer: asReplicaId(2),
   });
-  t.equal(root(chained(l, [], whole).block), root(extension.block), 'CFT-V-4: of all of it the value has said it');
-  t.equal(chained(l, [], whole).block.bundles, whole.bundles);
+  t.equal(
+    root(buildBlockFromValue(l, [], whole).block),
+    root(extension.block),
+    'CFT-V-4: of all of it the value has said it',
+  );
+  t.equal(buildBlockFromValue(l, [], whole).block.bundles, whole.bundles);
   l.apply(extension);
   const again = l.build([], { bundles: [one], time: asWallTime(0), proposer: asReplicaId(0) })!;
   t.same(again.block.bundles, [], 'and never again');

@@ -4,7 +4,7 @@
 import t from 'tap';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
-import { boundsOf, Proposer } from '../../../protocol/paxos/proposer.ts';
+import { Proposer, requiredValuesOf } from '../../../protocol/paxos/proposer.ts';
 import type { PaxosPromise } from '../../../protocol/wire/replica-messages.ts';
 import { begin, leaderOf, orders, promiseOf, valueIn } from '../../support/core/paxos-kit.ts';
 import { follower, four, HEARTBEAT, isLeaderless, leader, one, peer, two } from '../../support/core/paxos-solo.ts';
@@ -65,15 +65,15 @@ t.test('PXS-P-2, GEN-3: promises for one ballot allow nothing in the next, and b
   const isQuorum = ({ size }: { readonly size: number }) => size >= 2;
   const promise = (ballot: number, from: number) =>
     proposer.onPromise({ ...promiseOf([]), ballot: asView(ballot) }, asReplicaId(from), isQuorum);
-  proposer.begin(asView(3));
+  proposer.beginBallot(asView(3));
   promise(3, 0);
-  proposer.begin(asView(6));
+  proposer.beginBallot(asView(6));
   t.equal(promise(6, 1), null);
   t.equal(promise(3, 0), null, 'that comes late');
   proposer.bounds = promise(6, 2);
   t.not(proposer.bounds, null);
   proposer.proposals.set(asHeight(1), valueIn(1));
-  proposer.begin(asView(9));
+  proposer.beginBallot(asView(9));
   t.same([proposer.bounds, proposer.proposals.size, proposer.phase], [null, 0, 'preparing']);
 });
 
@@ -92,7 +92,7 @@ t.test('PXS-P-2: of the proposals among the promises the highest-numbered one bi
     ],
     [asReplicaId(2), promiseOf([[3, 7, 70]], 0)],
   ]);
-  const bounds = boundsOf(promises);
+  const bounds = requiredValuesOf(promises);
   t.equal(bounds.decided, 2);
   t.equal(bounds.top, 6);
   t.same(
@@ -102,9 +102,13 @@ t.test('PXS-P-2: of the proposals among the promises the highest-numbered one bi
       [6, 2, 20, [1]],
     ],
   );
-  t.same(boundsOf(new Map([[asReplicaId(0), promiseOf([[2, 3, 1]], 2)]])).top, 2, 'nothing below what is decided');
+  t.same(
+    requiredValuesOf(new Map([[asReplicaId(0), promiseOf([[2, 3, 1]], 2)]])).top,
+    2,
+    'nothing below what is decided',
+  );
   const proposer = new Proposer();
-  proposer.begin(asView(9));
+  proposer.beginBallot(asView(9));
   const two = ({ size }: { readonly size: number }) => size >= 2;
   t.equal(proposer.onPromise(promiseOf([]), asReplicaId(0), two), null, 'not of a minority');
   t.equal(proposer.onPromise(promiseOf([]), asReplicaId(0), two), null, 'nor of one that says it twice');
@@ -120,7 +124,7 @@ t.test('PXS-P-2: promises bind once, and in no slot that one of them has decided
   const accepted = [one, two].map((slot) => ({ slot, ballot: asView(1), hash: other(1) }));
   const promise: PaxosPromise = { kind: 'promise', epoch, ballot: four, decided: asHeight(0), accepted, working: null };
   const proposer = new Proposer();
-  proposer.begin(four);
+  proposer.beginBallot(four);
   proposer.onPromise(promise, asReplicaId(0), () => false);
   const bounds = proposer.onPromise({ ...promise, decided: one, accepted: [] }, peer, () => true);
   t.same([...bounds!.slots.keys()], [2]);

@@ -9,7 +9,7 @@ import { decodeEvidenceFile, readEvidenceFile } from '../../../client/proofs/evi
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
-import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceBook } from '../../../daemon/replica/evidence-book.ts';
+import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceStore } from '../../../daemon/replica/evidence-book.ts';
 import type { Replica } from '../../../daemon/replica/replica.ts';
 import { Rivals } from '../../../lab/sim/faults/rivals.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
@@ -23,8 +23,8 @@ import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { genesisEpoch } from '../../../protocol/epoch/document.ts';
 import { encodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import {
+  buildEvidence,
   encodeEvidence,
-  evidenceOf,
   type ProvenEvidence,
   signingBytes,
   verifyEvidence,
@@ -97,7 +97,7 @@ function watched(options: ConstructorParameters<typeof Cluster>[0] = {}): { clus
 }
 
 function provenBy(cluster: Cluster, { first, second }: Pick<Seen, 'first' | 'second'>): ProvenEvidence {
-  const piece = encodeEvidence(evidenceOf(cluster.latestEpoch, first, second));
+  const piece = encodeEvidence(buildEvidence(cluster.latestEpoch, first, second));
   return fx.must(verifyEvidence(piece, { genesis: cluster.genesis, crypto: native }));
 }
 
@@ -167,7 +167,7 @@ function bookIn(directory: string, of: Pick<Cluster, 'genesis'>, lines: string[]
   const log = (level: string) => (_fields: object, message: string) => void lines.push(`${level} ${message}`);
   const logger = { ...silent, warn: log('warn'), error: log('error') };
   const document = genesisEpoch(native.sha256, of.genesis);
-  const open = () => EvidenceBook.open({ directory, genesis: of.genesis, document, crypto: native, meter, logger });
+  const open = () => EvidenceStore.open({ directory, genesis: of.genesis, document, crypto: native, meter, logger });
   return { open, counts, lines };
 }
 
@@ -305,7 +305,7 @@ t.test('ACC-1: a second new-view of a primary is wanted and is evidence, whichev
     const solo = replica();
     solo.hear(1, first);
     const second = { ...first, viewChanges: [a!, b!, ...rest] };
-    const wants = (message: NewView, sender: number) => solo.core.wants(message, asReplicaId(sender));
+    const wants = (message: NewView, sender: number) => solo.core.isWorthVerifying(message, asReplicaId(sender));
     t.strictSame([wants(first, 1), wants(second, 2), wants(second, 1)], [false, false, true]);
     t.strictSame(culprits(solo.hear(1, second)), [1]);
   }
@@ -495,9 +495,9 @@ t.test(
       'ordered under the next primary',
     );
     t.ok(seen.length > 0);
-    for (const each of seen) book.found(each);
-    for (const each of seen) book.found(each);
-    await book.settle();
+    for (const each of seen) book.storeEvidence(each);
+    for (const each of seen) book.storeEvidence(each);
+    await book.flush();
     t.strictSame([...new Set(book.pieces.map(({ culprit }) => Number(culprit)))], [0]);
     t.equal(counts.get('synod_evidence_total node-0'), 2 * seen.length, 'every sighting is counted');
     t.equal(counts.get('synod_evidence_kept node-0'), book.pieces.length, 'each position is kept once');
@@ -525,13 +525,13 @@ t.test(
     );
     t.strictSame(proven, [0, 2], 'beside those that the core has caught since its start');
     const rekeyed = members.map((member) => ({ ...member, publicKey: new Uint8Array(32) }));
-    t.strictSame([again.guiltyAmong(rekeyed), again.against(rekeyed)], [[], []], 'and has this key');
+    t.strictSame([again.guiltyAmong(rekeyed), again.piecesAgainst(rekeyed)], [[], []], 'and has this key');
     for (const { id } of again.pieces) {
       const witness = fx.must(readEvidenceFile((await again.read(id))!, cluster.genesis, native));
       t.equal(witness.pieces[0]!.proven.culprit.name, 'node-0');
     }
-    again.found(seen[0]!);
-    await again.settle();
+    again.storeEvidence(seen[0]!);
+    await again.flush();
     t.equal(again.pieces.length, book.pieces.length, 'known after a restart too');
     const all = fx.must(
       readEvidenceFile((await collectEvidenceFile(directory, cluster.genesis))!, cluster.genesis, native),
@@ -550,9 +550,9 @@ t.test('ACC-2: stored evidence is bounded, and the oldest is kept; damage is rep
     return { culprit: asReplicaId(culprit), first: signed(1), second: signed(2) };
   };
   const { piecesPerMemberMax } = EVIDENCE_LIMITS;
-  for (let height = 1; height <= piecesPerMemberMax + 3; height++) book.found(pair(1, height));
-  book.found(pair(2, 1));
-  await book.settle();
+  for (let height = 1; height <= piecesPerMemberMax + 3; height++) book.storeEvidence(pair(1, height));
+  book.storeEvidence(pair(2, 1));
+  await book.flush();
   t.equal(book.pieces.length, piecesPerMemberMax + 1, 'one culprit takes nothing from another');
   t.strictSame(
     book.pieces.filter(({ culprit }) => culprit === 1).map(({ conflict }) => conflict.height as number),
@@ -563,7 +563,7 @@ t.test('ACC-2: stored evidence is bounded, and the oldest is kept; damage is rep
 
   // A pair from two keys, or without a conflict, is our own bug. Such a pair is reported, and never stored.
   const wrong = { ...pair(3, 1), second: pair(3, 2).second };
-  book.found(wrong);
+  book.storeEvidence(wrong);
   t.equal(lines.at(-1), 'error invalid evidence was reported');
 
   // New-views: the newest stay.
@@ -582,10 +582,10 @@ t.test('ACC-2: stored evidence is bounded, and the oldest is kept; damage is rep
       viewChange: null,
       newView: { sender, payload, signature },
     } as const;
-    book.entered([{ type: 'hard-state', bytes: encodeHardState(state) }]);
-    book.entered([{ type: 'hard-state', bytes: encodeHardState({ ...state, mode: 'changing' }) }]);
+    book.storeNewViews([{ type: 'hard-state', bytes: encodeHardState(state) }]);
+    book.storeNewViews([{ type: 'hard-state', bytes: encodeHardState({ ...state, mode: 'changing' }) }]);
   }
-  await book.settle();
+  await book.flush();
   t.equal(book.newViews.length, EVIDENCE_LIMITS.newViewsMax);
   t.equal(book.newViews.at(-1)!.view, EVIDENCE_LIMITS.newViewsMax + 5);
   t.equal(readdirSync(directory).length, EVIDENCE_LIMITS.newViewsMax + piecesPerMemberMax + 1, 'and no file more');

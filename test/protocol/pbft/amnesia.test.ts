@@ -6,7 +6,7 @@
 // Suite: long, background, 25 s.
 
 import t from 'tap';
-import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';
+import { decodeSignState, encodeSignState, initialSignState } from '../../../keys/guard/sign-state.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster, calm, type Tamper } from '../../../lab/sim/world/cluster.ts';
 import { SimDisk } from '../../../lab/sim/world/disk.ts';
@@ -256,10 +256,10 @@ t.test('REC-9, ACC-1: the step that stops a replica still returns its evidence a
   solo.chain.pop();
   const theirs = solo.block({ bundles: [new SimClient(solo.genesis, 'bob').bundle([Buffer.from('theirs')])] });
   solo.hear(0, proposal(mine));
-  t.strictSame(solo.core.found, []);
+  t.strictSame(solo.core.unreportedEvidence, []);
   // Two blocks of one primary, and then a view-change of its own key that it has never sent.
   t.throws(() => solo.all(heard(0, proposal(theirs)), heard(1, solo.newView(5))), { message: /^guard-behind: / });
-  t.match(solo.core.found, [{ culprit: 0 }]);
+  t.match(solo.core.unreportedEvidence, [{ culprit: 0 }]);
 });
 
 t.test('A20: one key on two hosts: the others agree, and hold evidence only against that key', async (t) => {
@@ -378,7 +378,7 @@ function forget(cluster: Cluster, id: number): void {
   cluster.crash(id);
   const { disk, guard } = cluster.nodes[id]!;
   disk.become(new SimDisk());
-  guard.file = encodeSignState(firstState(decodeSignState(guard.file)!, asEpoch(0), false));
+  guard.file = encodeSignState(initialSignState(decodeSignState(guard.file)!, asEpoch(0), false));
   cluster.boot(id);
 }
 

@@ -70,7 +70,7 @@ t.test('[LANE-2] invented names take bounded memory, and push out no name of ano
   const sizes = [1, 2, 3].map((round) => {
     const held = Array.from({ length: NAMES_MAX }, (_, i) => `${round * NAMES_MAX + i}`.padStart(32, '0'));
     solo.all(...solo.reports([1], { held }));
-    return solo.core.keyframe().length;
+    return solo.core.encodeKeyframe().length;
   });
   t.ok(sizes[2]! < 1.1 * sizes[0]!, `${sizes}`);
   t.strictSame(reported(solo.wait(T), 'wanted'), [name]);

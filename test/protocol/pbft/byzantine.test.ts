@@ -18,7 +18,7 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
-import { BUCKET_SESSIONS_MAX, bucketOf } from '../../../protocol/engine/client-sessions.ts';
+import { BUCKET_SESSIONS_MAX, homeBucketOf } from '../../../protocol/engine/client-sessions.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
 import {
   decodeStoredBlock,
@@ -263,7 +263,7 @@ t.test('LANE-9, SES-5: no client breaks a primary by filling the session table',
   const client = keyPair('mallory').publicKey;
   const sessions: number[] = [];
   for (let session = 1; sessions.length < BUCKET_SESSIONS_MAX + 2; session++)
-    if (bucketOf(native.sha256, { client, session }) === 0) sessions.push(session);
+    if (homeBucketOf(native.sha256, { client, session }) === 0) sessions.push(session);
   const bundles = sessions.map((session) =>
     new SimClient(cluster.genesis, 'mallory', session).bundle([text('x')], { validUntil: 4_000 }),
   );
@@ -439,7 +439,7 @@ function forgetful(cluster: Cluster, id: number, height: number): void {
   const hash = asHash(new Uint8Array(32).fill(7));
   const pledge = { kind: 'prepare', epoch, view: asView(0), height: asHeight(height), hash } as const;
   const durable = { log: cluster.nodes[id]!.disk.position, decided: asHeight(0) };
-  cluster.nodes[id]!.guard.rules.remember({
+  cluster.nodes[id]!.guard.rules.recordPledges({
     pledges: [{ pledge, payload: encodePayload(pledge) }],
     lock: null,
     ...durable,

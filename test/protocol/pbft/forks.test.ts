@@ -18,7 +18,7 @@ import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { genesisEpoch } from '../../../protocol/epoch/document.ts';
 import { decodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { Audit, type Branch } from '../../../protocol/verify/audit.ts';
-import { encodeEvidence, evidenceOf, verifyEvidence } from '../../../protocol/verify/verify.ts';
+import { buildEvidence, encodeEvidence, verifyEvidence } from '../../../protocol/verify/verify.ts';
 import { decodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import { asVerified, type NewView, type Verified } from '../../../protocol/wire/replica-messages.ts';
 import { faultsOf } from '../../support/core/cluster-world.ts';
@@ -76,7 +76,7 @@ function recorded(kept: Kept): typeof SimReplica {
       for (const { culprit, first, second } of evidence) {
         kept.pieces.push({
           culprit,
-          bytes: encodeEvidence(evidenceOf(genesisEpoch(native.sha256, genesis), first, second)),
+          bytes: encodeEvidence(buildEvidence(genesisEpoch(native.sha256, genesis), first, second)),
         });
       }
     }
@@ -143,13 +143,14 @@ function forkedLife(seed: number): Outcome {
 function audited({ genesis }: Cluster, kept: Kept, liars: readonly number[]) {
   const audit = new Audit({ genesis, crypto: standInCrypto });
   const honest = [...kept.decided].filter(([id]) => !liars.includes(id));
-  for (const signed of kept.newViews) audit.statement(signed);
+  for (const signed of kept.newViews) audit.addStatement(signed);
   for (const { bytes } of kept.pieces) {
     const proven = verifyEvidence(bytes, { genesis, crypto: standInCrypto });
     if (isRefusal(proven)) throw new Error(`evidence that does not hold: ${proven.refused}`);
-    audit.evidence(bytes, proven);
+    audit.addEvidence(bytes, proven);
   }
-  for (const [id] of honest) for (const certificate of kept.certificates.get(id) ?? []) audit.certificate(certificate);
+  for (const [id] of honest)
+    for (const certificate of kept.certificates.get(id) ?? []) audit.addCertificate(certificate);
   const top = Math.max(0, ...honest.flatMap(([, chain]) => [...chain.keys()]));
   for (let height = 1; height <= top; height++) {
     const branches = new Map<string, Branch>();

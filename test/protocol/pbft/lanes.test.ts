@@ -141,7 +141,7 @@ t.test('[EPO-15] lanes outlast an own change, but not the batches under a replac
       { log: null, inherited: { chainState, lowest: asHeight(1) }, guard: { view: asView(0), led: null, lock: null } },
       asMillis(solo.now),
     );
-    core.takeOver(solo.core);
+    core.inheritFrom(solo.core);
     for (const ms of [0, 100]) core.step(solo.others.map(connected), asMillis(solo.now + ms));
     return core.explain().pace!.owedSince !== null;
   };
@@ -174,7 +174,7 @@ t.test(
 
 t.test('[LANE-2] settled batches that bring no decision take one share, and decided ones stay', async (t) => {
   const solo = near();
-  const isHeld = (message: BundleBatch) => !solo.core.wants(message, asReplicaId(1));
+  const isHeld = (message: BundleBatch) => !solo.core.isWorthVerifying(message, asReplicaId(1));
   const manyTransactions = () => newSession(solo).bundle(Array(1_000).fill(Uint8Array.of(0)));
   let number = 0;
   const send = (bundles: SignedBundle[]) => {

@@ -34,7 +34,7 @@ t.test('[LANE-12] a backup fetches the block from the primary at once, and votes
   const solo = near();
   const block = solo.block();
   const answer = { kind: 'block-data', block } as const;
-  const wantsAnswerOf = () => [0, 1].filter((peer) => solo.core.wants(answer, asReplicaId(peer)));
+  const wantsAnswerOf = () => [0, 1].filter((peer) => solo.core.isWorthVerifying(answer, asReplicaId(peer)));
 
   t.strictSame(receiversOfRequests(solo.hear(0, mismatching(solo, block))), [0]);
   t.strictSame(wantsAnswerOf(), [0]);
@@ -57,7 +57,7 @@ t.test('[LANE-12] a primary gets one request for each height of its view, and no
 
   const nextView = join(solo.hear(1, solo.newView(1)), solo.wait(T));
   t.strictSame(receiversOfRequests(nextView), []);
-  t.notOk(solo.core.wants({ kind: 'block-data', block: blocks[0]! }, asReplicaId(0)));
+  t.notOk(solo.core.isWorthVerifying({ kind: 'block-data', block: blocks[0]! }, asReplicaId(0)));
 });
 
 t.test('[LANE-12] a relayed copy causes no request, and does not use up that of the primary', async (t) => {
@@ -124,7 +124,7 @@ t.test('[LANE-12] the primary answers as soon as its block is in the log, and no
   t.strictSame(solo.step(request).serve, []);
 
   const { pledge } = out.pledges[0]!;
-  t.ok(solo.core.presses(pledge, asReplicaId(0), new Set()));
+  t.ok(solo.core.needsStepNow(pledge, asReplicaId(0), new Set()));
   t.equal(solo.step({ type: 'own', signed: said(0, pledge) }).serve.length, 1);
 });
 

@@ -4,7 +4,7 @@ import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { baseOf } from '../../../protocol/pbft/view.ts';
+import { viewBaseOf } from '../../../protocol/pbft/view.ts';
 import type { PrePrepare, ViewChange } from '../../../protocol/wire/replica-messages.ts';
 import { compactBlock, receive } from '../../support/core/batches.ts';
 import { afterViews, begin, everywhere } from '../../support/core/cluster-world.ts';
@@ -246,7 +246,7 @@ t.test(
     const prepared = solo.certificate('prepare', block);
     const commit = solo.certificate('commit', block);
     for (const holding of [[{ prepared }, { commit }], [{ commit }, { prepared }], [{ commit, prepared }]])
-      t.equal(baseOf(solo.newView(1, holding))?.kind, 'decided');
+      t.equal(viewBaseOf(solo.newView(1, holding))?.kind, 'decided');
   },
 );
 

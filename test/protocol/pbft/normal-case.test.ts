@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { equalBytes } from '../../../crypto/bytes.ts';
-import { certificateIn } from '../../../keys/guard/recovery.ts';
+import { decodeStoredCertificate } from '../../../keys/guard/recovery.ts';
 import { calm } from '../../../lab/sim/world/cluster.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { WINDOW_MAX } from '../../../protocol/base/bounds.ts';
@@ -646,7 +646,7 @@ t.test('PBFT-P-1, PBFT-C-1, PBFT-VC-2, PBFT-CP-1, PBFT-PP-6: nothing is sent bef
   cluster.tamper = (from, _, message) => {
     const { disk, guard } = cluster.nodes[from]!;
     const { marks } = guard.durable;
-    const lock = guard.durable.lock === null ? null : certificateIn(guard.durable.lock);
+    const lock = guard.durable.lock === null ? null : decodeStoredCertificate(guard.durable.lock);
     const fail = (what: string) => wrong.push(`${what} of ${from} at ${cluster.now - cluster.start}`);
     seen.add(message.kind);
     switch (message.kind) {

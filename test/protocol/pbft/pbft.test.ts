@@ -45,18 +45,18 @@ t.test(
     core.step([...proposals([rival]), ...votes('commit', end)], asMillis(start));
     const out = core.step([give(end)], asMillis(start + 100));
     t.strictSame([out.ended?.next.epoch, out.pledges, out.send], [1, [], []]);
-    t.notOk(core.wants(viewChange(1), asReplicaId(1)));
+    t.notOk(core.isWorthVerifying(viewChange(1), asReplicaId(1)));
   },
 );
 
 t.test('[EPO-13] a message of another epoch is ignored, except for the height in a status', async (t) => {
   const solo = new Solo().connect();
   const other = { ...proposal(solo.block()), epoch: asEpoch(1) };
-  t.notOk(solo.core.wants(other, asReplicaId(0)), 'not even looked at');
+  t.notOk(solo.core.isWorthVerifying(other, asReplicaId(0)), 'not even looked at');
   t.strictSame(codes(solo.hear(0, other)), [], 'whoever is ahead has done nothing wrong');
   t.strictSame(solo.prepares(), []);
   const status = { ...solo.status(), epoch: asEpoch(1), view: asView(7), height: asHeight(90), stable: asHeight(64) };
-  t.ok(solo.core.wants(status, asReplicaId(0)));
+  t.ok(solo.core.isWorthVerifying(status, asReplicaId(0)));
   solo.hear(0, status);
   const { peers } = solo.core.explain();
   t.match(peers[0], { replica: 0, height: 90, view: 0 }, 'its views mean nothing here');
@@ -125,8 +125,8 @@ t.test('BLK-9: statuses tell the clocks of the others', async (t) => {
 t.test('a restored core has the same keyframe, and other bytes give no core', async (t) => {
   const { core, genesis } = replica();
   const options = { genesis, self: asReplicaId(3), crypto: native };
-  const restored = Pbft.restore(options, core.keyframe());
-  t.ok(restored instanceof Pbft && Buffer.from(restored.keyframe()).equals(core.keyframe()));
+  const restored = Pbft.restore(options, core.encodeKeyframe());
+  t.ok(restored instanceof Pbft && Buffer.from(restored.encodeKeyframe()).equals(core.encodeKeyframe()));
   t.notOk(Pbft.restore(options, text('no keyframe')) instanceof Pbft);
 });
 

@@ -6,7 +6,7 @@ import { Random } from '../../../lab/sim/random.ts';
 import { stageOf } from '../../../lab/sim/search/stage.ts';
 import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
-import { betterPrimary, type Geography, receiptTimes } from '../../../protocol/pbft/geography.ts';
+import { findBetterPrimary, type Geography, predictReceiptTimes } from '../../../protocol/pbft/geography.ts';
 import { type Region, spread, tripsBetween } from '../../support/core/regions.ts';
 
 t.setTimeout(0);
@@ -27,16 +27,16 @@ function restart(cluster: Cluster, id: number): void {
 }
 
 t.test('[PLACE-2] a receipt takes three delays at the primary, and four at a backup', async (t) => {
-  t.same(receiptTimes(ofFour(even(4, 40)), 1), [80, 60, 80, 80]);
+  t.same(predictReceiptTimes(ofFour(even(4, 40)), 1), [80, 60, 80, 80]);
 });
 
 t.test('[PLACE-3] a better primary follows distance and load, but not the load of one member', async (t) => {
-  t.equal(betterPrimary(ofFour(tripsBetween(OUTLIER)), 1, [2, 3, 0], NOISE_MS), 2);
-  t.equal(betterPrimary(ofFour(tripsBetween(OUTLIER)), 0, [1, 2, 3], NOISE_MS), null);
+  t.equal(findBetterPrimary(ofFour(tripsBetween(OUTLIER)), 1, [2, 3, 0], NOISE_MS), 2);
+  t.equal(findBetterPrimary(ofFour(tripsBetween(OUTLIER)), 0, [1, 2, 3], NOISE_MS), null);
   const world = tripsBetween(['Frankfurt', 'Virginia', 'Tokyo', 'Singapore']);
-  t.equal(betterPrimary(ofFour(world), 0, [1, 2, 3], NOISE_MS), null);
-  t.equal(betterPrimary(ofFour(world, [1, 1, 99, 99]), 0, [1, 2, 3], NOISE_MS), 2);
-  t.equal(betterPrimary(ofFour(even(4, 100), [1, 1, 9_999, 1]), 0, [1, 2, 3], NOISE_MS), null);
+  t.equal(findBetterPrimary(ofFour(world), 0, [1, 2, 3], NOISE_MS), null);
+  t.equal(findBetterPrimary(ofFour(world, [1, 1, 99, 99]), 0, [1, 2, 3], NOISE_MS), 2);
+  t.equal(findBetterPrimary(ofFour(even(4, 100), [1, 1, 9_999, 1]), 0, [1, 2, 3], NOISE_MS), null);
 });
 
 t.test('[PLACE-3] whatever f liars report, no move leaves a primary that is as good as any other', async (t) => {
@@ -54,7 +54,7 @@ t.test('[PLACE-3] whatever f liars report, no move leaves a primary that is as g
         trips[other]![liar] = ms;
       }
     const weights = ids.map((id) => (liars.includes(id) ? random.pick([4, 100, 2 ** 40]) : 100));
-    moves.push(betterPrimary({ trips, weights, quorum: 2 * f + 1, f }, 0, ids.slice(1), NOISE_MS) ?? []);
+    moves.push(findBetterPrimary({ trips, weights, quorum: 2 * f + 1, f }, 0, ids.slice(1), NOISE_MS) ?? []);
   }
   t.same(moves.flat(), []);
 });

@@ -4,10 +4,10 @@ import t from 'tap';
 import { equalBytes } from '../../../crypto/bytes.ts';
 import { LayoutWriter } from '../../../protocol/base/layout.ts';
 import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
-import { hardStateIn } from '../../../protocol/engine/recover.ts';
+import { hardStateOfEpoch } from '../../../protocol/engine/recover.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/pbft/hard-state.ts';
-import { tracesIn } from '../../../protocol/pbft/quarantine.ts';
+import { lastLoggedPosition } from '../../../protocol/pbft/quarantine.ts';
 import { asking, enter, give, nonce, proposals, replica, restart, statusOf } from '../../support/core/pbft-kit.ts';
 import { altered, epoch, heard, history, proposal, Solo, small, text, vote } from '../../support/core/solo.ts';
 
@@ -139,7 +139,7 @@ t.test(
 t.test('EPO-12: a hard state counts only in its own epoch', async (t) => {
   const hardState = new LayoutWriter(9).u8(2).u64(2).done();
   t.same(
-    [0, 1, 2, 3].filter((each) => hardStateIn({ hardState }, asEpoch(each)) !== null),
+    [0, 1, 2, 3].filter((each) => hardStateOfEpoch({ hardState }, asEpoch(each)) !== null),
     [2],
   );
 });
@@ -157,10 +157,10 @@ t.test('EPO-22: inherited connections count at once, and receive nothing before 
 t.test('GRD-12: a log shows the view of its own epoch and the highest accepted block', async (t) => {
   const solo = replica();
   solo.all(...proposals(history(solo, 2)));
-  t.strictSame(tracesIn(solo.disk.recover(), epoch), { view: 0, height: 2 });
+  t.strictSame(lastLoggedPosition(solo.disk.recover(), epoch), { view: 0, height: 2 });
   solo.all(...asking(5));
-  t.strictSame(tracesIn(solo.disk.recover(), epoch), { view: 5, height: 2 });
-  t.strictSame(tracesIn(solo.disk.recover(), asEpoch(1)), { view: 0, height: 2 });
+  t.strictSame(lastLoggedPosition(solo.disk.recover(), epoch), { view: 5, height: 2 });
+  t.strictSame(lastLoggedPosition(solo.disk.recover(), asEpoch(1)), { view: 0, height: 2 });
 });
 
 t.test(

@@ -12,7 +12,7 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { EngineState } from '../../../protocol/engine/state.ts';
 import { blockClock } from '../../../protocol/engine/wall-clock.ts';
 import { proposeBlock } from '../../../protocol/pbft/chain.ts';
-import { creditOf, nameOf } from '../../../protocol/pbft/lanes.ts';
+import { laneCreditBytes, nameOf } from '../../../protocol/pbft/lanes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { statusOf } from '../../../protocol/pbft/timers.ts';
 import type { BundleBatch, Verified } from '../../../protocol/wire/replica-messages.ts';
@@ -105,12 +105,12 @@ class ReplayWorld {
 
     const whole = { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block } as const;
     const batches = old.map(({ sender, message }) => nameOf(s, sender, message));
-    s.out.say(receivers.map(asReplicaId), {
+    s.out.sendTo(receivers.map(asReplicaId), {
       ...whole,
       compactBlock: { batches, picks: block.bundles.map(() => 0) },
     });
     const send = () => {
-      s.out.say('all', whole);
+      s.out.sendTo('all', whole);
       for (const to of receivers) s.out.resend.push(...old.map((signed) => ({ to: asReplicaId(to), signed })));
     };
     this.#delayed.push({ at: now + 20, send });
@@ -178,7 +178,7 @@ t.test("[LANE-2] [LANE-7] a liar's want does not keep a lane's credit at one bac
 
   // The wanter is silent afterwards, so no relay leaves, and its wants stay open.
   const s: PbftState = Reflect.get(cluster.nodes[wanter]!.core!, 's');
-  const batches = [1, 2, 3].map((number) => batch([sized(cluster, 0.95 * creditOf(s))], { number }));
+  const batches = [1, 2, 3].map((number) => batch([sized(cluster, 0.95 * laneCreditBytes(s))], { number }));
   const wanted = batches.map((each) => nameOf(s, asReplicaId(owner), each));
   const report = { held: [], passed: [], wanted, wasFull: false, lacksCompactBlocks: false, newViewFrom: null };
   cluster.inject(wanter, backup, { ...statusOf(s), report });

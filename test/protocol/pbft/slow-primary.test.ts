@@ -349,6 +349,6 @@ for (const n of [4, 7])
 // ---- planted bugs ---------------------------------------------------------------------------------------------------
 
 t.test('A32: planted: a replica blames the primary for its own stall: caught by the first seed', async (t) => {
-  t.capture(Pbft.prototype as unknown as { blameSelf(): void }, 'blameSelf'); // the method is protected
+  t.capture(Pbft.prototype as unknown as { onOwnStall(): void }, 'onOwnStall'); // the method is protected
   t.ok(hangs(1).lateMs >= T);
 });

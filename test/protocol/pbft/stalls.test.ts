@@ -73,30 +73,30 @@ t.test('STALL-1: a late first step is a stall, and is not held against the prima
 t.test('STALL-1: a disk stall is reported while it lasts, each millisecond once', async (t) => {
   const lag = new WriteLag(T);
   lag.begin(0);
-  t.equal(lag.take(T / 2), 0, 'slow is no stall');
-  t.equal(lag.take(300), 300);
-  t.equal(lag.take(450), 150);
+  t.equal(lag.takeStallMs(T / 2), 0, 'slow is no stall');
+  t.equal(lag.takeStallMs(300), 300);
+  t.equal(lag.takeStallMs(450), 150);
   lag.end(1_000);
-  t.equal(lag.take(1_000), 550);
-  t.equal(lag.take(9_000), 0);
+  t.equal(lag.takeStallMs(1_000), 550);
+  t.equal(lag.takeStallMs(9_000), 0);
   t.equal(lag.writingMs(9_000), 0);
   lag.begin(9_000);
   t.equal(lag.writingMs(9_010), 10);
   lag.end(9_010);
-  t.equal(lag.take(9_020), 0);
+  t.equal(lag.takeStallMs(9_020), 0);
 });
 
 t.test('STALL-1: a loop reports its lag with frames, except the lag that the core sees itself', async (t) => {
   let now = 0;
   const lag = new LoopLag(HEARTBEAT, { now: () => now, delays: false });
   now = 50;
-  t.equal(lag.take(0, null), 0);
+  t.equal(lag.takeStallMs(0, null), 0);
   now = 150;
-  t.equal(lag.take(0, 60), 0, 'not for long');
+  t.equal(lag.takeStallMs(0, 60), 0, 'not for long');
   now = 200;
-  t.equal(lag.take(0, 60), 50, 'since the last step');
+  t.equal(lag.takeStallMs(0, 60), 50, 'since the last step');
   now = 900;
-  t.equal(lag.take(600, 60), 0, 'the core was called late and knows');
+  t.equal(lag.takeStallMs(600, 60), 0, 'the core was called late and knows');
 });
 
 t.test('STALL-2: only the primary of an active view can give it up', async (t) => {

@@ -158,7 +158,7 @@ t.test('PBFT-VC-1, A32: a replica that pauses starts no view change by itself', 
   let held: Input[] = [];
   between(cluster, 2, (step, inputs, now) => {
     held.push(...inputs);
-    if (now < until) return new CoreOutput().ready(asMillis(until));
+    if (now < until) return new CoreOutput().toReady(asMillis(until));
     const all = held;
     held = [];
     return step(all, now);

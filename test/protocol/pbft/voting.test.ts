@@ -8,7 +8,7 @@ import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import type { hasBudget } from '../../../protocol/engine/budget.ts';
+import type { hasBudgetOrSchedule } from '../../../protocol/engine/budget.ts';
 import type { Extension } from '../../../protocol/engine/chain-state.ts';
 import type { MempoolHost } from '../../../protocol/engine/mempool.ts';
 import { accept, acceptBlock, proposeBlock } from '../../../protocol/pbft/chain.ts';
@@ -22,7 +22,7 @@ import { type Source, sourceOf, sources } from '../../support/sources.ts';
 /** Never runs. If the compiler accepts one of these writes, the build fails on the unused directive above it. */
 export function forbiddenWrites(
   lanes: Parameters<typeof batchesOf>[0],
-  budget: Parameters<typeof hasBudget>[0],
+  budget: Parameters<typeof hasBudgetOrSchedule>[0],
   mempool: MempoolHost,
   { certificate, extension, block }: { certificate: Certificate; extension: Extension; block: Block },
 ): void {
@@ -64,7 +64,7 @@ export function forbiddenWrites(
   // @ts-expect-error a vote
   out.pledge(vote('commit', block));
   // @ts-expect-error a proposal, which counts as a vote
-  out.say('all', proposal(block));
+  out.sendTo('all', proposal(block));
   // @ts-expect-error a proposal, which counts as a vote
   out.send.push({ to: 'all', message: proposal(block) });
   // @ts-expect-error the log
@@ -169,7 +169,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
       const solo = replica();
       const [decided, next] = history(solo, 2);
       solo.hear(0, proposal(rivals(solo, 1)[0]!));
-      voting.decideFetched(stateOf(solo), decided!, solo.certificate('commit', decided!, 1));
+      voting.decideFetchedBlock(stateOf(solo), decided!, solo.certificate('commit', decided!, 1));
       acceptBlock(stateOf(solo), next!);
     },
   ],
@@ -218,7 +218,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
     'a quorum has committed',
     () => {
       const { solo, block } = committed();
-      voting.noteCommitCertificate(stateOf(solo), solo.certificate('prepare', block));
+      voting.recordCommitCertificate(stateOf(solo), solo.certificate('prepare', block));
     },
   ],
   [
@@ -226,7 +226,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
     'a quorum has committed',
     () => {
       const { solo, block } = committed();
-      voting.noteCommitCertificate(stateOf(solo), solo.certificate('commit', block, 0, [0, 1]));
+      voting.recordCommitCertificate(stateOf(solo), solo.certificate('commit', block, 0, [0, 1]));
     },
   ],
   [
@@ -234,7 +234,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
     'that of the block',
     () => {
       const { solo, block } = committed();
-      voting.decideFetched(stateOf(solo), rivals(solo, 1)[0]!, solo.certificate('commit', block));
+      voting.decideFetchedBlock(stateOf(solo), rivals(solo, 1)[0]!, solo.certificate('commit', block));
     },
   ],
   [
@@ -251,7 +251,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
     'without a memory',
     () => voting.beginQuarantine(stateOf(committed().solo), { nonce, abstained: { view: null, height: asHeight(0) } }),
   ],
-  ['answer', 'has forgotten its lock', () => voting.showLock(stateOf(quarantined()), asReplicaId(0), nonce)],
+  ['answer', 'has forgotten its lock', () => voting.sendLockToPeer(stateOf(quarantined()), asReplicaId(0), nonce)],
   ['readmit', 'a quorum has answered', () => voting.requestReadmission(stateOf(quarantined()))],
 ];
 
@@ -312,7 +312,7 @@ t.test('GEN-4: SECURITY.md puts each file of the core on one side, and no optimi
     t.strictSame(escapesIn(source), [], source.path);
 
   const plantedEscapes = [
-    "import { decideFetched } from './voting.ts';",
+    "import { decideFetchedBlock } from './voting.ts';",
     "import { accept } from './chain.ts';",
     "import * as voting from './voting.ts';",
     "import { asVerified } from '../wire/replica-messages.ts';",

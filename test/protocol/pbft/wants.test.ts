@@ -24,14 +24,14 @@ import { altered, epoch, heard, history, other, proposal, Solo, viewChange, vote
 t.setTimeout(0);
 
 const presses = (solo: Solo, message: PbftMessage, sender = 1, others: number[] = []) =>
-  solo.core.presses(message, asReplicaId(sender), ids(others));
+  solo.core.needsStepNow(message, asReplicaId(sender), ids(others));
 
 t.test('[LOOP-1] votes that may complete a quorum are urgent, as are conflicts, other views and news', async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
   const rival = altered(block, { proposer: asReplicaId(1) });
   const presses = (message: PbftMessage, sender: number, others: readonly number[] = []) =>
-    solo.core.presses(message, asReplicaId(sender), new Set(others.map(asReplicaId)));
+    solo.core.needsStepNow(message, asReplicaId(sender), new Set(others.map(asReplicaId)));
   const prepare = vote('prepare', block);
   const commit = vote('commit', block);
   t.notOk(presses(prepare, 1, [1]), 'one of three');

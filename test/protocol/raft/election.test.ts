@@ -6,7 +6,7 @@ import { simulate } from '../../../lab/sim/run.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
-import { Election, leaderless } from '../../../protocol/crash/election.ts';
+import { Election, leaderlessReplicas } from '../../../protocol/crash/election.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { isUpToDate } from '../../../protocol/raft/log.ts';
 import {
@@ -274,14 +274,14 @@ t.test('RAFT-E-4: a replica that alone hears no leader starts no election', asyn
 });
 
 t.test('RAFT-E-4: a peer counts as leaderless if it is connected and said so in this epoch, within 2 T', async (t) => {
-  t.same(leaderless(withPeers(silentFor(2 * T))), [2, 0]);
+  t.same(leaderlessReplicas(withPeers(silentFor(2 * T))), [2, 0]);
   for (const change of [
     silentFor(2 * T + 1),
     inOtherEpoch,
     { connected: false },
     { status: statusWith({ active: true }) },
   ])
-    t.same(leaderless(withPeers(change)), [2]);
+    t.same(leaderlessReplicas(withPeers(change)), [2]);
 });
 
 t.test('RAFT-E-5: a leader stays while a majority is connected and was heard within T', async (t) => {
@@ -363,7 +363,7 @@ t.test('CFT-E-1: a failed candidate waits according to its own number, so ties d
   const { viewTimeoutMs } = genesis.initial.parameters;
   const waits = (...ranks: readonly number[]) => ranks.map((rank) => viewTimeoutMs * (rank + 1 / 4));
   t.same(dueAt(0), waits(0, 0, 0), 'each is the first after the leader that it knows of');
-  for (const [id, one] of elections.entries()) one.failed(state(id));
+  for (const [id, one] of elections.entries()) one.onFailed(state(id));
   t.same(dueAt(3), waits(0, 1, 2), 'half of T for each rank, twice as much after a failure');
   t.same(dueAt(4), waits(1, 2, 0), 'nobody is always the last');
   // node-0 and node-5 (now member 3) know different leaders. node-1 is asked so often that it never starts an election.

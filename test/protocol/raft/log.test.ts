@@ -117,9 +117,9 @@ t.test('RAFT-L-1: the next entry for a follower lies above what it has confirmed
   const progress = new Progress();
   const peer = asReplicaId(0);
   progress.start([peer], asHeight(3));
-  t.ok(progress.matched(peer, asHeight(3)));
-  t.equal(progress.nextOf(peer), 4);
-  t.notOk(progress.matched(peer, asHeight(3)), 'the same confirmation is no news');
+  t.ok(progress.maybeAdvanceMatch(peer, asHeight(3)));
+  t.equal(progress.nextIndexOf(peer), 4);
+  t.notOk(progress.maybeAdvanceMatch(peer, asHeight(3)), 'the same confirmation is no news');
 });
 
 t.test('RAFT-L-1: a leader names no term for a block that it has fetched', async (t) => {
@@ -149,9 +149,9 @@ t.test('RAFT-L-1 RAFT-L-2: entries follow a matching entry, and truncate conflic
   t.same(log.end, { decided: 4, last: 6, lastTerm: 4 });
   t.throws(() => log.put({ term: asView(4), value: valueIn(6, 5) }, records), 'one entry at an index of a term');
   t.throws(() => log.put({ term: asView(4), value: valueIn(9) }, records), 'no gaps');
-  log.decide(asHeight(5), true);
+  log.markDecided(asHeight(5), true);
   t.equal(log.termAt(5), 2, 'the term of the head is known where it was decided from this log');
-  log.decide(asHeight(6), false);
+  log.markDecided(asHeight(6), false);
   t.equal(log.termAt(6), 0);
 });
 

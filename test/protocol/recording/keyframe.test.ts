@@ -26,7 +26,7 @@ import { Tally, VoteBox } from '../../../protocol/engine/votes.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
 import { KEYFRAME_VERSION } from '../../../protocol/recording/keyframe-writer.ts';
-import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
+import { decodeStep, digestOfReady, encodeStep } from '../../../protocol/recording/recording.ts';
 import { batch, compactBlock, newSession, relayed, sized } from '../../support/core/batches.ts';
 import { epoch, heard, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
@@ -269,7 +269,7 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 t.test('the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // These chains are open: grants.test.ts takes grants through a keyframe.
-  // The other two are settled inside every step: see sendOwn and leaveContradicted. The next test has fresh bundles.
+  // The other two are settled inside every step: see broadcastOwnBatches and leaveViewIfContradicted. The next test has fresh bundles.
   t.same(
     still,
     ['chainState.grants', 'mempool.fresh', 'view.contradicted'],
@@ -286,7 +286,7 @@ t.test('the coverage of the runs above', async (t) => {
 t.test('a core that has not taken a step yet, and fresh bundles of a mempool', async (t) => {
   const { core, genesis } = new Solo({ self: 0 });
   const options = { genesis, self: asReplicaId(0), crypto: native };
-  const twin = Pbft.restore(options, core.keyframe());
+  const twin = Pbft.restore(options, core.encodeKeyframe());
   if ('refused' in twin) return t.fail(twin.problem);
   const [a, b] = [core, twin].map((each) => each.step([], asMillis(1_700_000_000_005)));
   t.same(a, b);
@@ -298,10 +298,10 @@ t.test('a core that has not taken a step yet, and fresh bundles of a mempool', a
   const host = { now: asMillis(5), chainState, chain: [], parameters: genesis.initial.parameters };
   const bundles = [1, 2, 3].map((i) => client.bundle([text(`${i}`)]));
   for (const bundle of bundles) t.equal(mempool.admit(bundle, host), 'pooled');
-  mempool.settle(bundles.slice(0, 1), asMillis(6));
+  mempool.removeDecided(bundles.slice(0, 1), asMillis(6));
   const again = new Mempool();
   again.load(mempool.dump());
-  t.same(again.takeFresh(), bundles.slice(1), 'and one that has left is not in it');
+  t.same(again.drainNewBundles(), bundles.slice(1), 'and one that has left is not in it');
   t.same([again.bundles, again.bytes], [mempool.bundles, mempool.bytes]);
 });
 
@@ -342,7 +342,7 @@ const NO_STATE = [
   // Followers and verifiers keep these outside any core.
   ...['EpochChain', 'Observer'],
   // No-ops are submitted from outside of the core.
-  ...['SeenSignatures', 'KeyframeReader', 'KeyframeWriter', 'QuietChain'],
+  ...['SeenSignatures', 'KeyframeReader', 'KeyframeWriter', 'QuietChainDetector'],
 ];
 
 interface Class {
@@ -481,7 +481,7 @@ t.test('FLR-3: malformed keyframes and steps are refused without throwing', asyn
   solo.all({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
   const options = { genesis, self: asReplicaId(3), crypto: native };
   const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
-  const keyframe = solo.core.keyframe();
+  const keyframe = solo.core.encodeKeyframe();
   t.notOk('refused' in Pbft.restore(options, keyframe));
   const inputs = [
     heard(0, solo.status()),
@@ -524,21 +524,21 @@ t.test('the digest of a Ready covers every field, in any order of fields', async
   solo.all({ type: 'leading', view: asView(0) });
   const out = solo.step({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
   t.ok(out.send.length > 0 && out.records.length > 0 && out.pledges.length > 0);
-  const digest = digestOf(out);
-  t.equal(digestOf(Object.fromEntries(Object.entries(out).reverse()) as typeof out), digest);
+  const digest = digestOfReady(out);
+  t.equal(digestOfReady(Object.fromEntries(Object.entries(out).reverse()) as typeof out), digest);
   const otherThan = (before: unknown) => {
     if (Array.isArray(before)) return [...before, { a: 1 }];
     return before === null ? { view: 1 } : 1;
   };
   for (const key of Object.keys(out) as (keyof typeof out)[]) {
-    t.not(digestOf({ ...out, [key]: otherThan(out[key]) }), digest, key);
+    t.not(digestOfReady({ ...out, [key]: otherThan(out[key]) }), digest, key);
   }
   const [record, ...rest] = out.records;
-  t.not(digestOf({ ...out, records: [...rest, record!] }), digest, 'order counts'); // checked above
-  const keyframe = solo.core.keyframe();
-  t.ok(equalBytes(solo.core.keyframe(), keyframe), 'and a keyframe changes nothing');
-  t.equal(solo.core.keyframe(keyframe.length - 1), null, 'nor does one that would be too large');
-  t.same(solo.core.keyframe(keyframe.length), keyframe);
+  t.not(digestOfReady({ ...out, records: [...rest, record!] }), digest, 'order counts'); // checked above
+  const keyframe = solo.core.encodeKeyframe();
+  t.ok(equalBytes(solo.core.encodeKeyframe(), keyframe), 'and a keyframe changes nothing');
+  t.equal(solo.core.encodeKeyframe(keyframe.length - 1), null, 'nor does one that would be too large');
+  t.same(solo.core.encodeKeyframe(keyframe.length), keyframe);
 });
 
 const prepare = () =>

@@ -8,15 +8,15 @@ import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { ChainFileWriter, type OpenVerifier, readChainFile } from '../../../cli/shared/chain-file.ts';
-import { FollowChain } from '../../../client/follow/follow-chain.ts';
+import { StreamVerifier } from '../../../client/follow/follow-chain.ts';
 import { type Client, ClientError, connect } from '../../../client/index.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
-import { Testimony } from '../../../client/proofs/testimony.ts';
+import { AuditChainReader } from '../../../client/proofs/testimony.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig } from '../../../daemon/config.ts';
-import { keepEpochs } from '../../../daemon/node/epoch-files.ts';
-import { observe } from '../../../daemon/node/observer.ts';
+import { loadAndUpdateEpochs } from '../../../daemon/node/epoch-files.ts';
+import { runObserver } from '../../../daemon/node/observer.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
 import { asEpoch, asHash, asHeight, asView, asWallTime, type Epoch } from '../../../protocol/base/types.ts';
@@ -24,12 +24,12 @@ import { blockHash, type EpochInclusion, encodeHeader } from '../../../protocol/
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { genesisEpoch } from '../../../protocol/epoch/document.ts';
 import {
+  buildTransactionReceipt,
   ChainVerifier,
   EpochChain,
   exportCheckpointNote,
   importCheckpointNote,
   type TransactionReceipt,
-  transactionReceipt,
   verifyCertificate,
   verifyCheckpoint,
   verifyDecided,
@@ -114,7 +114,7 @@ const receiptOf = ({ block, certificate }: Entry, inclusion: EpochInclusion | nu
 
 const fileOf = (world: EpochWorld, entry: Entry, inclusion: EpochInclusion | null = null): TransactionReceipt => {
   const context = { genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) };
-  const file = transactionReceipt(receiptOf(entry, inclusion), context, entry.block.bundles[0]!.transactions, 0);
+  const file = buildTransactionReceipt(receiptOf(entry, inclusion), context, entry.block.bundles[0]!.transactions, 0);
   if ('refused' in file) throw new Error(file.refused);
   return file;
 };
@@ -407,7 +407,7 @@ t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => 
     const path = join(directory, name);
     const writer = await ChainFileWriter.create(path, world.genesis);
     for (const [i, each] of of.blocks.slice(0, to).entries())
-      await writer.append(followed(each, inclusions.includes(i + 1) ? world.inclusionAt(i + 1) : null));
+      await writer.appendBlock(followed(each, inclusions.includes(i + 1) ? world.inclusionAt(i + 1) : null));
     await writer.commit();
     let last = '';
     for await (const each of readChainFile(path, world.genesis, epochsOf(world, world.links)))
@@ -439,7 +439,7 @@ t.test("[EPO-29] no verifier accepts an epoch's first block with another parent 
       const known = () => epochsOf(world, links);
       const path = join(directory, `${epoch}-${expected}`);
       const writer = await ChainFileWriter.create(path, genesis);
-      await writer.append(followed(entry));
+      await writer.appendBlock(followed(entry));
       await writer.commit();
       const read = async (open?: OpenVerifier) => {
         for await (const each of readChainFile(path, genesis, known(), open)) return codeOf(each);
@@ -448,8 +448,8 @@ t.test("[EPO-29] no verifier accepts an epoch's first block with another parent 
       const range = { from: header.height, to: header.height, headersOnly: false };
       const verdicts = {
         file: await read(),
-        audit: await read((epochs, first) => new Testimony(epochs, first)),
-        stream: codeOf(new FollowChain({ epochs: known(), ...range }).take(followed(entry))),
+        audit: await read((epochs, first) => new AuditChainReader(epochs, first)),
+        stream: codeOf(new StreamVerifier({ epochs: known(), ...range }).verifyBlock(followed(entry))),
         receipt: codeOf(
           verifyDecided(receiptOf(entry), { genesis, crypto: native, epochs: epoch === 0 ? undefined : known() }),
         ),
@@ -542,7 +542,7 @@ t.test('[EPO-30] a node whose log holds another history than the known epochs do
     const { log } = await openLogStore(new MemoryDisk().open(), options);
     const observer = new Observer({ crypto: native, genesis: world.genesis }, null);
     for (const { block, certificate } of of.blocks) await log.write(observer.take(block, certificate));
-    const kept = keepEpochs({
+    const kept = loadAndUpdateEpochs({
       path,
       genesis: world.genesis,
       log,
@@ -605,7 +605,7 @@ t.test(
     const receipt = await client.submit(Buffer.from('hello'));
     t.equal(receipt.height, 10);
     t.notOk(suspected.includes('inclusion-unproven'), 'a node that is behind is no liar');
-    t.ok(receipt.toJSON().inclusion !== undefined || client.epochs.endOf(asEpoch(1)) === undefined);
+    t.ok(receipt.toJSON().inclusion !== undefined || client.epochs.endBlockOf(asEpoch(1)) === undefined);
   },
 );
 
@@ -636,7 +636,7 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   };
   const logger = { debug() {}, info() {}, warn() {}, error() {} } as never;
   const run = (name: string, peers: readonly number[], until: 'member' | 'latest' | Epoch, ms = 60_000) =>
-    observe({ config: config(name, peers), keys, until, logger, signal: AbortSignal.timeout(ms) });
+    runObserver({ config: config(name, peers), keys, until, logger, signal: AbortSignal.timeout(ms) });
   t.equal(await run('new', [0, 1, 2, 3], asEpoch(1)), true, 'three of the old members lie, and one does not');
   // While the observer reaches only liars, it cannot detect the forgery.
   t.equal(await run('late', [0, 1, 2], 'member', 4_000), false);
@@ -652,7 +652,7 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
     connections += 1;
     t.teardown(() => socket.destroy());
   });
-  await observe({
+  await runObserver({
     config: { ...config('stopped', [0]), peers },
     keys,
     until: 'member',

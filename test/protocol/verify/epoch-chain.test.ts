@@ -7,7 +7,12 @@ import { native } from '../../../crypto/native.ts';
 import { portable } from '../../../crypto/portable.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHash, asHeight } from '../../../protocol/base/types.ts';
-import { decodeEpochProof, EpochChain, transactionReceipt, verifyDecided } from '../../../protocol/verify/verify.ts';
+import {
+  buildTransactionReceipt,
+  decodeEpochProof,
+  EpochChain,
+  verifyDecided,
+} from '../../../protocol/verify/verify.ts';
 import { adding, controlFor, EpochWorld, longWorld, rekey, sha256 } from '../../support/core/epoch-world.ts';
 import {
   altered,
@@ -130,16 +135,16 @@ t.test('[EPO-11] the members of one epoch cannot sign for another; two ends of o
 
 t.test('[EPO-30] an end rules out its rivals and every greater height', async (t) => {
   const epochs = chainOf(link1);
-  for (const height of [3, 4, 5]) t.notOk(epochs.rulesOut(headAt(height)));
-  t.ok(epochs.rulesOut({ ...headAt(4), hash: other }));
-  t.ok(epochs.rulesOut({ ...headAt(4), height: asHeight(5) }));
+  for (const height of [3, 4, 5]) t.notOk(epochs.rulesOutBlock(headAt(height)));
+  t.ok(epochs.rulesOutBlock({ ...headAt(4), hash: other }));
+  t.ok(epochs.rulesOutBlock({ ...headAt(4), height: asHeight(5) }));
 });
 
 t.test('[EPO-31] an epoch proof is known only if its block is a known end', async (t) => {
   const epochs = chainOf(link1);
-  t.ok(epochs.knows(link1));
+  t.ok(epochs.hasProof(link1));
   for (const link of [link2, recoveryProof, noMsgpack, linkOf({ ...block(4), headerBytes: noHeader }, ending)])
-    t.notOk(epochs.knows(link));
+    t.notOk(epochs.hasProof(link));
 });
 
 t.test('[WIRE-34] an epoch proof needs a header of a known epoch, and its commit certificate', async (t) => {
@@ -206,5 +211,8 @@ t.test('[CFT-PR-1] proofs rest on trust from the first epoch in crash-fault mode
   const { block, certificate } = switching.idle(1).blocks.at(-1)!;
   const { digest, transactions } = block.bundles[0]!;
   const receipt = { ...receiptAt(8), digest, headerBytes: block.headerBytes, certificate };
-  t.equal(must(transactionReceipt(receipt, { genesis, crypto: native, epochs }, transactions, 0)).trust, 'crash-fault');
+  t.equal(
+    must(buildTransactionReceipt(receipt, { genesis, crypto: native, epochs }, transactions, 0)).trust,
+    'crash-fault',
+  );
 });

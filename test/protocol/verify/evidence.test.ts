@@ -9,12 +9,18 @@ import { encodeMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts
 import { asEpoch, asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import { afterEndOf, conflictOf, denies, splitOf, votesOfOneView } from '../../../protocol/verify/conflict.ts';
 import {
+  deniesCommit,
+  findConflict,
+  findTwoChainsConflict,
+  findVoteAfterEnd,
+  votesOfOneView,
+} from '../../../protocol/verify/conflict.ts';
+import {
+  buildEvidence,
   decodeEvidence,
   type EvidencePiece,
   encodeEvidence,
-  evidenceOf,
   type Statement,
   signingBytes,
   verifyEvidence,
@@ -89,7 +95,7 @@ const accuse = (piece: Pick<EvidencePiece, 'first' | 'second'> & Partial<Evidenc
 // ---- valid and invalid evidence
 
 const pieceOf = (a: ReplicaMessage, b: ReplicaMessage, links: readonly Bytes[] = []) =>
-  evidenceOf(fx.document, fx.signed(a), fx.signed(b), links);
+  buildEvidence(fx.document, fx.signed(a), fx.signed(b), links);
 const verdictOf = (bytes: Bytes) => {
   const verdict = verifyEvidence(bytes, context);
   return 'refused' in verdict ? `${verdict.refused} ${verdict.field}`.trim() : verdict.conflict.offence;
@@ -164,8 +170,8 @@ t.test('EVD-3: a view-change denies exactly the commits that its sender could no
     [position(3, 7), 9, showing(4, 1, 9), false],
   ];
   for (const [commit, view, prepared, expected] of table)
-    t.equal(denies(viewChangeOf(view, prepared), commit), expected, `${commit.view}/${commit.height} in ${view}`);
-  t.notOk(denies({ ...viewChangeOf(4, null), epoch: asEpoch(1) }, position(3, 7)), 'of another epoch');
+    t.equal(deniesCommit(viewChangeOf(view, prepared), commit), expected, `${commit.view}/${commit.height} in ${view}`);
+  t.notOk(deniesCommit({ ...viewChangeOf(4, null), epoch: asEpoch(1) }, position(3, 7)), 'of another epoch');
 });
 
 t.test('EVD-3: two pledges conflict at one position, or if a view-change denies a commit', async (t) => {
@@ -185,7 +191,7 @@ t.test('EVD-3: two pledges conflict at one position, or if a view-change denies 
   const all = Object.entries(pledges);
   const found = all.flatMap(([name, one]) =>
     all.flatMap(([second, another]) => {
-      const conflict = conflictOf(said(0, one), said(0, another));
+      const conflict = findConflict(said(0, one), said(0, another));
       return conflict === null ? [] : [`${name}, ${second}: ${conflict.offence} ${conflict.view}/${conflict.height}`];
     }),
   );
@@ -207,10 +213,10 @@ t.test('EVD-3: a view-change denies a commit of its epoch with an earlier positi
   const commit = voteAt('commit', 4).message;
   const showing = (height: number, hash = A) => {
     const prepared: Certificate = { ...voteAt('prepare', height, hash).message, phase: 'prepare', signatures };
-    return denies(viewChange(2, { prepared }), commit);
+    return deniesCommit(viewChange(2, { prepared }), commit);
   };
   t.same([showing(3), showing(4, B), showing(4), showing(5, B)], [true, true, false, false]);
-  t.notOk(denies({ ...viewChange(2), epoch: asEpoch(1) }, commit));
+  t.notOk(deniesCommit({ ...viewChange(2), epoch: asEpoch(1) }, commit));
 });
 
 t.test('EVD-3: only votes of one view and epoch can be for two chains', async (t) => {
@@ -222,12 +228,15 @@ t.test('EVD-3: only votes of one view and epoch can be for two chains', async (t
     voteAt('commit', 1, B, { view: asView(2) }),
     voteAt('commit', 1, B, { epoch: asEpoch(1) }),
   ])
-    t.same([votesOfOneView(low, odd), votesOfOneView(odd, low), splitOf(low, odd, [])], [null, null, null]);
+    t.same(
+      [votesOfOneView(low, odd), votesOfOneView(odd, low), findTwoChainsConflict(low, odd, [])],
+      [null, null, null],
+    );
 });
 
 t.test('EVD-3: the headers must lead from the higher vote to another block than the lower one', async (t) => {
   const split = (...links: ReturnType<typeof link>[]) =>
-    splitOf(voteAt('prepare', 1, A), voteAt('commit', 2, C), links);
+    findTwoChainsConflict(voteAt('prepare', 1, A), voteAt('commit', 2, C), links);
   t.same(split(link(2, C, B)), { offence: 'two-chains', epoch, view: 1, height: 1 });
   t.same([split(), split(link(2, C, A)), split(link(3, C, B)), split(link(2, B, B))], Array(4).fill(null));
 });
@@ -359,10 +368,10 @@ t.test('EVD-4: one invalid part makes a whole evidence file invalid', async (t) 
 t.test('EVD-6: only a vote for a block above the end is an offence', async (t) => {
   const links = [link(3, A), link(4, B, A)];
   for (const kind of ['prepare', 'commit'] as const)
-    t.equal(afterEndOf(voteAt(kind, 4, B), links)?.offence, 'vote-after-end');
-  t.equal(afterEndOf(said(0, checkpointAt(4, B)), links), null);
-  t.equal(afterEndOf(voteAt('commit', 3, A), links.slice(0, 1)), null);
-  t.equal(afterEndOf(voteAt('commit', 4, C), links), null);
+    t.equal(findVoteAfterEnd(voteAt(kind, 4, B), links)?.offence, 'vote-after-end');
+  t.equal(findVoteAfterEnd(said(0, checkpointAt(4, B)), links), null);
+  t.equal(findVoteAfterEnd(voteAt('commit', 3, A), links.slice(0, 1)), null);
+  t.equal(findVoteAfterEnd(voteAt('commit', 4, C), links), null);
 });
 
 t.test('[EVD-6] one vote convicts only with the headers from an end of its own epoch', async (t) => {

@@ -11,8 +11,8 @@ import {
   checkpointSigningText,
   exportCheckpointNote,
   importCheckpointNote,
-  type Seen,
   SeenSignatures,
+  type SignatureCache,
   type Span,
   type VerifyContext,
   verifyCertificate,
@@ -137,7 +137,7 @@ t.test('WIRE-17: a signature that was checked is not checked again, and no other
       return native.verify(key, message, signature);
     },
   };
-  const seen: Seen = new SeenSignatures(64);
+  const seen: SignatureCache = new SeenSignatures(64);
   const once = { ...context, crypto, seen };
   const good = fx.certificate(b1);
   t.equal(verifyCertificate(good, once), null);

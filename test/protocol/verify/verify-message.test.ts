@@ -8,12 +8,12 @@ import type { Protocol } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { goesOn } from '../../../protocol/engine/begin-epoch.ts';
+import { survivesEpochChange } from '../../../protocol/engine/begin-epoch.ts';
 import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import {
   checkpointSigningText,
+  decodePeerFrame,
   epochOfFrame,
-  openFrame,
   signingBytes,
   type VerifyContext,
   verifyCheckpointProof,
@@ -116,7 +116,7 @@ t.test('[WIRE-53] each shown vote has the signature of the named member, for tha
 t.test('[WIRE-5] a small payload is copied out of its frame, and a large one is not', async (t) => {
   const isCopied = (bytes: number) => {
     const frame = fx.frameOf(fx.batch([fx.bundle(1, [fx.filled(1, bytes)])]));
-    return fx.must(openFrame(frame, context)).payload.buffer !== frame.payload.buffer;
+    return fx.must(decodePeerFrame(frame, context)).payload.buffer !== frame.payload.buffer;
   };
   t.strictSame([10, 20_000].map(isCopied), [true, false]);
 });
@@ -175,7 +175,7 @@ t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain,
   );
   t.equal(codeOf(verifyFrame(fx.frameOf({ kind: 'query-head' }), context)), 'kind-not-allowed');
   t.equal(codeOf(verifyFrame({ ...commit, payload: Uint8Array.of(0xc1) }, context)), 'payload-malformed');
-  const opened = openFrame({ ...commit, signature: new Uint8Array(64) }, context);
+  const opened = decodePeerFrame({ ...commit, signature: new Uint8Array(64) }, context);
   t.notOk('refused' in opened, 'opening looks at no signature');
   const outsider: SignedMessage<ReplicaMessage> = { ...fx.signed(messages[14]!), sender: asReplicaId(4) };
   t.equal(codeOf(verifyMessage(outsider, context)), 'sender-unknown');
@@ -232,7 +232,7 @@ t.test(
       }
     }
     const passes = (bundle: SignedBundle, from: Protocol, protocol: Protocol) =>
-      goesOn(bundle, { from, to: { ...context.document, protocol }, crypto: context.crypto });
+      survivesEpochChange(bundle, { from, to: { ...context.document, protocol }, crypto: context.crypto });
     t.ok(passes(forged, 'raft', 'multi-paxos'));
     t.notOk(passes(forged, 'raft', 'pbft'), 'who may lie is shown the signature');
     t.ok(passes(good, 'raft', 'pbft'));
@@ -285,7 +285,7 @@ t.test('[WIRE-19] a frame needs a kind that its sender may send, and a payload o
 
 t.test('[WIRE-19] the sender is a member, also if the caller names the key', async (t) => {
   const message = { kind: 'fetch-checkpoint' } as const;
-  t.equal(codeOf(openFrame(fx.frameOf(message, fx.client), context)), 'sender-unknown');
+  t.equal(codeOf(decodePeerFrame(fx.frameOf(message, fx.client), context)), 'sender-unknown');
   t.equal(
     codeOf(verifyMessage({ ...fx.signed(message), sender: asReplicaId(4) }, context, fx.replicas[0]!.publicKey)),
     'sender-unknown',

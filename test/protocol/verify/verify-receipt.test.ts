@@ -10,14 +10,14 @@ import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import {
+  buildTransactionReceipt,
   parseReceipt,
   type TransactionReceipt,
-  transactionReceipt,
   verifyCertificate,
   verifyDecided,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
-import { inclusionForm, inclusionFromRange } from '../../../protocol/verify/verify-receipt.ts';
+import { inclusionFromRange, inclusionToJson } from '../../../protocol/verify/verify-receipt.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import {
   altered,
@@ -54,7 +54,7 @@ const secondBlock = fx.block([], { height: 2, parent: base.hash });
 const blocksAbove = [secondBlock, fx.block([], { height: 3, parent: secondBlock.hash })];
 
 const fileAt = (height: number, changes: Partial<WireReceipt> = {}, links = [link1, link2]) =>
-  must(transactionReceipt({ ...receiptAt(height), ...changes }, knowing(...links), transactionsAt(height), 0));
+  must(buildTransactionReceipt({ ...receiptAt(height), ...changes }, knowing(...links), transactionsAt(height), 0));
 const checkFile = (file: TransactionReceipt, ...links: Bytes[]) =>
   codeOf(verifyTransactionReceipt(JSON.stringify(file), knowing(...links)));
 
@@ -104,7 +104,7 @@ t.test('WIRE-24: receipts of bundles', async (t) => {
 
 t.test('WIRE-25 WIRE-26: receipts of transactions are self-contained files', async (t) => {
   const made = fx.must(
-    transactionReceipt(fx.receipt(base, 2, blocksAbove), receiptContext, bundles[2]!.transactions, 5),
+    buildTransactionReceipt(fx.receipt(base, 2, blocksAbove), receiptContext, bundles[2]!.transactions, 5),
   );
   const file = JSON.stringify(made);
   for (const crypto of [native, portable]) {
@@ -115,16 +115,16 @@ t.test('WIRE-25 WIRE-26: receipts of transactions are self-contained files', asy
   }
   for (const [b, bundle] of bundles.entries())
     for (let i = 0; i < bundle.transactions.length; i++) {
-      const one = fx.must(transactionReceipt(fx.receipt(base, b), receiptContext, bundle.transactions, i));
+      const one = fx.must(buildTransactionReceipt(fx.receipt(base, b), receiptContext, bundle.transactions, i));
       const proven = fx.must(verifyTransactionReceipt(JSON.stringify(one, null, 2), receiptContext));
       t.equal(toHex(proven.transaction), toHex(bundle.transactions[i]!));
     }
   t.equal(
-    codeOf(transactionReceipt(fx.receipt(base, 0), receiptContext, bundles[0]!.transactions, 4)),
+    codeOf(buildTransactionReceipt(fx.receipt(base, 0), receiptContext, bundles[0]!.transactions, 4)),
     'receipt-range',
   );
   t.equal(
-    codeOf(transactionReceipt(fx.receipt(base, 0), receiptContext, bundles[1]!.transactions, 0)),
+    codeOf(buildTransactionReceipt(fx.receipt(base, 0), receiptContext, bundles[1]!.transactions, 0)),
     'receipt-range',
   );
 
@@ -223,7 +223,7 @@ t.test('[WIRE-26] the length of a receipt and its replica numbers are bounded', 
 });
 
 t.test('[WIRE-26] no file is made from a receipt without a header, or for other transactions', async (t) => {
-  const cut = (receipt: WireReceipt) => codeOf(transactionReceipt(receipt, knowing(), transactionsAt(1), 0));
+  const cut = (receipt: WireReceipt) => codeOf(buildTransactionReceipt(receipt, knowing(), transactionsAt(1), 0));
   t.equal(cut({ ...receiptAt(1), headerBytes: noHeader }), 'receipt-malformed');
   t.equal(cut(receiptAt(2)), 'receipt-range');
 });
@@ -244,7 +244,7 @@ t.test('[WIRE-40] a receipt has the last epoch proofs up to its epoch, in order,
 t.test('[EPO-28] [WIRE-40] a receipt holds the inclusion proof of its block or of its last header', async (t) => {
   const above = { links: [block(2).headerBytes], certificate: entry(2).certificate };
   const codes = [1, 2, 3].map((height) =>
-    checkFile({ ...fileAt(1, above), inclusion: inclusionForm(world.inclusionAt(height)!) }, link1),
+    checkFile({ ...fileAt(1, above), inclusion: inclusionToJson(world.inclusionAt(height)!) }, link1),
   );
   t.strictSame(codes, ['ok', 'ok', 'inclusion-unproven']);
 });
@@ -296,14 +296,14 @@ t.test('CFT-PR-1 WIRE-26: a receipt states exactly how far the members must be t
     signatures: [{ replica: asReplicaId(2), signature }],
   };
   const list = bundles[0]!.transactions;
-  const made = fx.must(transactionReceipt({ ...fx.receipt(base, 0), certificate: crashProof }, trusted, list, 1));
+  const made = fx.must(buildTransactionReceipt({ ...fx.receipt(base, 0), certificate: crashProof }, trusted, list, 1));
   const verified = (receipt: object, of: typeof receiptContext = trusted) =>
     verifyTransactionReceipt(JSON.stringify(receipt), of);
   t.equal(fx.must(verified(made)).trust, 'crash-fault');
   const { trust, ...silent } = made;
   t.equal(trust, 'crash-fault');
   t.equal(codeOf(verified(silent)), 'receipt-trust', 'one signature looks like the proof of a quorum');
-  const proof = fx.must(transactionReceipt(fx.receipt(base, 0), receiptContext, list, 1));
+  const proof = fx.must(buildTransactionReceipt(fx.receipt(base, 0), receiptContext, list, 1));
   t.equal(fx.must(verified(proof, receiptContext)).trust, 'byzantine');
   t.equal(codeOf(verified({ ...proof, trust }, receiptContext)), 'receipt-trust', 'a proof claims less than it is');
   // No signature covers the view of such a certificate.

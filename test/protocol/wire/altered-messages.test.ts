@@ -19,7 +19,7 @@ import {
   type Kind,
   kindNumbers,
 } from '../../../protocol/wire/codec.ts';
-import { isKindOf } from '../../../protocol/wire/kinds.ts';
+import { isKindOfProtocol } from '../../../protocol/wire/kinds.ts';
 import { compactBlockOf } from '../../../protocol/wire/replica-messages.ts';
 import { begin, culprits, everywhere, orders, retained, text } from '../../support/core/cluster-world.ts';
 import { wipe } from '../../support/readmission.ts';
@@ -144,7 +144,7 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   for (let i = 0; i < 300 && guard.quarantined; i++) orders(cluster, client, { at: 1, ids: honest, ms: 5_000 });
   t.notOk(guard.quarantined, 'readmitted');
   t.strictSame(
-    kinds.filter((kind) => isReplicaKind(kind) && isKindOf('pbft', kind) && !said.has(kind)),
+    kinds.filter((kind) => isReplicaKind(kind) && isKindOfProtocol('pbft', kind) && !said.has(kind)),
     [],
     'all kinds were said',
   );

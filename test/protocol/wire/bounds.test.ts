@@ -4,7 +4,7 @@
 
 import t from 'tap';
 import { defaultOptions } from '../../../daemon/transport/options.ts';
-import { beginEpoch, firstState, fits } from '../../../keys/guard/sign-state.ts';
+import { fitsInSlot, initialSignState, stateForNewEpoch } from '../../../keys/guard/sign-state.ts';
 import { GUARDED_HEIGHTS_MAX, HORIZON_MAX, horizonAbove, WINDOW_MAX } from '../../../protocol/base/bounds.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import {
@@ -209,9 +209,9 @@ t.test(
     for (let n = 4; n <= 128; n++) {
       const asked = largestOf(n, 'pbft').find((message) => message.kind === 'view-change');
       if (asked?.kind !== 'view-change' || asked.prepared === null) throw new Error('there is one');
-      const { marks } = beginEpoch(firstState(owner, asEpoch(0), false), asEpoch(1));
+      const { marks } = stateForNewEpoch(initialSignState(owner, asEpoch(0), false), asEpoch(1));
       const state = { marks: { ...marks, request: encodePayload(asked) }, lock: encodeCertificate(asked.prepared) };
-      if (!fits(state)) t.fail(`${n} members`);
+      if (!fitsInSlot(state)) t.fail(`${n} members`);
     }
     t.pass('all of them');
   },

@@ -25,15 +25,14 @@ import { FRAME_BYTES_MAX, parseGenesis } from '../../../protocol/chain/genesis.t
 import { genesisBlock } from '../../../protocol/engine/chain-state.ts';
 import { checkpointSigningText } from '../../../protocol/verify/checkpoint-text.ts';
 import { certificate as certificateField } from '../../../protocol/wire/certificate.ts';
-import { followedPayload } from '../../../protocol/wire/client-payloads.ts';
+import { followBlocksPayload } from '../../../protocol/wire/client-payloads.ts';
 import {
   admissionCodes,
   blockBytesOnWire,
-  blockOf,
-  bodyOf,
   bundleItemBytes,
   certificateBytesMax,
   certifiedBlockBytes,
+  decodeBlockParts,
   decodeBundle,
   decodeCertificate,
   decodeCheckpointCertificate,
@@ -53,8 +52,9 @@ import {
   isRefusal,
   type Kind,
   kindNumbers,
-  kindOf,
+  kindOfNumber,
   PAYLOAD_BYTES_MAX,
+  reuseOrEncodeBody,
 } from '../../../protocol/wire/codec.ts';
 import { writeFrame } from '../../../protocol/wire/frame.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
@@ -461,7 +461,7 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     rekey: 130,
   });
   t.equal(new Set(Object.values(kindNumbers)).size, Object.keys(kindNumbers).length);
-  for (const [kind, number] of Object.entries(kindNumbers)) t.equal(kindOf(number), kind);
+  for (const [kind, number] of Object.entries(kindNumbers)) t.equal(kindOfNumber(number), kind);
 });
 
 t.test('WIRE-6: the fast readers accept exactly what the scan accepts', async (t) => {
@@ -473,7 +473,7 @@ t.test('WIRE-6: the fast readers accept exactly what the scan accepts', async (t
     return (
       version === 1 &&
       typeof kind === 'number' &&
-      kindOf(kind) !== undefined &&
+      kindOfNumber(kind) !== undefined &&
       payload instanceof Uint8Array &&
       sender instanceof Uint8Array &&
       sender.length === 32 &&
@@ -1066,19 +1066,23 @@ t.test('WIRE-10: the body of a followed block is the received bytes', async (t) 
   if (isRefusal(decoded) || decoded.kind !== 'follow-blocks') throw new Error('a followed block decodes');
   const followed = decoded.blocks[0]!.bundles!;
   const expected = toHex(encodeBody(bundles));
-  const views = bodyOf(followed);
+  const views = reuseOrEncodeBody(followed);
   t.equal(toHex(views), expected);
   t.equal(views.buffer, payload.buffer, 'no copy');
-  const block = blockOf(headerBytes, followed, fx.wire, 'follow-blocks');
+  const block = decodeBlockParts(headerBytes, followed, fx.wire, 'follow-blocks');
   if (isRefusal(block)) throw new Error(block.refused);
-  t.equal(bodyOf(block.bundles).buffer, payload.buffer, 'nor of what was verified');
+  t.equal(reuseOrEncodeBody(block.bundles).buffer, payload.buffer, 'nor of what was verified');
 
   const apart = followed.map(({ payload, signature }) => ({ payload: payload.slice(), signature: signature.slice() }));
-  t.equal(toHex(bodyOf(apart)), expected, 'bundles of their own memory');
-  t.equal(toHex(bodyOf([...followed].reverse())), toHex(encodeBody([...followed].reverse())), 'in another order');
-  t.equal(toHex(bodyOf(followed.slice(0, 1))), toHex(encodeBody(bundles.slice(0, 1))), 'the first alone');
-  t.equal(toHex(bodyOf(followed.slice(1))), toHex(encodeBody(bundles.slice(1))), 'without the first');
-  t.equal(toHex(bodyOf([])), toHex(encodeBody([])));
+  t.equal(toHex(reuseOrEncodeBody(apart)), expected, 'bundles of their own memory');
+  t.equal(
+    toHex(reuseOrEncodeBody([...followed].reverse())),
+    toHex(encodeBody([...followed].reverse())),
+    'in another order',
+  );
+  t.equal(toHex(reuseOrEncodeBody(followed.slice(0, 1))), toHex(encodeBody(bundles.slice(0, 1))), 'the first alone');
+  t.equal(toHex(reuseOrEncodeBody(followed.slice(1))), toHex(encodeBody(bundles.slice(1))), 'without the first');
+  t.equal(toHex(reuseOrEncodeBody([])), toHex(encodeBody([])));
   // If the bytes between the bundles are changed, they no longer form a body.
   const start = views.byteOffset - payload.byteOffset;
   for (const at of [start, start + 1, start + 2]) {
@@ -1087,9 +1091,9 @@ t.test('WIRE-10: the body of a followed block is the received bytes', async (t) 
       payload: viewAt(spoilt, bundle.payload, payload),
       signature: viewAt(spoilt, bundle.signature, payload),
     }));
-    t.equal(bodyOf(moved).buffer, spoilt.buffer);
+    t.equal(reuseOrEncodeBody(moved).buffer, spoilt.buffer);
     spoilt[at]! ^= 1;
-    t.equal(toHex(bodyOf(moved)), expected, `another byte at ${at}`);
+    t.equal(toHex(reuseOrEncodeBody(moved)), expected, `another byte at ${at}`);
   }
 });
 
@@ -1108,7 +1112,7 @@ t.test('WIRE-7: a payload that is written into its frame gives the same frame', 
   }));
   const rest = { kind: 'follow-blocks', sender: bin(32), signature: bin(64) } as const;
   const encoded = encodeFrame({ ...rest, payload: encodePayload({ kind: 'follow-blocks', blocks }) });
-  t.equal(toHex(writeFrame({ ...rest, payload: followedPayload(blocks) })), toHex(encoded));
+  t.equal(toHex(writeFrame({ ...rest, payload: followBlocksPayload(blocks) })), toHex(encoded));
 });
 
 t.test('WIRE-10 WIRE-11: stored forms', async (t) => {

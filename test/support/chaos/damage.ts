@@ -3,7 +3,7 @@
 import { readFileSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeSignState } from '../../../keys/guard/sign-state.ts';
-import { decodeFile } from '../../../keys/guard/slots.ts';
+import { decodeSlotFile } from '../../../keys/guard/slots.ts';
 
 export interface Damage {
   readonly name: string;
@@ -18,7 +18,7 @@ const signState = (data: string) => join(data, 'sign-state');
 
 /** Returns the log position that this replica's signatures require. Only votes raise it, not fetched blocks. */
 export function signedFor(data: string): number {
-  const slot = decodeFile(readFileSync(signState(data)));
+  const slot = decodeSlotFile(readFileSync(signState(data)));
   const state = slot === undefined ? undefined : decodeSignState(slot.content);
   if (state === undefined) throw new Error('no whole sign-state');
   return state.floor.sequence;

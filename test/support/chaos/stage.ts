@@ -6,7 +6,7 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { type LogEntry, readableEntry } from '../../../cli/shared/cluster.ts';
+import { formatLogEntry, type LogEntry } from '../../../cli/shared/cluster.ts';
 import { findNetwork, type Network } from '../../../cli/shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork } from '../../../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
@@ -149,7 +149,7 @@ export class ChaosStage extends EpochNet {
 
   /** Returns the last error that the replica has logged since its start, in one line. */
   lastError(name: string): string {
-    return readableEntry(this.said(name).findLast(isError) ?? {});
+    return formatLogEntry(this.said(name).findLast(isError) ?? {});
   }
 
   /** Returns the replica's peak resident memory in MiB. Null if unknown, or if the replica is down. */

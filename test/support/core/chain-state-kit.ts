@@ -13,7 +13,7 @@ import { ChainState, type Extension } from '../../../protocol/engine/chain-state
 import {
   BUCKET_SESSIONS_MAX,
   type BucketedSession,
-  bucketOf,
+  homeBucketOf,
   sessionKey,
 } from '../../../protocol/engine/client-sessions.ts';
 import { controlFor, EpochWorld, sha256 } from './epoch-world.ts';
@@ -110,12 +110,12 @@ export class World extends EpochWorld {
   isAtHome(bundle: SignedBundle, height: number, chain: Extension[] = []): boolean {
     while (this.chainState.height + chain.length + 1 < height)
       chain.push(this.build([this.bundle('in another bucket')], chain)!);
-    return this.build([bundle], chain)!.sessions.get(sessionKey(bundle))!.bucket === bucketOf(sha256, bundle);
+    return this.build([bundle], chain)!.sessions.get(sessionKey(bundle))!.bucket === homeBucketOf(sha256, bundle);
   }
 
   /** Decides a block that leaves `free` places in the bucket of this bundle. */
   crowd(bundle: SignedBundle, free: number, expires = 60): void {
-    const bucket = bucketOf(sha256, bundle);
+    const bucket = homeBucketOf(sha256, bundle);
     const sessions = new Map(Array.from({ length: BUCKET_SESSIONS_MAX - free }, (_, i) => entry(bucket, i, expires)));
     this.chainState.apply({ ...this.build([bundle])!, sessions });
   }

@@ -13,7 +13,7 @@ import type { Genesis, GenesisDocument } from '../../../protocol/chain/genesis.t
 import type { Core, Input, Ready } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
 import { type CrashState, newState } from '../../../protocol/crash/state.ts';
-import { chained, makeValue } from '../../../protocol/crash/value.ts';
+import { buildBlockFromValue, makeValue } from '../../../protocol/crash/value.ts';
 import { CatchUp } from '../../../protocol/engine/catch-up.ts';
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
@@ -187,7 +187,7 @@ export class CrashSolo {
   }
 
   wants({ signed }: ReturnType<typeof heard>): boolean {
-    return this.core.wants(signed.message, signed.sender);
+    return this.core.isWorthVerifying(signed.message, signed.sender);
   }
 
   value(slot: number, proposer = 0, bundles: readonly SignedBundle[] = []): Block {
@@ -197,7 +197,7 @@ export class CrashSolo {
 
   /** The others decide this value next. Returns its block. */
   decideElsewhere(value: Block): Block {
-    const extension = chained(this.#chainState, [], value);
+    const extension = buildBlockFromValue(this.#chainState, [], value);
     this.#chainState.apply(extension);
     return extension.block;
   }
@@ -245,7 +245,7 @@ const NOW = 10_000;
 /** The state of node 2 of three, which has decided five blocks. */
 export function stateOf(genesis = plain): CrashState {
   const self = asReplicaId(2);
-  const actions = { noteCertificate() {}, decideFetched() {}, install() {} };
+  const actions = { onCertificate() {}, decideFetched() {}, installState() {} };
   const s = newState({ genesis, self, crypto: native }, null, asMillis(NOW), new CatchUp(actions));
   while (s.chainState.height < 5)
     s.chainState.apply(s.chainState.build([], { bundles: [], time: asWallTime(0), proposer: self })!);

@@ -43,7 +43,7 @@ export class Host {
   /** Decides the blocks up to the next checkpoint, and takes it. */
   take(): CheckpointContent {
     for (let i = 0; i < 3; i++) this.decide();
-    this.checkpoints.take(this, this.decide());
+    this.checkpoints.takeAndVote(this, this.decide());
     return checkpointContentOf(this.chainState);
   }
 

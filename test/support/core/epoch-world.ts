@@ -232,7 +232,7 @@ export class EpochWorld {
     this.blocks.push({ block, certificate: this.certify(block), epoch: this.epoch });
     this.chainState.apply(again);
     if (this.chainState.ended === null) return block;
-    this.chainState = this.chainState.succeed();
+    this.chainState = this.chainState.beginNextEpoch();
     this.documents.push(this.epoch);
     return block;
   }
@@ -297,7 +297,7 @@ export class EpochWorld {
       if ('refused' in extension) throw new Error(extension.refused);
       chainState.apply(extension);
     }
-    this.chainState = chainState.succeed(next);
+    this.chainState = chainState.beginNextEpoch(next);
     this.documents.push(next);
   }
 

@@ -6,12 +6,12 @@ import { BUCKET_SESSIONS_MAX, SessionTable } from '../../../protocol/engine/clie
 /** Makes every bucket but `spared` count as full, in all tables, until the test ends or calls the returned function. */
 export function fillOtherBuckets(t: Test, spared: number): () => void {
   const { prototype } = SessionTable;
-  const { sizeOf } = prototype;
-  prototype.sizeOf = function (bucket) {
-    return bucket === spared ? sizeOf.call(this, bucket) : BUCKET_SESSIONS_MAX;
+  const { bucketSize } = prototype;
+  prototype.bucketSize = function (bucket) {
+    return bucket === spared ? bucketSize.call(this, bucket) : BUCKET_SESSIONS_MAX;
   };
   const undo = () => {
-    prototype.sizeOf = sizeOf;
+    prototype.bucketSize = bucketSize;
   };
   t.teardown(undo);
   return undo;

@@ -100,7 +100,7 @@ class Door {
     while (core !== null && this.#queue.length > 0 && this.#idle.length > 0) {
       const { bundleBytesMax, bundleTransactionsMax } = epoch.parameters;
       const fit = Math.floor(
-        (Math.min(core.uplink().bundleBytes, bundleBytesMax) - 64) / (this.#transaction.length + 5),
+        (Math.min(core.uplinkLoad().bundleBytes, bundleBytesMax) - 64) / (this.#transaction.length + 5),
       );
       const since = this.#queue.splice(0, Math.max(1, Math.min(fit, bundleTransactionsMax)));
       const session = this.#idle.shift()!;

@@ -199,7 +199,9 @@ export class PaxosSolo {
 
   /** Returns those of the messages that the replica wants from this sender. */
   wanted(sender: number, ...messages: string[]): string {
-    return messages.filter((message) => this.core.wants(this.#parse(message), asReplicaId(sender))).join('; ');
+    return messages
+      .filter((message) => this.core.isWorthVerifying(this.#parse(message), asReplicaId(sender)))
+      .join('; ');
   }
 
   get waits(): string {

@@ -245,7 +245,7 @@ export const undecided: Readonly<Record<string, (solo: Solo) => unknown>> = {
 
 export const ids = (some: readonly number[]) => new Set(some.map(asReplicaId));
 export const wants = (solo: Solo, message: PbftMessage, sender = 1, others: number[] = []) =>
-  solo.core.wants(message, asReplicaId(sender), ids(others));
+  solo.core.isWorthVerifying(message, asReplicaId(sender), ids(others));
 
 export const proposed = ({ send }: Out): Block[] =>
   send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.block] : []));

@@ -3,7 +3,7 @@
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { conflictOf, denies, positionName } from '../../../protocol/verify/conflict.ts';
+import { deniesCommit, findConflict, positionName } from '../../../protocol/verify/conflict.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type { PbftPledge, ReplicaMessage, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
@@ -36,7 +36,7 @@ export class EverythingSaid {
       }
       if (pledge.kind === 'commit') this.#commits.set(from, [...(this.#commits.get(from) ?? []), pledge]);
       if (pledge.kind === 'view-change') this.#viewChanges.set(from, [...(this.#viewChanges.get(from) ?? []), pledge]);
-    } else if (conflictOf({ message: pledge, payload }, { message: pledge, payload: before }) !== null)
+    } else if (findConflict({ message: pledge, payload }, { message: pledge, payload: before }) !== null)
       this.conflicts.push(position);
   }
 
@@ -50,7 +50,7 @@ export class EverythingSaid {
     for (const [from, commits] of this.#commits)
       for (const commit of commits)
         for (const viewChange of this.#viewChanges.get(from) ?? [])
-          if (denies(viewChange, commit))
+          if (deniesCommit(viewChange, commit))
             this.conflicts.push(`${from} ${positionName(commit)} / ${positionName(viewChange)}`);
   }
 

@@ -6,7 +6,7 @@ import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
-import type { Candidate } from '../../../protocol/explanation.ts';
+import type { CandidateBlock } from '../../../protocol/explanation.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { LIES, type LieName, lieIn } from '../liars.ts';
 import { faultsOf } from './cluster-world.ts';
@@ -278,7 +278,7 @@ function fieldsIn(detail: string): string {
     .join('');
 }
 
-const describeCandidate = ({ accepted, block, prepares, commits }: Candidate): string => {
+const describeCandidate = ({ accepted, block, prepares, commits }: CandidateBlock): string => {
   const what = block === null ? 'a block that is not here' : `${block.bundles} bundles of node-${block.proposer}`;
   return ` ${what}${accepted ? ', accepted' : ''}, prepares of ${list(prepares)}, commits of ${list(commits)}`;
 };

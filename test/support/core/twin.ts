@@ -10,7 +10,7 @@ import type { Core, Input } from '../../../protocol/core.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
-import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
+import { decodeStep, digestOfReady, encodeStep } from '../../../protocol/recording/recording.ts';
 import type { WireContext } from '../../../protocol/wire/codec.ts';
 
 /** The coverage of a run with twins. */
@@ -51,18 +51,18 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
       const options = { genesis, document, self: this.member!, crypto };
       const context = { sha256: native.sha256, parameters: document.parameters };
       const restored = (): Core => {
-        const keyframe = core.keyframe();
+        const keyframe = core.encodeKeyframe();
         const made = restoreCore(options, keyframe);
         if ('refused' in made) return differs(`${made.refused}: ${made.problem}`);
-        if (!equalBytes(made.keyframe(), keyframe)) differs('its keyframe is another one');
+        if (!equalBytes(made.encodeKeyframe(), keyframe)) differs('its keyframe is another one');
         tally.keyframes += 1;
         tally.largest = Math.max(tally.largest, keyframe.length);
         look(tally, keyframe, context);
         return made;
       };
       let twin = restored();
-      const takeOver = core.takeOver.bind(core);
-      core.takeOver = (before) => {
+      const takeOver = core.inheritFrom.bind(core);
+      core.inheritFrom = (before) => {
         takeOver(before);
         twin = restored(); // the recorder takes its first keyframe after this call, too
       };
@@ -76,8 +76,8 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
         const again = twin.step(read.inputs, read.now);
         tally.steps += 1;
         for (const input of inputs) count(tally, input);
-        if (digestOf(ready) !== digestOf(again)) differs(`after ${inputs.map(({ type }) => type)}`);
-        if (random.chance(1 / every) && !equalBytes(twin.keyframe(), core.keyframe()))
+        if (digestOfReady(ready) !== digestOfReady(again)) differs(`after ${inputs.map(({ type }) => type)}`);
+        if (random.chance(1 / every) && !equalBytes(twin.encodeKeyframe(), core.encodeKeyframe()))
           differs('the two know different things');
         // No step follows the end of an epoch, but the recorder still takes a keyframe.
         if (ready.ended !== null) restored();
@@ -96,7 +96,7 @@ const PARTS: ReadonlySet<string> = new Set(
 function look({ moved, first }: TwinTally, keyframe: Uint8Array, context: WireContext): void {
   const decoded = decodeKeyframe(keyframe, context);
   if ('refused' in decoded) return differs(decoded.problem);
-  // The casts: an object, as keyframeOf made it.
+  // The casts: an object, as takeKeyframe made it.
   for (const [name, value] of Object.entries(decoded.value as object)) {
     const isPart = PARTS.has(name);
     for (const [path, field] of isPart

@@ -5,7 +5,7 @@ import type { Bytes } from '../../../crypto/bytes.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
-import { type MemberAnswer, Overview } from '../../../daemon/inspect/reports/overview.ts';
+import { type MemberAnswer, OverviewBuilder } from '../../../daemon/inspect/reports/overview.ts';
 import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
 import { type OpenRequest, SERVED, ServiceMeter, WITHDRAWN } from '../../../daemon/telemetry/service-meter.ts';
 import type { Fault } from '../../../lab/sim/faults/faults.ts';
@@ -15,7 +15,7 @@ import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { SimReplica, type Surroundings } from '../../../lab/sim/world/replica.ts';
 import { standInCrypto, standInKey } from '../../../lab/sim/world/signatures.ts';
-import { mainsOf, type Protocol, quorumsAmong } from '../../../protocol/base/modes.ts';
+import { mainMemberIds, type Protocol, quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { Ready } from '../../../protocol/core.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
@@ -116,7 +116,7 @@ export class WatchedRun {
     const faults = (effect.faults ?? []).map((fault) => ({ ...timed, ...fault }) as Fault); // as `troubles` lists them
     new Injector(cluster, { faults, f, seed, noticeMs: random.pick([null, 300]), changes: null });
     cluster.tamper = (from, _, message) => (this.#isTroubled && effect.drops?.(from, message.kind) ? null : message);
-    const mains = random.shuffled(mainsOf(cluster.genesis.initial));
+    const mains = random.shuffled(mainMemberIds(cluster.genesis.initial));
     const doors = random.chance(0.3) ? mains.slice(0, 1) : mains;
     this.isQuiet = random.chance(0.2);
     this.title = `seed ${seed}, ${protocol} of ${n}: ${trouble} at [${this.victims}], clients at [${doors}]${this.isQuiet ? ', quiet' : ''}`;
@@ -144,7 +144,7 @@ export class WatchedRun {
     const { genesis } = this.cluster;
     const { members } = genesis.initial;
     const epochs = new EpochChain({ genesis, crypto: native });
-    const overview = new Overview({
+    const overview = new OverviewBuilder({
       genesis,
       epochs,
       localNode: members[localNode ?? -1]?.name,
@@ -196,7 +196,7 @@ export class WatchedRun {
     const open = { servedAt: Number.POSITIVE_INFINITY, endedAt: Number.POSITIVE_INFINITY, isRefused: false };
     this.#submissions.set(toHex(bundle.digest), { member, at: this.#now, ...open });
     const { meter, open: requests } = this.#telemetryOf(this.cluster.nodes[member]!);
-    requests.set(toHex(bundle.digest), meter.begin(`user-${member}-${this.#submissions.size % 3}`, 'receipt'));
+    requests.set(toHex(bundle.digest), meter.beginRequest(`user-${member}-${this.#submissions.size % 3}`, 'receipt'));
     this.cluster.submit(member, bundle);
   }
 
@@ -215,7 +215,7 @@ export class WatchedRun {
     for (const { block, certificate } of deliver) {
       own.header = block.headerBytes;
       if (certificate) own.certificate = encodeCertificate(certificate);
-      if (block.bundles.length > 0) own.meter.ordered();
+      if (block.bundles.length > 0) own.meter.onBlockOrdered();
       for (const digest of block.bundles.map((bundle) => toHex(bundle.digest))) {
         const submission = this.#submissions.get(digest)!;
         submission.servedAt = Math.min(submission.servedAt, now);
@@ -241,7 +241,7 @@ export class WatchedRun {
     if (core === null) return null;
     const { meter, certificate, header } = this.#telemetryOf(node);
     const { oldestMs } = core.explainMempool();
-    const service = meter.read(oldestMs ?? 0, writingMs);
+    const service = meter.collectFigures(oldestMs ?? 0, writingMs);
     const rest = { draining: false, version: '1', disk: null, controls: [], commits: [] };
     const report = { ...rest, explanation: core.explain(), service, writingMs, oldestMs, certificate, header };
     const decoded = decodeReport(encodeReport(report));

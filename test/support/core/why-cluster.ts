@@ -3,8 +3,8 @@
 import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
 import type { Cause } from '../../../daemon/inspect/why/causes.ts';
 import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
-import { type Asked, diagnoseNetwork, networkFormatter } from '../../../daemon/inspect/why/network.ts';
-import { describeCause, formatterOf } from '../../../daemon/inspect/why/words.ts';
+import { diagnoseNetwork, networkFormatter, type PolledReplica } from '../../../daemon/inspect/why/network.ts';
+import { createFormatter, describeCause } from '../../../daemon/inspect/why/words.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -40,7 +40,7 @@ export function give(cluster: Cluster, client: SimClient, ids: readonly number[]
   return bundle;
 }
 
-const askedOf = (cluster: Cluster): Asked[] =>
+const askedOf = (cluster: Cluster): PolledReplica[] =>
   cluster.nodes.map(({ id, core, writingMs }) => ({
     replica: id,
     report: core === null ? null : { explanation: core.explain(), draining: false, writingMs },
@@ -65,7 +65,7 @@ export function own(cluster: Cluster, id: number) {
   const { core, writingMs } = cluster.nodes[id]!;
   const explanation = core!.explain();
   const diagnosis = diagnose({ explanation, draining: false, writingMs });
-  const formatter = formatterOf(explanation, namesOf(cluster));
+  const formatter = createFormatter(explanation, namesOf(cluster));
   return { ...diagnosis, words: diagnosis.causes.map((cause) => describeCause(cause, formatter)) };
 }
 

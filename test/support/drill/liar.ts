@@ -8,7 +8,7 @@ import { passphraseSource } from '../../../daemon/config.ts';
 import { requestKinds } from '../../../daemon/inspect/why/service.ts';
 import { MemberNode } from '../../../daemon/node/member.ts';
 import type { PeerTransport } from '../../../daemon/ports.ts';
-import { takeSignals } from '../../../daemon/signals.ts';
+import { installSignalHandlers } from '../../../daemon/signals.ts';
 import { ServiceMeter } from '../../../daemon/telemetry/service-meter.ts';
 import { type SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { loadKey } from '../../../keys/keystore.ts';
@@ -44,15 +44,15 @@ const lying = (honest: PeerTransport): PeerTransport => ({
   broadcast(frame, channel) {
     for (const each of instead(frame)) honest.broadcast(each, channel);
   },
-  punish: (...args) => honest.punish(...args),
+  banPeer: (...args) => honest.banPeer(...args),
   connectedPeers: () => honest.connectedPeers(),
   close: () => honest.close(),
 });
 
 // The false report says that nothing is ordered, and that the real users and many others have failed for a minute.
-const { read } = ServiceMeter.prototype;
-ServiceMeter.prototype.read = function (...args) {
-  const figures = read.apply(this, args);
+const { collectFigures } = ServiceMeter.prototype;
+ServiceMeter.prototype.collectFigures = function (...args) {
+  const figures = collectFigures.apply(this, args);
   if (!tells('cries-wolf')) return figures;
   const real = figures.requests.flatMap(({ users }) => users.map(({ name }) => name));
   const names = new Set([...real, ...Array.from({ length: 20 }, (_, i) => `ghost-${i}`)]);
@@ -68,5 +68,5 @@ MemberNode.start = async (config, keys, logger, course) => {
   return start(config, keys, logger, course, { core: (_, membership) => ({ genesis } = membership), peers: lying });
 };
 
-takeSignals({ hold: true });
+installSignalHandlers({ hold: true });
 process.exitCode = await run(process.argv.slice(2));

@@ -7,7 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { connect, createServer as createTcpServer } from 'node:net';
 import { pipeline } from 'node:stream';
-import { fetchAnswer } from '../../../cli/shared/replica-http.ts';
+import { fetchJsonOrProblem } from '../../../cli/shared/replica-http.ts';
 import { FIRST_ANSWER_MS } from '../../../client/net/dial-times.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { exitNow } from '../../../daemon/exit.ts';
@@ -39,14 +39,17 @@ const dialAsClient = () =>
   );
 const dialAsMember = () =>
   new Promise<boolean>((resolve) => {
-    const events = { opened: () => resolve(true), failed: () => resolve(false) };
+    const events = { onOpen: () => resolve(true), onFailure: () => resolve(false) };
     dial({ url, keyHint: 'keyHint', tls: {}, options: defaultOptions, ...events });
   });
 
 await Promise.all([
   eventually('a client connects', dialAsClient),
   eventually('a member connects', dialAsMember),
-  eventually('HTTP answers', async () => 'status' in (await fetchAnswer('http://far.test:7000/', FIRST_ANSWER_MS))),
+  eventually(
+    'HTTP answers',
+    async () => 'status' in (await fetchJsonOrProblem('http://far.test:7000/', FIRST_ANSWER_MS)),
+  ),
 ]);
 console.log('done');
 exitNow(0);

@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { fetchAnswer } from '../../../cli/shared/replica-http.ts';
-import { lookupUntil } from '../../../client/net/lookup.ts';
+import { fetchJsonOrProblem } from '../../../cli/shared/replica-http.ts';
+import { abortableDnsLookup } from '../../../client/net/lookup.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { exitNow } from '../../../daemon/exit.ts';
 import { dial } from '../../../daemon/transport/dial.ts';
@@ -26,7 +26,7 @@ const zone: Zone = new Map([
 const { asked } = await nameServer(zone);
 const find = (name: string) =>
   new Promise((resolve) =>
-    lookupUntil()(name, { all: true }, (error, found) =>
+    abortableDnsLookup()(name, { all: true }, (error, found) =>
       resolve(error?.code ?? (found as { address: string }[]).map(({ address }) => address).join()),
     ),
   );
@@ -53,10 +53,17 @@ const open = (name: string) =>
   new Promise((resolve) =>
     openWebSocket(`ws://${name}:7001`, { open: () => resolve('open'), message() {}, closed: resolve }),
   );
-const get = (name: string) => fetchAnswer(`http://${name}:7000/`, 60_000);
+const get = (name: string) => fetchJsonOrProblem(`http://${name}:7000/`, 60_000);
 const dialPeer = (name: string) =>
   new Promise((failed) =>
-    dial({ url: `ws://${name}:7000`, keyHint: 'keyHint', tls: {}, options: defaultOptions, opened() {}, failed }),
+    dial({
+      url: `ws://${name}:7000`,
+      keyHint: 'keyHint',
+      tls: {},
+      options: defaultOptions,
+      onOpen() {},
+      onFailure: failed,
+    }),
   );
 
 // Each kind of caller asks for each of 20 dead names.

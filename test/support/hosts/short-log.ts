@@ -1,19 +1,19 @@
 // Runs the node of the given config with a retention of four blocks, which no config allows,
 // and by default with the exporting counter.
 
-import { orComplain } from '../../../cli/shared/errors.ts';
+import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../../daemon/config.ts';
 import { exitNow } from '../../../daemon/exit.ts';
-import { Life } from '../../../daemon/node/life.ts';
+import { NodeLifecycle } from '../../../daemon/node/life.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { createLogs } from '../../../daemon/telemetry/logging.ts';
 
 const config = {
   app: modulePath('test/support/export-app.ts'),
-  ...orComplain(loadConfig(process.argv[2]!)),
+  ...unwrapOrThrow(loadConfig(process.argv[2]!)),
   retainBlocks: 4,
 };
-const life = new Life(config, createLogs({ ...config.log, member: config.member }).logger);
+const life = new NodeLifecycle(config, createLogs({ ...config.log, member: config.member }).logger);
 process.on('SIGTERM', () => life.stop().then(() => exitNow(0)));
-await life.run(orComplain(loadGenesis(native, config.genesis)).genesis, process.argv[3] === '--observe');
+await life.run(unwrapOrThrow(loadGenesis(native, config.genesis)).genesis, process.argv[3] === '--observe');

@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Test } from 'tap';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { type Client, chainIdOf, connect } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { loadKey } from '../../../keys/keystore.ts';
@@ -62,7 +62,7 @@ export class LedgerNet extends EpochNet {
   async found(plan: LedgerPlan): Promise<void> {
     const { ok } = this;
     this.#plan = plan;
-    this.#port = await freePortRange('127.0.0.1', 18);
+    this.#port = await findFreePortRange('127.0.0.1', 18);
     mkdirSync(this.path('net'));
     writeFileSync(this.path('settings.json'), JSON.stringify(plan.settings));
     await Promise.all(['issuer', ...MEMBERS].map((name) => ok('keys', 'generate', `${name}.key`, '--unencrypted')));

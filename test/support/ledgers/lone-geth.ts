@@ -3,11 +3,11 @@
 
 import { mkdirSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
-import { bytesOf } from '../../../apps/drivers/evm/geth.ts';
+import { fromPrefixedHex } from '../../../apps/drivers/evm/geth.ts';
 import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { sha256 } from '../../../daemon/app/contract/driver.ts';
-import { appModule } from '../../../daemon/own-files.ts';
+import { resolveAppModule } from '../../../daemon/own-files.ts';
 import { isNoOp } from '../../../protocol/engine/no-op.ts';
 import { freePort } from '../hosts/epoch-net.ts';
 import { answersWith } from './balancer.ts';
@@ -51,7 +51,7 @@ export class LoneGeth {
   async open(callMsMax = 120_000): Promise<this> {
     this.url = `http://127.0.0.1:${await freePort()}`;
     this.app = await AppProcess.start({
-      module: appModule('evm'),
+      module: resolveAppModule('evm'),
       options: [
         '--rpc',
         this.url.slice('http://'.length),
@@ -92,7 +92,7 @@ export class LoneGeth {
   /** Orders the transactions under another key, a minute later, and returns the new head. */
   async seal(raws: readonly string[] = []): Promise<EthBlock> {
     this.second += 60;
-    await this.order(raws.map(bytesOf), sha256('other'));
+    await this.order(raws.map(fromPrefixedHex), sha256('other'));
     return this.call<EthBlock>('eth_getBlockByNumber', 'latest', false);
   }
 

@@ -4,9 +4,16 @@
 // Transactions are encoded as usual, but their signature is only the sender's number, so that thousands cost nothing.
 
 import { RLP } from '@ethereumjs/rlp';
-import { Backlog, doneMessageOf } from '../../../apps/drivers/evm/backlog.ts';
+import { Backlog, encodeDoneMessage } from '../../../apps/drivers/evm/backlog.ts';
 import { debtKinds } from '../../../apps/drivers/evm/debts.ts';
-import { baseFeeAfter, bytesOf, type EvmHead, type Geth, GethError, quantity } from '../../../apps/drivers/evm/geth.ts';
+import {
+  baseFeeAfter,
+  type EvmHead,
+  fromPrefixedHex,
+  type Geth,
+  GethError,
+  toHexQuantity,
+} from '../../../apps/drivers/evm/geth.ts';
 import { PendingPool } from '../../../apps/drivers/evm/pool.ts';
 import { chooseBlock } from '../../../apps/drivers/evm/seal.ts';
 import type { EvmAccount, Senders } from '../../../apps/drivers/evm/senders.ts';
@@ -38,7 +45,7 @@ const addressOf = (sender: number): string => `0x${sender.toString(16).padStart(
 export class ModelChain {
   head: EvmHead = {
     ...{ hash: `0x${'00'.repeat(32)}`, mixHash: '', extraData: '', number: '0x0', timestamp: '0x0' },
-    ...{ gasUsed: '0x0', gasLimit: quantity(GAS_LIMIT), baseFeePerGas: '0x7', withdrawals: [] },
+    ...{ gasUsed: '0x0', gasLimit: toHexQuantity(GAS_LIMIT), baseFeePerGas: '0x7', withdrawals: [] },
   };
   backlog!: Backlog;
   /** All of geth's work, and the part that a block has paid for. */
@@ -88,7 +95,7 @@ export class ModelChain {
   get records(): number[] {
     const queues = [...MEMBERS, 'non-members'];
     const seconds = queues.flatMap((queue) =>
-      debtKinds.map((kind) => this.backlog.debts.secondsOf(`record ${kind}`, queue)),
+      debtKinds.map((kind) => this.backlog.debts.remainingSeconds(`record ${kind}`, queue)),
     );
     return seconds.map((each) => (each * GAS_LIMIT) / 300 / queues.length);
   }
@@ -122,9 +129,9 @@ export class ModelChain {
 
   /** Orders messages under a key, as one block of synod. */
   async order(key: string, raws: readonly (string | Uint8Array)[], time = 1_000 * Number(this.head.timestamp)) {
-    const messages = raws.map((raw) => (typeof raw === 'string' ? bytesOf(raw) : raw));
+    const messages = raws.map((raw) => (typeof raw === 'string' ? fromPrefixedHex(raw) : raw));
     const keys = raws.map(() => key);
-    await this.#pool.learn(await this.backlog.add(messages, keys, time, { members: MEMBERS, quorum: 3 }));
+    await this.#pool.addFromLog(await this.backlog.add(messages, keys, time, { members: MEMBERS, quorum: 3 }));
   }
 
   /** Users send these to the honest member. Returns a promise for each one's answer. */
@@ -142,7 +149,7 @@ export class ModelChain {
 
   /** The honest member submits what its pool has. */
   async propose(): Promise<void> {
-    await this.#pool.submit();
+    await this.#pool.submitDue();
     await this.beforeOwn?.();
     this.beforeOwn = undefined;
     await this.order(this.honest, this.#outbox.splice(0));
@@ -151,8 +158,8 @@ export class ModelChain {
   /** Seals the next block as early as the rules allow, if a quorum is done at once. Returns its transactions. */
   async seal(): Promise<readonly string[]> {
     const { backlog, head } = this;
-    for (const key of MEMBERS) await this.order(key, [doneMessageOf(head)]);
-    const timestamp = backlog.dueAt(1);
+    for (const key of MEMBERS) await this.order(key, [encodeDoneMessage(head)]);
+    const timestamp = backlog.nextSealTime(1);
     const built = await chooseBlock({
       ...{ backlog, timestamp, gasLimit: GAS_LIMIT, isAmsterdam: false, seed: head.hash, senders: this.#senders },
       build: async (raws, withdrawals) => ({ ...this.#execute(raws), raws, withdrawals }),
@@ -170,23 +177,23 @@ export class ModelChain {
       WORK.build +
       WORK.read * (built.raws.length + built.authorizations);
     this.head = {
-      ...{ ...head, number: quantity(number), hash: `0x${number.toString(16).padStart(64, '0')}` },
+      ...{ ...head, number: toHexQuantity(number), hash: `0x${number.toString(16).padStart(64, '0')}` },
       ...{
-        timestamp: quantity(timestamp),
-        gasUsed: quantity(built.gasUsed),
-        baseFeePerGas: quantity(baseFeeAfter(head)),
+        timestamp: toHexQuantity(timestamp),
+        gasUsed: toHexQuantity(built.gasUsed),
+        baseFeePerGas: toHexQuantity(baseFeeAfter(head)),
       },
       withdrawals: this.forgetsDebts ? [] : built.withdrawals,
     };
     this.restart();
-    this.#pool.sealed(backlog);
+    this.#pool.onBlockSealed(backlog);
     return built.raws;
   }
 
   /** Answers the users who still wait, so that no timer outlives the test. */
   async close(): Promise<void> {
     this.#pending.clear();
-    await this.#pool.submit();
+    await this.#pool.submitDue();
   }
 
   #accountOf(address: string): EvmAccount {

@@ -26,8 +26,8 @@ class TrustsWaitingChanges extends Wrong {
 
   protected override makeCore(recovery: CoreRecovery): Core {
     const core = super.makeCore(recovery);
-    const takeOver = core.takeOver.bind(core);
-    core.takeOver = (before) => {
+    const takeOver = core.inheritFrom.bind(core);
+    core.inheritFrom = (before) => {
       const lanes = pbftStateOf(before)!.lanes; // these runs use only PBFT
       const { held } = lanes;
       lanes.held = new Map();
@@ -63,7 +63,7 @@ class AcknowledgesRelays extends Wrong {
     for (const input of inputs) {
       if (input.type !== 'message' || input.signed.kind !== 'batch') continue;
       const { sender, message } = input.signed;
-      if (message.flight > 0 && sender !== s.self) s.paths.acks.set(sender, message.flight);
+      if (message.flight > 0 && sender !== s.self) s.paths.pendingAcks.set(sender, message.flight);
     }
     return inputs;
   }

@@ -4,15 +4,15 @@ import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Height, ReplicaId } from '../../../protocol/base/types.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { CheapPaxos } from '../../../protocol/paxos/cheap.ts';
-import type { Cast } from '../../../protocol/paxos/learner.ts';
+import type { Acceptance } from '../../../protocol/paxos/learner.ts';
 import { MultiPaxos } from '../../../protocol/paxos/multi.ts';
 import { type PlantedBug, patched } from './pbft.ts';
 
-const { configure } = Acceptor.prototype;
+const { recordWorkingSet } = Acceptor.prototype;
 // The cast exposes protected methods.
 const multi = MultiPaxos.prototype as unknown as {
   isPromiseQuorum: object;
-  isAcceptQuorum: (voters: readonly ReplicaId[], slot: Height, cast: Cast) => boolean;
+  isAcceptQuorum: (voters: readonly ReplicaId[], slot: Height, cast: Acceptance) => boolean;
 };
 const cheap = CheapPaxos as unknown as { readonly prototype: Record<string, unknown> };
 
@@ -43,7 +43,12 @@ export const PLANTED_CHEAP: readonly PlantedBug[] = [
     name: 'all of a working set but one are enough',
     Replica: SimReplica,
     plant: patched(cheap, {
-      isAcceptQuorum(this: { readonly acceptor: Acceptor }, voters: readonly ReplicaId[], slot: Height, cast: Cast) {
+      isAcceptQuorum(
+        this: { readonly acceptor: Acceptor },
+        voters: readonly ReplicaId[],
+        slot: Height,
+        cast: Acceptance,
+      ) {
         const { working } = this.acceptor;
         if (multi.isAcceptQuorum.call(this, voters, slot, cast)) return true;
         if (working === null || working.ballot !== cast.ballot || slot <= working.cutoff) return false;
@@ -58,10 +63,10 @@ export const PLANTED_CHEAP: readonly PlantedBug[] = [
     name: 'a working set is forgotten over a restart',
     Replica: SimReplica,
     plant: patched(Acceptor, {
-      configure(this: Acceptor, host, working, leader) {
+      recordWorkingSet(this: Acceptor, host, working, leader) {
         const { records } = host.out;
         const before = records.length;
-        const done = configure.call(this, host, working, leader);
+        const done = recordWorkingSet.call(this, host, working, leader);
         for (let i = records.length - 1; i >= before; i--) if (records[i]!.type === 'hard-state') records.splice(i, 1);
         return done;
       },

@@ -5,7 +5,7 @@ import type { Quorums } from '../../../protocol/base/quorum.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { FastPaxos } from '../../../protocol/paxos/fast.ts';
-import { highest } from '../../../protocol/paxos/proposer.ts';
+import { pickHighestBallot } from '../../../protocol/paxos/proposer.ts';
 import { type PlantedBug, patched } from './pbft.ts';
 
 // The cast exposes protected methods.
@@ -43,8 +43,8 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
     name: 'a collision is settled by any value, also where one may have been chosen',
     Replica: SimReplica,
     plant: patched(fast, {
-      pickRequiredValue: (reports: Parameters<typeof highest>[0], asked: number) => {
-        const bound = highest(reports, asked);
+      pickRequiredValue: (reports: Parameters<typeof pickHighestBallot>[0], asked: number) => {
+        const bound = pickHighestBallot(reports, asked);
         const last = reports.findLast(({ ballot }) => ballot === bound.ballot)!; // the highest is one of them
         return { ...bound, hash: last.hash, holders: [last.by] };
       },
@@ -60,7 +60,7 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
       accept(this: Acceptor, host, ballot, value, options) {
         const held = this.acceptedIn(value.header.height);
         // As if the slot were free.
-        if (options?.fast === true && held !== undefined) this.forget(value.header.height);
+        if (options?.fast === true && held !== undefined) this.discardUpTo(value.header.height);
         return accept.call(this, host, ballot, value, options);
       },
     }),

@@ -2,7 +2,7 @@
 
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { CrashCore } from '../../../protocol/crash/core.ts';
-import type { Lead } from '../../../protocol/crash/leadership-transfer.ts';
+import type { TransferHooks } from '../../../protocol/crash/leadership-transfer.ts';
 import { MultiPaxos } from '../../../protocol/paxos/multi.ts';
 import { Raft } from '../../../protocol/raft/raft.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../../../protocol/wire/replica-messages.ts';
@@ -10,13 +10,13 @@ import { asVerified } from '../../../protocol/wire/replica-messages.ts';
 import { type PlantedBug, Wrong } from './pbft.ts';
 
 /** Patches the protected code for leadership transfer. */
-const patchedLead = (change: (found: Lead, core: CrashCore) => Lead) => (): (() => void) => {
+const patchedLead = (change: (found: TransferHooks, core: CrashCore) => TransferHooks) => (): (() => void) => {
   const takeOut = [Raft.prototype, MultiPaxos.prototype].map((prototype) => {
     const before = Object.getOwnPropertyDescriptor(prototype, 'transferHooks')!;
     Object.defineProperty(prototype, 'transferHooks', {
       configurable: true,
       get(this: CrashCore) {
-        const found: Lead | null = before.get!.call(this);
+        const found: TransferHooks | null = before.get!.call(this);
         return found && change(found, this);
       },
     });
@@ -28,20 +28,20 @@ const patchedLead = (change: (found: Lead, core: CrashCore) => Lead) => (): (() 
 };
 
 /** The leader tells a lagging successor to start an election. */
-export const waitsForNobody = patchedLead((found) => ({ ...found, holdsAll: () => true }));
+export const waitsForNobody = patchedLead((found) => ({ ...found, isCaughtUp: () => true }));
 
 /** The leader tells its successor to start an election, but keeps leading. */
 export const goesOnLeading = patchedLead((found, core) => ({
   ...found,
-  yieldTo: (replica) => {
+  transferTo: (replica) => {
     // The cast exposes the core's protected state and output.
-    const { s } = core as unknown as { readonly s: { epoch: never; out: { say(to: unknown, what: object): void } } };
+    const { s } = core as unknown as { readonly s: { epoch: never; out: { sendTo(to: unknown, what: object): void } } };
     const view = core.explain().view as number;
     const n = core.explain().peers.length + 1;
     const isRaft = core instanceof Raft;
     const term = Math.floor(view / n);
     const what = isRaft ? { kind: 'timeout-now', term } : { kind: 'take-over', ballot: view };
-    s.out.say(replica, { ...what, epoch: s.epoch });
+    s.out.sendTo(replica, { ...what, epoch: s.epoch });
   },
 }));
 

@@ -10,7 +10,7 @@ import {
   type Write,
 } from '../../../daemon/loop/persister.ts';
 import { VoteGuard } from '../../../keys/guard/rules.ts';
-import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';
+import { decodeSignState, encodeSignState, initialSignState } from '../../../keys/guard/sign-state.ts';
 import type { CheckName } from '../../../lab/sim/checks/checks.ts';
 import { type RunResult, type SimulationOptions, simulate } from '../../../lab/sim/run.ts';
 import { type Carrier, SimReplica } from '../../../lab/sim/world/replica.ts';
@@ -107,7 +107,7 @@ const put = (s: PbftState, fields: Partial<PbftState>): PbftState => Object.assi
 class SlowIsNeverJudged extends Wrong {
   protected override spoil(s: PbftState): void {
     s.suspicion.lateMs = 0;
-    s.movedAt = s.now;
+    s.progressAt = s.now;
   }
 }
 
@@ -152,14 +152,14 @@ class HastyPersister extends Persister {
   override get isWriting(): boolean {
     return this.#missing.size > 0;
   }
-  override begin(): Write {
-    const write = super.begin();
+  override beginWrite(): Write {
+    const write = super.beginWrite();
     if (write.records.length > 0) this.#missing.add('log');
     if (write.guard) this.#missing.add('guard');
-    for (const file of this.#missing) super.stored(file);
+    for (const file of this.#missing) super.onFileDurable(file);
     return write;
   }
-  override stored(file: StoredIn): boolean {
+  override onFileDurable(file: StoredIn): boolean {
     this.#missing.delete(file);
     return this.#missing.size === 0;
   }
@@ -177,8 +177,8 @@ export class SpeaksTooSoon extends SimReplica {
 class FloorTooEarly extends SimReplica {
   protected override persisterOf(parts: PersisterParts): Persister {
     const persister = super.persisterOf(parts);
-    const begin = persister.begin.bind(persister);
-    persister.begin = () => {
+    const begin = persister.beginWrite.bind(persister);
+    persister.beginWrite = () => {
       const write = begin();
       parts.log.moveFloor(this.guard.rules.content.floor);
       return write;
@@ -193,40 +193,40 @@ class CountsWhatIsRefused extends SimReplica {
     const { guard } = this;
     let pledged = 0;
     const rules: PersisterParts['guard']['rules'] = {
-      rememberAllowed: (batch, refused) => {
+      recordAllowedPledges: (batch, refused) => {
         const pledges = batch.pledges.filter(() => ++pledged % 20 !== 0);
-        return guard.rules.rememberAllowed({ ...batch, pledges }, refused);
+        return guard.rules.recordAllowedPledges({ ...batch, pledges }, refused);
       },
-      leadIfAllowed: (...of) => guard.rules.leadIfAllowed(...of),
+      tryRecordLead: (...of) => guard.rules.tryRecordLead(...of),
       readmit: (terms) => guard.rules.readmit(terms),
     };
     const counted = (input: Input): Input =>
       input.type === 'refused' ? { type: 'own', signed: this.world.sign(this.id, input.pledge) } : input;
-    const back: PersisterParts['back'] = (inputs) => parts.back(inputs.map(counted));
-    return super.persisterOf({ ...parts, guard: { rules, floor: guard.floor }, back });
+    const back: PersisterParts['returnToCore'] = (inputs) => parts.returnToCore(inputs.map(counted));
+    return super.persisterOf({ ...parts, guard: { rules, floor: guard.floor }, returnToCore: back });
   }
 }
 
 /** Pledges that arrive during a write are promised at once, and sent with the pledges of that write. */
 class JoinsTheWrite extends SimReplica {
   protected override persisterOf(parts: PersisterParts): Persister {
-    const { log, guard, voice, back } = parts;
+    const { log, guard, sender, returnToCore } = parts;
     const persister = super.persisterOf(parts);
-    const take = persister.take.bind(persister);
-    const stored = persister.stored.bind(persister);
+    const take = persister.sendAndQueueWrite.bind(persister);
+    const stored = persister.onFileDurable.bind(persister);
     const late: EncodedPledge[] = [];
-    persister.take = (ready) => {
+    persister.sendAndQueueWrite = (ready) => {
       if (!persister.isWriting) return take(ready);
       const pledges = ready.pledges.map((each) => ({ ...each, payload: encodePayload(each.pledge) }));
       const batch = { pledges, lock: null, log: log.position, decided: log.head };
-      late.push(...guard.rules.rememberAllowed(batch, () => {}));
+      late.push(...guard.rules.recordAllowedPledges(batch, () => {}));
       take({ ...ready, pledges: [] });
     };
-    persister.stored = (file) => {
+    persister.onFileDurable = (file) => {
       for (const each of file === 'guard' ? late.splice(0) : []) {
-        const signed = voice.sign(each)!; // promised, and written as far as the guard knows
-        voice.send('all', signed);
-        back([{ type: 'own', signed }]);
+        const signed = sender.signPledge(each)!; // promised, and written as far as the guard knows
+        sender.send('all', signed);
+        returnToCore([{ type: 'own', signed }]);
       }
       return stored(file);
     };
@@ -292,8 +292,8 @@ class EquivocationAccepted extends Wrong {
   protected override persisterOf(parts: PersisterParts): Persister {
     const { guard } = this;
     const rules: PersisterParts['guard']['rules'] = {
-      rememberAllowed: ({ pledges }) => pledges,
-      leadIfAllowed: (...of) => guard.rules.leadIfAllowed(...of),
+      recordAllowedPledges: ({ pledges }) => pledges,
+      tryRecordLead: (...of) => guard.rules.tryRecordLead(...of),
       readmit: (terms) => guard.rules.readmit(terms),
     };
     return super.persisterOf({ ...parts, guard: { rules, floor: guard.floor } });
@@ -308,7 +308,7 @@ class CheckpointOfFew extends Wrong {
     if (this.#spoilt.has(s)) return;
     this.#spoilt.add(s);
     const checkpoints = new Checkpoints({ ...s.quorums, quorum: s.quorums.oneHonest }, s.parameters.checkpointInterval);
-    if (s.checkpoints.stable !== null) checkpoints.adopt(s.checkpoints.stable);
+    if (s.checkpoints.stable !== null) checkpoints.adoptStable(s.checkpoints.stable);
     put(s, { checkpoints });
   }
 }
@@ -316,8 +316,8 @@ class CheckpointOfFew extends Wrong {
 class VotesOfOtherViews extends Wrong {
   protected override makeCore(recovery: CoreRecovery): Core {
     const core = super.makeCore(recovery);
-    const wants = core.wants.bind(core);
-    core.wants = (message, sender, others) =>
+    const wants = core.isWorthVerifying.bind(core);
+    core.isWorthVerifying = (message, sender, others) =>
       message.kind === 'prepare' || message.kind === 'commit' || wants(message, sender, others);
     return core;
   }
@@ -405,7 +405,7 @@ class TimeRunsBack extends Wrong {
 class NoQuarantine extends SimReplica {
   override boot(): void {
     const state = decodeSignState(this.guard.file)!; // written here
-    if (state.quarantined) this.guard.file = encodeSignState(firstState(state, asEpoch(0), false));
+    if (state.quarantined) this.guard.file = encodeSignState(initialSignState(state, asEpoch(0), false));
     super.boot();
   }
 }
@@ -416,7 +416,7 @@ class QuarantineOfOneEpoch extends SimReplica {
     const { epoch } = this.epoch;
     if (recovery.quarantine === null || epoch === 0) return super.makeCore(recovery);
     const state = decodeSignState(this.guard.file)!; // written here
-    this.guard.file = encodeSignState(firstState(state, epoch, false));
+    this.guard.file = encodeSignState(initialSignState(state, epoch, false));
     this.guard.open(epoch);
     return super.makeCore({ ...recovery, quarantine: null, guard: this.guard.recovery });
   }
@@ -436,9 +436,9 @@ export class BoundFromNothing extends Wrong {
 /** Ends the quarantine as soon as the peers answer, before their proven height is passed. */
 class QuarantineTooShort extends Wrong {
   protected override spoil({ quarantine, prepared, quorums, chainState, view, out }: PbftState): void {
-    if (quarantine === null || quarantine.asked || prepared === null) return;
+    if (quarantine === null || quarantine.isReadmissionRequested || prepared === null) return;
     if (quarantine.answered.size < quorums.quorum) return;
-    Object.assign(quarantine, { asked: true });
+    Object.assign(quarantine, { isReadmissionRequested: true });
     Object.assign(out, { readmit: { view: view.number, height: chainState.height, prepared } });
   }
 }
@@ -516,7 +516,7 @@ export const patched =
   };
 
 const setSession = SessionTable.prototype.set;
-const { written } = VoteGuard.prototype;
+const { onWriteDurable } = VoteGuard.prototype;
 
 export const PLANTED: readonly PlantedBug[] = [
   // These two run 900 simulated seconds longer before they are caught.
@@ -563,11 +563,11 @@ export const PLANTED: readonly PlantedBug[] = [
     name: 'a mark counts as durable with a write that began before it',
     Replica: JoinsTheWrite,
     plant: patched(VoteGuard, {
-      written(this: VoteGuard) {
-        written.call(this);
+      onWriteDurable(this: VoteGuard) {
+        onWriteDurable.call(this);
         if (!this.isWriteDue) return;
         this.beginWrite();
-        written.call(this);
+        onWriteDurable.call(this);
       },
     }),
     seedsMax: 3,
@@ -715,7 +715,7 @@ export const PLANTED: readonly PlantedBug[] = [
   {
     name: 'a checkpoint does not restore the sessions',
     Replica: SimReplica,
-    plant: patched(SessionTable, { restore: () => undefined }),
+    plant: patched(SessionTable, { restoreBucket: () => undefined }),
     seedsMax: 10,
     by: ['no-invariant-breaks', 'session-order', 'exactly-once', 'everything-is-ordered'],
   },
@@ -723,8 +723,8 @@ export const PLANTED: readonly PlantedBug[] = [
     name: 'a checkpoint forgets all sessions',
     Replica: SimReplica,
     plant: patched(SessionTable, {
-      forget(this: SessionTable) {
-        for (let bucket = 0; bucket < SESSION_BUCKETS; bucket++) this.restore(bucket, new Uint8Array(0));
+      evictExpired(this: SessionTable) {
+        for (let bucket = 0; bucket < SESSION_BUCKETS; bucket++) this.restoreBucket(bucket, new Uint8Array(0));
       },
     }),
     seedsMax: 20,
@@ -740,7 +740,7 @@ export const PLANTED: readonly PlantedBug[] = [
   {
     name: 'nobody counts who votes',
     Replica: SimReplica,
-    plant: patched(Turnout, { heard: () => {} }),
+    plant: patched(Turnout, { recordVote: () => {} }),
     seedsMax: 20,
     by: ['silence-is-known'],
   },

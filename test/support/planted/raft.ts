@@ -6,7 +6,7 @@ import { EntryLog } from '../../../protocol/raft/log.ts';
 import { Progress } from '../../../protocol/raft/progress.ts';
 import { type PlantedBug, patched, SpeaksTooSoon } from './pbft.ts';
 
-const { heldBy } = Progress.prototype;
+const { highestIndexHeldBy } = Progress.prototype;
 const end = Object.getOwnPropertyDescriptor(EntryLog.prototype, 'end')!.get!;
 
 /** Replaces the getter `end`. */
@@ -38,7 +38,7 @@ export const anyLogIsUpToDate = patchedEnd((found) => ({
   last: asHeight(2 ** 40),
 }));
 /** Figure 8: an entry of any term is committed by counting. */
-export const anyTermCounts = patched(EntryLog, { mayCount: (height) => height > 0 });
+export const anyTermCounts = patched(EntryLog, { canCommitByCounting: (height) => height > 0 });
 export const everythingMatches = patched(EntryLog, { matches: () => true });
 
 export const PLANTED_RAFT: readonly PlantedBug[] = [
@@ -65,8 +65,8 @@ export const PLANTED_RAFT: readonly PlantedBug[] = [
     name: 'one less than a majority commits an entry',
     Replica: SimReplica,
     plant: patched(Progress, {
-      heldBy(quorum) {
-        return heldBy.call(this, quorum - 1);
+      highestIndexHeldBy(quorum) {
+        return highestIndexHeldBy.call(this, quorum - 1);
       },
     }),
     seed: 27,

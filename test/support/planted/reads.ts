@@ -32,8 +32,8 @@ class Unconfirmed extends SimReplica {
  * and a third replica waits to lead (reads.test.ts).
  */
 export const PLANTED_LEASES = {
-  'a restarted acceptor does not wait out what it may have granted': patched(Lease, { restarted: () => undefined }),
-  'an acceptor promises to others while its grant lasts': patched(Lease, { binds: () => false }),
+  'a restarted acceptor does not wait out what it may have granted': patched(Lease, { onRestart: () => undefined }),
+  'an acceptor promises to others while its grant lasts': patched(Lease, { forbidsPromiseTo: () => false }),
 };
 
 export const PLANTED_READS: readonly PlantedPaxosBug[] = (['raft', 'multi-paxos'] as const).map((protocol) => ({

@@ -3,7 +3,7 @@
 
 import type { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
-import { suspecting } from '../../../protocol/pbft/suspicion.ts';
+import { countSuspectingPeers } from '../../../protocol/pbft/suspicion.ts';
 import { Wrong } from './pbft.ts';
 
 /** Returns the class of a replica whose state is spoiled in each step. */
@@ -26,7 +26,7 @@ export const WEAKENINGS = {
     for (const { relayedAt } of s.lanes.held.values()) for (const peer of s.peers.keys()) relayedAt.set(peer, 0);
   }),
   'LANE-7: a backup forgets what was ordered on credit': spoiledBy((s) => {
-    for (const batch of s.lanes.held.values()) batch.isLent = false;
+    for (const batch of s.lanes.held.values()) batch.isOnCredit = false;
   }),
   'LANE-8: a backup times only its own lane': spoiledBy((s) => {
     for (const batch of s.lanes.held.values()) if (batch.owner !== s.self) batch.dueAt = null;
@@ -35,14 +35,14 @@ export const WEAKENINGS = {
     for (const batch of s.lanes.held.values())
       if (batch.stuckAt !== null) Object.assign(batch, { stuckAt: null, dueAt: batch.quorumAt });
   }),
-  'LANE-10: nobody relays compact blocks': spoiledBy((s) => s.rebuilt.clear()),
+  'LANE-10: nobody relays compact blocks': spoiledBy((s) => s.relayableBlocks.clear()),
   'PBFT-VC-1: a standstill is only lateness': spoiledBy((s) => {
-    s.movedAt = s.now;
+    s.progressAt = s.now;
   }),
   'PBFT-VC-6: readmissions follow each other without a gap': spoiledBy((s) => {
     s.suspicion.readmitAt = 0;
   }),
   'PBFT-VC-7: f suspicions are joined': spoiledBy((s) => {
-    if (suspecting(s) >= s.quorums.f) s.view.suspected = { reason: 'others suspect the primary', at: s.now };
+    if (countSuspectingPeers(s) >= s.quorums.f) s.view.suspected = { reason: 'others suspect the primary', at: s.now };
   }),
 } as const;

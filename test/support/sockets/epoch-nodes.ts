@@ -4,7 +4,7 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import type { WebSocket, WebSocketServer } from 'ws';
-import { bindingOf } from '../../../client/net/tls.ts';
+import { tlsChannelBinding } from '../../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
@@ -59,7 +59,7 @@ export class EpochNode {
   async start(): Promise<this> {
     const server = tlsWebSocketServer(this.#port);
     server.on('connection', (socket, request) => {
-      const api = new Api(socket, this, bindingOf(request.socket));
+      const api = new Api(socket, this, tlsChannelBinding(request.socket));
       this.#apis.add(api);
       socket.on('close', () => this.#apis.delete(api));
     });
@@ -159,7 +159,7 @@ class Api {
     const { world, known, key } = this.#node;
     // Without epoch proofs, the node claims an unknown epoch.
     const epoch = asEpoch(world.documents[known]!.epoch + (tells ? 0 : 1));
-    const message = this.#session?.renew({ key: key.publicKey, epoch }) ?? null;
+    const message = this.#session?.changeOwnKey({ key: key.publicKey, epoch }) ?? null;
     if (message === null) return;
     this.send(message);
     if (tells) this.tellLinks();

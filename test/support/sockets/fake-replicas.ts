@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import type { WebSocket, WebSocketServer } from 'ws';
 import { type Client, ClientError, type ClientOptions, connect, type FollowedBlock } from '../../../client/index.ts';
-import { bindingOf } from '../../../client/net/tls.ts';
+import { tlsChannelBinding } from '../../../client/net/tls.ts';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { asEpoch, asHeight, asReplicaId, asView, type ReplicaId } from '../../../protocol/base/types.ts';
@@ -268,7 +268,7 @@ export class Replica {
 
   async start(): Promise<void> {
     const server = tlsWebSocketServer(this.#port);
-    server.on('connection', (socket, request) => new Api(socket, this, bindingOf(request.socket)));
+    server.on('connection', (socket, request) => new Api(socket, this, tlsChannelBinding(request.socket)));
     await once(server, 'listening');
     this.#port = (server.address() as AddressInfo).port;
     this.#server = server;

@@ -7,13 +7,13 @@ import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Access } from '../../../daemon/access/access.ts';
 import { isBug } from '../../../daemon/gateway/failures.ts';
-import { Finality, type UnavailableBlocks } from '../../../daemon/gateway/finality.ts';
+import { RefusalFinality, type UnavailableBlocks } from '../../../daemon/gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../../../daemon/gateway/gateway.ts';
 import type { GatewayLimits } from '../../../daemon/gateway/limits.ts';
 import type { CertificateWatcher } from '../../../daemon/http/certificate.ts';
 import { HttpApi, type HttpListen } from '../../../daemon/http/http-api.ts';
 import type { HttpLimits } from '../../../daemon/http/limits.ts';
-import { Incidents } from '../../../daemon/inspect/reports/incidents.ts';
+import { IncidentTracker } from '../../../daemon/inspect/reports/incidents.ts';
 import type { Report } from '../../../daemon/inspect/why/schema.ts';
 import type { AdmissionResult, ReadPoint, ReplicaEvents, ReplicaPort } from '../../../daemon/ports.ts';
 import type { EvidenceSource } from '../../../daemon/replica/evidence-book.ts';
@@ -31,13 +31,13 @@ import type { Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
 import type { Grant } from '../../../protocol/chain/grant.ts';
 import type { CoreEvent, Decided, EpochEnd } from '../../../protocol/core.ts';
 import type { Proven } from '../../../protocol/engine/crash-proof.ts';
-import { type Grants, grantAt } from '../../../protocol/engine/grants.ts';
+import { activeGrantAt, type Grants } from '../../../protocol/engine/grants.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad } from '../../../protocol/explanation.ts';
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../../protocol/verify/verify.ts';
 import {
   type BundleAdmission,
   type GatewayMessage,
-  provesItself,
+  needsNoSignature,
   type StreamedBlock,
 } from '../../../protocol/wire/client-messages.ts';
 import {
@@ -124,7 +124,7 @@ export class FakeReplica implements ReplicaPort {
   }
 
   grantOf(key: Uint8Array): Grant | null {
-    return grantAt(this.grants(), key, Date.now());
+    return activeGrantAt(this.grants(), key, Date.now());
   }
 
   submit(bundle: SignedBundle): boolean {
@@ -141,15 +141,15 @@ export class FakeReplica implements ReplicaPort {
   readPoint = () => Promise.resolve(this.point);
 
   admit(digest: Hash, code: AdmissionResult): void {
-    for (const events of this.#subscribers) events.admission?.(digest, code);
+    for (const events of this.#subscribers) events.onAdmission?.(digest, code);
   }
 
   endEpoch(end: EpochEnd): void {
-    for (const events of this.#subscribers) events.ended?.(end, Promise.resolve(true));
+    for (const events of this.#subscribers) events.onEpochEnded?.(end, Promise.resolve(true));
   }
 
   emit(event: CoreEvent): void {
-    for (const events of this.#subscribers) events.event?.(event);
+    for (const events of this.#subscribers) events.onCoreEvent?.(event);
   }
 
   explain(): Explanation {
@@ -158,7 +158,7 @@ export class FakeReplica implements ReplicaPort {
 
   explainHeight = (height: Height) => ({ ...this.unproposed, height });
   explainBundle = () => this.nowhere;
-  writingMs = () => 0;
+  currentWriteMs = () => 0;
   load: UplinkLoad = {
     isFull: false,
     wasFull: false,
@@ -167,7 +167,7 @@ export class FakeReplica implements ReplicaPort {
     bundleBytes: 1 << 20,
     lagMs: 0,
   };
-  uplink = () => this.load;
+  uplinkLoad = () => this.load;
 
   head() {
     return this.#head;
@@ -201,7 +201,7 @@ export class FakeReplica implements ReplicaPort {
     this.#head = { height: last.block.header.height, hash: last.block.hash, certificate: last.certificate };
     this.blocks.push(...decided);
     this.#writes = this.#writes.then(turn).then(() => this.log.write(decided.flatMap(recordsOf)));
-    for (const events of this.#subscribers) events.decided?.(decided as Proven[]);
+    for (const events of this.#subscribers) events.onDecided?.(decided as Proven[]);
     return this.#writes.then(() => undefined);
   }
 
@@ -355,7 +355,7 @@ export class GatewayClient {
     if (!equalBytes(sender, replicas[1]!.publicKey)) throw new Error('another sender');
     const said = message as GatewayMessage; // the kind was checked
     // [WIRE-18]
-    if (provesItself(said)) {
+    if (needsNoSignature(said)) {
       if (signature.some((byte) => byte !== 0)) throw new Error('signed for nobody');
     } else if (!native.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
       throw new Error('a bad signature');
@@ -391,7 +391,7 @@ interface WorldOptions {
   readonly trouble?: () => Partial<Report>;
   readonly app?: GatewayOptions['app'];
   readonly detail?: GatewayOptions['detail'];
-  readonly access?: Pick<Access, 'admit'>;
+  readonly access?: Pick<Access, 'authorize'>;
   readonly mayRead?: GatewayOptions['mayRead'];
   readonly evidence?: EvidenceSource;
   /** The clock of the gateway and its budget. */
@@ -413,16 +413,16 @@ const httpSigner: ClientSigner = {
 export async function world(test: { teardown(done: () => unknown): void }, options: WorldOptions = {}): Promise<World> {
   const replica = await FakeReplica.open(options.parameters);
   const metrics = new Metrics();
-  metrics.watch(replica, 'node-1');
+  metrics.attachReplica(replica, 'node-1');
   const self = replicas[1]!;
   // The cast: only kinds of frames get here.
   const signStatement = (kind: string, payload: Bytes) => self.sign(frameSigningBytes(chainId, kind as Kind, payload));
   const epochs = new EpochChain({ genesis, crypto: native });
   // As in a node, the HTTP API knows the same ends as the gateway.
-  if (options.epochs) epochs.endOf = options.epochs.endOf.bind(options.epochs);
+  if (options.epochs) epochs.endBlockOf = options.epochs.endBlockOf.bind(options.epochs);
   const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
   const feed = new Reporter({
-    incidents: new Incidents('node-1', { at: Date.now(), incidents: [] }, () => {}),
+    incidents: new IncidentTracker('node-1', { at: Date.now(), incidents: [] }, () => {}),
     replica,
     epochs,
     name: 'node-1',
@@ -435,9 +435,9 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   const errors: unknown[] = [];
   const gateway = new Gateway({
     onError: (error) => errors.push(error),
-    report: () => feed.encoded(),
+    report: () => feed.encodedReport(),
     app: options.app,
-    finality: new Finality({
+    finality: new RefusalFinality({
       log: replica.log,
       unavailableBlocks: options.unavailableBlocks ?? replica.log,
       report: () => ({ ...feed.report(), ...options.trouble?.() }),
@@ -465,12 +465,12 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     },
     listen: { host: '127.0.0.1', port: 0 },
     peers: new Map(),
-    events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
+    events: { onFrame: () => {}, onConnected: () => {}, onDisconnected: () => {} },
     onClient: (socket) => {
       sockets.push(socket);
-      return gateway.accept(socket);
+      return gateway.acceptClient(socket);
     },
-    overloaded: () => false,
+    isOverloaded: () => false,
     meter: metrics,
     log: silent,
   });

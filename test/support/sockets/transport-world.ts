@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import type { Budget } from '../../../daemon/access/budget.ts';
+import type { TimeBudget } from '../../../daemon/access/budget.ts';
 import type { ClientSocket, ClientSocketEvents } from '../../../daemon/transport/client.ts';
 import type { TransportOptions } from '../../../daemon/transport/options.ts';
 import { Transport, type TransportEpoch } from '../../../daemon/transport/peers.ts';
@@ -75,7 +75,7 @@ export class Node {
     more: {
       readonly options?: Partial<TransportOptions>;
       readonly port?: number;
-      readonly budget?: Budget;
+      readonly budget?: TimeBudget;
       /** Default: true, so that a Stranger can play a member in plain text. */
       readonly behindProxy?: boolean;
       readonly epoch?: number;
@@ -109,15 +109,15 @@ export class Node {
       peers: new Map(peers.map(([id, at]) => [id, `${ca === undefined ? 'ws' : 'wss'}://127.0.0.1:${at}`])),
       ...(ca === undefined || ca === '' ? {} : { tls: { ca } }),
       events: {
-        frame: (from, bytes, key) => {
+        onFrame: (from, bytes, key) => {
           node.frames.push({ from, bytes, key });
           node.onFrame(from, bytes);
         },
-        connected: (peer) => void node.events.push(`connected ${peer}`),
-        disconnected: (peer) => void node.events.push(`disconnected ${peer}`),
+        onConnected: (peer) => void node.events.push(`connected ${peer}`),
+        onDisconnected: (peer) => void node.events.push(`disconnected ${peer}`),
       },
       onClient: (socket) => node.#client(socket),
-      overloaded: (_, channel) => channel === 'bulk' && node.overloaded,
+      isOverloaded: (_, channel) => channel === 'bulk' && node.overloaded,
       meter: {
         count: (name, labels = {}, by = 1) => {
           const id = [name, ...Object.values(labels)].join(' ');
@@ -153,19 +153,19 @@ export class Node {
 
   /** Enters the next epoch, with a grace period for members that join or leave. */
   enter(epoch: TransportEpoch): void {
-    this.transport.enter(epoch);
-    this.transport.meet();
+    this.transport.enterEpoch(epoch);
+    this.transport.applyPeerChanges();
   }
 
   #client(socket: ClientSocket): ClientSocketEvents {
     const client = { socket, frames: [] as Bytes[], closed: false };
     this.clients.push(client);
     return {
-      frame: (bytes) => {
+      onFrame: (bytes) => {
         client.frames.push(bytes);
       },
-      drained: () => {},
-      closed: () => {
+      onDrain: () => {},
+      onClose: () => {
         client.closed = true;
       },
     };

@@ -5,7 +5,7 @@
 
 import { equalBytes } from '../../../../crypto/bytes.ts';
 import { native } from '../../../../crypto/native.ts';
-import { canBeCarried } from '../../../../daemon/loop/kinds.ts';
+import { isRelayable } from '../../../../daemon/loop/kinds.ts';
 import type { ReplicaId } from '../../../../protocol/base/types.ts';
 import { nameOf } from '../../../../protocol/pbft/lanes.ts';
 import type { BatchName, ReplicaMessage, SignedMessage } from '../../../../protocol/wire/replica-messages.ts';
@@ -93,7 +93,7 @@ export class FrameArchive {
   /** Half of the draws are among the kinds that any peer may relay. Other kinds count only from their signer. */
   #drawKind(): MessageKind {
     const kinds = [...this.#shelves.keys()];
-    const carried = kinds.filter(canBeCarried);
+    const carried = kinds.filter(isRelayable);
     return this.#random.pick(carried.length > 0 && this.#random.chance(0.5) ? carried : kinds);
   }
 

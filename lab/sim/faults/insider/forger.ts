@@ -12,7 +12,7 @@ import { asEpoch, asHash, asHeight, asWallTime, type Hash } from '../../../../pr
 import { type Block, blockHash, encodeHeader, logLeafData, NO_HANDOVER } from '../../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../../../protocol/chain/genesis.ts';
-import { encodeGrant, type GrantChange, grantIn, NO_END } from '../../../../protocol/chain/grant.ts';
+import { encodeGrant, type GrantChange, grantChangeIn, NO_END } from '../../../../protocol/chain/grant.ts';
 import { bodyMarks } from '../../../../protocol/chain/transaction-tree.ts';
 import {
   type Change,
@@ -24,7 +24,7 @@ import {
   encodeControlBody,
   joinSigningBytes,
 } from '../../../../protocol/epoch/control.ts';
-import { agreedOf, type EpochDocument, signaturesNeeded } from '../../../../protocol/epoch/document.ts';
+import { type EpochDocument, lastAgreedEpoch, signaturesNeeded } from '../../../../protocol/epoch/document.ts';
 import { encodeHandover } from '../../../../protocol/epoch/handover.ts';
 import { judgeControl } from '../../../../protocol/epoch/successor.ts';
 import type { PbftState } from '../../../../protocol/pbft/state.ts';
@@ -66,7 +66,7 @@ export class Forger {
     for (const bundle of bundles) {
       const transaction = bundle.transactions[0]!; // no bundle is empty
       const control = decodeControl(sha256, transaction);
-      const grant = grantIn(bundle);
+      const grant = grantChangeIn(bundle);
       if ('body' in control && this.#controls.push({ control, transaction }) > REMEMBERED_MAX) this.#controls.shift();
       if (grant !== null && this.#grants.push({ grant, transaction }) > REMEMBERED_MAX) this.#grants.shift();
     }
@@ -185,7 +185,7 @@ export class Forger {
     const epoch = asEpoch(Math.max(0, document.epoch + random.pick([-2, -1, 0, 0, 0, 1, 1, 2])));
     const known = this.#cluster.epochs.contextOf(epoch)?.document;
     if (known !== undefined && random.chance(0.6)) return known;
-    return { epoch, hash: random.pick([document.hash, agreedOf(document).hash, document.start.hash]) };
+    return { epoch, hash: random.pick([document.hash, lastAgreedEpoch(document).hash, document.start.hash]) };
   }
 
   #drawChanges({ members, parameters }: EpochDocument, joining: SimulationKey | undefined): Change[] {

@@ -43,7 +43,7 @@ import type { SignedBundle } from '../../../../protocol/chain/bundle.ts';
 import { storedParameters } from '../../../../protocol/chain/genesis.ts';
 import type { Ready } from '../../../../protocol/core.ts';
 import { isControlValid } from '../../../../protocol/epoch/control-verdict.ts';
-import { primaryIn } from '../../../../protocol/epoch/document.ts';
+import { primaryOfView } from '../../../../protocol/epoch/document.ts';
 import type { PbftState } from '../../../../protocol/pbft/state.ts';
 import { signingBytes, verifyBundle } from '../../../../protocol/verify/verify.ts';
 import { decodeBundle, encodePayload, isRefusal } from '../../../../protocol/wire/codec.ts';
@@ -262,7 +262,7 @@ export class Insider {
   /** Draws the current view, the next one, or the next one that the insider leads. */
   #drawView({ view, self, members, chainState }: PbftState): View {
     const later = members.map(({ id }) => view.number + 1 + id);
-    const own = later.filter((each) => primaryIn(chainState.document, each) === self);
+    const own = later.filter((each) => primaryOfView(chainState.document, each) === self);
     return asView(this.#random.pick([view.number, view.number, view.number + 1, ...own]));
   }
 
