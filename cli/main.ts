@@ -4,9 +4,9 @@
 // This file installs the signal handlers before it loads anything else. Loading takes a while, and Node would open its
 // debugger on a SIGUSR1 in that time. Through the debugger, any user of the host could read the keys in this process.
 
-import { allowRequestedDebugger, forbidDebugger } from '../daemon/debugger.ts';
-import { tuneHeapGrowth } from '../daemon/heap.ts';
-import { closeDebugger, installSignalHandlers } from '../daemon/signals.ts';
+import { allowRequestedDebugger, forbidDebugger } from '../daemon/process/debugger.ts';
+import { tuneHeapGrowth } from '../daemon/process/heap.ts';
+import { closeDebugger, installSignalHandlers } from '../daemon/process/signals.ts';
 import { beforeSecretAccess } from '../keys/secret-access.ts';
 
 const args = process.argv.slice(2);

@@ -27,7 +27,7 @@
 // `npm run docs` generates docs/reference/commands.md from the tree that `buildProgram` returns.
 
 import { Command, type CommandUnknownOpts } from 'commander';
-import { describeBuild, formats, version } from '../daemon/version.ts';
+import { describeBuild, formats, version } from '../daemon/process/version.ts';
 import { completionCommand, printCompletions } from './shared/completion.ts';
 import { EXIT, explainError, usageError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';

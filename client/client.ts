@@ -52,8 +52,6 @@ import {
 } from './net/replica-connection.ts';
 import { setupFaultOf } from './net/setup-fault.ts';
 import { checkSubmitOptions, type Settings } from './options.ts';
-import { ReceiptVerifier } from './submit/committed.ts';
-import type { RefusalQuorum } from './submit/doubts.ts';
 import {
   type OrderStatus,
   type Prepared,
@@ -63,6 +61,8 @@ import {
 } from './submit/find.ts';
 import { Pipeline } from './submit/pipeline.ts';
 import type { BundleReceipt, Receipt } from './submit/receipt.ts';
+import { ReceiptVerifier } from './submit/receipt-verifier.ts';
+import type { RefusalQuorum } from './submit/refusal-tracker.ts';
 import { bundleReceiptOf, CommittedWaiter, type ReceiptFactory, receiptOf, type Waiter } from './submit/waiter.ts';
 
 /**

@@ -12,7 +12,7 @@ import { KeyError } from '../keys/errors.ts';
 import { openKeyFile } from '../keys/key-file.ts';
 import { SEED_BYTES, SecretKey } from '../keys/keypair.ts';
 import { mainMemberIds, quorumsOf } from '../protocol/base/modes.ts';
-import { SeenSignatures, verifyCached } from '../protocol/base/seen.ts';
+import { SeenSignatures, verifyCached } from '../protocol/base/signature-cache.ts';
 import type { Epoch } from '../protocol/base/types.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';

@@ -37,7 +37,7 @@ export { ClientError, type ClientErrorCode, type ErrorAction, type ErrorDetails 
 export type { ClientEventName, ClientEvents, Listener } from './events.ts';
 export type { DeliveredTransaction, DeliverRequest } from './follow/delivery.ts';
 export type { FollowRequest, FollowStream } from './follow/follow.ts';
-export type { FollowedBlock } from './follow/follow-chain.ts';
+export type { FollowedBlock } from './follow/stream-verifier.ts';
 export { chainIdOf, dropEpochs, verifyReceipt } from './genesis.ts';
 export type { NodeAddress } from './ledger/ask-node.ts';
 export {

@@ -23,7 +23,7 @@ import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { foundingProblem } from '../protocol/epoch/successor.ts';
 import { errorMessageOf } from '../storage/errors.ts';
 import { roleSettingsSchema } from './access/roles.ts';
-import { resolveAppModule } from './own-files.ts';
+import { resolveAppModule } from './process/project-files.ts';
 
 /** The largest config file or genesis document. */
 export const fileBytesMax = 1 << 20;

@@ -39,7 +39,7 @@ import type {
 } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
 import type { Channel } from './loop/kinds.ts';
-import type { SeriesName } from './series.ts';
+import type { SeriesName } from './telemetry/series.ts';
 
 export type { Channel };
 

@@ -10,7 +10,7 @@ import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { toHex } from '../crypto/bytes.ts';
 import { encrypt, type ScryptCost } from '../crypto/encrypt.ts';
 import { errnoOf, KeyError } from './errors.ts';
-import { createFileExclusively } from './first-file.ts';
+import { createFileExclusively } from './exclusive-file.ts';
 import { encryptionContextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readPassphrase } from './passphrase.ts';

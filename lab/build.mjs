@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
-import { bundling } from '../daemon/page/bundling.mjs';
+import { bundling } from '../daemon/web-ui/bundling.mjs';
 
 const root = join(import.meta.dirname, '..');
 const read = (path) => readFileSync(join(root, path), 'utf8');
@@ -55,7 +55,7 @@ async function writePage(entry, file, title) {
 <meta http-equiv="Content-Security-Policy" content="${policy}">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <title>${title}</title>
-<link rel="icon" href="data:image/svg+xml,${encodeURIComponent(read('daemon/page/icon.svg'))}">
+<link rel="icon" href="data:image/svg+xml,${encodeURIComponent(read('daemon/web-ui/icon.svg'))}">
 <style>${style}</style>
 <noscript>This page needs JavaScript.</noscript>
 <div id="page"></div>

@@ -1,4 +1,4 @@
-// Makes a `KeyValueStore` (kv.ts) of an open engine, so that rocks.ts and classic.ts only have to adapt its calls. It
+// Makes a `KeyValueStore` (kv.ts) of an open engine, so that rocks.ts and leveldb.ts only have to adapt its calls. It
 // allows one write at a time, and translates the engine's errors into StorageError.
 //
 // It closes the engine only after the last call and the last iterator have ended. Otherwise the rocksdb binding crashes

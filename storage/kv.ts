@@ -1,7 +1,7 @@
 // The interface below the log: an ordered key-value store whose only write is a synced, atomic write batch. The log
 // needs nothing else from a database, and does not know which one it has.
 //
-// On disk, open.ts chooses rocks.ts or classic.ts, and wraps the engine with bulk.ts. The simulator has its own. A
+// On disk, open.ts chooses rocks.ts or leveldb.ts, and wraps the engine with bulk.ts. The simulator has its own. A
 // store need not detect damage, because the log checks every value itself (layout.ts, journal.ts).
 
 import type { Bytes } from '../crypto/bytes.ts';

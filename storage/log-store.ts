@@ -56,7 +56,7 @@
 //   damage/                        the scrubber's checks, and the rescue of records from damaged files
 //   kv.ts                          the interface below the log
 //   bulk.ts, body-file.ts          the layer that moves large bodies into files
-//   engine-store.ts                one wrapper for both engines, rocks.ts and classic.ts
+//   engine-store.ts                one wrapper for both engines, rocks.ts and leveldb.ts
 //   open.ts, convert.ts, files.ts  the choice of the engine, its replacement, and atomic writes of files and folders
 
 import type { Bytes } from '../crypto/bytes.ts';

@@ -7,7 +7,7 @@
 
 /** In bytes. */
 export const MEMORY_BUDGET = {
-  /** Both halves of V8's young generation (daemon/heap.ts). */
+  /** Both halves of V8's young generation (daemon/process/heap.ts). */
   youngObjects: 16 << 20,
   /** The storage engine holds two of these while it writes one out. */
   writeBuffer: 8 << 20,

@@ -8,12 +8,12 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { wrapWithBodyFiles } from './bulk.ts';
-import { openClassic } from './classic.ts';
 import type { Backend, EngineLocation } from './engine-location.ts';
 import { errorMessageOf, StorageError } from './errors.ts';
 import { makeDirectory, writeFileAtomically } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { checkFormat, FORMAT_VERSION } from './layout.ts';
+import { openClassic } from './leveldb.ts';
 import { openRocks } from './rocks.ts';
 import { tryLoadRocks } from './rocks-binary.ts';
 

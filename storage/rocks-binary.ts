@@ -26,7 +26,7 @@ const PUBLISHED_SHA256 = [
   '1e13cb652474eba85bd9193592a7e48ee5c6383f6bbb91e68533b9d75c040a73', // Windows
 ];
 
-/** [KEY-6] The same option as in daemon/debugger.ts, which this folder cannot import. */
+/** [KEY-6] The same option as in daemon/process/debugger.ts, which this folder cannot import. */
 const NO_DEBUGGER = '--inspect-port=192.0.2.1:0';
 const TRIAL_MS_MAX = 60_000;
 

@@ -5,7 +5,7 @@ import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { modulePath } from '../daemon/own-files.ts';
+import { modulePath } from '../daemon/process/project-files.ts';
 import { blocksOf, filled, pages } from './support/drill/pages.ts';
 import { buildRelease } from './support/drill/releases.ts';
 import { Box, engineScript } from './support/engines/box.ts';

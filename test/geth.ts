@@ -3,7 +3,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { resolve } from 'node:path';
-import { modulePath } from '../daemon/own-files.ts';
+import { modulePath } from '../daemon/process/project-files.ts';
 
 const USAGE = 'Usage: npm run test:geth -- PROGRAM\n\nTests whether the geth at this path can serve the EVM driver.';
 const FUZZED = 5_000;

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
 import { PORTS } from '../cli/shared/ports.ts';
-import { modulePath, projectPath } from '../daemon/own-files.ts';
+import { modulePath, projectPath } from '../daemon/process/project-files.ts';
 import { bundlePrograms } from './support/bundle.ts';
 import { isExpected, readSkips } from './support/skips.ts';
 import { type Suite, select, type TestFile, testFiles } from './support/suite.ts';
@@ -174,7 +174,7 @@ function checks(): Job[] {
     },
     { name: 'purity of protocol/ (tsc)', command: [...tsc, 'protocol/tsconfig.json'], tap: false },
     { name: 'types of the pages of lab/ (tsc)', command: [...tsc, 'lab/tsconfig.json'], tap: false },
-    { name: 'types of page/ (tsc)', command: [...tsc, 'daemon/page/tsconfig.json'], tap: false },
+    { name: 'types of web-ui/ (tsc)', command: [...tsc, 'daemon/web-ui/tsconfig.json'], tap: false },
   ];
 }
 

@@ -4,7 +4,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { modulePath } from '../daemon/own-files.ts';
+import { modulePath } from '../daemon/process/project-files.ts';
 import { Random, seedOf } from '../lab/sim/random.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { behindObservers, search } from './support/ledgers/seal-search.ts';

@@ -21,7 +21,7 @@ if (args.length === 0) {
 
 await import('./setup.mjs');
 // In a fresh clone, this module exists only after the setup.
-const { NO_DEBUGGER } = await import('../dist/daemon/debugger.js');
+const { NO_DEBUGGER } = await import('../dist/daemon/process/debugger.js');
 const program = spawn(process.execPath, [NO_DEBUGGER, ...args], { stdio: 'inherit' });
 
 // The launcher outlives a request to stop, so that the program can shut down before the shell's prompt returns.

@@ -145,7 +145,7 @@ function build() {
   run(compiler, ['-p', 'tsconfig.json'], 'the compiler');
   // The declarations give a program that imports 'synod' its types.
   run(compiler, ['-p', 'client'], 'the compiler');
-  run([process.execPath], [join(root, 'daemon/page/build.mjs')], 'the bundler');
+  run([process.execPath], [join(root, 'daemon/web-ui/build.mjs')], 'the bundler');
   if (hasLab) run([process.execPath], [join(root, 'lab/build.mjs')], 'the bundler');
   makeCommandsExecutable();
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.

@@ -43,7 +43,7 @@ import { LIFETIME_MS } from '../../keys/user-key.ts';
 import { Archive, type OutcomeLine } from './archive.ts';
 import { CheckedTable } from './checked-table.ts';
 import { verifyChunk } from './chunk.ts';
-import { SnapshotWriter } from './copy.ts';
+import { SnapshotWriter } from './snapshot-writer.ts';
 import { assertUndamaged, type Database, openCheckedDatabase } from './sqlite.ts';
 import { StoredMap } from './stored-map.ts';
 import { loadIdBucket } from './used-ids.ts';

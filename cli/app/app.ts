@@ -28,8 +28,8 @@ import { CERTIFIED_FILE, type Certified, certifiedSchema, isCertified } from '..
 import type { OrderedBlock, SampleContext } from '../../daemon/app/contract/application.ts';
 import { toOrderedBlock } from '../../daemon/app/executor.ts';
 import { chainFactsOf } from '../../daemon/app/host.ts';
-import { registerSynodImportHook } from '../../daemon/app/own-package.ts';
-import { driverNameOf, resolveAppModule } from '../../daemon/own-files.ts';
+import { registerSynodImportHook } from '../../daemon/app/import-hook.ts';
+import { driverNameOf, resolveAppModule } from '../../daemon/process/project-files.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { probeAppCode, readAppSettings } from '../genesis/app-option.ts';

@@ -12,14 +12,14 @@ import { resolve } from 'node:path';
 import { Command } from 'commander';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { Supervisor } from '../../daemon/app/supervisor.ts';
-import { exitNow } from '../../daemon/exit.ts';
-import { resolveAppModule } from '../../daemon/own-files.ts';
+import { exitNow } from '../../daemon/process/exit.ts';
+import { resolveAppModule } from '../../daemon/process/project-files.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { makeDirectory } from '../../storage/files.ts';
 import { checkDriver } from '../shared/drivers.ts';
+import { dropRootToOwnerOf } from '../shared/drop-root.ts';
 import { appMissingError, usageError } from '../shared/errors.ts';
 import { saveLastError } from '../shared/last-error.ts';
-import { dropRootToOwnerOf } from '../shared/owner.ts';
 
 /** Some versions of Node silently cut a longer path. */
 const SOCKET_PATH_BYTES_MAX = 103;

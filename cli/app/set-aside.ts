@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
-import { withLastStartedApp } from '../../daemon/access/own-reader.ts';
+import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { isCertified } from '../../daemon/app/certified.ts';
 import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
 import { createAppHost } from '../../daemon/app/create-host.ts';
@@ -18,7 +18,7 @@ import { AppPeers } from '../../daemon/app/peers.ts';
 import { deletePendingSnapshot, pendingSnapshotFolder, readUsableSavedState } from '../../daemon/app/saved-state.ts';
 import { requestSnapshotOffer, requireConfirmedState } from '../../daemon/app/state-sync.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
-import { RemoteNodes } from '../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
@@ -28,10 +28,10 @@ import { openBackupData, STATE_FOLDER } from '../node/backup-folder.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { nodeArgument } from '../shared/network.ts';
+import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
-import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/own-keys.ts';
-import { loadNodeEpochs } from '../shared/votes.ts';
+import { loadNodeEpochs } from '../shared/quorum-check.ts';
 
 const define = () =>
   new Command('set-aside')

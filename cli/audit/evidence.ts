@@ -24,7 +24,7 @@ import { describeOffence } from '../../client/proofs/offences.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { REPORTED_EVIDENCE_BYTES_MAX } from '../../daemon/inspect/reports/self-report.ts';
-import { collectEvidenceFile, EVIDENCE_LIMITS } from '../../daemon/replica/evidence-book.ts';
+import { collectEvidenceFile, EVIDENCE_LIMITS } from '../../daemon/replica/evidence-store.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { fetchLatestEpochs } from '../shared/clients.ts';

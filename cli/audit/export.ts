@@ -23,9 +23,9 @@ import { ChainFileWriter } from '../shared/chain-file.ts';
 import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { findNetwork, loadNodeConfigAsOwner, readNetwork } from '../shared/network.ts';
+import { withNodeLog } from '../shared/node-files.ts';
 import { integerParser, type OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
-import { withNodeLog } from '../shared/own-keys.ts';
 
 const progressMs = 1_000;
 /** The limit for one read from the log. */

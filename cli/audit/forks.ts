@@ -19,8 +19,8 @@
 // both read together. If their hashes differ at 80, both read on for a bounded number of blocks, to collect the
 // certificates that cover block 80.
 
+import { AuditBlockRuns, AuditChainReader } from '../../client/proofs/audit-reader.ts';
 import type { EvidenceFileProblem } from '../../client/proofs/evidence-file.ts';
-import { AuditBlockRuns, AuditChainReader } from '../../client/proofs/testimony.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';

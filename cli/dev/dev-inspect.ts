@@ -1,7 +1,7 @@
 // `synod dev --inspect`: chooses the replica that gets a debugger, and the ports.
 // Only one replica gets one, so the others keep ordering while that replica waits at a breakpoint.
 
-import { applicationDebuggerPort, DEBUGGER_HOST } from '../../daemon/debugger.ts';
+import { applicationDebuggerPort, DEBUGGER_HOST } from '../../daemon/process/debugger.ts';
 import { usageError } from '../shared/errors.ts';
 import { printNotice } from '../shared/output.ts';
 import { arePortsFree } from '../shared/ports.ts';

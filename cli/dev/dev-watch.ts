@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { CERTIFIED_FILE, WITNESS_FILE } from '../../daemon/app/certified.ts';
 import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
-import { codeHashOf } from '../../daemon/app/code.ts';
+import { codeHashOf } from '../../daemon/app/code-hash.ts';
 import { loadConfig } from '../../daemon/config.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import type { LocalCluster } from '../shared/cluster.ts';

@@ -26,7 +26,7 @@ import { findNetwork, type Network } from '../shared/network.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 import { evidenceBytesMax, fetchRaw } from '../shared/replica-http.ts';
-import { agreedProgress, progressSchema, queryMembers } from './details.ts';
+import { agreedProgress, progressSchema, queryMembers } from './member-queries.ts';
 
 const RELAY_MS = 5_000;
 

@@ -4,7 +4,7 @@
 // replica answers for itself. The most advanced answer is printed first, with the names of its sources unless all
 // agree. The answers are a diagnosis and no proof; only a receipt proves that a transaction is decided.
 //
-// The command asks all members for signed answers (details.ts), under a temporary key. If no member answers, as on a
+// The command asks all members for signed answers (member-queries.ts), under a temporary key. If no member answers, as on a
 // permissioned chain, or if only HTTP addresses are given, the command asks /v1/explain instead.
 
 import { InvalidArgumentError } from 'commander';
@@ -15,7 +15,7 @@ import { CommandError } from '../shared/errors.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from '../shared/network.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { describeHttpProblem, fetchJsonOrProblem } from '../shared/replica-http.ts';
-import { queryMembers, stages } from './details.ts';
+import { queryMembers, stages } from './member-queries.ts';
 
 type Options = ReaderOptions & { readonly timeout: number; readonly json?: boolean };
 

@@ -7,7 +7,7 @@
 
 import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
 import { pluralize } from '../../daemon/inspect/why/words.ts';
-import { describeBuild } from '../../daemon/version.ts';
+import { describeBuild } from '../../daemon/process/version.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';

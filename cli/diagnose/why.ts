@@ -23,7 +23,7 @@ import type { Finding, NetworkOverview } from '../../daemon/inspect/reports/feed
 import { type IncidentList, incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
 import { hasRecentSuccess } from '../../daemon/inspect/why/activity.ts';
-import { diagnosisToJson } from '../../daemon/inspect/why/form.ts';
+import { diagnosisToJson } from '../../daemon/inspect/why/diagnosis-json.ts';
 import {
   createFormatter,
   describeActivity,
@@ -37,12 +37,12 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
-import { isSystemdNodeConfig, unitAdvice } from '../shared/installed.ts';
 import { type OptionsOf, parseDuration, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchJsonOrProblem } from '../shared/replica-http.ts';
-import { queryMembers } from './details.ts';
+import { isSystemdNodeConfig, unitAdvice } from '../shared/systemd-advice.ts';
 import { explainSubject, parseSubject } from './explain.ts';
+import { queryMembers } from './member-queries.ts';
 
 const define = () =>
   readerCommand('why')

@@ -51,7 +51,7 @@ import { hasIssuers } from '../../daemon/access/access.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfigDocument } from '../../daemon/config.ts';
 import { GuardError } from '../../keys/errors.ts';
-import { syncDirectory } from '../../keys/first-file.ts';
+import { syncDirectory } from '../../keys/exclusive-file.ts';
 import { isBoundToChain } from '../../keys/guard/sign-state.ts';
 import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -63,6 +63,7 @@ import { fillFolderAtomically } from '../../storage/files.ts';
 import { applySetting, configSettingOption, validateConfigDocument } from '../shared/config-edits.ts';
 import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { isDriver } from '../shared/drivers.ts';
+import { dropRootToOwnerOf } from '../shared/drop-root.ts';
 import { CommandError, unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { fromCheckedHex } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption, writeKeyFile } from '../shared/key-files.ts';
@@ -90,7 +91,6 @@ import {
   protocolOption,
 } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { dropRootToOwnerOf } from '../shared/owner.ts';
 import { readNewKeyPassphrase } from '../shared/passphrase.ts';
 import {
   appOption,
@@ -99,7 +99,7 @@ import {
   requireIssuerForDriver,
   resolveGenesisApp,
 } from './app-option.ts';
-import { describeGenesis } from './genesis-words.ts';
+import { describeGenesis } from './describe-genesis.ts';
 import { parseParameters } from './init.ts';
 import {
   checkNameAndAddress,

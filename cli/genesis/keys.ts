@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import { dropRootToOwnerOf } from '../shared/drop-root.ts';
 import { usageError } from '../shared/errors.ts';
 import { inspectKeyFile, openKeyFile, resolvePublicKey, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { announceDefaultTarget, findGenesis, offlineCommand } from '../shared/network.ts';
@@ -15,7 +16,6 @@ import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../shared/net
 import type { OptionsOf } from '../shared/options.ts';
 import { passphraseFileOption } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { dropRootToOwnerOf } from '../shared/owner.ts';
 import { readNewKeyPassphrase, requirePassphrase } from '../shared/passphrase.ts';
 import { createParty } from './party-files.ts';
 

@@ -10,7 +10,7 @@ import { Command, InvalidArgumentError } from 'commander';
 import * as z from 'zod';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
 import { parseUserEnvelope } from '../../client/ledger/user-transaction.ts';
-import { describeOutcome, describeUnusedId } from '../../client/proofs/words.ts';
+import { describeOutcome, describeUnusedId } from '../../client/proofs/describe-outcome.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';

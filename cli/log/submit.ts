@@ -23,7 +23,7 @@ import {
   type Receipt,
   verifyOutcomeProof,
 } from '../../client/index.ts';
-import { describeOutcome } from '../../client/proofs/words.ts';
+import { describeOutcome } from '../../client/proofs/describe-outcome.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';

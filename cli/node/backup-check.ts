@@ -33,7 +33,7 @@ import { Observer } from '../../protocol/engine/observer.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { hasDecidingPhase, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
-import { logFilesIn } from '../../storage/damage/aside.ts';
+import { logFilesIn } from '../../storage/damage/preserve-files.ts';
 import { describeStorageDamage, errorMessageOf, isDamage } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
@@ -42,7 +42,7 @@ import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
 import { DATA_DIRECTORY } from '../shared/network-files.ts';
-import { type NodeFiles, withCheckedLog } from '../shared/own-keys.ts';
+import { type NodeFiles, withCheckedLog } from '../shared/node-files.ts';
 import {
   describeBlocks,
   describeOutcomes,

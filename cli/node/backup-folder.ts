@@ -30,7 +30,7 @@ import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { CommandError } from '../shared/errors.ts';
 import { loadNodeConfigAsOwner } from '../shared/network.ts';
 import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
-import { loadNodeFiles, type NodeFiles } from '../shared/own-keys.ts';
+import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import { hashFile, segmentListSchema, segmentPath } from './backup-segments.ts';
 
 /** In a backup's folder `data`, which holds no secret. */

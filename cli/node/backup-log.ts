@@ -24,7 +24,7 @@ import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as pause } from 'node:timers/promises';
-import { logFilesIn } from '../../storage/damage/aside.ts';
+import { logFilesIn } from '../../storage/damage/preserve-files.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 

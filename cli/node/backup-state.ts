@@ -13,7 +13,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { readOwnReaderKey } from '../../daemon/access/own-reader.ts';
+import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { DIVERGED_MARK } from '../../daemon/app/agreement.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
 import { isCertified, readCertifiedState } from '../../daemon/app/certified.ts';
@@ -25,15 +25,15 @@ import { readEpochNote } from '../../daemon/app/pauses.ts';
 import { decodeJsonAs } from '../../daemon/app/peers.ts';
 import { type OwnOffer, outcomeBatchReader, ownOfferSchema, type ReadBatch } from '../../daemon/app/saved-state.ts';
 import { downloadSnapshot, streamChunks } from '../../daemon/app/snapshots.ts';
-import { DamageRecord } from '../../daemon/damage.ts';
-import { RemoteNodes } from '../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
+import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { errorMessageOf, StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { localUrl } from '../shared/network.ts';
+import { type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import { printNotice } from '../shared/output.ts';
-import { type NodeFiles, withNodeLog } from '../shared/own-keys.ts';
-import { loadNodeEpochs } from '../shared/votes.ts';
+import { loadNodeEpochs } from '../shared/quorum-check.ts';
 
 /** An application that starts, or a quorum that is slow to sign, gets this long. */
 const SNAPSHOT_WAIT_MS = 15_000;

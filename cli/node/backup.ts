@@ -37,7 +37,7 @@ import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { withLastStartedApp } from '../../daemon/access/own-reader.ts';
+import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
 import { CERTIFIED_FILE, findSigningRecordProblem, isCertified } from '../../daemon/app/certified.ts';
 import { createAppHost } from '../../daemon/app/create-host.ts';
@@ -45,12 +45,12 @@ import { hasApp } from '../../daemon/app/host.ts';
 import type { OwnOffer } from '../../daemon/app/saved-state.ts';
 import { writeSavedState } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
-import { DamageRecord } from '../../daemon/damage.ts';
 import { describeDamage } from '../../daemon/inspect/why/damage.ts';
 import { readDiskSpace } from '../../daemon/node/disk.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
-import { driverNameOf } from '../../daemon/own-files.ts';
-import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
+import { driverNameOf } from '../../daemon/process/project-files.ts';
+import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-store.ts';
+import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { createQuarantinedSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { printable } from '../../protocol/base/printable.ts';
@@ -63,6 +63,7 @@ import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts'
 import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
+import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { nodeArgument, readNodeConfig } from '../shared/network.ts';
@@ -76,11 +77,10 @@ import {
   SCHEMA_FILE,
   writeConfigSchema,
 } from '../shared/network-files.ts';
+import { loadNodeFiles, type NodeFiles, withCheckedLog } from '../shared/node-files.ts';
 import { integerParser, type OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
-import { loadNodeFiles, type NodeFiles, withCheckedLog } from '../shared/own-keys.ts';
-import { dropRootToNodeUser } from '../shared/owner.ts';
-import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { checkBackupFolder, checkSnapshot } from './backup-check.ts';
 import {
   describeBlocks,

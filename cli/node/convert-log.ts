@@ -10,8 +10,8 @@ import { type ConversionProgress, convertLog } from '../../storage/convert.ts';
 import type { Backend } from '../../storage/engine-location.ts';
 import { CommandError } from '../shared/errors.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
+import { loadNodeFiles, withSignStateLocks } from '../shared/node-files.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
-import { loadNodeFiles, withSignStateLocks } from '../shared/own-keys.ts';
 
 /** The time between two lines about the same phase. */
 const PROGRESS_MS = 2_000;

@@ -39,7 +39,6 @@ import {
   writeConfigDocument,
 } from '../shared/config-edits.ts';
 import { unwrapOrThrow, usageError } from '../shared/errors.ts';
-import { suggestStartCommand } from '../shared/installed.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { httpUrlOf, loadNodeConfigAsOwner } from '../shared/network.ts';
 import * as files from '../shared/network-files.ts';
@@ -53,6 +52,7 @@ import {
 import { printNotice, writeLine } from '../shared/output.ts';
 import { readNewKeyPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
+import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { closeOption, leaveOpenOption, openAccessError, requireTokens } from './anonymous-access.ts';
 import { runNode } from './start.ts';
 

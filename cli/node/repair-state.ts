@@ -1,17 +1,17 @@
 // Checks the application's files of a stopped node, for `synod node repair`. It only records the damage, because
 // the node heals at its next start.
 
-import { withLastStartedApp } from '../../daemon/access/own-reader.ts';
+import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { detectLostBlocks } from '../../daemon/app/chain-binding.ts';
 import { createAppHost } from '../../daemon/app/create-host.ts';
 import { FALLBACK_DAMAGE, fallbackFolder } from '../../daemon/app/healing/fallback.ts';
 import { maybeRecordStateDamage, scrubState } from '../../daemon/app/healing/scrub.ts';
 import { checkSavedState } from '../../daemon/app/saved-state.ts';
-import type { DamageRecord } from '../../daemon/damage.ts';
+import type { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { finishPendingMoves, listFolderContent } from '../../storage/files.ts';
-import type { NodeFiles } from '../shared/own-keys.ts';
+import type { NodeFiles } from '../shared/node-files.ts';
 import { appStartOptionsOf } from './backup-state.ts';
 
 export interface StateFinding {

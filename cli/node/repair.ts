@@ -16,7 +16,7 @@
 // The invariants:
 //   - Without an option the command only checks, and records the damage that it finds.
 //   - A log or a sign-state is never deleted, only renamed.
-//   - `--readmit` first checks that a quorum of the other members can vote meanwhile (shared/votes.ts).
+//   - `--readmit` first checks that a quorum of the other members can vote meanwhile (shared/quorum-check.ts).
 //   - If a node has two keys, `--readmit` treats both: if one sign-state is lost, the other may be outdated.
 //   - Paxos and Raft have no quarantine, so `--log` and `--readmit` are refused there. The member needs a new key.
 // The command cannot check the operator's claim behind `--moved`. If the original has voted since the copy, the replica
@@ -32,13 +32,13 @@ import { basename, dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { DamageRecord } from '../../daemon/damage.ts';
 import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { recordForkOrRollback } from '../../daemon/node/history-error.ts';
 import { deleteLastWriteFile, readLastWrite } from '../../daemon/node/last-write.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
+import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { errnoOf, GuardError, type GuardErrorCode } from '../../keys/errors.ts';
-import { acceptFileAsOriginal, identityNotePathOf, pinOrCheckFileIdentity } from '../../keys/guard/home.ts';
+import { acceptFileAsOriginal, identityNotePathOf, pinOrCheckFileIdentity } from '../../keys/guard/file-identity.ts';
 import {
   createQuarantinedSignState,
   inspectSignState,
@@ -55,18 +55,18 @@ import { describeStorageDamage, isDamage, StorageError } from '../../storage/err
 import { syncDirectory } from '../../storage/files.ts';
 import { requiredPositions } from '../../storage/journal.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
-import { suggestStartCommand } from '../shared/installed.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
-import type { OptionsOf } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
 import {
   assertSignStateNotRolledBack,
   loadNodeFiles,
   type NodeFiles,
   type NodeKeyFiles,
   withCheckedLog,
-} from '../shared/own-keys.ts';
-import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
+} from '../shared/node-files.ts';
+import type { OptionsOf } from '../shared/options.ts';
+import { writeLine } from '../shared/output.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
+import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { checkStoppedState } from './repair-state.ts';
 import { diagnoseSignedStates, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
 

@@ -6,7 +6,7 @@
 //   1. Validate the backup and the hashes of its files (backup-folder.ts).
 //   2. With `--history`, take the log and the state from another member's backup if they reach further. That log is
 //      verified first, and that state must be signed by a quorum.
-//   3. Check that a quorum of the other members can vote during the quarantine (shared/votes.ts).
+//   3. Check that a quorum of the other members can vote during the quarantine (shared/quorum-check.ts).
 //   4. Write the new directory completely or not at all. The backup itself stays unchanged.
 //   5. Print which blocks may be lost, and what the operator must do before the start.
 //
@@ -38,15 +38,15 @@ import { readTextFile } from '../../keys/text-file.ts';
 import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
 import { isOwnAddress } from '../shared/addresses.ts';
 import { CommandError } from '../shared/errors.ts';
-import { suggestStartCommand } from '../shared/installed.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, requireEmptyDirectory } from '../shared/network-files.ts';
+import type { NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
-import type { NodeFiles } from '../shared/own-keys.ts';
 import { requirePassphrase } from '../shared/passphrase.ts';
-import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
+import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { describeOpenFields } from './anonymous-access.ts';
 import { checkBackupData } from './backup-check.ts';
 import {

@@ -4,11 +4,11 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { findSigningRecordProblem, writeSigningRecord } from '../../daemon/app/certified.ts';
-import type { DamageRecord } from '../../daemon/damage.ts';
+import type { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
+import type { NodeFiles } from '../shared/node-files.ts';
 import { writeLine } from '../shared/output.ts';
-import type { NodeFiles } from '../shared/own-keys.ts';
 
 export const SIGNED_STATES_HELP =
   "use this if the record of the application's signed states is damaged or missing; the member then signs states " +

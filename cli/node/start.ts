@@ -1,7 +1,7 @@
 // `synod start`: runs one node in the foreground, until a signal or a fatal error ends it.
 //
 // This file merges the options into the config, sets up logging and signals, and chooses the exit code.
-// daemon/node/life.ts runs the node. The first SIGTERM or SIGINT lets the node finish its work, and a second one ends
+// daemon/node/lifecycle.ts runs the node. The first SIGTERM or SIGINT lets the node finish its work, and a second one ends
 // the process at once. An uncaught error also ends the process, because a replica in an unknown state must not vote.
 //
 // The exit code tells a service manager whether to try again: 1 if a later start may work, and 2 if the configuration
@@ -12,11 +12,11 @@ import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, defaultPruningWarning, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
-import { exitNow } from '../../daemon/exit.ts';
 import { loadKeyPair } from '../../daemon/http/certificate.ts';
-import type { NodeLifecycle } from '../../daemon/node/life.ts';
-import { resolveAppModule } from '../../daemon/own-files.ts';
-import { describeProcessEvent, isShutdownSignal, onSignals } from '../../daemon/signals.ts';
+import type { NodeLifecycle } from '../../daemon/node/lifecycle.ts';
+import { exitNow } from '../../daemon/process/exit.ts';
+import { resolveAppModule } from '../../daemon/process/project-files.ts';
+import { describeProcessEvent, isShutdownSignal, onSignals } from '../../daemon/process/signals.ts';
 import { createLogs, reloadLogLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { checkDriver } from '../shared/drivers.ts';
@@ -196,7 +196,7 @@ export async function runNode(
 
   try {
     // Loaded only here: the other commands need neither the database nor the sockets.
-    const { NodeLifecycle } = await import('../../daemon/node/life.ts');
+    const { NodeLifecycle } = await import('../../daemon/node/lifecycle.ts');
     lifecycle = new NodeLifecycle(config, logger);
     lifecycle.onRoleStarted = () => saveLastError(config.file, null);
     const outcome = await lifecycle.run(genesis, asObserver === true);

@@ -8,11 +8,11 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Command } from 'commander';
 import { leadershipTransferFiles, type TransferAnswer } from '../../daemon/node/transfer-leadership.ts';
+import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { CommandError } from '../shared/errors.ts';
 import { loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { dropRootToNodeUser } from '../shared/owner.ts';
 
 const POLL_MS = 50;
 

@@ -11,7 +11,7 @@
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { withLastStartedApp } from '../../daemon/access/own-reader.ts';
+import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { hasApp } from '../../daemon/app/host.ts';
 import { loadAndUpdateEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
@@ -24,10 +24,10 @@ import type { EpochDocument } from '../../protocol/verify/verify.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { requireNewFile } from '../shared/input-files.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
+import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/own-keys.ts';
-import { findQuorumLossError, loadNodeEpochs } from '../shared/votes.ts';
+import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { collectLatestCertificates, writeMemoryFile } from './memory-file.ts';
 import { startBlockOfEpoch } from './recovery-plan.ts';
 

@@ -57,10 +57,10 @@ import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/
 import { replaceTextFile, writeFileAtomically } from '../../storage/files.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
+import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { addEpochProofsOrThrow, fileNotProvedError, loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { CommandError, EXIT, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readMagicBytes, requireNewFile } from '../shared/input-files.ts';
-import { suggestStartCommand } from '../shared/installed.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
 import {
   announceDefaultTarget,
@@ -69,10 +69,10 @@ import {
   type NetworkSelection,
   offlineCommand,
 } from '../shared/network.ts';
+import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import { collectValues, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/own-keys.ts';
-import { dropRootToNodeUser } from '../shared/owner.ts';
+import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { changeRefusedError } from './control.ts';
 import { describePlan, planEpochChange } from './epoch-plan.ts';
 import { parseMemberAddress, parseName } from './member.ts';

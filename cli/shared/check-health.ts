@@ -11,7 +11,7 @@ import { detectUnknownRecovery } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { readOwnReaderKey } from '../../daemon/access/own-reader.ts';
+import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { type NetworkOverview, networkOverviewSchema } from '../../daemon/inspect/reports/feed.ts';
 import { OBSERVER_DOWN } from '../../daemon/inspect/reports/own-observer.ts';
 import type { ReportPoller } from '../../daemon/telemetry/poller.ts';

@@ -8,9 +8,9 @@ import { type Client, type ClientOptions, connect } from '../../client/index.ts'
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
-import { readOwnReaderKey } from '../../daemon/access/own-reader.ts';
+import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { passphraseSource } from '../../daemon/config.ts';
-import { deferred } from '../../daemon/deferred.ts';
+import { deferred } from '../../daemon/shared/deferred.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { attachReaderPasses } from '../../keys/reader-pass.ts';

@@ -8,8 +8,8 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream, openSync } from 'node:fs';
 import { createInterface } from 'node:readline';
-import { debuggerOption } from '../../daemon/debugger.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { debuggerOption } from '../../daemon/process/debugger.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 
 const program = modulePath('cli/main.ts');
 /** Longer than a replica's drain time. A replica that still runs then is killed. */

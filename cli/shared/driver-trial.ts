@@ -11,7 +11,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { Option } from 'commander';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import { type DriverSetup, readGenesisFile, readOptions } from '../../daemon/app/contract/driver.ts';
-import { resolveAppModule } from '../../daemon/own-files.ts';
+import { resolveAppModule } from '../../daemon/process/project-files.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { isDriver, loadDriverSetup, wrapDriverErrors } from './drivers.ts';

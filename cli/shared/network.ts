@@ -26,19 +26,19 @@ import { dirname, join, resolve } from 'node:path';
 import { Argument, Command, InvalidArgumentError, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { readOwnToken } from '../../daemon/access/own-reader.ts';
+import { readOwnToken } from '../../daemon/access/local-credentials.ts';
 import { type AccessRole, addressOfRole, isExemptFromTls, roles } from '../../daemon/access/roles.ts';
 import { type LoadedGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { dropRootToNodeUser } from './drop-root.ts';
 import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
 import { unwrapOrThrow, usageError } from './errors.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
 import { formatUrlHost, type OptionsOf } from './options.ts';
 import { printNotice } from './output.ts';
-import { dropRootToNodeUser } from './owner.ts';
 import { setTokenSources, skipTlsCheckIfLocal } from './replica-http.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------

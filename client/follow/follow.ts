@@ -1,6 +1,6 @@
 // A stream of decided blocks, verified, in order, each once. `Client.follow` returns it.
 //
-// The stream reads from one node, its source, on a connection of its own. follow-chain.ts verifies the blocks, so a
+// The stream reads from one node, its source, on a connection of its own. stream-verifier.ts verifies the blocks, so a
 // source cannot forge one. But a source can withhold blocks, and silence looks like a quiet chain. The stream therefore
 // watches the certified heads that the other replicas report to the client.
 //
@@ -34,7 +34,7 @@ import type { ChainView } from '../net/chain-view.ts';
 import { AdaptiveDeadline } from '../net/deadline.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
-import { type FollowedBlock, StreamVerifier } from './follow-chain.ts';
+import { type FollowedBlock, StreamVerifier } from './stream-verifier.ts';
 
 export interface FollowRequest {
   /**

@@ -17,7 +17,7 @@ import { FRAME_BYTES_MAX, storedParameters } from '../../protocol/chain/genesis.
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodePayload, type Frame, isGatewayKind, isRefusal } from '../../protocol/wire/codec.ts';
-import { ClientAuthenticator, type Query } from './caller.ts';
+import { ClientAuthenticator, type Query } from './authenticator.ts';
 import type { MessageSocket, OpenSocket } from './socket.ts';
 
 export interface QueryConnectionOptions {

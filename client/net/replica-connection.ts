@@ -35,8 +35,8 @@ import {
 } from '../../protocol/wire/codec.ts';
 import type { Settings } from '../options.ts';
 import { randomBytes } from '../runtime.ts';
+import { ClientAuthenticator, type Query } from './authenticator.ts';
 import { backoffMs, withJitter } from './backoff.ts';
-import { ClientAuthenticator, type Query } from './caller.ts';
 import { HANDSHAKE_MS } from './dial-times.ts';
 import { keyHintFor } from './key-hint.ts';
 import type { MessageSocket, SocketEvents } from './socket.ts';

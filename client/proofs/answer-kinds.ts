@@ -22,8 +22,8 @@ import { verifyOutcomesProof } from '../ledger/proven-outcome.ts';
 import { verifyValueProof } from '../ledger/proven-value.ts';
 import { hexToBytes } from '../ledger/state-statement.ts';
 import { bodyBytesOf, parseUserEnvelope } from '../ledger/user-transaction.ts';
+import { describeOutcome, describeUnusedId } from './describe-outcome.ts';
 import { invalidProofError } from './not-proved.ts';
-import { describeOutcome, describeUnusedId } from './words.ts';
 
 interface Answer {
   readonly file: CertifiedAnswer;

@@ -11,7 +11,7 @@ import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
 import { ClientError } from '../errors.ts';
 import type { FollowRequest, FollowStream } from '../follow/follow.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
-import type { RefusalQuorum } from './doubts.ts';
+import type { RefusalQuorum } from './refusal-tracker.ts';
 import { isGrantRefusal } from './session-rules.ts';
 
 /** Only blocks above `signedAt`, up to `validUntil`, can hold the bundle. */

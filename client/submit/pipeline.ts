@@ -8,8 +8,8 @@
 //   queued      Its transactions wait in queue.ts.
 //   in flight   It is signed, and sent to the primary, to a nearer member (nearest.ts), or on full links to a carrier
 //               (flow.ts). Without a receipt it also goes to f+1 backups, which then time the primary; later to all.
-//   disputed    A replica claims that the bundle can never be ordered. The client asks the others (doubts.ts).
-//   committed   A receipt has arrived, and its proof is valid (committed.ts). The callers' promises resolve.
+//   disputed    A replica claims that the bundle can never be ordered. The client asks the others (refusal-tracker.ts).
+//   committed   A receipt has arrived, and its proof is valid (receipt-verifier.ts). The callers' promises resolve.
 //   rejected    f+1 replicas confirm the claim, so at least one honest replica does. The promises reject.
 //
 // Invariants:
@@ -39,9 +39,7 @@ import type { ChainView } from '../net/chain-view.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
 import { randomSessionId, runAtEndOfTurn } from '../runtime.ts';
-import type { CommittedBundle, ReceiptVerifier } from './committed.ts';
 import { digestKey } from './digest-key.ts';
-import { type RefusalQuorum, RefusalTracker } from './doubts.ts';
 import type { Prepared } from './find.ts';
 import { ByteWindow, CarrierBalancer } from './flow.ts';
 import {
@@ -53,6 +51,8 @@ import {
 } from './in-flight.ts';
 import { NearMemberSelector } from './nearest.ts';
 import { type QueuedBundle, SubmitQueue } from './queue.ts';
+import type { CommittedBundle, ReceiptVerifier } from './receipt-verifier.ts';
+import { type RefusalQuorum, RefusalTracker } from './refusal-tracker.ts';
 import { bundleValidityBlocks, isCapacityRefusal, isGrantRefusal, isSessionNearExpiry } from './session-rules.ts';
 
 /** Bundles retransmitted while there is no progress. The rest follows when progress resumes. */

@@ -1,5 +1,5 @@
 // The receipts that `submit` and `submitBundle` return: the proof of a transaction's position in the chain.
-// committed.ts has verified the bundle's proof before a receipt exists. A receipt is only a view of that shared proof.
+// receipt-verifier.ts has verified the bundle's proof before a receipt exists. A receipt is only a view of that shared proof.
 // The proof of one transaction is derived on demand, in `toJSON`, so that receipts stay cheap at high rates.
 
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -16,7 +16,7 @@ import {
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
 import { positionFormatter } from '../position.ts';
-import type { CommittedBundle } from './committed.ts';
+import type { CommittedBundle } from './receipt-verifier.ts';
 
 /**
  * The verified position of one transaction, from `Client.submit`. As JSON it is a proof that anybody can check offline.

@@ -2,8 +2,8 @@
 // receipt. The pipeline calls the waiter when the result is certain, and the waiter settles the caller's promise.
 
 import type { ClientError } from '../errors.ts';
-import type { CommittedBundle } from './committed.ts';
 import { BundleReceipt, Receipt } from './receipt.ts';
+import type { CommittedBundle } from './receipt-verifier.ts';
 
 /** Exactly one of `onCommitted` and `onFailed` is called, once. */
 export interface Waiter {

@@ -19,8 +19,8 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { OWN_TOKEN_PREFIX } from './local-credentials.ts';
 import { type AccessSettings, accessModeOf, isReadingClosed, SettingsWatcher } from './openness.ts';
-import { OWN_TOKEN_PREFIX } from './own-reader.ts';
 import type { AccessRole } from './roles.ts';
 import { type TokenHolder, TokenStore } from './tokens.ts';
 

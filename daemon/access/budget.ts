@@ -14,7 +14,7 @@
 //   - A known key counts as an address of its own, weighted by the share in its grant. On a permissioned
 //     chain, all strangers together count as one address.
 //   - Each kind of reading has a time account of its own (`READ_QUEUE_LIMITS`), so no payment waits behind reads. Inside a time
-//     account, connections take turns by cost (turns.ts).
+//     account, connections take turns by cost (scheduling.ts).
 //
 // Debts are used instead of one queue, so that an expensive request delays only its sender. Time is divided by address
 // first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Rate limits and overload protection",
@@ -30,12 +30,12 @@
 // Ten files divide resources. A submission meets them in this order; "SDK" and "HTTP" mark those of one API only.
 //
 //     file                             resource               rule                                    over the limit
-//  1  node/sockets.ts                  open files             the log and the members come first      fewer slots
-//  2  transport/admission.ts (SDK)     slots for handshakes   the most crowded address loses one      disconnected
+//  1  node/socket-limits.ts                  open files             the log and the members come first      fewer slots
+//  2  transport/handshake-slots.ts (SDK)     slots for handshakes   the most crowded address loses one      disconnected
 //  3  transport/client-slots.ts (SDK)  slots for clients      known keys, then regulars, strangers    disconnected
 //  4  gateway/round-robin.ts (SDK)     the order of frames    one frame for each connection           waits
 //  5  access/budget.ts                 processor time         see above; handshakes pay too           waits
-//  6  gateway/mempool-shares.ts        memory, open requests  an address gets a part of what is free  `busy`
+//  6  gateway/address-quota.ts        memory, open requests  an address gets a part of what is free  `busy`
 //  7  app/fair-queue.ts                the application's time by the weights of the time accounts     waits, or `busy`
 //  8  http/request-queue.ts (HTTP)     room in a bundle       equal bytes for each address            waits, or `busy`
 //  9  gateway/uplink-queue.ts          the uplink, when full  equal bytes for each sender             waits
@@ -47,7 +47,7 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { calibrate, type Prices } from './prices.ts';
-import { ABANDONED, CheapestFirstQueue, type RequestScope } from './turns.ts';
+import { ABANDONED, CheapestFirstQueue, type RequestScope } from './scheduling.ts';
 
 export const BUDGET_LIMITS = {
   /** The share of the event loop for all time accounts together, while blocks are being decided. */

@@ -24,7 +24,7 @@ import { z } from 'zod';
 import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
-import { createFileExclusively } from '../../keys/first-file.ts';
+import { createFileExclusively } from '../../keys/exclusive-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { listFolderContent, makeDirectory, syncDirectory, writeFileAtomically } from '../../storage/files.ts';
 import { type AccessRole, roles } from './roles.ts';

@@ -25,14 +25,14 @@ import type { SigningInput } from '../../protocol/app/signing.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
-import { deferred } from '../deferred.ts';
+import { groupMembersByHash } from '../inspect/why/app-states.ts';
 import { sampledHeights } from '../inspect/why/hash-samples.ts';
 import type { AppProgress } from '../inspect/why/schema.ts';
 import { proofOverdueMs } from '../inspect/why/service.ts';
-import { groupMembersByHash } from '../inspect/why/states.ts';
+import { deferred } from '../shared/deferred.ts';
 import type { Certified, HighWaterMarks } from './certified.ts';
 import { type Executor, type ExecutorParts, hex, STATES_MAX } from './executor.ts';
-import { HeightCache } from './recent.ts';
+import { HeightCache } from './height-cache.ts';
 
 const COMPARE_MS = 1_000;
 const QUIET_ROUND_EVERY = 3;

@@ -4,11 +4,11 @@
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
-import type { DamageRecord } from '../damage.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
+import type { DamageRecord } from '../shared/damage-record.ts';
+import type { HeightCache } from './height-cache.ts';
 import type { AppHost } from './host.ts';
 import type { AppPeers } from './peers.ts';
-import type { HeightCache } from './recent.ts';
 
 export interface AppParts {
   readonly host: AppHost;

@@ -1,7 +1,7 @@
 // [APP-1] The node's end of one run of an application, which is a child process here or behind a supervisor's socket.
 //
 // Calls may be pipelined. The process answers in order, so each answer belongs to the oldest open call.
-// The application is not trusted: every message is checked against returns.ts before it is used.
+// The application is not trusted: every message is checked against return-schemas.ts before it is used.
 // The first failure kills the process, and rejects all open and later calls. A failure is an exception, a malformed
 // answer, an exit, or a call that takes longer than `callMsMax`. This class never restarts; executor.ts does that.
 
@@ -29,7 +29,7 @@ import type {
   Snapshot,
 } from './contract/application.ts';
 import { type AppRun, LAST_SEEN, launchChild, WATCHED } from './launch.ts';
-import { areValidResultCodes, printableText, returnSchema, returnSchemas } from './returns.ts';
+import { areValidResultCodes, printableText, returnSchema, returnSchemas } from './return-schemas.ts';
 
 export interface AppProcessOptions {
   /** The path of the application's module. */

@@ -19,7 +19,7 @@
 // Invariants:
 //   - The replica never waits for the application. If the application fails, the node still votes and serves receipts,
 //     and answers submissions with `busy`. Control transactions always pass, so that operators can fix the network.
-//   - The application runs in another process, and every answer of that process is checked (returns.ts).
+//   - The application runs in another process, and every answer of that process is checked (return-schemas.ts).
 //   - A statement leaves this node only after certified.ts has made the signed state durable.
 //   - A node whose state contradicts a certified one signs nothing and answers no query.
 //   - Equal questions at one height reach the application once.
@@ -49,13 +49,13 @@ import type { Block } from '../../protocol/chain/block.ts';
 import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import { OWN_READER } from '../access/own-reader.ts';
+import { OWN_READER } from '../access/local-credentials.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
-import type { DecidedBundle } from '../gateway/block-source.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
 import { FreshnessProver } from '../gateway/challenges.ts';
 import { createFailureReporter } from '../gateway/failures.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
+import type { DecidedBundle } from '../gateway/receipt-maker.ts';
 import { pauseSentences } from '../inspect/why/pauses.ts';
 import type { AppProgress, AppTrouble, PauseReason } from '../inspect/why/schema.ts';
 import { isMildFailure } from '../inspect/why/service.ts';
@@ -72,10 +72,10 @@ import { Executor, type ExecutorParts, hex, systemIndexesInBlock, toOrderedBlock
 import { FairQueue } from './fair-queue.ts';
 import { FallbackSnapshot } from './healing/fallback.ts';
 import { AppHealer } from './healing/healer.ts';
+import { HeightCache } from './height-cache.ts';
 import { AppPauses } from './pauses.ts';
 import { type AppPeers, Certifier } from './peers.ts';
-import { HeightCache } from './recent.ts';
-import { areValidResultCodes } from './returns.ts';
+import { areValidResultCodes } from './return-schemas.ts';
 import type { OwnOffer } from './saved-state.ts';
 import { outcomeBatchReader } from './saved-state.ts';
 import { SnapshotOffers } from './snapshots.ts';

@@ -31,7 +31,7 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
-import type { DamageRecord } from '../damage.ts';
+import type { DamageRecord } from '../shared/damage-record.ts';
 
 export const CERTIFIED_FILE = 'app-certified.json';
 export const WITNESS_FILE = 'app-record-exists';

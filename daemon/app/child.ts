@@ -2,7 +2,7 @@
 // at a time on file descriptor 3, and checks the form of each result. launch.ts starts it.
 //
 // The checks here give the author a clear message. They protect nothing, because the application shares this process;
-// the node checks every answer again (returns.ts). An exception in `admit` or `query` becomes a refusal, because
+// the node checks every answer again (return-schemas.ts). An exception in `admit` or `query` becomes a refusal, because
 // anybody can choose the input of those calls. Any other exception is reported, and no further call is answered.
 // Damage is never a refusal: the node must learn of it, whichever call has found it.
 
@@ -12,10 +12,10 @@ import { PassThrough } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { toHex } from '../../crypto/bytes.ts';
-import { allowRequestedDebugger } from '../debugger.ts';
 import { codeSchema } from '../inspect/why/schema.ts';
-import { moduleUrl } from '../own-files.ts';
-import { installSignalHandlers } from '../signals.ts';
+import { allowRequestedDebugger } from '../process/debugger.ts';
+import { moduleUrl } from '../process/project-files.ts';
+import { installSignalHandlers } from '../process/signals.ts';
 import {
   type Call,
   CHUNK_BYTES_MAX,
@@ -25,14 +25,14 @@ import {
   unpackTransactions,
   WATCH_FD,
 } from './calls.ts';
-import { codeHashOf } from './code.ts';
+import { codeHashOf } from './code-hash.ts';
 import { HelperPrograms, OwnTransactions } from './context.ts';
 import type { Application, Executed, OrderedBlock, Position, Refusal, Snapshots } from './contract/application.ts';
 import { SKIPPED, transactionHashHex, withoutSkipped } from './contract/skips.ts';
 import { TRIAL_PATH } from './contract/values.ts';
-import { createExportSnapshots } from './exports.ts';
+import { createExportSnapshots } from './export-snapshots.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
-import { registerSynodImportHook } from './own-package.ts';
+import { registerSynodImportHook } from './import-hook.ts';
 import { killMarkedProcesses } from './process-tree.ts';
 
 type CallOf<Method> = Extract<Call, { method: Method }>;

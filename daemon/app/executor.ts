@@ -35,10 +35,10 @@ import { type Block, decodeHeader } from '../../protocol/chain/block.ts';
 import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import type { EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
 import { errorMessageOf, isDamage } from '../../storage/errors.ts';
-import { allowedDebuggerPort, applicationDebuggerPort } from '../debugger.ts';
 import { LogReader } from '../gateway/log-reader.ts';
 import type { AppProgress, AppTrouble } from '../inspect/why/schema.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
+import { allowedDebuggerPort, applicationDebuggerPort } from '../process/debugger.ts';
 import type { AppParts } from './app-parts.ts';
 import { AppError, type AppProcess, type CompactExecuted } from './app-process.ts';
 import {
@@ -53,9 +53,9 @@ import { FailingBlock } from './culprit.ts';
 import type { FairQueue } from './fair-queue.ts';
 import type { FallbackSnapshot } from './healing/fallback.ts';
 import { maybeRecordStateDamage } from './healing/scrub.ts';
+import { HeightCache } from './height-cache.ts';
 import { chainFactsOf, type StartOptions } from './host.ts';
 import type { AppPauses } from './pauses.ts';
-import { HeightCache } from './recent.ts';
 import {
   deletePendingSnapshot,
   maybeAdoptPendingSnapshot,

@@ -24,7 +24,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import { FairSubmissionQueue } from '../access/turns.ts';
+import { FairSubmissionQueue } from '../access/scheduling.ts';
 
 export const FAIR_QUEUE_LIMITS = {
   /** Calls of clients in the application's process, and the transactions in them. One call may always be there. */

@@ -24,10 +24,10 @@ import {
   writeFileAtomically,
 } from '../../storage/files.ts';
 import type { NodeConfig } from '../config.ts';
-import { deferred } from '../deferred.ts';
+import { deferred } from '../shared/deferred.ts';
 import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
 import type { OpenFacts } from './calls.ts';
-import { pinCodeHash } from './code.ts';
+import { pinCodeHash } from './code-hash.ts';
 import { CLOSE_MS_MAX } from './launch.ts';
 
 /** A `draft` may replace the state. A `trial` never does, so a check cannot disturb a running node. */

@@ -29,8 +29,8 @@ import { native } from '../../crypto/native.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { deferred } from '../deferred.ts';
-import type { RemoteNodes } from '../nodes/nodes.ts';
+import type { RemoteNodes } from '../remote/remote-nodes.ts';
+import { deferred } from '../shared/deferred.ts';
 
 export const decodeJsonAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): Value | null =>
   bytes && tryParseJsonAs(schema, Buffer.from(bytes).toString());

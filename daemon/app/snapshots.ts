@@ -14,7 +14,7 @@
 import { z } from 'zod';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
-import type { AskApp } from '../nodes/line.ts';
+import type { AskApp } from '../remote/node-connection.ts';
 import type { AppProcess, ChargeTime } from './app-process.ts';
 import type { Snapshot } from './contract/application.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';

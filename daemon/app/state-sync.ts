@@ -4,7 +4,7 @@
 //   1. Ask all nodes for a snapshot from which the local log continues. Asking again makes them keep their snapshots.
 //   2. Ask the members for their statements at each offered height. So many must agree that no other hash can get a
 //      quorum.
-//   3. Fetch the chunks to disk (download.ts), from one node after the other (daemon/nodes/transfer.ts).
+//   3. Fetch the chunks to disk (download.ts), from one node after the other (daemon/remote/transfer.ts).
 //   4. Restore the chunks into an empty draft. If that reopens with the confirmed hash, it replaces the state.
 //
 // If the application can verify single chunks, as a `Ledger` can, all sources of one height fill the same download.
@@ -25,8 +25,8 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { type Extent, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import type { AppTrouble } from '../inspect/why/schema.ts';
-import type { KnownNode } from '../nodes/line.ts';
-import type { SourceTurn } from '../nodes/transfer.ts';
+import type { KnownNode } from '../remote/node-connection.ts';
+import type { SourceTurn } from '../remote/transfer.ts';
 import type { AppParts } from './app-parts.ts';
 import type { AppProcess } from './app-process.ts';
 import { type ChunkVerifier, downloadsFolder, SnapshotDownload } from './download.ts';

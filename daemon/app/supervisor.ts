@@ -24,13 +24,13 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
-import { deferred } from '../deferred.ts';
+import { deferred } from '../shared/deferred.ts';
 import { AppError, AppProcess } from './app-process.ts';
 import type { ToApp } from './calls.ts';
 import { ANSWER_JSON_MAX, CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import type { AppHost, ChildHost, Slot, StartOptions } from './host.ts';
 import { type AppListener, type AppRun, CLOSE_MS_MAX, launchChild } from './launch.ts';
-import { bytesSchemaUpTo, printableText } from './returns.ts';
+import { bytesSchemaUpTo, printableText } from './return-schemas.ts';
 
 /** Raise this if a node and a supervisor of different releases would misunderstand each other. */
 const PROTOCOL = 3;

@@ -10,7 +10,7 @@ import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.t
 import type { TimeAccount } from '../access/budget.ts';
 import type { Refusal } from '../app/contract/application.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
-import type { DecidedBundle } from './block-source.ts';
+import type { DecidedBundle } from './receipt-maker.ts';
 
 export type AppVerdict = 'valid' | 'busy' | Refusal;
 

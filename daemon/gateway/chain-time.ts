@@ -20,7 +20,7 @@
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { nextBlockTime } from '../quorum-clock.ts';
+import { nextBlockTime } from '../shared/quorum-clock.ts';
 
 /** A block of this age or less has a recent time. */
 const RECENT_MS = 5_000;

@@ -30,8 +30,8 @@ import { native } from '../../crypto/native.ts';
 import { MerkleTree } from '../../crypto/tree.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import { deferred } from '../deferred.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { deferred } from '../shared/deferred.ts';
 import type { ChainTime } from './chain-time.ts';
 import type { OnFailure } from './failures.ts';
 

@@ -51,7 +51,7 @@ import {
 import { StorageError } from '../../storage/errors.ts';
 import { needsReadPermission, type Reader } from '../access/access.ts';
 import { type TimeAccount, type TimeBudget, yieldToEventLoop } from '../access/budget.ts';
-import { ABANDONED, RequestScope } from '../access/turns.ts';
+import { ABANDONED, RequestScope } from '../access/scheduling.ts';
 import type { RequestKind } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import {
@@ -64,8 +64,8 @@ import {
   WITHDRAWN,
 } from '../telemetry/service-meter.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
+import { type AddressQuota, quotaCostOf } from './address-quota.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';
-import type { DecidedBundle } from './block-source.ts';
 import type { ChainTime } from './chain-time.ts';
 import { confirmReadHeight } from './challenges.ts';
 import { type OnFailure, runCatching } from './failures.ts';
@@ -74,7 +74,7 @@ import type { FollowSource } from './follow-source.ts';
 import { BlockStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
 import type { GatewayLimits } from './limits.ts';
-import { type AddressQuota, quotaCostOf } from './mempool-shares.ts';
+import type { DecidedBundle } from './receipt-maker.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { RoundRobin, Worker } from './round-robin.ts';
 import { AnswerQueue } from './send-queue.ts';

@@ -10,11 +10,11 @@
 //
 // This file builds the parts that all connections share. A bundle passes them in this order:
 //   1. client-connection.ts queues the frame, and round-robin.ts decides when the frame is handled.
-//   2. The connection checks the room (mempool-shares.ts), the signature and the grant (write-access.ts). Then it asks
+//   2. The connection checks the room (address-quota.ts), the signature and the grant (write-access.ts). Then it asks
 //      the application (app-gate.ts).
 //   3. The connection registers with receipt-tracker.ts, and gives the bundle to the replica's mempool. While
 //      the uplink is full, the bundle first waits in uplink-queue.ts.
-//   4. When the block is decided, the tracker makes the receipt (block-source.ts). send-queue.ts collects the answers,
+//   4. When the block is decided, the tracker makes the receipt (receipt-maker.ts). send-queue.ts collects the answers,
 //      and frame-signer.ts makes frames of them.
 //
 // A follower's stream (follow-stream.ts) gets its frames from follow-source.ts, which reads recent-blocks.ts or
@@ -39,10 +39,11 @@ import type {
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
 import { type TimeAccount, TimeBudget } from '../access/budget.ts';
-import { FetchServer } from '../loop/server.ts';
+import { FetchServer } from '../loop/fetch-server.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ServiceMeter } from '../telemetry/service-meter.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
+import { AddressQuota } from './address-quota.ts';
 import type { AppGate } from './app-gate.ts';
 import type { ChainTime } from './chain-time.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
@@ -52,9 +53,8 @@ import { FollowSource } from './follow-source.ts';
 import { createFrameSigner, type FrameSigner, type SignStatement } from './frame-signer.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
-import { AddressQuota } from './mempool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
-import { RecentRefusals } from './refused.ts';
+import { RecentRefusals } from './recent-refusals.ts';
 import { RoundRobin } from './round-robin.ts';
 import { UplinkQueue } from './uplink-queue.ts';
 
@@ -298,7 +298,7 @@ export class Gateway {
       });
   }
 
-  /** [EPO-20] Gives the same answers as peers get (daemon/loop/server.ts). */
+  /** [EPO-20] Gives the same answers as peers get (daemon/loop/fetch-server.ts). */
   async #answerStateQuery(question: QueryCheckpoint | QueryState, asker: string): Promise<CheckpointHere | StateHere> {
     if (question.kind === 'query-checkpoint') {
       const proof = await this.#fetchServer.answer({ kind: 'fetch-checkpoint' }, asker);

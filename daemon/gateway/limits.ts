@@ -2,7 +2,7 @@
 // of a block. Limits that all replicas must share are in the genesis document.
 //
 // A running node replaces `connectionsMax` and `bufferedBytesMax` by values that follow from its config file and its
-// limit of open files (node/sockets.ts).
+// limit of open files (node/socket-limits.ts).
 
 import { MEMPOOL_LIMITS } from '../../protocol/engine/mempool-limits.ts';
 

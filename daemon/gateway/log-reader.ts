@@ -30,8 +30,8 @@ import {
 import { splitBody } from '../../protocol/wire/encode-block.ts';
 import type { DecidedRangeQuery, LogStore } from '../../storage/log-store.ts';
 import { yieldToEventLoop } from '../access/budget.ts';
-import type { CertifiedChain } from './block-source.ts';
 import { InclusionProver } from './inclusions.ts';
+import type { CertifiedChain } from './receipt-maker.ts';
 import type { RangeWanted } from './recent-blocks.ts';
 
 /** More than LINKS_MAX headers with the largest certificates. */

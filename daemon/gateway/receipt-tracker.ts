@@ -26,12 +26,12 @@ import type { Decided } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { HeightRange } from '../../storage/segments/names.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import { ABANDONED } from '../access/turns.ts';
+import { ABANDONED } from '../access/scheduling.ts';
 import type { AdmissionResult, Meter, ReplicaPort } from '../ports.ts';
-import { type CertifiedChain, type DecidedBundle, ReceiptMaker } from './block-source.ts';
 import { ALL_HEIGHTS, BundleSearch } from './bundle-search.ts';
 import { type OnFailure, runCatching } from './failures.ts';
 import type { LogReader } from './log-reader.ts';
+import { type CertifiedChain, type DecidedBundle, ReceiptMaker } from './receipt-maker.ts';
 
 /** A waiter: a connection, or the HTTP API. The tracker never calls it from inside `tryAddWaiter`. */
 export interface ReceiptWaiter {

@@ -7,7 +7,7 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AddressQuota } from '../gateway/mempool-shares.ts';
+import type { AddressQuota } from '../gateway/address-quota.ts';
 import { type Exchange, isProblem } from './exchange.ts';
 import { httpProblem, type Problem, standardProblem } from './problem.ts';
 

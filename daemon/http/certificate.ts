@@ -16,7 +16,7 @@ import { isKeyOfCertificate } from '../../keys/tls-key.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { fileBytesMax } from '../config.ts';
 import type { Logger, Meter } from '../ports.ts';
-import { hostTime } from '../quorum-clock.ts';
+import { hostTime } from '../shared/quorum-clock.ts';
 
 const RELOAD_MS = 1_000;
 /** A certificate is due for renewal in this last part of its life. Automatic renewals come earlier. */

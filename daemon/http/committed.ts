@@ -15,7 +15,7 @@ import type { Epoch } from '../../protocol/base/types.ts';
 import type { EpochChain, TransactionReceipt } from '../../protocol/verify/verify.ts';
 import { receiptBase } from '../../protocol/verify/verify-receipt.ts';
 import type { PagedOutcome } from '../app/block-proofs.ts';
-import type { DecidedBundle } from '../gateway/block-source.ts';
+import type { DecidedBundle } from '../gateway/receipt-maker.ts';
 
 export interface WantedProofs {
   readonly epochs: EpochChain;

@@ -11,8 +11,8 @@
 import type { ServerResponse } from 'node:http';
 import { runCatching } from '../gateway/failures.ts';
 import type { NetworkOverview } from '../inspect/reports/feed.ts';
-import type { FeedRing } from '../inspect/reports/ring.ts';
-import { UPDATE_MS } from '../inspect/reports/ring.ts';
+import type { FeedRing } from '../inspect/reports/feed-ring.ts';
+import { UPDATE_MS } from '../inspect/reports/feed-ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
 import { ANSWER_PASSES } from './limits.ts';
 import { httpProblem, type Problem } from './problem.ts';

@@ -8,8 +8,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import type { AccessRole } from '../access/roles.ts';
+import type { RequestScope } from '../access/scheduling.ts';
 import type { TokenHolder } from '../access/tokens.ts';
-import type { RequestScope } from '../access/turns.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
 import { isRetryable, type Problem } from './problem.ts';
 

@@ -5,7 +5,7 @@
 // This file has the servers, and everything that is the same for all routes. A request passes these steps:
 //   1. Its connection needs a slot. If none is free, the connection that has been idle longest is closed.
 //      With `http.tls`, the handshake follows (https-server.ts).
-//   2. router.ts finds the route in the table of routes.ts, and host-names.ts refuses pages of other sites.
+//   2. router.ts finds the route in the table of routes.ts, and origin-policy.ts refuses pages of other sites.
 //   3. The port must serve the route's role, and the role may need a token (access/access.ts).
 //   4. The address, or the token, needs room for one more open request, and time in its budget (access/budget.ts).
 //   5. The route's handler returns a reply (exchange.ts) or a problem (problem.ts).
@@ -15,7 +15,7 @@
 //   - The memory of requests, bodies and answers is bounded for all connections together (limits.ts).
 //   - Probes skip step 4 and have spare connections. So a flood of users does not make a supervisor restart a healthy
 //     node.
-//   - A request owns its work, which ends with its connection or its deadline (access/turns.ts).
+//   - A request owns its work, which ends with its connection or its deadline (access/scheduling.ts).
 //   - An error in a handler is logged and answered as `internal`. The client never sees its cause.
 //
 // Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts) and parses it (submission.ts).
@@ -38,33 +38,33 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
 import type { ReadKind, TimeAccount } from '../access/budget.ts';
 import { type HttpListener, httpListenersOf, isExemptFromTls, type RoleSettings } from '../access/roles.ts';
+import { ABANDONED, RequestScope } from '../access/scheduling.ts';
 import type { TokenHolder } from '../access/tokens.ts';
-import { ABANDONED, RequestScope } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
 import { toListenOptions } from '../config.ts';
+import { AddressQuota } from '../gateway/address-quota.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
 import { runCatching } from '../gateway/failures.ts';
 import type { Gateway } from '../gateway/gateway.ts';
-import { AddressQuota } from '../gateway/mempool-shares.ts';
 import { type RequestKind, requestKinds } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
-import type { EvidenceSource } from '../replica/evidence-book.ts';
+import type { EvidenceSource } from '../replica/evidence-store.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
 import { ANONYMOUS, classifyAppAnswer, HUNG_UP, kindOfQuery, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
-import { addressGroup } from '../transport/admission.ts';
-import { ResponseMemory } from './answer-room.ts';
+import { addressGroup } from '../transport/handshake-slots.ts';
 import type { CertificateWatcher } from './certificate.ts';
 import { DeliverRoute } from './deliver.ts';
 import { EventStreams } from './events.ts';
 import { bodySizeOf, type Exchange, isProblem, problemReply, type Reply, type Route, writeReply } from './exchange.ts';
-import { OriginPolicy, preflightReply } from './host-names.ts';
 import { createHttpsServer } from './https-server.ts';
 import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
+import { OriginPolicy, preflightReply } from './origin-policy.ts';
 import { pageRoutes } from './page.ts';
 import { parseQuery } from './parameters.ts';
 import { httpProblem, type Problem, refusalBasisOf } from './problem.ts';
 import { BlockRoutes } from './reads.ts';
+import { ResponseMemory } from './response-memory.ts';
 import { matchRoute } from './router.ts';
 import { bindRoutes, type MetricsSource } from './routes.ts';
 import { findNotReadyReason, LoopHealth, type NodeInfo } from './status.ts';

@@ -11,8 +11,8 @@ import type { ServerOptions } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { Socket } from 'node:net';
 import type { TimeBudget } from '../access/budget.ts';
-import { RequestScope } from '../access/turns.ts';
-import { addressGroup } from '../transport/admission.ts';
+import { RequestScope } from '../access/scheduling.ts';
+import { addressGroup } from '../transport/handshake-slots.ts';
 import type { CertificateWatcher, KeyPair } from './certificate.ts';
 
 export interface HttpsParts {

@@ -1,4 +1,4 @@
-// Serves the built web page (daemon/page/), from dist/www. The folder is listed once at the start, and each file gets
+// Serves the built web page (daemon/web-ui/), from dist/www. The folder is listed once at the start, and each file gets
 // its own route. So no part of a request ever becomes a path on disk.
 //
 // A file is read and compressed at its first request, and then stays in memory. The content security policy lets the
@@ -9,7 +9,7 @@ import { readFile } from 'node:fs/promises';
 import { extname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
-import { projectPath } from '../own-files.ts';
+import { projectPath } from '../process/project-files.ts';
 import { publicRoute, type Route } from './exchange.ts';
 import { httpProblem } from './problem.ts';
 

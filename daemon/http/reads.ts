@@ -25,9 +25,9 @@ import type { ReplicaPort } from '../ports.ts';
 import { committedToJson, doReceiptsFitInAnswer, transactionReceipts } from './committed.ts';
 import { foreignPositionProblem, isAuxiliary, NO_LOG } from './deliver.ts';
 import { type Exchange, isProblem, jsonReply, type Reply } from './exchange.ts';
-import { blockToJson } from './forms.ts';
 import { parameters, parseChoice, parseInteger } from './parameters.ts';
 import { httpProblem, missingBlockProblem, type Problem, standardProblem, undecidedBlockProblem } from './problem.ts';
+import { blockToJson } from './to-json.ts';
 
 const headersBytesMax = 4 << 20;
 /** Blocks that are read and rendered at once: each may be a few megabytes of JSON. */

@@ -4,8 +4,8 @@
 // The queue also measures how fast it moves while it is not empty. From that rate, `estimateWaitMs` estimates how long a new
 // request would wait. So the submitter can refuse a request at once, instead of letting it time out.
 
-import { FairSubmissionQueue } from '../access/turns.ts';
-import type { AddressQuota } from '../gateway/mempool-shares.ts';
+import { FairSubmissionQueue } from '../access/scheduling.ts';
+import type { AddressQuota } from '../gateway/address-quota.ts';
 import { DeficitRoundRobin } from '../gateway/uplink-queue.ts';
 import type { Submission } from './submission.ts';
 

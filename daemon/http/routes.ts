@@ -17,8 +17,8 @@ import { mergeIncidentLists } from '../inspect/reports/incidents.ts';
 import { notReadyCodes } from '../inspect/why/diagnosis.ts';
 import type { Report } from '../inspect/why/schema.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { hostTime } from '../quorum-clock.ts';
-import type { EvidenceSource } from '../replica/evidence-book.ts';
+import type { EvidenceSource } from '../replica/evidence-store.ts';
+import { hostTime } from '../shared/quorum-clock.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
 import {
   serveAppQuery,
@@ -32,7 +32,6 @@ import {
 import type { DeliverRoute } from './deliver.ts';
 import type { EventStreams } from './events.ts';
 import { type Exchange, jsonReply, type Route, type RouteResult } from './exchange.ts';
-import { evidenceToJson, grantsToJson } from './forms.ts';
 import { buildOpenapiDocument, type Operation } from './openapi.ts';
 import { parameterLocation, parameters } from './parameters.ts';
 import { httpProblem, standardProblem } from './problem.ts';
@@ -40,6 +39,7 @@ import type { BlockRoutes } from './reads.ts';
 import * as schemas from './schemas.ts';
 import { findNotReadyReason, type LoopHealth, type NodeInfo, statusToJson } from './status.ts';
 import { serveCheckpointNote, serveTile } from './tiled-log.ts';
+import { evidenceToJson, grantsToJson } from './to-json.ts';
 import type { TransactionsRoute } from './transactions.ts';
 import type { DiagnosisRoutes } from './why.ts';
 

@@ -12,9 +12,9 @@ import { diagnose, findNotReadyCause } from '../inspect/why/diagnosis.ts';
 import { marginToJson } from '../inspect/why/margin.ts';
 import type { Report } from '../inspect/why/schema.ts';
 import { createFormatter, describeCause, describeWait } from '../inspect/why/words.ts';
-import { LoopDelays } from '../loop-delay.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { formats } from '../version.ts';
+import { LoopDelays } from '../process/event-loop-delay.ts';
+import { formats } from '../process/version.ts';
 import type { rules } from './schemas.ts';
 
 /** Returns null if the replica can serve a user now. Uses the codes and words of /v1/why. */

@@ -32,14 +32,14 @@ import { asHash, asHeight, type Hash } from '../../protocol/base/types.ts';
 import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { isControlValid } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
-import { deferred } from '../deferred.ts';
-import type { DecidedBundle } from '../gateway/block-source.ts';
-import type { AddressQuota } from '../gateway/mempool-shares.ts';
+import type { AddressQuota } from '../gateway/address-quota.ts';
+import type { DecidedBundle } from '../gateway/receipt-maker.ts';
 import type { Lifetime, ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
 import type { BundleSender, UplinkQueue } from '../gateway/uplink-queue.ts';
 import { checkWriteAccess } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { nextBlockTime } from '../quorum-clock.ts';
+import { deferred } from '../shared/deferred.ts';
+import { nextBlockTime } from '../shared/quorum-clock.ts';
 import { type QueuedRequest, RequestQueue } from './request-queue.ts';
 import type { Submission } from './submission.ts';
 

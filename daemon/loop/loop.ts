@@ -24,10 +24,10 @@
 //
 // The other files:
 //
-//   inbox.ts, kinds.ts         queue and filter the frames of peers; opener.ts decodes and verifies them
+//   inbox.ts, kinds.ts         queue and filter the frames of peers; frame-decoder.ts decodes and verifies them
 //   shares.ts, bill.ts         limit the time that one peer can take from this replica
-//   persister.ts, pending.ts   persist, then send; group commit
-//   server.ts, reading.ts      answer catch-up requests from the log, when the core's budget allows it
+//   persister.ts, pending-write.ts   persist, then send; group commit
+//   fetch-server.ts, read-steps.ts      answer catch-up requests from the log, when the core's budget allows it
 //   next-epoch.ts              what goes on into the next epoch; carry-over-queue.ts takes the bundles there
 //   role.ts                    decides whether a node runs this loop as a member, or only observes
 

@@ -27,7 +27,7 @@ import type { LogPosition, LogRecord } from '../../protocol/chain/log-records.ts
 import type { Audience, Input, OutgoingPledge, Ready } from '../../protocol/core.ts';
 import { encodeCertificate, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
-import { addToPendingWrite, emptyPendingWrite, isEmpty, isUrgent, type PendingWrite } from './pending.ts';
+import { addToPendingWrite, emptyPendingWrite, isEmpty, isUrgent, type PendingWrite } from './pending-write.ts';
 
 /** A pledge with its encoded message. */
 export type EncodedPledge = OutgoingPledge & { readonly payload: Bytes };

@@ -14,12 +14,12 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { isGrant } from '../../protocol/chain/grant.ts';
 import { isControl } from '../../protocol/verify/verify.ts';
 import type { Submitted } from '../app/calls.ts';
-import { deferred } from '../deferred.ts';
+import { AddressQuota } from '../gateway/address-quota.ts';
 import type { Gateway } from '../gateway/gateway.ts';
-import { AddressQuota } from '../gateway/mempool-shares.ts';
 import { bundleOverheadBytes, type Submission, transactionOverheadBytes } from '../http/submission.ts';
 import { Submitter } from '../http/submitter.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { deferred } from '../shared/deferred.ts';
 import { SERVED, type ServiceMeter, WITHDRAWN } from '../telemetry/service-meter.ts';
 
 /** After this time the application gets `unknown`, and may go on. */

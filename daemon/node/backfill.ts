@@ -4,7 +4,7 @@
 // its log lacks the blocks that it has skipped. Followers and receipts need those blocks, so this file fetches them
 // afterwards.
 //
-// The nodes take turns (nodes/transfer.ts), and the log keeps each piece.
+// The nodes take turns (remote/transfer.ts), and the log keeps each piece.
 //
 // Invariants:
 //   - No node is trusted. Like a follower with the client SDK, this file verifies every block against
@@ -20,7 +20,7 @@
 // gap is now 100 to 499, and the next node is asked for that.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { StreamVerifier } from '../../client/follow/follow-chain.ts';
+import { StreamVerifier } from '../../client/follow/stream-verifier.ts';
 import { ClientError, type FollowedBlock } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -32,12 +32,12 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCertificate, reuseOrEncodeBody } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { FilledBlock } from '../../storage/port.ts';
-import type { DamageRecord } from '../damage.ts';
 import type { UnavailableBlocks } from '../gateway/finality.ts';
-import type { KnownNode } from '../nodes/line.ts';
-import type { RemoteNodes } from '../nodes/nodes.ts';
-import { SourceFault, type SourceTurn, type Transfer } from '../nodes/transfer.ts';
 import type { Logger } from '../ports.ts';
+import type { KnownNode } from '../remote/node-connection.ts';
+import type { RemoteNodes } from '../remote/remote-nodes.ts';
+import { SourceFault, type SourceTurn, type Transfer } from '../remote/transfer.ts';
+import type { DamageRecord } from '../shared/damage-record.ts';
 
 /** The interval between two looks at the gaps, and the longest rest. */
 const POLL_MS = 1_000;

@@ -10,7 +10,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { pinOrCheckFileIdentity } from '../../keys/guard/home.ts';
+import { pinOrCheckFileIdentity } from '../../keys/guard/file-identity.ts';
 import { decodeSlotFile } from '../../keys/guard/slots.ts';
 import { openKeyFile } from '../../keys/key-file.ts';
 import { decodeTextFile } from '../../keys/text-file.ts';

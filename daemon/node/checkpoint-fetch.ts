@@ -22,9 +22,9 @@ import type { FetchedState } from '../../protocol/engine/observer.ts';
 import { type EpochChain, verifyCheckpointProof } from '../../protocol/verify/verify.ts';
 import type { CheckpointHere, StateHere } from '../../protocol/wire/client-messages.ts';
 import { decodePayload, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
-import type { NodeConnection } from '../nodes/line.ts';
-import type { RemoteNodes } from '../nodes/nodes.ts';
-import { SourceFault, type SourceTurn, type TransferOptions } from '../nodes/transfer.ts';
+import type { NodeConnection } from '../remote/node-connection.ts';
+import type { RemoteNodes } from '../remote/remote-nodes.ts';
+import { SourceFault, type SourceTurn, type TransferOptions } from '../remote/transfer.ts';
 
 /** [PBFT-CU-8] The chunks that are requested at once. Between `min` and `max`, they have about `bytes` together. */
 const IN_FLIGHT = { min: 4, max: 32, bytes: 1 << 20 };

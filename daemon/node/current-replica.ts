@@ -25,9 +25,9 @@ import type { LogStore } from '../../storage/log-store.ts';
 import { CarryOverQueue } from '../loop/carry-over-queue.ts';
 import { readdressFrames } from '../loop/next-epoch.ts';
 import type { Channel, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
-import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
-import type { EvidenceStore } from '../replica/evidence-book.ts';
+import type { EvidenceStore } from '../replica/evidence-store.ts';
 import type { Replica } from '../replica/replica.ts';
+import { nextBlockTime, QuorumClock } from '../shared/quorum-clock.ts';
 
 export class CurrentReplica implements ReplicaPort, PeerEvents {
   readonly genesis: Genesis;

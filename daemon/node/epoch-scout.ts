@@ -10,7 +10,7 @@
 //     15 s. If the epoch has ended and the height stands still, the member is left behind.
 //   - Connected: the scout asks every 30 s. If the epoch has ended, the peers get a minute to lead this member to the
 //     last block. After that the member is left behind.
-// A member that is behind stops voting, and catches up as an observer (life.ts). The scout also reports what only the
+// A member that is behind stops voting, and catches up as an observer (lifecycle.ts). The scout also reports what only the
 // operator can resolve: a forked history, unknown rules, or a recovery that is not accepted here.
 //
 // Example: node-3 is cut off for an hour, and meanwhile the other members change their keys. Afterwards no handshake
@@ -25,8 +25,8 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
-import { RemoteNodes } from '../nodes/nodes.ts';
 import type { Logger } from '../ports.ts';
+import { RemoteNodes } from '../remote/remote-nodes.ts';
 import { readEpochs, writeEpochs } from './epoch-files.ts';
 import { unknownRulesError } from './history-error.ts';
 

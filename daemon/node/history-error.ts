@@ -8,7 +8,7 @@ import { errnoOf } from '../../keys/errors.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
-import type { DamageRecord } from '../damage.ts';
+import type { DamageRecord } from '../shared/damage-record.ts';
 
 export class HistoryError extends Error {
   override readonly name = 'HistoryError';

@@ -3,7 +3,7 @@
 // A damaged block or segment needs nothing from this file but the record: the log shows a gap, and backfill.ts fills
 // it. All other damage needs a new engine, which no role may have open meanwhile:
 //
-//   1. If the volume has room, the healer interrupts the running role, and life.ts calls `rebuildLogIfDamaged`.
+//   1. If the volume has room, the healer interrupts the running role, and lifecycle.ts calls `rebuildLogIfDamaged`.
 //   2. `rebuildLogIfDamaged` sets the files aside, and builds a new log from their sound records (storage/damage/rebuild.ts).
 //   3. `rebuildLogIfDamaged` settles the promises, the undecided records on which this member's votes depend:
 //        the journal proves them whole   The new log gets them, and the vote guard gets a floor in the new log.
@@ -36,7 +36,12 @@ import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { checkAndHardLinkFiles, listDamagedCopies, removeHardLinks, setLogAside } from '../../storage/damage/aside.ts';
+import {
+  checkAndHardLinkFiles,
+  listDamagedCopies,
+  removeHardLinks,
+  setLogAside,
+} from '../../storage/damage/preserve-files.ts';
 import { fillGap, restoreDecided, restorePromises } from '../../storage/damage/rebuild.ts';
 import { openSalvage, type Salvage } from '../../storage/damage/salvage.ts';
 import { describeStorageDamage, isDamage, noSpaceError, StorageError } from '../../storage/errors.ts';
@@ -46,8 +51,8 @@ import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import type { NodeConfig } from '../config.ts';
-import { DamageRecord } from '../damage.ts';
 import type { Logger } from '../ports.ts';
+import { DamageRecord } from '../shared/damage-record.ts';
 import { pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
 import { deleteLastWriteFile, readLastWrite } from './last-write.ts';

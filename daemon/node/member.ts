@@ -1,4 +1,4 @@
-// A node in the role of a member: it opens its files, listens, runs one epoch after the other, and stops. life.ts
+// A node in the role of a member: it opens its files, listens, runs one epoch after the other, and stops. lifecycle.ts
 // starts it, and services.ts opens the parts that observers have too.
 //
 // The order of opening matters. The vote guard comes first, because it knows how far the log
@@ -45,7 +45,7 @@ import { nextCoreStart } from '../loop/next-epoch.ts';
 import { nextRole, type ObserverGoal, type Role, type RoleHistory } from '../loop/role.ts';
 import type { Logger, PeerTransport, ReplicaPort } from '../ports.ts';
 import { Clock } from '../replica/clock.ts';
-import { EvidenceStore } from '../replica/evidence-book.ts';
+import { EvidenceStore } from '../replica/evidence-store.ts';
 import { noOpBundle, submitNoOps } from '../replica/no-op.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { TransportEpoch } from '../transport/peers.ts';

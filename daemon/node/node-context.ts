@@ -6,9 +6,9 @@
 import { mkdir } from 'node:fs/promises';
 import { native } from '../../crypto/native.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
-import type { DamageRecord } from '../damage.ts';
 import type { UnavailableBlocks } from '../gateway/finality.ts';
 import type { Logger } from '../ports.ts';
+import type { DamageRecord } from '../shared/damage-record.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { LogHealer } from './log-healer.ts';
 

@@ -23,7 +23,7 @@ import { decodeCertificate } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { Relay } from '../gateway/relay.ts';
 import type { MemberReachability, Meter, OwnBundle, ReplicaEvents, ReplicaPort } from '../ports.ts';
-import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
+import { nextBlockTime, QuorumClock } from '../shared/quorum-clock.ts';
 
 export interface ObserverPortParts {
   readonly observer: Observer;

@@ -20,7 +20,7 @@
 //
 // Example: an operator starts a new node with `--observe`. It catches up, and follows the chain. Later the members add
 // it. The observer stores the last block of the old epoch, waits for one more block or a view timeout, and returns.
-// life.ts then starts the member.
+// lifecycle.ts then starts the member.
 
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -41,8 +41,8 @@ import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../prot
 import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
 import { isObserverAtGoal, mayGiveUp, type ObserverGoal } from '../loop/role.ts';
-import { listOtherMembers, RemoteNodes } from '../nodes/nodes.ts';
 import type { Logger } from '../ports.ts';
+import { listOtherMembers, RemoteNodes } from '../remote/remote-nodes.ts';
 import { Backfill, type BackfillParts } from './backfill.ts';
 import { fetchCheckpoint, fetchCheckpointProof } from './checkpoint-fetch.ts';
 import { DiskWatch } from './disk.ts';

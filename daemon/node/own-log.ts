@@ -13,7 +13,7 @@ import { Observer } from '../../protocol/engine/observer.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
-import { checkAndHardLinkFiles } from '../../storage/damage/aside.ts';
+import { checkAndHardLinkFiles } from '../../storage/damage/preserve-files.ts';
 import { isVolumeFull } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';

@@ -4,7 +4,7 @@
 // block could decay one after the other, and nobody would notice before the last one is needed.
 //
 // A pass checks the files that a start needs (check-setup.ts), the log, and the application's state. Each of those
-// checks records its own findings (daemon/damage.ts). A pass is a series of short steps. After each step the scrubber
+// checks records its own findings (daemon/shared/damage-record.ts). A pass is a series of short steps. After each step the scrubber
 // rests for so long that it works for only `scrub.percent` of the time. A slow or busy disk makes the steps longer, and
 // so the rests too.
 //
@@ -19,11 +19,11 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { removeHardLinks } from '../../storage/damage/aside.ts';
+import { removeHardLinks } from '../../storage/damage/preserve-files.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { damagePartNames } from '../inspect/why/damage.ts';
-import { hostTime } from '../quorum-clock.ts';
+import { hostTime } from '../shared/quorum-clock.ts';
 import type { NodeContext } from './node-context.ts';
 
 const POLL_MS = 1_000;

@@ -3,8 +3,8 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Core } from '../../protocol/core.ts';
 import { type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
+import { createFrameDecoder } from '../loop/frame-decoder.ts';
 import { type InboxParts, PeerInbox } from '../loop/inbox.ts';
-import { createFrameDecoder } from '../loop/opener.ts';
 import type { Meter } from '../ports.ts';
 
 export type FrameInbox = PeerInbox<Bytes>;

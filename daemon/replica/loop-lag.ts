@@ -6,7 +6,7 @@
 // loop. Such delays include garbage collection and pauses of the machine. The core sees by itself if a step is late, so
 // that stall is not reported a second time.
 
-import { LoopDelays, RESOLUTION_MS } from '../loop-delay.ts';
+import { LoopDelays, RESOLUTION_MS } from '../process/event-loop-delay.ts';
 
 /** The usual delay is a moving average over about this many heartbeats, while it rises and while it falls. */
 const RISE_HEARTBEATS = 2;

@@ -25,10 +25,9 @@ import type {
 import { asVerified, compactBlockOf } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { channelOf } from '../loop/kinds.ts';
-import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
+import { LAZY_WRITE_MS_MAX } from '../loop/pending-write.ts';
 import { type EncodedPledge, type MessageSender, Persister, recordsBytes, type StoredIn } from '../loop/persister.ts';
 import type { Logger, Meter, PeerTransport } from '../ports.ts';
-import type { SeriesName } from '../series.ts';
 
 export interface ReplicaOutputParts {
   readonly document: EpochDocument;
@@ -160,7 +159,7 @@ export class ReplicaOutput implements MessageSender {
     if (!this.#stopped) this.#persister.onFileDurable(file);
   }
 
-  async #observeDuration(name: SeriesName<'histogram'>, work: Promise<unknown>): Promise<void> {
+  async #observeDuration(name: Parameters<Meter['observe']>[0], work: Promise<unknown>): Promise<void> {
     const started = performance.now();
     await work;
     this.#parts.meter.observe(name, performance.now() - started);

@@ -5,7 +5,7 @@
 //   frames.ts             the inbox for the frames of peers, with its metrics
 //   persist-then-send.ts  writes the log and the vote guard, then signs and sends
 //   clock.ts              the time; loop-lag.ts measures stalls, and stopwatch.ts the work for a peer
-//   evidence-book.ts      stores evidence
+//   evidence-store.ts      stores evidence
 //   recorder.ts           the flight recorder, on the files of segment-files.ts
 //   no-op.ts             submits no-ops
 //
@@ -50,15 +50,15 @@ import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { FetchServer } from '../loop/fetch-server.ts';
 import { type Channel, type FetchAnswer, type FetchRequest, proposedHeightOf } from '../loop/kinds.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import { Loop, type UnprocessedInputs } from '../loop/loop.ts';
-import { runReads, withStepTiming } from '../loop/reading.ts';
-import { FetchServer } from '../loop/server.ts';
+import { runReads, withStepTiming } from '../loop/read-steps.ts';
 import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../loop/shares.ts';
 import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents } from '../ports.ts';
 import type { Clock } from './clock.ts';
-import type { EvidenceStore } from './evidence-book.ts';
+import type { EvidenceStore } from './evidence-store.ts';
 import { createFrameInbox, type FrameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
 import { ReplicaOutput } from './persist-then-send.ts';

@@ -1,4 +1,4 @@
-// The daemon's Prometheus metrics: the `Meter` that all parts report to, and the text of GET /metrics. daemon/series.ts
+// The daemon's Prometheus metrics: the `Meter` that all parts report to, and the text of GET /metrics. daemon/telemetry/series.ts
 // lists every series with its help text; any other name is a bug and throws.
 //
 // Callers report times in milliseconds, under names that end in _ms. Those series are exported as _seconds, the base
@@ -11,10 +11,10 @@ import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';
 import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
 import { isPeerResponsive } from '../inspect/why/diagnosis.ts';
-import { LoopDelays } from '../loop-delay.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
-import { type SeriesShape, seriesTable, slowSeconds } from '../series.ts';
+import { LoopDelays } from '../process/event-loop-delay.ts';
 import { FastHistogram, LabelledCells, type Labels } from './fast-histogram.ts';
+import { type SeriesShape, seriesTable, slowSeconds } from './series.ts';
 
 const DAY_MS = 86_400_000;
 

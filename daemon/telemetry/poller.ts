@@ -16,8 +16,8 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { decodeReport, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
 import { WITHOUT_PROMISES } from '../inspect/why/damage.ts';
-import type { NodeConnection } from '../nodes/line.ts';
-import type { RemoteNodes } from '../nodes/nodes.ts';
+import type { NodeConnection } from '../remote/node-connection.ts';
+import type { RemoteNodes } from '../remote/remote-nodes.ts';
 
 export const POLL_MS = 250;
 /** A report counts for this long after its query was sent, plus the pause and three round trips. */

@@ -14,7 +14,7 @@ import type { NetworkOverview } from '../inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../inspect/reports/health-checker.ts';
 import { type MemberAnswer, OverviewBuilder, type OverviewParts } from '../inspect/reports/overview.ts';
 import type { SelfReport } from '../inspect/reports/self-report.ts';
-import { RemoteNodes } from '../nodes/nodes.ts';
+import { RemoteNodes } from '../remote/remote-nodes.ts';
 import { POLL_MS, ReportPoller } from './poller.ts';
 
 export interface WatchParts extends OverviewParts {

@@ -18,7 +18,7 @@
 
 import { spawn } from 'node:child_process';
 import { createServer, type Server } from 'node:net';
-import { NO_DEBUGGER } from '../debugger.ts';
+import { NO_DEBUGGER } from '../process/debugger.ts';
 
 export const ACCEPTORS = 32;
 /** Node has no dup(2), but a handle that comes back from another process is a copy. */

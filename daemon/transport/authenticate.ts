@@ -17,7 +17,7 @@ import {
   type RemoteEnd,
 } from '../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import { ownBuild } from '../version.ts';
+import { ownBuild } from '../process/version.ts';
 import { type Connection, closeCode } from './connection.ts';
 import { processStampOf } from './processes.ts';
 

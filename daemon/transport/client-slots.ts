@@ -16,7 +16,7 @@
 // Example: all slots are taken, most of them by idle connections from one address. A user connects from another
 // address, and the oldest of those idle connections is closed.
 
-import { ConnectionsByAddress } from './crowd.ts';
+import { ConnectionsByAddress } from './connections-by-address.ts';
 import type { TransportOptions } from './options.ts';
 
 export interface SlotClient {

@@ -28,10 +28,10 @@ import type { WebSocket } from 'ws';
 import { tlsChannelBinding } from '../../client/net/tls.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import { addressGroup } from './admission.ts';
 import { FrameMeter } from './frame-meter.ts';
+import { addressGroup } from './handshake-slots.ts';
 import type { ConnectionLimits, TransportOptions } from './options.ts';
-import type { FrameCounters } from './tally.ts';
+import type { FrameCounters } from './traffic-counters.ts';
 
 /**
  * WebSocket close codes: RFC 6455 section 7.4.1, and ours from 4000 on. The reason is always the stable code in words.

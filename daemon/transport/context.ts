@@ -12,7 +12,7 @@ import type { Meter } from '../ports.ts';
 import { Connection, WriteCoalescer } from './connection.ts';
 import { type Log, RateLimitedLog } from './log.ts';
 import type { TransportOptions } from './options.ts';
-import { type Traffic, TrafficCounters } from './tally.ts';
+import { type Traffic, TrafficCounters } from './traffic-counters.ts';
 
 export interface TransportContextParts {
   readonly options: TransportOptions;

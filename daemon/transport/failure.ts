@@ -7,9 +7,9 @@
 
 import { printable } from '../../protocol/base/printable.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
-import { classifyConnectionError } from '../inspect/why/reasons.ts';
+import { classifyConnectionError } from '../inspect/why/connection-failures.ts';
 import type { Report } from '../inspect/why/schema.ts';
-import { describeBuild, ownBuild } from '../version.ts';
+import { describeBuild, ownBuild } from '../process/version.ts';
 import type { TransportContext } from './context.ts';
 
 /** Longer than the pause between two dials. After this time a refused member is away for another reason. */

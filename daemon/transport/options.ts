@@ -2,7 +2,7 @@
 // tight. Limits for peers are generous, because a member has proved its key. A peer that exceeds its rate is throttled,
 // not punished.
 //
-// A running node takes the numbers of connection slots from node/sockets.ts, which fits them to the limit of open
+// A running node takes the numbers of connection slots from node/socket-limits.ts, which fits them to the limit of open
 // files.
 
 import { HANDSHAKE_MS } from '../../client/net/dial-times.ts';

@@ -20,13 +20,13 @@
 // node-2 is back.
 //
 // The files of this folder:
-//   server.ts           accepts connections; admission.ts and client-slots.ts decide who stays (crowd.ts)
+//   server.ts           accepts connections; handshake-slots.ts and client-slots.ts decide who stays (connections-by-address.ts)
 //   dial.ts             opens a connection; failure.ts finds out why that fails
 //   authenticate.ts     runs the handshake on either side; processes.ts notices two processes with one key
 //   connection.ts       one WebSocket with its limits and pings (frame-meter.ts, options.ts)
 //   peer-connection.ts  one channel to one peer, across reconnections
 //   client.ts           a client's connection, as the gateway gets it
-//   context.ts          what all these parts share, with log.ts and tally.ts
+//   context.ts          what all these parts share, with log.ts and traffic-counters.ts
 //   acceptors.ts and minor-gc.ts work around Node, for the HTTP API and for streams of blocks
 
 import { randomBytes } from 'node:crypto';

@@ -4,7 +4,7 @@
 // Anybody can reach this port, and a handshake costs the node more than it costs the caller. Members must get through
 // even during a flood. So each expensive step is charged to a time account (access/budget.ts), and an incoming
 // connection goes through these steps:
-//   1. TCP. The socket gets a slot for its handshake, and a deadline (admission.ts).
+//   1. TCP. The socket gets a slot for its handshake, and a deadline (handshake-slots.ts).
 //   2. The first bytes. They may carry a key hint, signed by a member or another known key. A member's hint moves the
 //      socket to a reserved slot, and makes all further steps free.
 //   3. TLS, if the first byte asks for it. The step waits until the hinted key's time account, or else the address's,
@@ -41,13 +41,13 @@ import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { TimeAccount, TimeBudget } from '../access/budget.ts';
 import { toListenOptions } from '../config.ts';
 import type { Channel } from '../ports.ts';
-import { addressGroup, HandshakeSlots } from './admission.ts';
 import { type Credentials, runHandshake, takeRekeyFrame } from './authenticate.ts';
 import { attachClientSocket, type ClientSocket, type ClientSocketEvents } from './client.ts';
 import { ClientSlots, type SlotClient } from './client-slots.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { TransportContext } from './context.ts';
 import { PROXY_HEADER } from './dial.ts';
+import { addressGroup, HandshakeSlots } from './handshake-slots.ts';
 
 export interface ListenOptions {
   readonly host: string;

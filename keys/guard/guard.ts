@@ -45,7 +45,7 @@
 //   sign-state.ts           the content of the file, and its encoding
 //   slots.ts, slot-file.ts  two alternating slots that survive a torn write, and the file lock
 //   sign-state-file.ts      opens the file, and repairs it without the secret key
-//   home.ts                 detects a file that was copied or restored
+//   file-identity.ts                 detects a file that was copied or restored
 //   recovery.ts             tells a starting core what the guard remembers
 
 import type { Bytes } from '../../crypto/bytes.ts';

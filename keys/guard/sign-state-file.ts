@@ -25,7 +25,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { GuardError } from '../errors.ts';
-import { identityNotePathOf, pinOrCheckFileIdentity } from './home.ts';
+import { identityNotePathOf, pinOrCheckFileIdentity } from './file-identity.ts';
 import {
   decodeSignState,
   encodeSignState,

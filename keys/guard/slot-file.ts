@@ -10,7 +10,7 @@ import { close, constants, fdatasync, fsync, open, read, write } from 'node:fs';
 import { promisify } from 'node:util';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { errnoOf, GuardError } from '../errors.ts';
-import { createFileExclusively } from '../first-file.ts';
+import { createFileExclusively } from '../exclusive-file.ts';
 import { decodeSlotFile, encodeSlot, FILE_BYTES, slotOffsetOf } from './slots.ts';
 
 /** O_EXLOCK, which Node has no name for; O_NONBLOCK makes a lock that is held fail instead of wait. */

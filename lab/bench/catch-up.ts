@@ -9,7 +9,7 @@ import { spawn } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { CONFIG_FILE, GENESIS_FILE } from '../../cli/shared/network-files.ts';
-import { NO_DEBUGGER } from '../../daemon/debugger.ts';
+import { NO_DEBUGGER } from '../../daemon/process/debugger.ts';
 import { makeObserver } from './harness/changes.ts';
 import { BenchCluster, daemon } from './harness/cluster.ts';
 import type { Phase } from './harness/load.ts';

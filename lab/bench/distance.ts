@@ -10,7 +10,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { verifyOutcomeProof, UserKey } from '../../client/index.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import { BenchCluster } from './harness/cluster.ts';
 import { behindRelay, type Host, hostAndPort } from './harness/hosts.ts';
 import { limitMs, mean, type Region, roundTripMs } from './harness/regions.ts';

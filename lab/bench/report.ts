@@ -7,7 +7,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { cpus, loadavg, release, totalmem } from 'node:os';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { type Baselines, latencyBaseline } from './baselines.ts';
 import type { CatchUpResult } from './catch-up.ts';
 import type { DelaysResult } from './delays.ts';

@@ -12,7 +12,7 @@ import { Agent, request } from 'node:http';
 import { z } from 'zod';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { type Client, connect } from '../../client/index.ts';
-import { moduleUrl } from '../../daemon/own-files.ts';
+import { moduleUrl } from '../../daemon/process/project-files.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import { ATTACKS, type AttackTask } from './attacks.ts';

@@ -14,7 +14,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Ledger } from '../../apps/ledger/index.ts';
 import { formatTable } from '../../cli/shared/output.ts';
 import type { OrderedBlock } from '../../daemon/app/contract/application.ts';
-import { NO_DEBUGGER } from '../../daemon/debugger.ts';
+import { NO_DEBUGGER } from '../../daemon/process/debugger.ts';
 import { median } from './harness/histogram.ts';
 
 const [script = '', count = '1000000', part, folder = ''] = process.argv.slice(1);

@@ -9,7 +9,7 @@ import { Command } from 'commander';
 import { runCommand } from '../../cli/program.ts';
 import { writeLine } from '../../cli/shared/output.ts';
 import { portOption } from '../../cli/shared/page-server.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 
 async function serve({ port }: { readonly port: number }): Promise<void> {
   const server = createServer(({ url }, response) => {

@@ -19,7 +19,7 @@
 
 import './incident.css';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
-import { pluralize, toSentence } from '../../daemon/page/format.ts';
+import { pluralize, toSentence } from '../../daemon/web-ui/format.ts';
 import { chosenFiles, droppedFiles, paced } from './browser.ts';
 import type { FlightFile } from './cursor.ts';
 import { type FileProblem, load, type Track } from './load.ts';

@@ -5,7 +5,7 @@
 // one kind that overlap in time form one incident, named after the cause that lasted longest. Member numbers change
 // with the epoch, so the timeline refers to members by their index in a list of all names.
 
-import type { AxisLabel, BlockMark, Timeline, ViewSpan } from '../../daemon/page/model.ts';
+import type { AxisLabel, BlockMark, Timeline, ViewSpan } from '../../daemon/web-ui/model.ts';
 import type { Track } from './load.ts';
 import { Player, type TrackPosition, timeOf } from './player.ts';
 import { namesOf, type Survey, type Trouble } from './survey.ts';

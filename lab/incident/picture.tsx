@@ -6,9 +6,9 @@
 // dashed if either end lacks it.
 
 import { isBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
-import { replicaColour } from '../../daemon/page/format.ts';
+import { replicaColour } from '../../daemon/web-ui/format.ts';
 import '../course/page/playground.css';
-import { useWidth } from '../../daemon/page/views/time-axis.tsx';
+import { useWidth } from '../../daemon/web-ui/views/time-axis.tsx';
 import { Ring } from '../course/page/ring.tsx';
 import { along, type Point, positionsOf } from '../course/play/circle.ts';
 import type { Moment } from './player.ts';

@@ -22,7 +22,7 @@ import { type Description, describeEffects, describeInput } from '../../daemon/i
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { assessHealth } from '../../daemon/inspect/why/health.ts';
 import { createFormatter, replicaHeadline } from '../../daemon/inspect/why/words.ts';
-import { type HealthStatus, type SeatView, toHealthStatus } from '../../daemon/page/model.ts';
+import { type HealthStatus, type SeatView, toHealthStatus } from '../../daemon/web-ui/model.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { openSegment, ReplayCursor, Unplayable } from './cursor.ts';

@@ -17,7 +17,7 @@ import {
   isStoppedByLowDisks,
 } from '../../daemon/inspect/why/diagnosis.ts';
 import { createFormatter, describeCause } from '../../daemon/inspect/why/words.ts';
-import type { BlockMark, TransactionMark, ViewSpan } from '../../daemon/page/model.ts';
+import type { BlockMark, TransactionMark, ViewSpan } from '../../daemon/web-ui/model.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { type ReplayCursor, Unplayable } from './cursor.ts';
 

@@ -7,10 +7,10 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { formatDuration, joinNames, toSentence } from '../../daemon/page/format.ts';
-import { Headline } from '../../daemon/page/views/headline.tsx';
-import { MemberLabel, Seats } from '../../daemon/page/views/seats.tsx';
-import { TimeAxis } from '../../daemon/page/views/time-axis.tsx';
+import { formatDuration, joinNames, toSentence } from '../../daemon/web-ui/format.ts';
+import { Headline } from '../../daemon/web-ui/views/headline.tsx';
+import { MemberLabel, Seats } from '../../daemon/web-ui/views/seats.tsx';
+import { TimeAxis } from '../../daemon/web-ui/views/time-axis.tsx';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { paced } from './browser.ts';
 import { type FileProblem, problemOf, type Track } from './load.ts';

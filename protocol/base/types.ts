@@ -11,7 +11,7 @@
 //
 // The other files:
 //   modes.ts, quorum.ts          the protocols, the faults that they tolerate, and the sizes of their quorums
-//   certificate.ts, seen.ts      what a vote signs, and a cache of verified signatures
+//   certificate.ts, signature-cache.ts      what a vote signs, and a cache of verified signatures
 //   layout.ts, msgpack.ts        the two encodings: fixed layouts for hashes and signatures, MessagePack for messages
 //   bounds.ts, versions.ts       how far replicas work ahead, and which formats this build knows
 //   send-window.ts, requests.ts  flow control for sending and for catching up

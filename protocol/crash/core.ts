@@ -26,7 +26,7 @@
 //   state.ts, value.ts        the shared state; values, and how they become blocks
 //   election.ts               when a replica may start an election
 //   leadership-transfer.ts    how a leader steps down in favour of a successor
-//   propose.ts, feed.ts       which bundles a value holds, and how many bytes may be in flight
+//   propose.ts, flow-control.ts       which bundles a value holds, and how many bytes may be in flight
 //   reads.ts, lease.ts        linearizable reads
 //   explain.ts                what the replica waits for
 
@@ -57,7 +57,7 @@ import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainHeight, explainReplica } from './explain.ts';
-import { discardSentUpTo, recordValueChosen, uplinkLoadOf } from './feed.ts';
+import { discardSentUpTo, recordValueChosen, uplinkLoadOf } from './flow-control.ts';
 import { admitForwardedBundles, forwardBundles } from './forward.ts';
 import { beginTransfer, maybeFinishTransfer, type TransferHooks } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';

@@ -11,7 +11,7 @@ import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
 import { isSmallBlockDueOrSchedule } from '../engine/pacing.ts';
-import { payloadBytes, targetBlockBytes } from './feed.ts';
+import { payloadBytes, targetBlockBytes } from './flow-control.ts';
 import type { CrashState } from './state.ts';
 import { buildBlockFromValue } from './value.ts';
 

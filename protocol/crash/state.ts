@@ -49,7 +49,7 @@ export interface LeadershipTransfer {
   readonly since: Millis;
 }
 
-/** A proposer's measurements of its uplink (feed.ts). */
+/** A proposer's measurements of its uplink (flow-control.ts). */
 export interface ProposerFeed {
   /** The keys are slots. They are negative for values whose delay says nothing about the link. */
   readonly window: SendWindow;

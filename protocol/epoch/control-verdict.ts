@@ -11,7 +11,7 @@
 // has begun, so the chain state checks the transaction again when a block holds it (BLK-12).
 
 import type { Crypto } from '../../crypto/provider.ts';
-import { SeenSignatures, verifyCached } from '../base/seen.ts';
+import { SeenSignatures, verifyCached } from '../base/signature-cache.ts';
 import type { Height } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { decodeControl, isControl, newKeyFlaw, operatorFlaw } from './control.ts';

@@ -53,7 +53,7 @@ import { asHeight, asMillis, asView, plus } from '../base/types.ts';
 import { CrashCore } from '../crash/core.ts';
 import { ballotTimeoutMs } from '../crash/election.ts';
 import { describeWait } from '../crash/explain.ts';
-import { inFlightAllowanceMs } from '../crash/feed.ts';
+import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { pickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';

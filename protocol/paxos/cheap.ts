@@ -32,7 +32,7 @@ import { mainMemberIds } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Audience, Input, Ready } from '../core.ts';
 import { describeWait, nextHeightOf } from '../crash/explain.ts';
-import { inFlightAllowanceMs } from '../crash/feed.ts';
+import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { isPeerHealthy } from '../crash/leadership-transfer.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';

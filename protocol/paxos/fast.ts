@@ -32,7 +32,7 @@ import { fastQuorum } from '../base/quorum.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asMillis, asView, plus } from '../base/types.ts';
 import { pendingSince } from '../crash/explain.ts';
-import { inFlightAllowanceMs } from '../crash/feed.ts';
+import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import { buildBlockFromValue, isValue } from '../crash/value.ts';

@@ -41,7 +41,7 @@ import { asHeight, asView, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isMajorityLeaderless } from '../crash/election.ts';
-import { inFlightAllowanceMs } from '../crash/feed.ts';
+import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import type { TransferHooks } from '../crash/leadership-transfer.ts';
 import { Lease } from '../crash/lease.ts';
 import { extendPredictedChain, maybePickBundles } from '../crash/propose.ts';

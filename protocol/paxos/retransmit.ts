@@ -7,7 +7,7 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { hexOf, type ReplicaId } from '../base/types.ts';
-import { recordValueSent, selectRecipients } from '../crash/feed.ts';
+import { recordValueSent, selectRecipients } from '../crash/flow-control.ts';
 import type { CrashState } from '../crash/state.ts';
 import type { Accept, AcceptAgain, FastAccept, ValueMissing } from '../wire/replica-messages.ts';
 

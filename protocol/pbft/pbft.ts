@@ -53,7 +53,7 @@
 //   compact-block.ts                proposals that only name their bundles
 //   placement.ts, geography.ts      moving the primary near the users
 //   reads.ts                        a member's part in a linearizable read
-//   wants.ts, explain.ts            which messages are worth verifying; what the replica waits for
+//   message-triage.ts, explain.ts            which messages are worth verifying; what the replica waits for
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { InvariantViolation, unreachable } from '../base/assert.ts';
@@ -100,6 +100,13 @@ import { explainReplica } from './explain.ts';
 import { explainHeight, explainUndecidedBundle } from './explain-subject.ts';
 import { countOldBatches, dropOutdatedBatches, nameOf } from './lanes.ts';
 import { Lanes } from './lanes-state.ts';
+import {
+  isAwaitingLaneMessages,
+  isProposalWorthVerifying,
+  isVoteWorthVerifying,
+  statusNeedsStep,
+  voteNeedsStep,
+} from './message-triage.ts';
 import { catchUpToCommitCertificate, extendChainToViewBase, onNewView } from './new-view.ts';
 import {
   acceptProposals,
@@ -132,13 +139,6 @@ import {
   onViewChange,
 } from './view-change.ts';
 import * as voting from './voting.ts';
-import {
-  isAwaitingLaneMessages,
-  isProposalWorthVerifying,
-  isVoteWorthVerifying,
-  statusNeedsStep,
-  voteNeedsStep,
-} from './wants.ts';
 
 /** The shell and catch-up write the decided chain, so the core holds the state with that access. */
 type CoreState = PbftState & EngineState;

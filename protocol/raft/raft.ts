@@ -55,7 +55,7 @@ import type { Block, BlockHeader } from '../chain/block.ts';
 import type { Audience } from '../core.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isMajorityLeaderless } from '../crash/election.ts';
-import { inFlightAllowanceMs, recordValueSent, selectRecipients } from '../crash/feed.ts';
+import { inFlightAllowanceMs, recordValueSent, selectRecipients } from '../crash/flow-control.ts';
 import type { TransferHooks } from '../crash/leadership-transfer.ts';
 import { extendPredictedChain, maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';

@@ -27,7 +27,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { isByzantine, quorumsOf, type Trust } from '../base/modes.ts';
-import type { SignatureCache } from '../base/seen.ts';
+import type { SignatureCache } from '../base/signature-cache.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';

@@ -18,7 +18,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { type Certificate, type SignatureOf, voteSigningBytes } from '../base/certificate.ts';
 import { checkpointQuorum, isByzantine, type Protocol, proofKindOf } from '../base/modes.ts';
-import { type SignatureCache, verifyCached } from '../base/seen.ts';
+import { type SignatureCache, verifyCached } from '../base/signature-cache.ts';
 import { asHeight, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { type BlockHeader, type EpochInclusion, memberSetHash } from '../chain/block.ts';
 import type { Kind } from '../wire/kinds.ts';

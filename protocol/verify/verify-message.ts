@@ -14,7 +14,7 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/certificate.ts';
 import { isByzantine, proofKindOf } from '../base/modes.ts';
-import { verifyCached } from '../base/seen.ts';
+import { verifyCached } from '../base/signature-cache.ts';
 import type { Epoch, Hash, Member, ReplicaId } from '../base/types.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../chain/bundle.ts';

@@ -26,7 +26,7 @@ import { halveDown, hashParentLevel, leafHash, verifyInclusion, verifyRange } fr
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { type OfProtocol, proofKindOf, quorumsOf, type Trust } from '../base/modes.ts';
-import type { SignatureCache } from '../base/seen.ts';
+import type { SignatureCache } from '../base/signature-cache.ts';
 import {
   asEpoch,
   asHash,

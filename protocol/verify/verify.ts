@@ -20,7 +20,7 @@
 // and `parse...` check only the form, and prove nothing.
 
 export { mainMembers } from '../base/modes.ts';
-export { SeenSignatures, type SignatureCache } from '../base/seen.ts';
+export { SeenSignatures, type SignatureCache } from '../base/signature-cache.ts';
 export {
   type Change,
   type Control,

@@ -16,7 +16,7 @@
 // even if no peer has those. Only then does the log get its promises.
 //
 // The other files:
-//   aside.ts                           keeps the damaged files
+//   preserve-files.ts                           keeps the damaged files
 //   engine-files.ts, salvage.ts        read those files without the engine
 //   damage-tracker.ts                  turns damaged blocks into gaps, and runs the scrubber's steps
 //   check-files.ts, check-records.ts   the steps of the scrubber

@@ -23,7 +23,6 @@ import { assertDecoded } from '../../protocol/engine/recover.ts';
 import { decodeCheckpointContent, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { readFileSpans } from '../body-file.ts';
 import { bodyFileName, bodyKey, decodeLocation, isBodyKey, isLocationKey } from '../bulk.ts';
-import { openClassic } from '../classic.ts';
 import { decodeJournalEntry, type JournalEntry, journalEntryHash } from '../journal.ts';
 import type { KeyValueStore, KvEntry, KvOp } from '../kv.ts';
 import {
@@ -39,6 +38,7 @@ import {
   parseKey,
   storedCrcOf,
 } from '../layout.ts';
+import { openClassic } from '../leveldb.ts';
 import type { LogOptions } from '../port.ts';
 import { readOrEmpty } from './check-files.ts';
 import {
@@ -66,7 +66,7 @@ export interface SalvagedBlock {
   readonly bytes: BlockBytes;
 }
 
-/** Reads all files in a folder of aside.ts. The caller must close the result. */
+/** Reads all files in a folder of preserve-files.ts. The caller must close the result. */
 export async function openSalvage(folder: string, chain: Chain): Promise<Salvage> {
   await rm(join(folder, 'index'), { recursive: true, force: true });
   const index = await openClassic(join(folder, 'index'));

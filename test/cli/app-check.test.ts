@@ -8,7 +8,7 @@ import t from 'tap';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { LedgerClient } from '../../client/index.ts';
 import { AppProcess } from '../../daemon/app/app-process.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import { eventually } from '../support/eventually.ts';
 import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';

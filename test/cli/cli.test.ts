@@ -21,7 +21,7 @@ import { ChainFileWriter, readChainFile } from '../../cli/shared/chain-file.ts';
 import { concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../daemon/config.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import { type Run, synod } from '../support/program.ts';
 import { step } from '../support/step.ts';

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { native } from '../../crypto/native.ts';
-import { ReceiptMaker } from '../../daemon/gateway/block-source.ts';
+import { ReceiptMaker } from '../../daemon/gateway/receipt-maker.ts';
 import { transactionReceipts } from '../../daemon/http/committed.ts';
 import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { checkBackupData } from '../../cli/node/backup-check.ts';
 import { MANIFEST_FILE, writeManifest } from '../../cli/node/backup-folder.ts';
-import { withNodeLog } from '../../cli/shared/own-keys.ts';
+import { withNodeLog } from '../../cli/shared/node-files.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { CERTIFIED_FILE, writeSigningRecord } from '../../daemon/app/certified.ts';

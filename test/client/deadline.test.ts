@@ -1,4 +1,4 @@
-// The rule that all readers share. test/daemon/nodes/deadlines.test.ts tries each reader.
+// The rule that all readers share. test/daemon/remote/deadlines.test.ts tries each reader.
 
 import t from 'tap';
 import { AdaptiveDeadline, queryAllWithRetry } from '../../client/net/deadline.ts';

@@ -16,7 +16,7 @@ import { TestChain } from '../../apps/ledger/test-chain.ts';
 import { seededRandom } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
-import { moduleUrl, projectPath } from '../../daemon/own-files.ts';
+import { moduleUrl, projectPath } from '../../daemon/process/project-files.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -11,9 +11,9 @@ import { mock } from 'node:test';
 import t from 'tap';
 import { fetchJsonOrProblem } from '../../cli/shared/replica-http.ts';
 import { DnsCache } from '../../client/net/lookup.ts';
-import { deferred } from '../../daemon/deferred.ts';
 import { knownAddresses } from '../../daemon/node/epoch-scout.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
+import { deferred } from '../../daemon/shared/deferred.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -5,7 +5,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { serialize } from 'node:v8';
 import t from 'tap';
 import { FileStorage } from '../../client/submit/outbox-file.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import { eventually } from '../support/eventually.ts';
 import { Program } from '../support/program.ts';
 import { cluster, codeOf, genesis, mine, range, seed } from '../support/sockets/fake-replicas.ts';

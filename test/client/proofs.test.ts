@@ -9,8 +9,8 @@ import { CHAIN_TAG, encodeChainBlockRecord } from '../../client/proofs/chain-rec
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { concat, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { blockToJson } from '../../daemon/http/forms.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { blockToJson } from '../../daemon/http/to-json.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { asHash, asHeight, asReplicaId, asWallTime } from '../../protocol/base/types.ts';
 import { blockHash, encodeHeader, NO_HANDOVER } from '../../protocol/chain/block.ts';
 import { EpochChain, exportCheckpointNote, judgeRecovery } from '../../protocol/verify/verify.ts';

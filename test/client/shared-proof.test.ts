@@ -15,7 +15,7 @@ import { chainOf } from '../../client/ledger/certified-state.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { ProofPage } from '../../client/ledger/outcome-page.ts';
 import { ascii, toHex } from '../../crypto/bytes.ts';
-import { ReceiptMaker } from '../../daemon/gateway/block-source.ts';
+import { ReceiptMaker } from '../../daemon/gateway/receipt-maker.ts';
 import { committedToJson } from '../../daemon/http/committed.ts';
 import { History } from '../references/proof-vectors.ts';
 import { sha256 } from '../support/core/epoch-world.ts';

@@ -9,7 +9,7 @@ import { hexToBytes } from '../../client/ledger/state-statement.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { verifyProof } from '../../client/proofs/index.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { History, type ProofVectors, user } from '../references/proof-vectors.ts';
 import { rekey, sha256, start } from '../support/core/epoch-world.ts';
 import { withExample, withoutPython } from '../support/hosts/python.ts';

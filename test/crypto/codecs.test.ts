@@ -4,7 +4,7 @@
 import { runInNewContext } from 'node:vm';
 import { buildSync } from 'esbuild';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { launchBrowser } from '../support/browser.ts';
 
 t.setTimeout(0);

@@ -43,7 +43,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import { isCanonical, isScalarInRange, isSmallOrder } from '../../crypto/rule.ts';
 import { MerkleTree } from '../../crypto/tree.ts';
 import { encodeUtf8, isWellFormed } from '../../crypto/utf8.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { fc } from '../support/property.ts';
 import { rangeProof } from '../support/wire/range-proof.ts';
 

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { StateAgreement } from '../../daemon/app/agreement.ts';
 import { HighWaterMarks } from '../../daemon/app/certified.ts';
+import { HeightCache } from '../../daemon/app/height-cache.ts';
 import { ChildHost } from '../../daemon/app/host.ts';
-import { HeightCache } from '../../daemon/app/recent.ts';
 import { eventually } from '../support/eventually.ts';
 import { testdir } from '../support/testdir.ts';
 

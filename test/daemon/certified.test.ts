@@ -11,12 +11,12 @@ import {
   readCertifiedState,
   WITNESS_FILE,
 } from '../../daemon/app/certified.ts';
-import { codeHashOf } from '../../daemon/app/code.ts';
+import { codeHashOf } from '../../daemon/app/code-hash.ts';
+import { HeightCache } from '../../daemon/app/height-cache.ts';
 import { AppPauses, codePauseReason } from '../../daemon/app/pauses.ts';
-import { HeightCache } from '../../daemon/app/recent.ts';
 import { maybeAdoptPendingSnapshot, pendingSnapshotFolder, writeSavedState } from '../../daemon/app/saved-state.ts';
 import { streamChunks } from '../../daemon/app/snapshots.ts';
-import { DamageRecord } from '../../daemon/damage.ts';
+import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { testdir } from '../support/testdir.ts';
 
 const at = (height: number) => ({ height, epoch: 0, blockHash: 'b'.repeat(64), hash: 'a'.repeat(64) });

@@ -2,7 +2,7 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
-import { RequestScope } from '../../daemon/access/turns.ts';
+import { RequestScope } from '../../daemon/access/scheduling.ts';
 import { FAIR_QUEUE_LIMITS, FairQueue } from '../../daemon/app/fair-queue.ts';
 
 const account = (name: string, weight: number) => ({ share: { name, weight }, charge() {}, surcharge() {} });

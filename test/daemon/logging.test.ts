@@ -1,7 +1,7 @@
 // Tests the lines of a node's logger, as a log collector reads them.
 
 import t from 'tap';
-import { moduleUrl } from '../../daemon/own-files.ts';
+import { moduleUrl } from '../../daemon/process/project-files.ts';
 import { Program } from '../support/program.ts';
 
 t.test("a caller's fields never replace those of the logger", async (t) => {

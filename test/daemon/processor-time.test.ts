@@ -1,7 +1,7 @@
 // The instruments of a replica must be cheap, and still see what they are there for.
 
 import t from 'tap';
-import { LoopDelays } from '../../daemon/loop-delay.ts';
+import { LoopDelays } from '../../daemon/process/event-loop-delay.ts';
 import { Clock } from '../../daemon/replica/clock.ts';
 import { stopwatch } from '../../daemon/replica/stopwatch.ts';
 import { eventually } from '../support/eventually.ts';

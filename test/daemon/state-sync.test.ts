@@ -10,7 +10,7 @@ import type { Position, Snapshot } from '../../daemon/app/contract/application.t
 import { downloadsFolder } from '../../daemon/app/download.ts';
 import { SnapshotOffers } from '../../daemon/app/snapshots.ts';
 import { StateSync } from '../../daemon/app/state-sync.ts';
-import { Transfer, type TransferOptions } from '../../daemon/nodes/transfer.ts';
+import { Transfer, type TransferOptions } from '../../daemon/remote/transfer.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -12,7 +12,7 @@ import { AppPeers, Certifier } from '../../daemon/app/peers.ts';
 import type { AppGate } from '../../daemon/gateway/app-gate.ts';
 import { Gateway } from '../../daemon/gateway/gateway.ts';
 import { StatementStream } from '../../daemon/gateway/statement-stream.ts';
-import { RemoteNodes } from '../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import type { ClientSocket } from '../../daemon/transport/client.ts';
 import { Transport } from '../../daemon/transport/peers.ts';
 import { SecretKey } from '../../keys/keypair.ts';

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import type { DistanceResult } from '../../lab/bench/distance.ts';
 import { SHAPE } from '../../lab/bench/harness/relay.ts';
 import { OBSERVER_LINE, type SweepResult } from '../../lab/bench/sweeps.ts';

@@ -9,7 +9,7 @@
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap, { type Test } from 'tap';
-import { identityNotePathOf } from '../../keys/guard/home.ts';
+import { identityNotePathOf } from '../../keys/guard/file-identity.ts';
 import { randomFrom } from '../../lab/sim/random.ts';
 import { type Damage, damages, signedFor } from '../support/chaos/damage.ts';
 import { type Habit, type Pace, Submitter } from '../support/chaos/load.ts';

@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { users } from '../../apps/examples/accounts/users.ts';
 import { chainIdOf } from '../../client/index.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import {
   ANSWERS_PATH,
   type Answer,

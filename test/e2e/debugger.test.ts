@@ -9,7 +9,7 @@ import t, { type Test } from 'tap';
 import { WebSocket } from 'ws';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { arePortsFree, findFreePortRange, portsOf } from '../../cli/shared/ports.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import { eventually } from '../support/eventually.ts';
 import { Program, program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap, { type Test } from 'tap';
 import { CONFIG_FILE } from '../../cli/shared/network-files.ts';
-import { loadNodeFiles } from '../../cli/shared/own-keys.ts';
+import { loadNodeFiles } from '../../cli/shared/node-files.ts';
 import { fetchJsonOrProblem } from '../../cli/shared/replica-http.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -12,7 +12,7 @@ import { unwrapOrThrow } from '../../cli/shared/errors.ts';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { postTransaction } from '../../cli/shared/replica-http.ts';
 import { loadConfig } from '../../daemon/config.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';
 import { evaluate, needsPromtool, type Scrapes } from '../support/hosts/promtool.ts';

@@ -10,7 +10,7 @@ import t from 'tap';
 import { users } from '../../apps/examples/accounts/users.ts';
 import { connect, LedgerClient } from '../../client/index.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';

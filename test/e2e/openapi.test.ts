@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { demoUsers } from '../../apps/examples/auction/ledger.ts';
 import { LedgerClient } from '../../client/index.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';

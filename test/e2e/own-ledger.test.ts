@@ -7,7 +7,7 @@ import { createPrivateKey, randomInt, sign } from 'node:crypto';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { modulePath, projectPath } from '../../daemon/own-files.ts';
+import { modulePath, projectPath } from '../../daemon/process/project-files.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet, freePort } from '../support/hosts/epoch-net.ts';

@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import t, { type Test } from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { enterOwnNetwork, Host, type Shell, Site, whyNoHosts } from '../support/drill/machines.ts';
 import { firstRelease } from '../support/drill/releases.ts';
 import { eventually } from '../support/eventually.ts';

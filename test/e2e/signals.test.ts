@@ -9,8 +9,8 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
-import { NO_DEBUGGER } from '../../daemon/debugger.ts';
-import { modulePath, projectPath } from '../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../daemon/process/debugger.ts';
+import { modulePath, projectPath } from '../../daemon/process/project-files.ts';
 import { LogOutput } from '../../daemon/telemetry/log-output.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/hosts/epoch-net.ts';
@@ -71,7 +71,7 @@ t.test('[KEY-6] SIGUSR1 opens no debugger, from the first moment on', async (t) 
 /** Runs `code` in a new process that has a debugger, and returns its output. Throws unless the process exits with 0. */
 function withDebugger(code: string): string {
   const script = `import inspector from 'node:inspector';
-    import { installSignalHandlers } from ${JSON.stringify(pathToFileURL(modulePath('daemon/signals.ts')))};
+    import { installSignalHandlers } from ${JSON.stringify(pathToFileURL(modulePath('daemon/process/signals.ts')))};
     ${code}`;
   const options = ['--inspect=0', '--heapsnapshot-signal=SIGUSR2', '--input-type=module'];
   return execFileSync(process.execPath, [...options, '-e', script], { cwd: dir, encoding: 'utf8', stdio: 'pipe' });

@@ -17,7 +17,7 @@ import {
   SymbolFlags,
   type Type,
 } from 'typescript/sync';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 
 interface Place {
   readonly checker: Checker;

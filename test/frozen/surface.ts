@@ -9,7 +9,7 @@ import { Request, Response } from 'cosmjs-types/tendermint/abci/types';
 import AbciDriver from '../../apps/drivers/abci/driver.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import type { AppContext } from '../../daemon/app/contract/application.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { sources } from '../support/sources.ts';
 import { filled, frameOf } from '../support/wire/fixtures.ts';

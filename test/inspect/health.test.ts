@@ -5,8 +5,8 @@
 
 import t from 'tap';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
+import { HeadlineDebouncer, SETTLE_MS } from '../../daemon/inspect/reports/headline-debouncer.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
-import { HeadlineDebouncer, SETTLE_MS } from '../../daemon/inspect/reports/steady.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import type { HealthAssessment } from '../../daemon/inspect/why/health-types.ts';
 import { overdueMs } from '../../daemon/inspect/why/service.ts';

@@ -3,12 +3,12 @@
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { classifyConnectionError, reasonCodes } from '../../daemon/inspect/why/connection-failures.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { diagnoseNetwork, networkFormatter } from '../../daemon/inspect/why/network.ts';
-import { classifyConnectionError, reasonCodes } from '../../daemon/inspect/why/reasons.ts';
 import { type Report, reportSchema } from '../../daemon/inspect/why/schema.ts';
 import { createFormatter, describeAction, describeCause } from '../../daemon/inspect/why/words.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import * as fx from '../support/wire/fixtures.ts';
 

@@ -7,12 +7,12 @@ import { createServer, type Server } from 'node:http';
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { RecentRefusals } from '../../daemon/gateway/refused.ts';
+import { RecentRefusals } from '../../daemon/gateway/recent-refusals.ts';
 import { openapiText } from '../../daemon/http/routes.ts';
 import { DiagnosisRoutes, type DiagnosisRoutesParts } from '../../daemon/http/why.ts';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
+import { FeedRing } from '../../daemon/inspect/reports/feed-ring.ts';
 import { OverviewBuilder } from '../../daemon/inspect/reports/overview.ts';
-import { FeedRing } from '../../daemon/inspect/reports/ring.ts';
 import { admissionTexts, describeBundle, describeHeight } from '../../daemon/inspect/subject.ts';
 import type { Action, Cause, CauseCode } from '../../daemon/inspect/why/causes.ts';
 import { actionForCause, diagnose } from '../../daemon/inspect/why/diagnosis.ts';
@@ -30,8 +30,8 @@ import {
   joinMemberNames,
   replicaHeadline,
 } from '../../daemon/inspect/why/words.ts';
-import { projectPath } from '../../daemon/own-files.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';

@@ -8,7 +8,7 @@ import { inspect } from 'node:util';
 import t from 'tap';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { clientSigner } from '../../keys/client-key.ts';
-import { publishFileExclusively } from '../../keys/first-file.ts';
+import { publishFileExclusively } from '../../keys/exclusive-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';

@@ -23,7 +23,7 @@ import {
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { select, testFiles } from '../support/suite.ts';
 import { harmless } from './harmless.ts';

@@ -4,7 +4,7 @@
 import { cpSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { projectFiles } from '../support/links.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';

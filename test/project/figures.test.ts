@@ -7,7 +7,7 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { drawResults } from '../../lab/bench/figures.ts';
 import { limitMs, REGIONS, roundTripMs } from '../../lab/bench/harness/regions.ts';
 import { relayTo, SHAPE, Uplink } from '../../lab/bench/harness/relay.ts';

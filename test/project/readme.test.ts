@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { eventually } from '../support/eventually.ts';
 import { projectFiles } from '../support/links.ts';
 import { npmRunSim, Program, synod } from '../support/program.ts';

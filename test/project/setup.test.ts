@@ -5,8 +5,8 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, unlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { NO_DEBUGGER } from '../../daemon/debugger.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../daemon/process/debugger.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -16,7 +16,7 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
     'tsconfig.json': '{}',
     'package.json': '{}',
     'npm-cli.js': 'console.log("npm ran"); process.exitCode = 1;',
-    daemon: { page: { 'build.mjs': '' } },
+    daemon: { 'web-ui': { 'build.mjs': '' } },
     dist: {},
     shared: { typescript: { bin: { tsc: '' } } },
     node_modules: t.fixture('symlink', 'shared'),
@@ -35,7 +35,7 @@ t.test('setup makes the command executable, without the help of npx', async (t) 
     tools: { 'setup.mjs': readFileSync(projectPath('tools/setup.mjs')) },
     'tsconfig.json': '{}',
     'package.json': '{ "bin": { "synod": "dist/main" } }',
-    daemon: { page: { 'build.mjs': '' } },
+    daemon: { 'web-ui': { 'build.mjs': '' } },
     dist: { main: '#!/bin/sh\necho ran' },
     node_modules: { typescript: { bin: { tsc: '' } } },
   });
@@ -53,7 +53,7 @@ const launcherWith = (t: Test, setup: string, program: string): string =>
     tools: { 'run.mjs': readFileSync(projectPath('tools/run.mjs')), 'setup.mjs': setup },
     'package.json': '{ "type": "module" }',
     'program.js': program,
-    dist: { daemon: { 'debugger.js': `export const NO_DEBUGGER = '${NO_DEBUGGER}';` } },
+    dist: { daemon: { process: { 'debugger.js': `export const NO_DEBUGGER = '${NO_DEBUGGER}';` } } },
   });
 
 const launch = (cwd: string, ...args: string[]) =>

@@ -5,7 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { modulePath, projectPath } from '../../daemon/own-files.ts';
+import { modulePath, projectPath } from '../../daemon/process/project-files.ts';
 import { isExpected, readSkips } from '../support/skips.ts';
 import { testFiles } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';

@@ -1,11 +1,11 @@
 // The tools that a Node developer uses without reading our documents work in a clone.
 // Suite: long, every Node, 10 s.
 
-import { tmpdir } from 'node:os';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 

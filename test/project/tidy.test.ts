@@ -4,7 +4,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { handWritten, layerOf, type Source, sources, tests } from '../support/sources.ts';
 
 const root = projectPath('.');
@@ -83,10 +83,15 @@ t.test('only keys/ can sign', async (t) => {
 
 t.test('folders are filled in one way', async (t) => {
   // These rename single files, never a folder.
-  const renamers = ['keys/first-file.ts', 'cli/shared/key-files.ts', 'cli/shared/chain-file.ts', 'cli/node/repair.ts'];
+  const renamers = [
+    'keys/exclusive-file.ts',
+    'cli/shared/key-files.ts',
+    'cli/shared/chain-file.ts',
+    'cli/node/repair.ts',
+  ];
   renamers.push(...['folder', 'catalog', 'offline-pruning'].map((name) => `storage/segments/${name}.ts`));
   // This one also renames a hidden folder that it has made itself, inside the log's directory.
-  renamers.push('storage/damage/aside.ts');
+  renamers.push('storage/damage/preserve-files.ts');
   const otherWays = ({ path, text }: Pick<Source, 'path' | 'text'>) => [
     ...(renamers.includes(path) ? [] : linesWith(text, /\brename(Sync)?\(|\brename(Sync)? as /)),
     ...linesWith(text, /\breaddir(Sync)?\([^()]*\)\)?\.length/),

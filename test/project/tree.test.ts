@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { layerOf, type Source, sourceOf, sources, tests } from '../support/sources.ts';
 
 const BASE = 'crypto protocol keys';
@@ -18,7 +18,7 @@ const folders: Readonly<Record<string, string>> = {
   'daemon/inspect': 'crypto protocol',
   'daemon/loop': BASE,
   'daemon/app/contract': `${BASE} client`,
-  'daemon/page': 'crypto protocol daemon/inspect client',
+  'daemon/web-ui': 'crypto protocol daemon/inspect client',
   daemon: `${BASE} storage client daemon/loop daemon/inspect daemon/app/contract`,
   cli: `${BASE} storage client daemon/inspect daemon/app/contract daemon`,
   'apps/ledger': `${BASE} client daemon/app/contract`,
@@ -26,9 +26,9 @@ const folders: Readonly<Record<string, string>> = {
   'apps/examples': `${BASE} client apps/ledger daemon cli`,
   'lab/sim': `${BASE} storage daemon/loop`,
   'lab/course/play': `${BASE} daemon/loop lab/sim`,
-  'lab/course/page': 'crypto protocol daemon/inspect daemon/page lab/sim lab/course/play',
+  'lab/course/page': 'crypto protocol daemon/inspect daemon/web-ui lab/sim lab/course/play',
   'lab/course': `${DAEMON} lab/sim lab/course/play`,
-  'lab/incident': 'crypto protocol client daemon/inspect daemon/page lab/course/play lab/course/page',
+  'lab/incident': 'crypto protocol client daemon/inspect daemon/web-ui lab/course/play lab/course/page',
   'lab/sim/cli': `${DAEMON} lab/sim lab/course/play lab/course`,
   'lab/bench': `${DAEMON} apps/ledger apps/drivers apps/examples`,
 };
@@ -40,9 +40,9 @@ const parts: Readonly<Record<string, string>> = {
   'daemon/inspect': 'why reports replay',
   client: 'net submit follow ledger proofs',
   'lab/sim': 'checks world users faults trials search',
-  daemon: 'access nodes replica telemetry transport gateway app http node',
+  daemon: 'process shared access remote replica telemetry transport gateway app http node',
   'apps/drivers': 'shared evm abci',
-  'daemon/page': 'views console explorer',
+  'daemon/web-ui': 'views console explorer',
   cli: 'shared audit node reconfigure genesis log diagnose app dev',
 };
 
@@ -57,14 +57,14 @@ const packages: Readonly<Record<string, string>> = {
   client: 'ws zod msgpackr @noble/hashes @ethereumjs/mpt @ethereumjs/rlp',
   'apps/ledger': '',
   'lab/sim': '',
-  'daemon/page': 'preact zod',
+  'daemon/web-ui': 'preact zod',
   'lab/course/play': '',
   'lab/course/page': 'preact synod:sources',
   'lab/incident': 'preact zod',
 };
 
 /** These folders run in a browser too, and import no module of Node. */
-const portable = ['protocol', 'daemon/inspect', 'daemon/page', 'lab/course/page', 'lab/incident'];
+const portable = ['protocol', 'daemon/inspect', 'daemon/web-ui', 'lab/course/page', 'lab/incident'];
 
 const exported = Object.values<string>(JSON.parse(readFileSync(projectPath('package.json'), 'utf8')).exports).map(
   (path) => path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'),
@@ -195,7 +195,7 @@ t.test("a type's name means one thing", async (t) => {
 t.test('the checks of the tree find planted faults', async (t) => {
   const broken = (path: string, target: string) => brokenImports(sourceOf(path, `import type { A } from '${target}';`));
   for (const [path, target] of [
-    ['daemon/page/a.ts', '../config.ts'],
+    ['daemon/web-ui/a.ts', '../config.ts'],
     ['cli/node/a.ts', '../../apps/ledger/index.ts'],
     ['daemon/node/a.ts', '../../lab/sim/run.ts'],
     ['cli/node/a.ts', '../../lab/sim/run.ts'],

@@ -4,7 +4,7 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 
 const workflows = readdirSync(projectPath('.github/workflows')).map((name) => projectPath(`.github/workflows/${name}`));
 const noActionlint = spawnSync('actionlint', ['-version']).status !== 0 && 'actionlint is not on PATH';

@@ -9,7 +9,7 @@
 import { readFileSync } from 'node:fs';
 import { STATUS_CODES } from 'node:http';
 import { users } from '../../apps/examples/accounts/users.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { formatJson, sentences } from './markdown.ts';
 
 export interface Answer {

@@ -1,6 +1,6 @@
 // Generates docs/reference/metrics.md.
 
-import { type SeriesShape, seriesTable } from '../../daemon/series.ts';
+import { type SeriesShape, seriesTable } from '../../daemon/telemetry/series.ts';
 import { code, page, table } from './markdown.ts';
 
 function section(title: string, wanted: SeriesShape['type']): string[] {
@@ -11,7 +11,7 @@ function section(title: string, wanted: SeriesShape['type']): string[] {
 }
 
 export const metricsPage = (): string =>
-  page('Metrics', '`daemon/series.ts`', [
+  page('Metrics', '`daemon/telemetry/series.ts`', [
     '`GET /metrics` serves these series to Prometheus, beside `process_*` and `nodejs_*`.\nLabels stand in braces.',
     ...section('Gauges', 'gauge'),
     ...section('Counters', 'counter'),

@@ -16,7 +16,7 @@ import { hexToBytes, statedIn, statementPayload } from '../../client/ledger/stat
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { blockToJson } from '../../daemon/http/forms.ts';
+import { blockToJson } from '../../daemon/http/to-json.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';

@@ -2,8 +2,8 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
-import { projectPath } from '../../daemon/own-files.ts';
-import { seriesTable } from '../../daemon/series.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
+import { seriesTable } from '../../daemon/telemetry/series.ts';
 import { rowsOf } from './config.ts';
 import { errorsPage } from './errors.ts';
 import { pages } from './pages.ts';

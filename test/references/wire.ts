@@ -1,7 +1,7 @@
 // Generates the last section of docs/reference/wire.md. The rest of that page is written by hand.
 
 import { readFileSync } from 'node:fs';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { examplesOf } from './examples.ts';
 import { sentences } from './markdown.ts';
 

@@ -3,7 +3,7 @@
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
-import { moduleUrl } from '../../daemon/own-files.ts';
+import { moduleUrl } from '../../daemon/process/project-files.ts';
 import { askAll } from '../../lab/sim/cli/workers.ts';
 import { ALL_PLANTED } from '../support/planted/all.ts';
 import type { Caught } from '../support/planted/worker.ts';

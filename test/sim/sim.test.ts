@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { CHECKS, CheckFailure, type CheckName } from '../../lab/sim/checks/checks.ts';
 import { brokenForEver } from '../../lab/sim/faults/faults.ts';
 import { tryOldKeys } from '../../lab/sim/faults/old-keys.ts';

@@ -2,7 +2,7 @@
 // Suite: release, 15 s.
 
 import t from 'tap';
-import { modulePath, moduleUrl } from '../../daemon/own-files.ts';
+import { modulePath, moduleUrl } from '../../daemon/process/project-files.ts';
 import { Program } from '../support/program.ts';
 
 t.setTimeout(0);

@@ -12,7 +12,6 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import { checkAndHardLinkFiles, listDamagedCopies, setLogAside } from '../../storage/damage/aside.ts';
 import { checkBlocks } from '../../storage/damage/check-records.ts';
 import {
   isTable,
@@ -22,6 +21,7 @@ import {
   parseTableRecords,
   parseTableUnits,
 } from '../../storage/damage/engine-files.ts';
+import { checkAndHardLinkFiles, listDamagedCopies, setLogAside } from '../../storage/damage/preserve-files.ts';
 import { restoreDecided, restorePromises } from '../../storage/damage/rebuild.ts';
 import { openSalvage } from '../../storage/damage/salvage.ts';
 import type { Backend } from '../../storage/engine-location.ts';

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { moduleUrl, projectPath } from '../../daemon/own-files.ts';
+import { moduleUrl, projectPath } from '../../daemon/process/project-files.ts';
 import { openStore } from '../../storage/open.ts';
 import { GLIBC_BINARY, patchRocksBinary } from '../../storage/rocks-patch.ts';
 import { needsRocks } from '../support/backends.ts';

@@ -11,7 +11,7 @@ import { copyFileSync, existsSync, readFileSync, rmSync, statSync, writeFileSync
 import { isBuiltin } from 'node:module';
 import { basename, dirname, join, relative } from 'node:path';
 import { build, type Plugin } from 'esbuild';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import { CHEAPER } from './program.ts';
 
 const PROGRAMS = ['cli/main', 'test/support/lying-replica', 'test/support/hosts/short-log'];

@@ -7,9 +7,9 @@
 import { randomInt } from 'node:crypto';
 import { native } from '../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../daemon/config.ts';
-import { exitNow } from '../../daemon/exit.ts';
 import { MemberNode } from '../../daemon/node/member.ts';
 import { loadKeys } from '../../daemon/node/node-keys.ts';
+import { exitNow } from '../../daemon/process/exit.ts';
 import { createLogs } from '../../daemon/telemetry/logging.ts';
 import { SimClient } from '../../lab/sim/users/clients.ts';
 import { keyPair } from '../../lab/sim/world/signatures.ts';

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { ascii, type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { moduleUrl } from '../../daemon/own-files.ts';
+import { moduleUrl } from '../../daemon/process/project-files.ts';
 import { type Guard, type GuardOptions, openGuard } from '../../keys/guard/guard.ts';
 import type { PledgePayload } from '../../keys/guard/rules.ts';
 import { SecretKey } from '../../keys/keypair.ts';

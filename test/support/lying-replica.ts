@@ -6,11 +6,11 @@
 
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, passphraseSource } from '../../daemon/config.ts';
-import { exitNow } from '../../daemon/exit.ts';
 import { channelOf } from '../../daemon/loop/kinds.ts';
 import { MemberNode } from '../../daemon/node/member.ts';
 import { loadKeys } from '../../daemon/node/node-keys.ts';
 import type { Channel, PeerTransport } from '../../daemon/ports.ts';
+import { exitNow } from '../../daemon/process/exit.ts';
 import { createLogs } from '../../daemon/telemetry/logging.ts';
 import { signBytes } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';

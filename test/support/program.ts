@@ -7,7 +7,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { ANSWER_BUG } from '../../daemon/gateway/failures.ts';
-import { modulePath } from '../../daemon/own-files.ts';
+import { modulePath } from '../../daemon/process/project-files.ts';
 import { addWitness, eventually } from './eventually.ts';
 
 /**

@@ -1,7 +1,7 @@
 // Reads a list of the tests that may be skipped. `.ci/skips` is such a list, and explains the format.
 
 import { spawnSync } from 'node:child_process';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 
 export interface ExpectedSkip {
   /** A shell command. The skip is expected only on a machine where this command succeeds. */

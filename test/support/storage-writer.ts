@@ -1,7 +1,7 @@
 // A process that writes and syncs one block after another, and prints each position that was acknowledged as durable.
 
 import assert from 'node:assert/strict';
-import { moduleUrl } from '../../daemon/own-files.ts';
+import { moduleUrl } from '../../daemon/process/project-files.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import type { StoreOptions } from '../../storage/open.ts';
 import { eventually } from './eventually.ts';

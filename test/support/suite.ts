@@ -5,7 +5,7 @@
 // a file runs in `long` and in `release`, and asks `runsIn` or `casesOf` for its part.
 
 import { readdirSync, readFileSync } from 'node:fs';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 
 export type Suite = 'short' | 'long' | 'release';
 
@@ -28,7 +28,7 @@ export interface TestFile {
 }
 
 /** The product's code in these folders has no sockets, disks or processes, so the version of Node matters little. */
-const pureFolders = /^(inspect|loop|page|protocol|sim)\//;
+const pureFolders = /^(inspect|loop|protocol|sim|web-ui)\//;
 
 const knownMark = /^(short|long|release|split|background|alone|every Node|no build|mutants|\d+ s)$/;
 

@@ -36,7 +36,7 @@ async function buildSite() {
     copyPages(root);
 
     for (const name of ['playground.html', 'incident.html']) cpSync(join('dist', name), join(root, 'public', name));
-    cpSync('daemon/page/icon.svg', join(root, 'public', 'icon.svg'));
+    cpSync('daemon/web-ui/icon.svg', join(root, 'public', 'icon.svg'));
     await buildSdkReference(join(root, 'public', 'sdk'));
 
     for (const name of ['config.mjs', 'search.mjs', 'theme'])

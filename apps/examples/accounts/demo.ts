@@ -12,9 +12,9 @@ import { buildSync } from 'esbuild';
 import { LedgerClient, verifyValueProof } from 'synod';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
-import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
-import { modulePath, projectPath } from '../../../daemon/own-files.ts';
-import { installSignalHandlers } from '../../../daemon/signals.ts';
+import { NO_DEBUGGER } from '../../../daemon/process/debugger.ts';
+import { modulePath, projectPath } from '../../../daemon/process/project-files.ts';
+import { installSignalHandlers } from '../../../daemon/process/signals.ts';
 import type Accounts from './ledger.ts';
 import { users } from './users.ts';
 

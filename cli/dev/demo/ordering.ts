@@ -8,7 +8,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BundleReceipt, Client } from '../../../client/index.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
-import { deferred } from '../../../daemon/deferred.ts';
+import { deferred } from '../../../daemon/shared/deferred.ts';
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import { withTimeout } from '../../shared/clients.ts';
 import { CommandError } from '../../shared/errors.ts';

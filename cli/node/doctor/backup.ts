@@ -5,7 +5,7 @@
 // after an epoch change. The note does not show that the backup still exists.
 
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { withLastStartedApp } from '../../../daemon/access/own-reader.ts';
+import { withLastStartedApp } from '../../../daemon/access/local-credentials.ts';
 import { hasApp } from '../../../daemon/app/host.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { formatDuration } from '../../../daemon/inspect/why/words.ts';

@@ -17,10 +17,10 @@ import { asEpoch } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.ts';
+import { dropRootToNodeUser } from '../../shared/drop-root.ts';
 import { loadEpochs, ownEpochsFile } from '../../shared/epochs-file.ts';
 import { httpUrlOf } from '../../shared/network.ts';
-import { withNodeLog } from '../../shared/own-keys.ts';
-import { dropRootToNodeUser } from '../../shared/owner.ts';
+import { withNodeLog } from '../../shared/node-files.ts';
 import { fetchEpochs, fetchJson, fetchStatus, longestEpochChain, type NodeStatus } from '../../shared/replica-http.ts';
 import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 

@@ -21,7 +21,7 @@ import { dirname, join } from 'node:path';
 import { httpListenersOf } from '../../../daemon/access/roles.ts';
 import { type Address, defaultPruningWarning, type NodeConfig } from '../../../daemon/config.ts';
 import { readDiskSpace } from '../../../daemon/node/disk.ts';
-import { computeSocketLimits } from '../../../daemon/node/sockets.ts';
+import { computeSocketLimits } from '../../../daemon/node/socket-limits.ts';
 import { errnoOf } from '../../../keys/errors.ts';
 import { listFolderContent } from '../../../storage/files.ts';
 import { openFilesMax } from '../../../storage/open-files.ts';

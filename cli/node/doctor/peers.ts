@@ -9,7 +9,7 @@ import type { NodeConfig } from '../../../daemon/config.ts';
 import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
 import { median } from '../../../daemon/inspect/why/service.ts';
 import { formatDuration, pluralize } from '../../../daemon/inspect/why/words.ts';
-import { describeBuild, ownBuild, version } from '../../../daemon/version.ts';
+import { describeBuild, ownBuild, version } from '../../../daemon/process/version.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import { type Build, commonWireVersion } from '../../../protocol/base/versions.ts';

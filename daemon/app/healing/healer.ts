@@ -24,7 +24,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../client/net/backoff.ts';
 import { lowestContiguousHeight } from '../../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../../storage/errors.ts';
-import type { SourceTurn, Transfer } from '../../nodes/transfer.ts';
+import type { SourceTurn, Transfer } from '../../remote/transfer.ts';
 import type { AppProcess } from '../app-process.ts';
 import type { Lack } from '../contract/application.ts';
 import type { Executor, ExecutorParts } from '../executor.ts';

@@ -1,7 +1,7 @@
 // Finds damage in an application's files, and records it. A running node and `synod node repair` share this file.
 
 import { errorMessageOf } from '../../../storage/errors.ts';
-import type { DamageRecord } from '../../damage.ts';
+import type { DamageRecord } from '../../shared/damage-record.ts';
 import type { AppProcess } from '../app-process.ts';
 import type { Lack } from '../contract/application.ts';
 import type { AppHost } from '../host.ts';

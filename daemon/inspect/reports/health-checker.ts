@@ -21,7 +21,7 @@
 import { equalBytes } from '../../../crypto/bytes.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
 import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
-import { SeenSignatures } from '../../../protocol/base/seen.ts';
+import { SeenSignatures } from '../../../protocol/base/signature-cache.ts';
 import type { Hash, ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { signersOf } from '../../../protocol/verify/epoch-chain.ts';

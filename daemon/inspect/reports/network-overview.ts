@@ -9,7 +9,7 @@
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
-import { SeenSignatures, verifyCached } from '../../../protocol/base/seen.ts';
+import { SeenSignatures, verifyCached } from '../../../protocol/base/signature-cache.ts';
 import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import type { BlockHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -30,8 +30,8 @@ import type { FailureMargin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
 import { createFormatter, formatDuration, pluralize, replicaHeadline } from '../why/words.ts';
 import type { ChangeUnderWay, FeedEntry, Finding, MemberStatus } from './feed.ts';
+import type { FeedRing } from './feed-ring.ts';
 import { loneOperatorWarnings } from './lone-operators.ts';
-import type { FeedRing } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 
 const DISK_WARNING_DAYS = 14;

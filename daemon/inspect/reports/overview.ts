@@ -11,7 +11,7 @@
 //      other. It sets aside the reports that are proven false or contradicted. convictions.ts verifies the evidence.
 //   2. ../why/health.ts computes the health status and its causes from the remaining reports. This file adds the
 //      findings of step 1 to the causes. At an observer, own-observer.ts adds that node's own state.
-//   3. steady.ts delays a change that has only just begun, so that the headline does not flicker.
+//   3. headline-debouncer.ts delays a change that has only just begun, so that the headline does not flicker.
 //   4. network-overview.ts adds the plain facts: members, heights, warnings and waiting changes.
 //
 // Invariants: the head of an overview is a proven block, and never a member's claim. A member counts as faulty only by
@@ -25,7 +25,7 @@
 // The other files of this folder:
 //   self-report.ts  the report of one member
 //   feed.ts         the schemas of an overview and of the event feed
-//   ring.ts         the newest entries of that feed
+//   feed-ring.ts         the newest entries of that feed
 //   incidents.ts    the incidents of the last days
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -37,21 +37,21 @@ import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../../protocol/verify/verify.ts';
+import { classifyConnectionError } from '../why/connection-failures.ts';
 import { describeDamage, remedyFor, WITHOUT_PROMISES } from '../why/damage.ts';
 import { isFault } from '../why/diagnosis.ts';
 import { assessHealth, healthStatusOf } from '../why/health.ts';
 import type { DescribedCause, HealthAssessment } from '../why/health-types.ts';
 import { computeFailureMargin } from '../why/margin.ts';
-import { classifyConnectionError } from '../why/reasons.ts';
 import { median } from '../why/service.ts';
 import { Convictions } from './convictions.ts';
 import type { Finding, NetworkOverview } from './feed.ts';
+import { FeedRing } from './feed-ring.ts';
+import { HeadlineDebouncer } from './headline-debouncer.ts';
 import { HealthChecker } from './health-checker.ts';
 import { blockFeedEntry, buildOverviewFacts } from './network-overview.ts';
 import { assessHealthAtObserver } from './own-observer.ts';
-import { FeedRing } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
-import { HeadlineDebouncer } from './steady.ts';
 
 /** A member's fresh report and its age in ms, or the reason why there is none. */
 export interface MemberAnswer {

@@ -15,10 +15,10 @@
 import { printable } from '../../../protocol/base/printable.ts';
 import { combineActivity, hasRecentSuccess } from '../why/activity.ts';
 import type { Cause } from '../why/causes.ts';
+import { classifyConnectionError } from '../why/connection-failures.ts';
 import { diagnose, findNotReadyCause, isFault } from '../why/diagnosis.ts';
 import { type DescribedCause, type HealthAssessment, serviceCodes } from '../why/health-types.ts';
 import { toDescribedCause } from '../why/ranking.ts';
-import { classifyConnectionError } from '../why/reasons.ts';
 import type { Report } from '../why/schema.ts';
 import { classifyUsers, distinctValues } from '../why/service.ts';
 import { createFormatter, joinNames } from '../why/words.ts';

@@ -4,8 +4,8 @@
 // Causes and actions are sent as JSON, so their codes and fields are stable (docs/reference/causes.md).
 
 import type { Height, Millis, ReplicaId, View } from '../../../protocol/base/types.ts';
+import type { Reason, ReasonCode } from './connection-failures.ts';
 import type { Damage, DamagePart } from './damage.ts';
-import type { Reason, ReasonCode } from './reasons.ts';
 import type { AppTrouble, PauseReason, Report } from './schema.ts';
 
 /**

@@ -9,13 +9,13 @@
 
 import { asMillis, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../../protocol/explanation.ts';
+import { reportedSplitCauses } from './app-states.ts';
 import type { Action, ActionCode, Cause, CauseCode, QuorumCount, ReplicaCause } from './causes.ts';
+import { connectionFailureClaims, mergeFailureClaims, type Reason } from './connection-failures.ts';
 import { duplicateProcessCauses } from './duplicates.ts';
 import { type FailureMargin, failureMarginSeenBy, findNonVotingPeers } from './margin.ts';
-import { connectionFailureClaims, mergeFailureClaims, type Reason } from './reasons.ts';
 import type { Report } from './schema.ts';
 import { overdueMs } from './service.ts';
-import { reportedSplitCauses } from './states.ts';
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
 

@@ -10,7 +10,9 @@
 
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
+import { appStateCauses, isSubsumedBy } from './app-states.ts';
 import type { Action, Cause, CauseCode, ReplicaCause, ReportedCause } from './causes.ts';
+import { connectionFailureClaims, type Reason } from './connection-failures.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import {
   actionForCause,
@@ -26,9 +28,7 @@ import {
 } from './diagnosis.ts';
 import { confirmedDuplicates } from './duplicates.ts';
 import { areVotesTracked, computeFailureMargin, type FailureMargin } from './margin.ts';
-import { connectionFailureClaims, type Reason } from './reasons.ts';
 import type { Report } from './schema.ts';
-import { appStateCauses, isSubsumedBy } from './states.ts';
 import { type Formatter, memberNameLookup } from './words.ts';
 
 /** A replica that was asked; null: it gave no answer. */

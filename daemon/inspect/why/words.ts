@@ -9,12 +9,12 @@ import { asReplicaId, type Millis, type ReplicaId } from '../../../protocol/base
 import type { Explanation, PeerView } from '../../../protocol/explanation.ts';
 import { combineActivity, hasRecentSuccess } from './activity.ts';
 import type { Action, ActionCode, Cause } from './causes.ts';
+import type { Reason, ReasonCode } from './connection-failures.ts';
 import { describeDamage, remedyFor } from './damage.ts';
 import type { Diagnosis, ReplicaState } from './diagnosis.ts';
 import { findViewChangeWait, isFault, isStoppedByLowDisks } from './diagnosis.ts';
 import type { FailureMargin } from './margin.ts';
 import { codeRemedies, pauseSentences } from './pauses.ts';
-import type { Reason, ReasonCode } from './reasons.ts';
 import type { AppTrouble } from './schema.ts';
 import type { Activity, ServiceFigures } from './service.ts';
 

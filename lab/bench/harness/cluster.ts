@@ -34,7 +34,7 @@ import { findNetwork } from '../../../cli/shared/network.ts';
 import { CONFIG_FILE, createNetwork } from '../../../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
 import type { Address, NodeConfigDocument } from '../../../daemon/config.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { AppVersion } from '../../../protocol/chain/app.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';

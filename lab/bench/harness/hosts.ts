@@ -11,7 +11,7 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import type { Address } from '../../../daemon/config.ts';
-import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
+import { NO_DEBUGGER } from '../../../daemon/process/debugger.ts';
 import { relayTo, SHAPE, Uplink } from './relay.ts';
 
 export interface Host {

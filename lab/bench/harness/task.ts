@@ -6,8 +6,8 @@
 // is killed at its time limit, and when the parent exits.
 
 import { type ChildProcess, fork } from 'node:child_process';
-import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../../daemon/process/debugger.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import type { AttackTask } from '../attacks.ts';
 import type { BaselineTask } from '../baseline-tasks.ts';
 import type { MemberTask } from '../faulty-member.ts';

@@ -19,7 +19,7 @@
 
 import './playground.css';
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
-import { Headline } from '../../../daemon/page/views/headline.tsx';
+import { Headline } from '../../../daemon/web-ui/views/headline.tsx';
 import { momentIn, parseScript, ScriptError, scriptText } from '../play/script.ts';
 import { Bar } from './bar.tsx';
 import { Course } from './lesson.tsx';

@@ -5,7 +5,7 @@
 // stolen keys, are counted in the script. The last level cannot be won, on purpose: a win there would be a bug in
 // synod's audit.
 
-import { joinNames } from '../../../daemon/page/format.ts';
+import { joinNames } from '../../../daemon/web-ui/format.ts';
 import { isPaid, proposedIn } from '../play/moment.ts';
 import type { Run } from '../play/play.ts';
 import type { Verb } from '../play/script.ts';

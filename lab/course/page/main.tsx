@@ -2,9 +2,9 @@
 //
 // That file's content security policy forbids all requests. So nothing that this file imports may fetch anything.
 
-import '../../../daemon/page/look.css';
+import '../../../daemon/web-ui/look.css';
 import { render } from 'preact';
-import { TopBar } from '../../../daemon/page/views/top.tsx';
+import { TopBar } from '../../../daemon/web-ui/views/top.tsx';
 import { Playground } from './index.tsx';
 
 render(

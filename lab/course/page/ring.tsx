@@ -4,7 +4,7 @@
 // The arcs are arranged like the members in the picture (lab/course/play/circle.ts), and by default a voter's arc has
 // the voter's colour. So a grey arc shows at a glance whose vote is missing.
 
-import { replicaColour } from '../../../daemon/page/format.ts';
+import { replicaColour } from '../../../daemon/web-ui/format.ts';
 import { onCircle } from '../play/circle.ts';
 
 interface Props {

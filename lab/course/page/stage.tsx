@@ -10,7 +10,7 @@
 //     replica has a place of its own for its name and two more lines, so labels do not overlap at any moment.
 // With more than five members, the stage leaves out most words.
 
-import { replicaColour } from '../../../daemon/page/format.ts';
+import { replicaColour } from '../../../daemon/web-ui/format.ts';
 import { along, PEOPLE, type Point, positionsOf, STAGE } from '../play/circle.ts';
 import { nameOf, WALLET_LABELS } from '../play/moment.ts';
 import { colourNumberOf, shortNameOf } from '../play/payments.ts';

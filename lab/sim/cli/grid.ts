@@ -8,7 +8,7 @@ import { availableParallelism } from 'node:os';
 import { parseParameters } from '../../../cli/genesis/init.ts';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
 import { printNotice, writeLine } from '../../../cli/shared/output.ts';
-import { moduleUrl } from '../../../daemon/own-files.ts';
+import { moduleUrl } from '../../../daemon/process/project-files.ts';
 import { parameterDefaults, parameterProblem } from '../../../protocol/chain/genesis.ts';
 import { Random } from '../random.ts';
 import { CELLS, type CellResult, type GridCell, nameOfCell } from '../search/grid.ts';

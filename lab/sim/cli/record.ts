@@ -18,8 +18,8 @@ import {
   encodeState,
   encodeStepRecord,
 } from '../../../daemon/inspect/replay/format.ts';
+import { version } from '../../../daemon/process/version.ts';
 import { segmentName } from '../../../daemon/replica/segment-files.ts';
-import { version } from '../../../daemon/version.ts';
 import type { Core } from '../../../protocol/core.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { encodeEpoch } from '../../../protocol/epoch/document.ts';

@@ -9,7 +9,7 @@ import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
 import { printNotice, writeLine } from '../../../cli/shared/output.ts';
-import { moduleUrl } from '../../../daemon/own-files.ts';
+import { moduleUrl } from '../../../daemon/process/project-files.ts';
 import { type Attack, attackIn, type Upheaval } from '../search/attack.ts';
 import { playTask, type SafetyResult } from '../search/safety.ts';
 import { AttackSearch } from '../search/search.ts';

@@ -4,7 +4,7 @@
 // A result depends only on its task, so it does not matter which worker gets a task. The worker ends when its parent
 // disconnects or dies.
 
-import { installSignalHandlers } from '../../../daemon/signals.ts';
+import { installSignalHandlers } from '../../../daemon/process/signals.ts';
 import type { SimulationOptions } from '../run.ts';
 import type { Attack, Upheaval } from '../search/attack.ts';
 import { type GridCell, tryCell } from '../search/grid.ts';
@@ -16,5 +16,5 @@ process.on('message', async (task: SimulationOptions | Attack | Upheaval | GridC
   if ('setting' in task) process.send?.(playTask(task, { isHasty: true }));
   else process.send?.('layout' in task ? tryCell(task) : await simulateWithLog(task));
 });
-// A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/exit.ts).
+// A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/process/exit.ts).
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));

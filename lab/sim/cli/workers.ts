@@ -7,8 +7,8 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { CommandError } from '../../../cli/shared/errors.ts';
-import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
-import { moduleUrl } from '../../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../../daemon/process/debugger.ts';
+import { moduleUrl } from '../../../daemon/process/project-files.ts';
 import type { RunResult, SimulationOptions } from '../run.ts';
 import { simulateWithLog } from '../trials/real-log.ts';
 

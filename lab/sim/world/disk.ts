@@ -9,7 +9,7 @@
 // lab/sim/trials/real-log.ts checks that the real log gives the same answers.
 
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
-import type { ServedLog } from '../../../daemon/loop/server.ts';
+import type { ServedLog } from '../../../daemon/loop/fetch-server.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash, type Height, type View } from '../../../protocol/base/types.ts';
 import {
@@ -272,7 +272,7 @@ export class SimDisk {
     return this.#blocks.get(height)?.find((sibling) => equalBytes(sibling.hash, hash))?.bytes;
   }
 
-  // ---- reads for catch-up (daemon/loop/server.ts)
+  // ---- reads for catch-up (daemon/loop/fetch-server.ts)
   // --------------------------------------------------------------------------
 
   readBlock(height: Height, hash: Hash): BlockBytes | undefined {

@@ -2,12 +2,12 @@
 // replicas of a cluster share one instance, so a message is verified once for each epoch, and not once for each
 // receiver.
 //
-// The contexts are the daemon's (daemon/loop/opener.ts). This file also fetches and verifies the blocks and checkpoints
+// The contexts are the daemon's (daemon/loop/frame-decoder.ts). This file also fetches and verifies the blocks and checkpoints
 // that a simulated observer takes from other nodes.
 
 import { toHex } from '../../../crypto/bytes.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
-import { verifyContextOf } from '../../../daemon/loop/opener.ts';
+import { verifyContextOf } from '../../../daemon/loop/frame-decoder.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';

@@ -23,12 +23,13 @@ import { ascii, type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
 import { CarryOverQueue } from '../../../daemon/loop/carry-over-queue.ts';
+import { FetchServer } from '../../../daemon/loop/fetch-server.ts';
 import { type FrameDecoder, PeerInbox, type ReceivedFrame } from '../../../daemon/loop/inbox.ts';
 import { type FetchAnswer, type FetchRequest, isFetchRequest, isRelayable } from '../../../daemon/loop/kinds.ts';
 import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
 import { Loop } from '../../../daemon/loop/loop.ts';
 import { nextCoreStart, type Predecessor, readdressFrames } from '../../../daemon/loop/next-epoch.ts';
-import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending.ts';
+import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending-write.ts';
 import { Persister, type PersisterParts, type StoredIn } from '../../../daemon/loop/persister.ts';
 import {
   type EpochMembership,
@@ -40,7 +41,6 @@ import {
   type RoleFacts,
   type RoleHistory,
 } from '../../../daemon/loop/role.ts';
-import { FetchServer } from '../../../daemon/loop/server.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import { undecidedMax } from '../../../protocol/base/bounds.ts';
 import { isByzantine } from '../../../protocol/base/modes.ts';

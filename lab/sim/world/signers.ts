@@ -1,4 +1,4 @@
-// Signs for each replica with its key of its current epoch, and gives it the daemon's opener (daemon/loop/opener.ts)
+// Signs for each replica with its key of its current epoch, and gives it the daemon's opener (daemon/loop/frame-decoder.ts)
 // for the messages that it receives. cluster.ts gives these functions to the replicas.
 //
 // With real signatures, every message is encoded as the daemon's frame, and each receiver's opener decodes and verifies
@@ -8,8 +8,8 @@
 // So a liar's forged certificate meets the real verifier, and a message of another epoch meets the real decoder too.
 
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
+import { createFrameDecoder } from '../../../daemon/loop/frame-decoder.ts';
 import type { FrameDecoder } from '../../../daemon/loop/inbox.ts';
-import { createFrameDecoder } from '../../../daemon/loop/opener.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { decidedSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asReplicaId, type Hash, type ReplicaId } from '../../../protocol/base/types.ts';

@@ -21,9 +21,9 @@ import {
   yieldToEventLoop,
 } from '../../../daemon/access/budget.ts';
 import { calibrate } from '../../../daemon/access/prices.ts';
-import { deferred } from '../../../daemon/deferred.ts';
-import { AddressQuota } from '../../../daemon/gateway/mempool-shares.ts';
-import { computeSocketLimits } from '../../../daemon/node/sockets.ts';
+import { AddressQuota } from '../../../daemon/gateway/address-quota.ts';
+import { computeSocketLimits } from '../../../daemon/node/socket-limits.ts';
+import { deferred } from '../../../daemon/shared/deferred.ts';
 import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { KeyHints } from '../../../daemon/transport/server.ts';
 import { SecretKey } from '../../../keys/keypair.ts';

@@ -3,11 +3,11 @@
 import { ServerResponse } from 'node:http';
 import { mock } from 'node:test';
 import t from 'tap';
-import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';
 import { ClientConnection } from '../../../daemon/gateway/client-connection.ts';
 import { ANSWER_BUG, createFailureReporter } from '../../../daemon/gateway/failures.ts';
 import { FollowSource } from '../../../daemon/gateway/follow-source.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { ReceiptMaker } from '../../../daemon/gateway/receipt-maker.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { eventually } from '../../support/eventually.ts';

@@ -3,7 +3,7 @@
 // Suite: no build.
 
 import t from 'tap';
-import { AddressQuota } from '../../../daemon/gateway/mempool-shares.ts';
+import { AddressQuota } from '../../../daemon/gateway/address-quota.ts';
 import { UplinkQueue } from '../../../daemon/gateway/uplink-queue.ts';
 import { RequestQueue } from '../../../daemon/http/request-queue.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';

@@ -8,8 +8,8 @@ import { inclusionProof, leafHash, merkleRoot } from '../../../crypto/merkle.ts'
 import { MerkleTree } from '../../../crypto/tree.ts';
 import { defaultGatewayLimits } from '../../../daemon/gateway/limits.ts';
 import { attachCertificates } from '../../../daemon/gateway/receipt-tracker.ts';
-import { seriesTable } from '../../../daemon/series.ts';
 import { Metrics } from '../../../daemon/telemetry/metrics.ts';
+import { seriesTable } from '../../../daemon/telemetry/series.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';

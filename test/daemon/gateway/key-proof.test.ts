@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import t from 'tap';
 import { WebSocketServer } from 'ws';
 import { connect } from '../../../client/index.ts';
-import { ClientAuthenticator, type ClientAuthenticatorOptions } from '../../../client/net/caller.ts';
+import { ClientAuthenticator, type ClientAuthenticatorOptions } from '../../../client/net/authenticator.ts';
 import { QueryConnection } from '../../../client/net/conversation.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { type Bytes, concat } from '../../../crypto/bytes.ts';

@@ -1,8 +1,8 @@
 // Receipts of blocks that are read back from the log.
 
 import t from 'tap';
-import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';
 import { LogReader } from '../../../daemon/gateway/log-reader.ts';
+import { ReceiptMaker } from '../../../daemon/gateway/receipt-maker.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { decodeBundle, encodeBody, encodeBundlePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import { bundleOf, FakeReplica, turn } from '../../support/sockets/gateway-world.ts';

@@ -2,20 +2,20 @@
 
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
-import { agreedProgress, progressSchema, queryMembers } from '../../../cli/diagnose/details.ts';
+import { agreedProgress, progressSchema, queryMembers } from '../../../cli/diagnose/member-queries.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { native } from '../../../crypto/native.ts';
 import { EVENT_LIMITS, EventStreams } from '../../../daemon/http/events.ts';
 import type { Reply } from '../../../daemon/http/exchange.ts';
 import { pageRoutes } from '../../../daemon/http/page.ts';
 import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
+import { FeedRing, RING_ENTRIES_MAX } from '../../../daemon/inspect/reports/feed-ring.ts';
+import { NEW_EPOCH_MS, SETTLE_MS } from '../../../daemon/inspect/reports/headline-debouncer.ts';
 import { DISPUTE_MS } from '../../../daemon/inspect/reports/health-checker.ts';
 import { summarizePendingChange } from '../../../daemon/inspect/reports/network-overview.ts';
 import { OverviewBuilder } from '../../../daemon/inspect/reports/overview.ts';
-import { FeedRing, RING_ENTRIES_MAX } from '../../../daemon/inspect/reports/ring.ts';
 import { decodeReport, encodeReport } from '../../../daemon/inspect/reports/self-report.ts';
-import { NEW_EPOCH_MS, SETTLE_MS } from '../../../daemon/inspect/reports/steady.ts';
-import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../../daemon/remote/remote-nodes.ts';
 import { ReportPoller } from '../../../daemon/telemetry/poller.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
-import { ABANDONED } from '../../../daemon/access/turns.ts';
+import { ABANDONED } from '../../../daemon/access/scheduling.ts';
 import { DeliverRoute } from '../../../daemon/http/deliver.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { Gap } from '../../../protocol/chain/gaps.ts';

@@ -1,7 +1,7 @@
 // Tests when the HTTP API's bundles leave on long paths, with a replica whose uplink and clock the test controls.
 
 import t, { type Test } from 'tap';
-import { AddressQuota } from '../../../daemon/gateway/mempool-shares.ts';
+import { AddressQuota } from '../../../daemon/gateway/address-quota.ts';
 import { Submitter } from '../../../daemon/http/submitter.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';

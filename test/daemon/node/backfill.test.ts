@@ -4,8 +4,8 @@
 import t, { type Test } from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { Backfill } from '../../../daemon/node/backfill.ts';
-import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
-import { type Attempt, Transfer } from '../../../daemon/nodes/transfer.ts';
+import { RemoteNodes } from '../../../daemon/remote/remote-nodes.ts';
+import { type Attempt, Transfer } from '../../../daemon/remote/transfer.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { isIncluded } from '../../../protocol/verify/inclusion.ts';

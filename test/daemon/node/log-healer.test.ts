@@ -1,13 +1,13 @@
 // [DMG-3] The healer takes blocks from the old files as soon as the new log can prove them.
 
 import t from 'tap';
-import { withNodeLog } from '../../../cli/shared/own-keys.ts';
+import { withNodeLog } from '../../../cli/shared/node-files.ts';
 import { native } from '../../../crypto/native.ts';
 import { dataPaths, type NodeConfig } from '../../../daemon/config.ts';
 import { LogHealer } from '../../../daemon/node/log-healer.ts';
 import { MemoryStore } from '../../../lab/sim/world/memory-store.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
-import { setLogAside } from '../../../storage/damage/aside.ts';
+import { setLogAside } from '../../../storage/damage/preserve-files.ts';
 import { keys } from '../../../storage/layout.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { openStore } from '../../../storage/open.ts';

@@ -8,7 +8,7 @@ import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
 import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
-import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending.ts';
+import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending-write.ts';
 import { SHARE_LIMITS, SHARE_PRICES } from '../../../daemon/loop/shares.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
 import type { Logger, Meter, PeerTransport } from '../../../daemon/ports.ts';

@@ -5,8 +5,8 @@ import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { checkFsyncTimes } from '../../../cli/node/doctor/host.ts';
 import { checkClock, checkVersions } from '../../../cli/node/doctor/peers.ts';
+import { ownBuild } from '../../../daemon/process/version.ts';
 import { FORGET_MS, ProcessTracker, processStampOf } from '../../../daemon/transport/processes.ts';
-import { ownBuild } from '../../../daemon/version.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Node, one, zero } from '../../support/sockets/transport-world.ts';
 

@@ -12,7 +12,7 @@ import { type ConnectRequest, connect, openWebSocket } from '../../../client/ind
 import { QueryConnection, type QueryConnectionOptions } from '../../../client/net/conversation.ts';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { readOwnReaderKey, readOwnToken } from '../../../daemon/access/own-reader.ts';
+import { readOwnReaderKey, readOwnToken } from '../../../daemon/access/local-credentials.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { attachReaderPasses } from '../../../keys/reader-pass.ts';

@@ -5,7 +5,7 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
 import { eventually } from '../../support/eventually.ts';
 import { casesOf, runsIn } from '../../support/suite.ts';

@@ -6,7 +6,7 @@ import t from 'tap';
 import { connect } from '../../../client/index.ts';
 import { readLastWrite } from '../../../daemon/node/last-write.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
-import { listDamagedCopies } from '../../../storage/damage/aside.ts';
+import { listDamagedCopies } from '../../../storage/damage/preserve-files.ts';
 import { journalEntriesMin } from '../../../storage/retention.ts';
 import { signedFor } from '../../support/chaos/damage.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';

@@ -9,7 +9,7 @@ import { keccak_256 } from '@noble/hashes/sha3.js';
 import t from 'tap';
 import { hex } from '../../../apps/drivers/evm/geth.ts';
 import { callRpc } from '../../../apps/drivers/shared/setup.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { EthAccount, funding, transactionHash } from '../../../lab/bench/harness/ethereum.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/hosts/epoch-net.ts';

@@ -8,7 +8,7 @@ import t, { type Test } from 'tap';
 import { WebSocket } from 'ws';
 import { abciSetup } from '../../../apps/drivers/abci/setup.ts';
 import { evmSetup } from '../../../apps/drivers/evm/setup.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { CHAIN_ID, EthAccount, funding, transactionHash } from '../../../lab/bench/harness/ethereum.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/hosts/epoch-net.ts';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { callRpc } from '../../../apps/drivers/shared/setup.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { installTools, needs, shortFolder } from '../../support/ledgers/programs.ts';
 import { Program, program, synod } from '../../support/program.ts';

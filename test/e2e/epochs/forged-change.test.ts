@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet, freePort, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';

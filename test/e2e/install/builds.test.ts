@@ -11,7 +11,7 @@ import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { fetchBounded } from '../../../client/net/fetch-bounded.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { PrivateCa } from '../../support/certificates.ts';
 import { Program } from '../../support/program.ts';
 

@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { inspectKeyFile } from '../../../cli/shared/key-files.ts';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
-import { modulePath, projectPath } from '../../../daemon/own-files.ts';
+import { modulePath, projectPath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { enterRoot, ownControlGroup, plainDebian, succeeded, whyNoRoot } from '../../support/hosts/debian.ts';
 

@@ -5,7 +5,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { delivery } from '../../../daemon/http/schemas.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { buildRelease, MixedNet } from '../../support/hosts/builds.ts';
 import { testdir } from '../../support/testdir.ts';

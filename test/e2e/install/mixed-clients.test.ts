@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import type { Client, ReplicaAddress } from '../../../client/index.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { buildRelease, MixedNet } from '../../support/hosts/builds.ts';
 import { Program, program } from '../../support/program.ts';

@@ -14,7 +14,7 @@ import { buildSync } from 'esbuild';
 import t from 'tap';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { type ConnectRequest, connect } from '../../../client/index.ts';
-import { modulePath, projectPath } from '../../../daemon/own-files.ts';
+import { modulePath, projectPath } from '../../../daemon/process/project-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
 import { backends } from '../../support/backends.ts';

@@ -5,7 +5,7 @@
 
 import { join } from 'node:path';
 import t from 'tap';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { releases } from '../../frozen/releases.ts';
 import { eventually } from '../../support/eventually.ts';

@@ -9,7 +9,7 @@ import t from 'tap';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import type { Client } from '../../../client/index.ts';
 import { native } from '../../../crypto/native.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { Authority } from '../../../keys/authority.ts';
 import { asHash, asHeight } from '../../../protocol/base/types.ts';
 import { type Change, encodeControl, encodeControlBody } from '../../../protocol/epoch/control.ts';

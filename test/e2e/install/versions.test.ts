@@ -4,7 +4,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { describeBuild, ownBuild } from '../../../daemon/version.ts';
+import { describeBuild, ownBuild } from '../../../daemon/process/version.ts';
 import { eventually } from '../../support/eventually.ts';
 import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';

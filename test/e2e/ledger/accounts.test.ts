@@ -2,7 +2,7 @@
 // Suite: release, 15 s.
 
 import t from 'tap';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Program } from '../../support/program.ts';

@@ -17,7 +17,7 @@ import { SnapshotOffers } from '../../../daemon/app/snapshots.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
 import { runObserver } from '../../../daemon/node/observer.ts';
-import { modulePath, moduleUrl } from '../../../daemon/own-files.ts';
+import { modulePath, moduleUrl } from '../../../daemon/process/project-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { hashOf } from '../../support/counter-app.ts';
 import { eventually } from '../../support/eventually.ts';

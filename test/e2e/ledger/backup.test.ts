@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { checkSnapshot } from '../../../cli/node/backup-check.ts';
 import { readManifest, writeManifest } from '../../../cli/node/backup-folder.ts';
-import { loadNodeFiles } from '../../../cli/shared/own-keys.ts';
+import { loadNodeFiles } from '../../../cli/shared/node-files.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';

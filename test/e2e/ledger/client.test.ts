@@ -17,7 +17,7 @@ import {
   UserKey,
 } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';

@@ -15,7 +15,7 @@ import { readSigned } from '../../../client/ledger/user-transaction.ts';
 import { concat, toHex } from '../../../crypto/bytes.ts';
 import { bytesForDisplay, decodeUtf8, jsonForDisplay } from '../../../crypto/exact-text.ts';
 import { native } from '../../../crypto/native.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { ENVELOPE_AT, ID_AT, userSigningBytes } from '../../../keys/user-key.ts';
 import { launchBrowser } from '../../support/browser.ts';

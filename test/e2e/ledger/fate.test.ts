@@ -14,7 +14,7 @@ import { users } from '../../../apps/examples/accounts/users.ts';
 import { seededRandom } from '../../../cli/app/blocks.ts';
 import { type Fate, LedgerClient, verifyFateProof, verifyProof } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { checkPayments } from '../../support/ledgers/payment-rules.ts';

@@ -9,7 +9,7 @@ import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { statementPayload } from '../../../client/ledger/state-statement.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { CERTIFIED_FILE, readCertifiedState } from '../../../daemon/app/certified.ts';
-import { DamageRecord } from '../../../daemon/damage.ts';
+import { DamageRecord } from '../../../daemon/shared/damage-record.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { frameSigningBytes } from '../../../protocol/wire/codec.ts';
 import { eventually } from '../../support/eventually.ts';

@@ -10,7 +10,7 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { LedgerClient, UserKey } from '../../../client/index.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { documentOf } from '../../support/ledgers/documents.ts';

@@ -4,8 +4,8 @@
 import { copyFile, readFile, rename, rm } from 'node:fs/promises';
 import t from 'tap';
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
+import { identityNotePathOf, pinOrCheckFileIdentity } from '../../../keys/guard/file-identity.ts';
 import { type Guard, openGuard } from '../../../keys/guard/guard.ts';
-import { identityNotePathOf, pinOrCheckFileIdentity } from '../../../keys/guard/home.ts';
 import {
   contentBytesMax,
   decodeSignState,

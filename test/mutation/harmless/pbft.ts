@@ -47,12 +47,12 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/view-change.ts leaveViewIfPrimaryGuilty: s.quarantine !== null => false',
   ],
   '`commitPledged` holds no decided height.': [
-    'protocol/pbft/wants.ts isPrepareForOtherBlock: height <= s.chainState.height => false',
-    'protocol/pbft/wants.ts isPrepareForOtherBlock: height <= s.chainState.height => height < s.chainState.height',
+    'protocol/pbft/message-triage.ts isPrepareForOtherBlock: height <= s.chainState.height => false',
+    'protocol/pbft/message-triage.ts isPrepareForOtherBlock: height <= s.chainState.height => height < s.chainState.height',
   ],
   'The other votes come here only if their own block has a quorum, so no other block has one.': [
-    "protocol/pbft/wants.ts isPrepareForOtherBlock: kind !== 'prepare' => false",
-    'protocol/pbft/wants.ts isPrepareForOtherBlock: s.view.commitPledged.has(height) => true',
+    "protocol/pbft/message-triage.ts isPrepareForOtherBlock: kind !== 'prepare' => false",
+    'protocol/pbft/message-triage.ts isPrepareForOtherBlock: s.view.commitPledged.has(height) => true',
   ],
   '`enterView` has noted the certificate of a decided base, so the check against the head certificate skips that base.':
     ["protocol/pbft/voting.ts firstVotedHeight: base.kind === 'prepared' => true"],
@@ -76,6 +76,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/pbft.ts isProtocolMessageUseful: message.view > s.view.number => message.view >= s.view.number',
   ],
   '`createPbftState` makes an entry for every other member.': [
-    'protocol/pbft/wants.ts statusNeedsStep: known === undefined => false',
+    'protocol/pbft/message-triage.ts statusNeedsStep: known === undefined => false',
   ],
 };

@@ -4,7 +4,7 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { play } from '../../../lab/course/play/play.ts';
 import { countsAt, raceScript } from '../../../lab/course/play/race.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';

@@ -1,11 +1,11 @@
 // State transfer (PBFT-CU-3): a core fetches a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts),
-// and a replica serves one from its log (daemon/loop/server.ts). catch-up.test.ts has the fetching of blocks.
+// and a replica serves one from its log (daemon/loop/fetch-server.ts). catch-up.test.ts has the fetching of blocks.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { inclusionProof, leafHash, verifyInclusion } from '../../../crypto/merkle.ts';
 import { native } from '../../../crypto/native.ts';
-import { FetchServer } from '../../../daemon/loop/server.ts';
+import { FetchServer } from '../../../daemon/loop/fetch-server.ts';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';

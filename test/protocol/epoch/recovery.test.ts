@@ -8,7 +8,7 @@ import { collectLatestCertificates } from '../../../cli/reconfigure/memory-file.
 import { planLatestRecovery, planRecovery } from '../../../cli/reconfigure/recovery-plan.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';
+import { ReceiptMaker } from '../../../daemon/gateway/receipt-maker.ts';
 import { transactionReceipts } from '../../../daemon/http/committed.ts';
 import { loadAndUpdateEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
 import { openOwnLog } from '../../../daemon/node/own-log.ts';

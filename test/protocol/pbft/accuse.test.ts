@@ -9,7 +9,7 @@ import { decodeEvidenceFile, readEvidenceFile } from '../../../client/proofs/evi
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
-import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceStore } from '../../../daemon/replica/evidence-book.ts';
+import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceStore } from '../../../daemon/replica/evidence-store.ts';
 import type { Replica } from '../../../daemon/replica/replica.ts';
 import { Rivals } from '../../../lab/sim/faults/rivals.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';

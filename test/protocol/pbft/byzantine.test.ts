@@ -5,7 +5,7 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { FetchServer } from '../../../daemon/loop/server.ts';
+import { FetchServer } from '../../../daemon/loop/fetch-server.ts';
 import { Conspiracy } from '../../../lab/sim/faults/conspiracy.ts';
 import { shirk } from '../../../lab/sim/faults/dawdler.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';

@@ -29,7 +29,7 @@ t.setTimeout(0);
 
 const LIFE_MS = 4_000;
 
-/** The data that honest replicas keep for an audit (daemon/replica/evidence-book.ts), across restarts. */
+/** The data that honest replicas keep for an audit (daemon/replica/evidence-store.ts), across restarts. */
 class Kept {
   readonly newViews: Verified<NewView>[] = [];
   /** By replica: what it decided, by height. */

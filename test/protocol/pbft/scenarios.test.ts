@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { parseScenario, rewritten, Scenario } from '../../support/core/scenario.ts';
 
 const folder = projectPath('test/scenarios/');

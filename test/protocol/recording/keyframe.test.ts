@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { reshapeIn } from '../../../lab/sim/faults/truthful-liar.ts';
 import { Random, randomFrom } from '../../../lab/sim/random.ts';
 import { simulate } from '../../../lab/sim/run.ts';

@@ -7,7 +7,7 @@ import t from 'tap';
 import { type Bytes, concat, equalBytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { isWellFormed } from '../../../crypto/utf8.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { decodeMsgpack, encodeMsgpack, scanMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';

@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
 

@@ -17,7 +17,7 @@ import { inspect } from 'node:util';
 import type { Test } from 'tap';
 import { LedgerClient, UserKey } from '../../../client/index.ts';
 import type { Damage } from '../../../daemon/inspect/why/damage.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { Random, seedOf } from '../../../lab/sim/random.ts';
 import { eventually, reportOfWitnesses } from '../eventually.ts';
 import { EpochNet } from '../hosts/epoch-net.ts';

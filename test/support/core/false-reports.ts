@@ -2,7 +2,7 @@
 
 import type { MemberAnswer } from '../../../daemon/inspect/reports/overview.ts';
 import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
-import { reasonCodes } from '../../../daemon/inspect/why/reasons.ts';
+import { reasonCodes } from '../../../daemon/inspect/why/connection-failures.ts';
 import { appStages } from '../../../daemon/inspect/why/schema.ts';
 import { Random, seedOf } from '../../../lab/sim/random.ts';
 import { phases, waitKinds } from '../../../protocol/explanation.ts';

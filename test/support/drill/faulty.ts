@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { transformSync } from 'esbuild';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import type { Consortium } from './consortium.ts';
 import { returnWithNewKey } from './fires.ts';
 import type { Lie } from './liar.ts';

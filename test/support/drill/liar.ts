@@ -8,7 +8,7 @@ import { passphraseSource } from '../../../daemon/config.ts';
 import { requestKinds } from '../../../daemon/inspect/why/service.ts';
 import { MemberNode } from '../../../daemon/node/member.ts';
 import type { PeerTransport } from '../../../daemon/ports.ts';
-import { installSignalHandlers } from '../../../daemon/signals.ts';
+import { installSignalHandlers } from '../../../daemon/process/signals.ts';
 import { ServiceMeter } from '../../../daemon/telemetry/service-meter.ts';
 import { type SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { loadKey } from '../../../keys/keystore.ts';

@@ -8,8 +8,8 @@ import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../../daemon/process/debugger.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { bundleScripts } from '../bundle.ts';
 import { CHEAPER } from '../program.ts';
 

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Client, connect } from '../../../client/index.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { fixtureOf } from '../../frozen/releases.ts';
 import { eventually } from '../eventually.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 
 export const foundingPage = readFileSync(projectPath('docs/how-to/found-a-network.md'), 'utf8');
 

@@ -8,7 +8,7 @@ import { createServer } from 'node:http';
 import { fetchJsonOrProblem } from '../../../cli/shared/replica-http.ts';
 import { abortableDnsLookup } from '../../../client/net/lookup.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
-import { exitNow } from '../../../daemon/exit.ts';
+import { exitNow } from '../../../daemon/process/exit.ts';
 import { dial } from '../../../daemon/transport/dial.ts';
 import { defaultOptions } from '../../../daemon/transport/options.ts';
 import { eventually } from '../eventually.ts';

@@ -2,7 +2,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { dirname } from 'node:path';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 
 export const VERIFY_PY = projectPath('apps/examples/python/verify.py');
 

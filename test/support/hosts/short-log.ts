@@ -4,9 +4,9 @@
 import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../../daemon/config.ts';
-import { exitNow } from '../../../daemon/exit.ts';
-import { NodeLifecycle } from '../../../daemon/node/life.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
+import { NodeLifecycle } from '../../../daemon/node/lifecycle.ts';
+import { exitNow } from '../../../daemon/process/exit.ts';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { createLogs } from '../../../daemon/telemetry/logging.ts';
 
 const config = {

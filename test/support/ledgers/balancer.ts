@@ -2,7 +2,7 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { Test } from 'tap';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../eventually.ts';
 import { freePort } from '../hosts/epoch-net.ts';
 import { Program } from '../program.ts';

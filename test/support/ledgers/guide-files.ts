@@ -2,7 +2,7 @@
 
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 
 /** Saves each example under the name in its first line, and lets the examples import this build as `synod`. */
 export function saveGuideFiles(folder: string): void {

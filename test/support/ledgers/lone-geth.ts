@@ -7,7 +7,7 @@ import { fromPrefixedHex } from '../../../apps/drivers/evm/geth.ts';
 import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { sha256 } from '../../../daemon/app/contract/driver.ts';
-import { resolveAppModule } from '../../../daemon/own-files.ts';
+import { resolveAppModule } from '../../../daemon/process/project-files.ts';
 import { isNoOp } from '../../../protocol/engine/no-op.ts';
 import { freePort } from '../hosts/epoch-net.ts';
 import { answersWith } from './balancer.ts';

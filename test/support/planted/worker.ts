@@ -17,5 +17,5 @@ process.on('message', ({ index, ms }: { readonly index: number; readonly ms: num
   const caught = found === null || failure === null ? null : { seed: found.seed, ...failure };
   process.send?.({ caught } satisfies Caught);
 });
-// A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/exit.ts).
+// A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/process/exit.ts).
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));

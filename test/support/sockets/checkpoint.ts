@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fetchCheckpoint } from '../../../daemon/node/checkpoint-fetch.ts';
-import { RemoteNodes } from '../../../daemon/nodes/nodes.ts';
+import { RemoteNodes } from '../../../daemon/remote/remote-nodes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { EpochChain } from '../../../protocol/verify/verify.ts';
 

@@ -16,7 +16,7 @@ import type { HttpLimits } from '../../../daemon/http/limits.ts';
 import { IncidentTracker } from '../../../daemon/inspect/reports/incidents.ts';
 import type { Report } from '../../../daemon/inspect/why/schema.ts';
 import type { AdmissionResult, ReadPoint, ReplicaEvents, ReplicaPort } from '../../../daemon/ports.ts';
-import type { EvidenceSource } from '../../../daemon/replica/evidence-book.ts';
+import type { EvidenceSource } from '../../../daemon/replica/evidence-store.ts';
 import { Metrics } from '../../../daemon/telemetry/metrics.ts';
 import { Reporter } from '../../../daemon/telemetry/reporter.ts';
 import type { ClientSocket } from '../../../daemon/transport/client.ts';

@@ -1,0 +1,198 @@
+// Finds a node's keys and their sign-state files (its double-sign protection), and opens its log. The commands that
+// back up, restore, repair or recover a node use this file.
+//
+// A sign-state belongs to one key and one chain (GRD-10), and a key file states its public key in the clear. So these
+// commands can find the files without a passphrase and without knowing the current epoch. During a key rotation a node
+// has two keys, each with its own sign-state; callers must treat both.
+
+import { existsSync } from 'node:fs';
+import { basename, relative } from 'node:path';
+import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
+import { GuardError } from '../../keys/errors.ts';
+import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
+import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import { assertTablesIntact, checkAndHardLinkFiles, removeHardLinks } from '../../storage/damage/preserve-files.ts';
+import { openLogStore } from '../../storage/log-store.ts';
+import { openStore } from '../../storage/open.ts';
+import type { HeightRange } from '../../storage/segments/names.ts';
+import { unwrapOrThrow } from './errors.ts';
+import { inspectKeyFile } from './key-files.ts';
+import { loadNodeConfigAsOwner } from './network.ts';
+import { printNotice } from './output.ts';
+
+export interface NodeKeyFiles {
+  readonly owner: SignStateOwner;
+  /** The key file. */
+  readonly path: string;
+  /** Where its sign-state is, or belongs. */
+  readonly signState: string;
+  /** The key file's name, for messages. Empty if there is only one key. */
+  readonly label: string;
+}
+
+export interface NodeFiles {
+  readonly config: NodeConfig;
+  readonly genesis: Genesis;
+  /** The current key, and the next key if any. */
+  readonly keys: readonly NodeKeyFiles[];
+}
+
+/**
+ * Returns a node's config, its genesis document, and the paths of its keys and sign-states. Opens no secret.
+ * @throws CommandError, KeyError
+ */
+export async function loadNodeFiles(
+  node: string | undefined,
+  loadNodeConfig = loadNodeConfigAsOwner,
+): Promise<NodeFiles> {
+  const config = loadNodeConfig(node);
+  const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
+
+  const genesisKey = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
+  const stated = readPublicKeyIfPresent(config.key);
+  // The genesis document does not describe members that joined later or changed their key.
+  const isAsInGenesis =
+    stated === undefined ||
+    (genesisKey !== undefined && equalBytes(stated, genesisKey) && !existsSync(config.epochsFile));
+  if (isAsInGenesis) {
+    const problem = checkAgainstGenesis(config, genesis);
+    if (problem !== undefined) unwrapOrThrow(problem);
+  }
+
+  const keys: NodeKeyFiles[] = [];
+  for (const path of config.nextKey === null ? [config.key] : [config.key, config.nextKey]) {
+    const publicKey = readPublicKeyIfPresent(path) ?? genesisKey;
+    if (publicKey === undefined || keys.some(({ owner }) => equalBytes(owner.publicKey, publicKey))) continue;
+
+    const owner = { publicKey, chainId: genesis.chainId };
+    const isFirst = genesisKey !== undefined && equalBytes(publicKey, genesisKey);
+    const signState = await findSignStatePath(config, path, { owner, isFirst });
+    keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
+  }
+  return { config, genesis, keys };
+}
+
+/**
+ * [FND-4] Refuses an unbound sign-state beside a log: it was put back, and lacks every vote.
+ * @throws GuardError guard-copied
+ */
+export async function assertSignStateNotRolledBack(
+  config: NodeConfig,
+  { signState, owner }: NodeKeyFiles,
+): Promise<void> {
+  if (hasNodeEverRun(config) && (await inspectSignState(signState, owner))?.bound === false)
+    throw new GuardError('guard-copied', { path: signState });
+}
+
+/**
+ * Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError
+ */
+export async function withSignStateLocks<Result>(
+  keys: readonly NodeKeyFiles[],
+  use: () => Result | Promise<Result>,
+): Promise<Result> {
+  const opened: { close(): Promise<void> }[] = [];
+  try {
+    for (const { signState, owner } of keys) {
+      const locked = await openSignState(signState, owner);
+      if (locked === undefined) throw new GuardError('guard-missing', { path: relative('.', signState) });
+      opened.push(locked.file);
+    }
+    return await use();
+  } finally {
+    for (const file of opened) await file.close();
+  }
+}
+
+/** Opens the log of a stopped node with all startup checks, runs `use`, and closes the log. @throws StorageError */
+export async function withNodeLog<Result>(
+  {
+    config: { logDir, retainBlocks },
+    genesis: { chainId },
+  }: { readonly config: Pick<NodeConfig, 'logDir' | 'retainBlocks'>; readonly genesis: Genesis },
+  floor: LogPosition | null,
+  use: (own: Awaited<ReturnType<typeof openLogStore>>) => Result | Promise<Result>,
+): Promise<Result> {
+  const isFirst = await checkAndHardLinkFiles(logDir, false);
+  const kv = await openStore(logDir, { onFallback: printNotice });
+
+  try {
+    // Only the running node knows which blocks its application needs.
+    const own = await openLogStore(kv, {
+      sha256: native.sha256,
+      chainId,
+      floor,
+      retainBlocks,
+      retainFrom: 0,
+      keepsSegments: true,
+    });
+
+    // Without a floor, a log that has failed an earlier check may pass this one (DMG-4).
+    if (isFirst || floor !== null) await removeHardLinks(logDir, true);
+    return await Promise.resolve(own)
+      .then(use)
+      .finally(() => own.log.close());
+  } finally {
+    await kv.close();
+  }
+}
+
+/**
+ * [DMG-8] Like `withNodeLog`, but first checks every file and record of the log.
+ * @param segments the segment files to check; by default, all
+ * @throws StorageError
+ */
+export async function withCheckedLog<Result>(
+  files: Parameters<typeof withNodeLog>[0],
+  floor: LogPosition | null,
+  use: Parameters<typeof withNodeLog<Result>>[2],
+  segments?: readonly HeightRange[],
+): Promise<Result> {
+  await assertTablesIntact(files.config.logDir);
+  return withNodeLog(files, floor, async (own) => {
+    for await (const _ of segments === undefined ? own.log.scrub() : own.log.scrubEngine());
+    for (const { from } of segments ?? []) for await (const _ of own.log.scrubSegment(from));
+    return use(own);
+  });
+}
+
+/**
+ * Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected.
+ */
+function readPublicKeyIfPresent(path: string): Bytes | undefined {
+  return existsSync(path) ? fromHex(inspectKeyFile(path).publicKey) : undefined;
+}
+
+/**
+ * Returns the path of a key's sign-state. As at startup, a file beside the key has priority. `synod init` puts the
+ * genesis key's file in the data directory.
+ * For any other key the file goes beside the key, unless it is already in the data directory.
+ */
+async function findSignStatePath(
+  config: NodeConfig,
+  keyPath: string,
+  { owner, isFirst }: { readonly owner: SignStateOwner; readonly isFirst: boolean },
+): Promise<string> {
+  const beside = `${keyPath}.sign-state`;
+  if (existsSync(beside)) return beside;
+  if (isFirst || (await isSignStateOwnedBy(config.signState, owner, keyPath === config.key))) return config.signState;
+  return beside;
+}
+
+/** True if the sign-state belongs to this key. A file that a running node has locked belongs to its current key. */
+async function isSignStateOwnedBy(path: string, owner: SignStateOwner, isCurrent: boolean): Promise<boolean> {
+  try {
+    return (await inspectSignState(path, owner)) !== undefined;
+  } catch (error) {
+    if (error instanceof GuardError && error.code === 'guard-locked') return isCurrent;
+    // The file belongs to another key, or its owner is unknown.
+    if (error instanceof GuardError && (error.code === 'guard-wrong-owner' || error.code === 'guard-damaged'))
+      return false;
+    throw error;
+  }
+}

@@ -1,0 +1,155 @@
+// A node's process from its start to its end. Read this file first in this folder, which assembles a node from the
+// other folders of daemon/.
+//
+// The members of a chain change from epoch to epoch, and a node may be offline while they do. So one process can have
+// two roles, one after the other:
+//   - A member (member.ts) runs a core, and votes.
+//   - An observer (observer.ts) only follows the chain and verifies it, until it reaches a goal such as "be a member".
+// daemon/loop/role.ts decides which role is next (EPO-35), and the simulator uses the same rules. This file only runs
+// the roles.
+//
+// Invariants:
+//   - One role runs at a time. Each role opens the log and the ports itself, and closes them before the next role
+//     starts.
+//   - A damaged log ends the role, but not the process. log-healer.ts builds a new log before the next role starts.
+//   - The keys are loaded once, because the passphrase may be gone later.
+//   - Before it first starts as a member, the process asks all known addresses for later epochs (epoch-scout.ts).
+//     Otherwise former members could keep it in an epoch that has ended.
+//
+// Example: a member is down while the others go through two epoch changes. At its start it learns
+// both epoch proofs, and finds that its log is in an ended epoch. It observes until its log is in the latest epoch, and
+// then starts as a member from that log.
+//
+// The other files:
+//   both roles  services.ts (APIs, metrics), own-log.ts, node-keys.ts, epoch-files.ts, disk.ts, backfill.ts,
+//               node-context.ts, socket-limits.ts, app-submitter.ts, backup-note.ts, history-error.ts
+//   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts
+//   an observer observer-port.ts
+//   damage      log-healer.ts, scrubber.ts, check-setup.ts, last-write.ts
+//   recovery    accepted-chain.ts, recovery-state.ts
+
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { GuardError, type KeyError } from '../../keys/errors.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { isDamage } from '../../storage/errors.ts';
+import type { NodeConfig } from '../config.ts';
+import { forcedObserverGoal, type ObserverGoal, type RoleHistory } from '../loop/role.ts';
+import type { Logger } from '../ports.ts';
+import { readEpochs } from './epoch-files.ts';
+import { fetchEpochsBeforeStart } from './epoch-scout.ts';
+import { recordForkOrRollback } from './history-error.ts';
+import { LogHealer } from './log-healer.ts';
+import { MemberNode } from './member.ts';
+import { loadKeys, maybeBindFounderKey, type OwnKey } from './node-keys.ts';
+import { runObserver } from './observer.ts';
+
+/** `fatal`: the cause is logged. `refused`: why the node is no member. */
+export type LifecycleEnd = 'stopped' | 'fatal' | { readonly refused: KeyError };
+
+/** After `none`, the node chooses its role as at a start. */
+type RoleEnd = RoleHistory['last'] | Exclude<LifecycleEnd, 'stopped'>;
+
+export class NodeLifecycle {
+  /** The error behind the end `fatal`. */
+  fatal: Error | null = null;
+  /** Is called when the node begins to work as a member or an observer. */
+  onRoleStarted = () => {};
+  readonly #config: NodeConfig;
+  readonly #logger: Logger;
+  readonly #healer: LogHealer;
+  #hasFetchedEpochs = false;
+  readonly #stopping = new AbortController();
+  /** Ends the current role. Null between roles, when there is nothing to finish. */
+  #stopCurrentRole: (() => Promise<unknown>) | null = null;
+
+  constructor(config: NodeConfig, logger: Logger) {
+    this.#config = config;
+    this.#logger = logger;
+    this.#healer = new LogHealer(config, logger);
+  }
+
+  /** @throws KeyError, GuardError, StorageError, HistoryError or a system error, if the files or ports are unusable */
+  async run(genesis: Genesis, mayObserve: boolean): Promise<LifecycleEnd> {
+    const config = this.#config;
+    const logger = this.#logger;
+    const keys = await loadKeys(config, logger);
+    if (await maybeBindFounderKey(config, keys, genesis))
+      logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
+
+    const { damage } = this.#healer;
+    // After a recorded rollback the key may have forgotten votes, so the node must not start [DMG-9].
+    if (damage.has('rollback')) throw new GuardError('guard-behind', { member: config.member });
+    if (existsSync(config.epochsFile) && (await readEpochs(config.epochsFile, genesis, logger)) === null)
+      await damage.recordDamage('epochs', 'invalid at a start');
+
+    for (let last: RoleHistory['last'] = 'none'; !this.#stopping.signal.aborted; ) {
+      await this.#healer.rebuildLogIfDamaged(genesis, keys).catch((error) => this.#recordAndRethrow(error));
+      const end: RoleEnd = await this.#runRole(genesis, keys, { mayObserve, last }).catch((error) => {
+        if (!isDamage(error)) return this.#recordAndRethrow(error);
+        this.#healer.onFatalDamage(error);
+        return 'none';
+      });
+      if (end === 'fatal' || typeof end === 'object') return end;
+      last = end;
+    }
+    return 'stopped';
+  }
+
+  async #recordAndRethrow(error: unknown): Promise<never> {
+    await recordForkOrRollback(this.#healer.damage, error);
+    throw error;
+  }
+
+  async #runRole(genesis: Genesis, keys: readonly OwnKey[], course: RoleHistory): Promise<RoleEnd> {
+    const healer = this.#healer;
+    if (healer.awaited !== null) return this.#runAsObserver(keys, healer.awaited.epoch).then(() => 'none');
+
+    const until = forcedObserverGoal(course);
+    if (until === null && !this.#hasFetchedEpochs) {
+      await fetchEpochsBeforeStart(this.#config, genesis, this.#logger);
+      this.#hasFetchedEpochs = true;
+    }
+
+    const start =
+      until === null ? await MemberNode.start(this.#config, keys, this.#logger, { ...course, healer }) : { until };
+    if ('refused' in start) return start;
+    return start instanceof MemberNode ? this.#runAsMember(start) : this.#runAsObserver(keys, start.until);
+  }
+
+  /** Resolves when the current role has finished its work. */
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    await this.#stopCurrentRole?.();
+  }
+
+  async #runAsMember(node: MemberNode): Promise<RoleEnd> {
+    const { signal } = this.#healer;
+    this.onRoleStarted();
+    this.#stopCurrentRole = () => node.stop();
+
+    const interrupted = signal.aborted ? Promise.resolve() : once(signal, 'abort');
+    const done = node.done.catch((error) =>
+      isDamage(error) ? this.#healer.onFatalDamage(error) : Promise.reject(error),
+    );
+    const end = (await Promise.race([done, interrupted.then(() => undefined)])) ?? 'none';
+
+    this.#stopCurrentRole = null;
+    this.fatal = node.fatal;
+    if (end !== 'fatal' && !this.#stopping.signal.aborted) await node.stop();
+    return end;
+  }
+
+  async #runAsObserver(keys: readonly OwnKey[], until: ObserverGoal): Promise<RoleEnd> {
+    const healer = this.#healer;
+    const signal = AbortSignal.any([this.#stopping.signal, healer.signal]);
+    this.onRoleStarted();
+    const observing = runObserver({ config: this.#config, keys, until, logger: this.#logger, signal, healer });
+
+    // If the observer fails, only `run` reports that.
+    this.#stopCurrentRole = () => new Promise((resolve) => observing.then(resolve, () => {}));
+    const hasArrived = await observing.finally(() => (this.#stopCurrentRole = null));
+    if (healer.signal.aborted) return 'none';
+    return hasArrived ? 'arrived' : 'gave-up';
+  }
+}

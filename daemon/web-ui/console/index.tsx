@@ -1,0 +1,174 @@
+// The console of a live network. This is the main file of console/. The most important facts come first: one sentence
+// on whether users are served, then the quorum, accusations, figures, members, causes and the past.
+//
+// The console computes no diagnosis. Its server, a node or `synod console`, verifies the members' signed reports and
+// sends a network overview about twice a second (daemon/inspect/reports/feed.ts). So the console is as trustworthy as
+// that server, and its first line names the server. Only the check of a receipt runs in the browser.
+//
+// The page is in one of four states:
+//   connecting  No update has arrived yet.
+//   refused     The server wants a token, and the page asks for one.
+//   live        The page shows the latest overview.
+//   lost        The server has failed or fallen silent. The last overview stays, and the headline gives its time.
+//
+// An old overview must never look like a healthy network, and a lost server must not look like a stopped network.
+// Example: the node that serves the page crashes. The headline turns red, names that node, and adds "The network may
+// still be ordering". The page reconnects by itself.
+//
+// source.ts has the connection, history.ts keeps the last ten minutes, and verifier.ts checks receipts. Each other file
+// draws one or more cards. Most cards draw nothing if they have nothing to say.
+
+import './console.css';
+import { useEffect, useState } from 'preact/hooks';
+import type { NetworkOverview } from '../../inspect/reports/feed.ts';
+import { explorerAddress, formatDuration } from '../format.ts';
+import { type HealthStatus, TONES } from '../model.ts';
+import { Headline } from '../views/headline.tsx';
+import { Seats } from '../views/seats.tsx';
+import { TimeAxis } from '../views/time-axis.tsx';
+import { Card, Figures, Findings, PendingChanges, TokenForm } from './cards.tsx';
+import { ConnectivityCard } from './connectivity.tsx';
+import { Distances } from './distances.tsx';
+import { HISTORY_MS, type History, timelineOf } from './history.ts';
+import { IncidentsCard } from './incidents.tsx';
+import { Members } from './members.tsx';
+import { ProofCheckCard } from './receipt.tsx';
+import { useFeed } from './source.ts';
+import { TransactionTracker } from './transaction-tracker.tsx';
+
+const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
+
+export function Console() {
+  const { history, lost, heardAt, refusal, signIn } = useFeed();
+  const overview = history?.overview;
+  const healthStatus = refusal ? tokenRefusalStatus(refusal) : healthStatusOf(overview, lost, heardAt);
+  const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${overview?.chain.name ?? 'synod'} console`;
+  useEffect(() => {
+    document.title = title;
+  }, [title]);
+
+  return (
+    <div class={lost ? 'console lost' : 'console'}>
+      {overview && <Origin {...overview} />}
+      <Headline {...healthStatus} />
+      {refusal && <TokenForm onToken={signIn} />}
+      {history && <Network history={history} lost={lost} />}
+      {(history || lost) && (
+        <div class="cards tools">
+          {overview && <TransactionTracker overview={overview} />}
+          <ProofCheckCard />
+        </div>
+      )}
+    </div>
+  );
+}
+
+const tokenRefusalStatus = (code: string): HealthStatus => ({
+  tone: 'warn',
+  words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
+  action: 'ask its operator for a token with the role "read", from "synod node token create"',
+});
+
+function healthStatusOf(overview: NetworkOverview | undefined, lost: boolean, heardAt: number): HealthStatus {
+  if (overview === undefined)
+    return lost
+      ? {
+          tone: 'warn',
+          words: 'this server sends no events of a network',
+          action: 'open the HTTP address of a running replica, or run "synod console"',
+        }
+      : { tone: 'warn', words: 'connecting', action: null };
+  if (!lost) return { tone: TONES[overview.level], words: overview.headline, action: overview.action };
+
+  const isReplica = overview.source.kind === 'replica';
+  return {
+    tone: 'bad',
+    words: `no answer from ${isReplica ? overview.source.name : '"synod console"'}, the source of this page; the overview below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
+    action: `${isReplica ? 'open the console of another replica' : 'check that the command still runs'}. This page reconnects by itself`,
+  };
+}
+
+function Origin({ chain, source, epoch }: NetworkOverview) {
+  return (
+    <p class="origin soft">
+      <b>{chain.name}</b>
+      <span>{chain.protocol}</span>
+      {epoch > 0 && <a href={explorerAddress('epoch', epoch)}>epoch {epoch}</a>}
+      <span class="mono" title={chain.chainId}>
+        chain {chain.chainId.slice(0, 8)}
+      </span>
+      <span>
+        {source.kind === 'replica'
+          ? `served by ${source.name}, which you must trust`
+          : 'from the signed answers of the replicas'}
+      </span>
+    </p>
+  );
+}
+
+function Network({ history, lost }: { history: History; lost: boolean }) {
+  const { overview } = history;
+  const { members, quorum, mayFail, accusations, warnings } = overview;
+  // Without a quorum nobody's vote counts. The seats then show who answers, and so how many must return.
+  const noQuorum = overview.causes.some(({ code }) => code === 'no-quorum');
+  const seats = members.map(({ name, state }, id) => ({
+    id,
+    name,
+    counts: state === 'voting' || (noQuorum && state === 'not-voting'),
+  }));
+
+  const voting = seats.filter(({ counts }) => counts).length;
+  const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
+  const causes = overview.causes.filter(
+    ({ words }) => !overview.headline.includes(words) && !accusations.some((each) => each.words === words),
+  );
+  const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a quorum is ${quorum}: ${margin}`;
+
+  return (
+    <div class="network">
+      <Seats seats={seats} quorum={quorum} words={overview.level === 'well' ? `a quorum is ${quorum}` : caption} />
+      {/* A screen reader announces an accusation only if the region existed before. */}
+      <section aria-label="Accusations" aria-live="assertive">
+        <Findings title="Accused members" tone="bad" findings={accusations}>
+          <a href="#explorer">Check the evidence in the explorer</a>
+        </Findings>
+      </section>
+      <Figures {...history} />
+      <ConnectivityCard {...overview} />
+      <Members {...overview} noQuorum={noQuorum} />
+      <Distances {...overview} />
+      <Findings title="Other causes" tone="warn" findings={causes} />
+      <Findings title="Early warnings" tone="warn" findings={warnings} />
+      <PendingChanges {...overview} />
+      <IncidentsCard {...overview} />
+      <TimelineCard history={history} lost={lost} />
+    </div>
+  );
+}
+
+function TimelineCard({ history, lost }: { history: History; lost: boolean }) {
+  const [span, setSpan] = useState(60_000);
+  const [paused, setPaused] = useState<History | null>(null);
+  const shown = paused ?? history;
+  const to = shown.overview.at;
+  const clock = paused || lost ? { label: (at: number) => new Date(at).toLocaleTimeString('en-GB') } : {};
+
+  return (
+    <Card title="Timeline">
+      <div class="spans small">
+        {[15_000, 60_000, HISTORY_MS].map((ms) => (
+          <button key={ms} type="button" aria-pressed={ms === span} onClick={() => setSpan(ms)}>
+            {formatDuration(ms)}
+          </button>
+        ))}
+        <button type="button" aria-pressed={paused !== null} onClick={() => setPaused(paused ? null : history)}>
+          Pause
+        </button>
+      </div>
+      <TimeAxis {...timelineOf(shown)} from={to - span} to={to} {...clock} />
+      {shown.since > to - span && (
+        <p class="soft small">The record covers only the last {formatDuration(to - shown.since)}.</p>
+      )}
+    </Card>
+  );
+}
