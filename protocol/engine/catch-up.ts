@@ -839,6 +839,9 @@ export class CatchUp {
   /** Installs the complete state, unless blocks that have arrived meanwhile make the checkpoint unnecessary. */
   #finishTransfer(host: CatchUpHost, transfer: Transfer): void {
     this.#transfer = null;
+    // A liar may have chosen a checkpoint that only it still has, and must not choose the next one too (PBFT-CU-5).
+    for (const peer of transfer.silentPeers) this.#skippedUntil.delete(peer);
+
     if (transfer.certificate.height <= host.chainState.height || !this.#mayTakeCheckpoint(host)) return;
 
     this.#shortfall = 0;

@@ -323,6 +323,25 @@ for (const n of [4, 7])
     t.equal(solo.core.explain().height, 8);
   });
 
+t.test('PBFT-CU-5: a liar that alone serves its checkpoint is not asked for the next one', async (t) => {
+  const solo = new Solo({ n: 4, self: 3, parameters: small }).connect();
+  const [deleted] = snapshotsOf(solo, history(solo, 8)) as [Snapshot];
+  const ahead = { height: asHeight(8), stable: asHeight(8), lowest: asHeight(9) };
+  solo.wait(T, { ahead });
+  const liar = Number(solo.asked.get('fetch-checkpoint'));
+
+  let open = fetchesOf(solo.hear(liar, deleted.proof()));
+  for (let round = 0; round < 1_000 && solo.core.explain().height === 0; round++) {
+    const replies = open.filter(({ to }) => to === liar).map(({ chunk }) => heard(liar, deleted.answer(chunk)));
+    open = fetchesOf(replies.length > 0 ? solo.all(...replies) : solo.wait(T / 10, { ahead }));
+  }
+  const next = solo.core.explain().catchUp;
+
+  t.equal(solo.core.explain().height, 4);
+  t.strictSame(next?.skipped, [], 'the honest peers are usable again');
+  t.notOk(next?.asked.includes(asReplicaId(liar)));
+});
+
 t.test('PBFT-CU-3: after a long silence of all peers, each of them is still asked', async (t) => {
   for (const lowest of [1, 9].map(asHeight)) {
     const solo = new Solo({ n: 4, self: 3, parameters: small }).connect();
