@@ -12,7 +12,7 @@ import { beforeSecretAccess } from '../keys/secret-access.ts';
 const args = process.argv.slice(2);
 const isNode = args[0] === 'start' || args[0] === 'observe';
 const isService = isNode || (args[0] === 'app' && args[1] === 'serve');
-const isDevReplica = args[0] === 'start' && args[1] === '--dev';
+const isDevReplica = args[0] === 'start' && args[1] === '--dev' && args.at(-1) === '--with-parent';
 
 // A command may have a debugger until it touches a secret. Only a replica of `synod dev` keeps one after that (KEY-6).
 if (isDevReplica || !isService) allowRequestedDebugger();

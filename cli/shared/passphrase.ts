@@ -6,6 +6,7 @@
 import { createInterface } from 'node:readline';
 import { passphraseSource } from '../../daemon/config.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
+import { announceSecretAccess } from '../../keys/secret-access.ts';
 import { usageError } from './errors.ts';
 
 export interface PassphraseRequest {
@@ -46,6 +47,8 @@ export const readNewKeyPassphrase = async (options: {
 
 /** Reads a line from the terminal without showing it. */
 async function promptHidden(prompt: string): Promise<string> {
+  announceSecretAccess();
+
   // Without an output nothing is echoed. Ctrl-C and Ctrl-D end the lines.
   const lines = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
   process.stderr.write(prompt);

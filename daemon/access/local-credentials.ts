@@ -11,7 +11,7 @@
 // The same file names the application, because the node may have got it from its command line and not from the config.
 
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/ledger/state-statement.ts';
@@ -19,6 +19,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { SEED_BYTES, SecretKey } from '../../keys/keypair.ts';
 import { attachReaderPasses, type ReaderKey } from '../../keys/reader-pass.ts';
+import { announceSecretAccess } from '../../keys/secret-access.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
@@ -66,7 +67,10 @@ export async function createLocalCredentials(
 
 function readReaderFile(config: NodeConfig) {
   try {
-    return tryParseJsonAs(schema, readFileSync(readerFilePath(config), 'utf8'));
+    // The file holds a secret key and a token (KEY-6).
+    const path = readerFilePath(config);
+    if (existsSync(path)) announceSecretAccess();
+    return tryParseJsonAs(schema, readFileSync(path, 'utf8'));
   } catch (error) {
     // The node has never run, or belongs to another user.
     if (['ENOENT', 'ENOTDIR', 'EACCES'].includes(errnoOf(error) ?? '')) return null;

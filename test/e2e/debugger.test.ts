@@ -89,6 +89,12 @@ t.test("[KEY-6] a production node closes a debugger from Node's command line", a
   await replica.printed(/a debugger was open/);
 
   t.ok(await arePortsFree('127.0.0.1', port, 1));
+
+  await replica.printed(/"msg":"started"/);
+  const follower = runWithNodeOption(t, '--inspect=0', ['follow', '--network', 'net/node-0']);
+  await eventually("a command that reads the node's reader key closes its debugger too", () =>
+    /has been closed/.test(follower.stderr),
+  );
 });
 
 t.test('a replica of `synod dev --inspect` and its application stop at breakpoints', async (t) => {
