@@ -52,7 +52,10 @@ const defineSend = () =>
     .argument('<body>', "the JSON object that the ledger's method `apply` gets")
     .requiredOption('--key <file>', "the user's key file, from `synod keys generate`")
     .addOption(passphraseFileOption())
-    .option('--id <id>', 'the idempotency key: the ledger applies each id only once (default: a random id)')
+    .option(
+      '--id <id>',
+      'the idempotency key: the ledger applies an id only once while it remembers the id (default: a random id)',
+    )
     .option(
       '--first-attempt <time>',
       'refuse a retry that could be applied twice; give every attempt with this --id the time of the first one, such as ' +
