@@ -20,9 +20,9 @@
 //   app/          test, run and upgrade an application
 //   shared/       code that several of these folders use
 //
-// Example: for `synod verify a.receipt --network genesis.json`, `buildProgram` imports only audit/verify.ts, because the
-// first argument names that command. If the receipt is invalid, the command throws a CommandError. `run` then prints
-// `synod: not proved: a.receipt: ... [code]` and a remedy, and returns the exit code 3.
+// Example: for `synod verify a.receipt --network genesis.json`, `buildProgram` imports only audit/verify.ts, because
+// the first argument names that command. If the receipt is invalid, the command throws a CommandError. `run` then
+// prints `synod: not proved: a.receipt: ... [code]` and a remedy, and returns the exit code 3.
 //
 // `npm run docs` generates docs/reference/commands.md from the tree that `buildProgram` returns.
 

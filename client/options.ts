@@ -1,6 +1,6 @@
 // Every option of a client, with its default, unit and range. Nothing that matters is left to a library's default.
-// `resolveClientSettings` turns the caller's options into complete settings; some defaults follow the chain's parameters.
-// An unknown option is an error, so that a misspelt name cannot silently leave the default in force.
+// `resolveClientSettings` turns the caller's options into complete settings; some defaults follow the chain's
+// parameters. An unknown option is an error, so that a misspelt name cannot silently leave the default in force.
 
 import type { Parameters } from '../protocol/chain/genesis.ts';
 import { ClientError, refuseUnknownOptions } from './errors.ts';

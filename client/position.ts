@@ -1,6 +1,6 @@
 // A position is a text that names a point in the log: CHAIN-EPOCH-HEIGHT-COUNT-HASH lies after the first COUNT
-// transactions of that block. The hash binds it to one history. With the chain's prefix and the epoch, a node can refuse
-// a foreign position at once, even above its own head. Otherwise the node could only wait, as if it were behind.
+// transactions of that block. The hash binds it to one history. With the chain's prefix and the epoch, a node can
+// refuse a foreign position at once, even above its own head. Otherwise the node could only wait, as if it were behind.
 //
 // A transaction's own position is the point just after it. So one text finds the transaction, and goes on from there.
 
@@ -33,7 +33,10 @@ export function positionFormatter({ header, hash }: Pick<Block, 'header' | 'hash
 /** True if the text has the form of a position in a block. */
 export const isPosition = (text: string): boolean => POSITION.test(text);
 
-/** Returns the position in a text, or why it is none in this chain. `isPositionInBlock` must still check it against its block. */
+/**
+ * Returns the position in a text, or why it is none in this chain.
+ * `isPositionInBlock` must still check it against its block.
+ */
 export function parsePosition(
   text: string,
   epochs: EpochChain,

@@ -84,7 +84,7 @@ export type GuardRefusalCode =
   | 'guard-quarantined'
   /** The guard was opened for another epoch. */
   | 'guard-wrong-epoch'
-  /** A proposal in a view whose `lead` is not durable. */
+  /** A proposal in a view that `recordLead` has not made durable. */
   | 'guard-not-leading'
   /** A signature was requested without a durable record of exactly this pledge. */
   | 'guard-not-promised'

@@ -8,7 +8,8 @@
 //
 // The decided chain grows by one pending block at a time, whose parent must be the head (LOG-7). A record that
 // contradicts this is a bug in the caller, so it throws InvariantViolation, and the process stops before a fork reaches
-// the disk. Only a checkpoint from peers moves the head further. That leaves a gap, which `addFilledBlocks` fills later.
+// the disk. Only a checkpoint from peers moves the head further.
+// That leaves a gap, which `addFilledBlocks` fills later.
 //
 // Every decided block enters the log through this file, and only with its proof (protocol/chain/provable.ts).
 //

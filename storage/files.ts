@@ -15,8 +15,8 @@
 // The rename that ends the first state is the commit point. Every later step can be repeated, so `finishPendingMoves`
 // finishes whatever a crash has interrupted.
 //
-// Example: a restore is killed after it has moved two of five entries up. `finishPendingMoves` finds .synod-arriving, and
-// moves the other three. Until then no reader takes the folder for complete, because config.json arrives last.
+// Example: a restore is killed after it has moved two of five entries up. `finishPendingMoves` finds .synod-arriving,
+// and moves the other three. Until then no reader takes the folder for complete, because config.json arrives last.
 
 import { randomUUID } from 'node:crypto';
 import { existsSync, readdirSync, realpathSync } from 'node:fs';

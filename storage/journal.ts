@@ -6,8 +6,8 @@
 //   previous  the hash of the entry before it, so that the entries form a hash chain
 //   first     the lowest sequence number that is still kept, since old entries are deleted (retention.ts)
 //   head      the highest decided height
-//   items     the keys that the write batch wrote, with the length and CRC-32 of each value, and the keys that it deleted
-//             The undecided records are listed in every entry, so the last entry alone shows them all (DMG-6).
+//   items     the keys that the write batch wrote, with the length and CRC-32 of each value, and the keys that it
+//             deleted. The undecided records are listed in every entry, so the last entry alone shows them all (DMG-6).
 //
 // A start makes three checks:
 //   1. The entries run from `first` to the last one without a hole, and each names the hash of its predecessor (LOG-3).

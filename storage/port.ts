@@ -167,7 +167,9 @@ export interface LogStore {
   scrub(): AsyncGenerator<void>;
   /** Like `scrub`, but leaves out the segments that are not known to be damaged. */
   scrubEngine(): AsyncGenerator<void>;
-  /** Like `scrub`, for the first segment that ends at or above a height. Returns the next height, or null at the end. */
+  /**
+   * Like `scrub`, for the first segment that ends at or above a height. Returns the next height, or null at the end.
+   */
   scrubSegment(height: number): AsyncGenerator<void, number | null>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;

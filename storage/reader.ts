@@ -89,7 +89,9 @@ export interface ReaderContext {
 /** Runs a read of the open log, which reports the damage that the read meets. */
 export type ReadLog = <Result>(read: (reader: ReaderContext) => Promise<Result>) => Promise<Result>;
 
-/** Splits heights into rising parts. A sealed part has the `catalog` that reads it, and the others are in the engine. */
+/**
+ * Splits heights into rising parts. A sealed part has the `catalog` that reads it, and the others are in the engine.
+ */
 export function splitByLocation({ view, catalog }: ReaderContext, heights: HeightRange) {
   const sealed = intersect(view.sealed, heights);
   return [

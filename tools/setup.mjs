@@ -85,7 +85,9 @@ async function patchRocks() {
   renameSync(partial, copy);
 }
 
-/** Checks that a new log takes a write, once per installation and Node version, so that no replica fails at it later. */
+/**
+ * Checks that a new log takes a write, once per installation and Node version, so that no replica fails at it later.
+ */
 function probeDatabase() {
   const stamp = join(root, 'node_modules', '.synod-database');
   const here = `${process.version} ${process.platform} ${process.arch}`;

@@ -32,7 +32,8 @@
 // The other files: state.ts is the author's view of the data, and values.ts limits the values. store.ts makes one
 // database transaction of each block, over stored-map.ts (the Merkle map) and archive.ts (old outcomes).
 // used-ids.ts keeps the ids, and signature-threads.ts checks signatures on the other cores.
-// snapshot-writer.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit test.
+// snapshot-writer.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit
+// test.
 
 import { encodeIdUse, findIdUse, hashSignerAndId } from '../../client/ledger/id-bucket.ts';
 import {

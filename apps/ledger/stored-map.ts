@@ -13,8 +13,8 @@
 // A journal row has whole values, so applying it over an item that was written early is harmless.
 //
 // Each leaf names the next key (merkle-map.ts), and `items` is the index that finds a key's neighbours. A write only
-// notes that its key is new or removed. `#relinkKeys` repairs the chain later, before a scan and before the block's hash.
-// So a write that was undone costs nothing, and a change of a value needs no neighbour.
+// notes that its key is new or removed. `#relinkKeys` repairs the chain later, before a scan and before the block's
+// hash. So a write that was undone costs nothing, and a change of a value needs no neighbour.
 //
 // An entry that is read from `items` is compared with its leaf in the tree, and so is each pair of neighbours.
 // A page that is read is compared with its parent, and the top page never leaves the memory.

@@ -8,8 +8,8 @@
 // files of two histories may both be valid.
 //
 // A fork can show in three ways:
-//   1. Two certified blocks have the same height and different hashes (`compareChainFiles`). The block in an epoch proof
-//      counts too.
+//   1. Two certified blocks have the same height and different hashes (`compareChainFiles`). The block in an epoch
+//      proof counts too.
 //   2. Two valid epoch proofs end the same epoch differently (`findForkInEpochProofs`).
 //   3. A certified block of an epoch lies above the certified end of that epoch (`findForkAboveEpochEnd`).
 // The last two need no common height. If a file stops below the end of its epoch, it cannot be compared with that end,
@@ -288,7 +288,8 @@ export function findForkAboveEpochEnd(sources: readonly Source[], files: readonl
  * Without them, the two cannot be compared.
  */
 export function findGapsBelowEpochEnds(sources: readonly Source[], files: readonly ChainSource[]): MissingBlocks[] {
-  const ends = [...epochEndsByHeight(sources).values()].flat().map(({ certificates }) => certificates[0]!); // one of each end
+  // one of each end
+  const ends = [...epochEndsByHeight(sources).values()].flat().map(({ certificates }) => certificates[0]!);
   return files.flatMap(({ file, runs, to: last }) => {
     const reached = highestReachableHeight(last, files);
     const end = ends.find(({ epoch, height }) => epoch === runs.epoch && height > reached);

@@ -22,7 +22,8 @@ export interface DebugTarget {
 }
 
 /**
- * Returns the replica to debug, or null if the options ask for none. `executing` names the replicas with an application.
+ * Returns the replica to debug, or null if the options ask for none.
+ * `executing` names the replicas with an application.
  * @throws a usage error if the replica is unknown, or if a port is in use
  */
 export async function chooseDebugTarget(

@@ -4,8 +4,8 @@
 // replica answers for itself. The most advanced answer is printed first, with the names of its sources unless all
 // agree. The answers are a diagnosis and no proof; only a receipt proves that a transaction is decided.
 //
-// The command asks all members for signed answers (member-queries.ts), under a temporary key. If no member answers, as on a
-// permissioned chain, or if only HTTP addresses are given, the command asks /v1/explain instead.
+// The command asks all members for signed answers (member-queries.ts), under a temporary key. If no member answers, as
+// on a permissioned chain, or if only HTTP addresses are given, the command asks /v1/explain instead.
 
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';

@@ -24,8 +24,8 @@ import {
 import type { LogStore } from '../../storage/log-store.ts';
 
 /**
- * [REC-29] True if a quorum's signatures and the log's blocks lead to the state of `stored`, which started from that log.
- * Verify the blocks first. Do not use `stored` afterwards.
+ * [REC-29] True if a quorum's signatures and the log's blocks lead to the state of `stored`, which started from that
+ * log. Verify the blocks first. Do not use `stored` afterwards.
  *
  * @throws if the chunks are not those of the signed checkpoint, or if a block does not fit that state
  */

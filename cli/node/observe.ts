@@ -7,8 +7,8 @@
 // Invariant: no option offers that access to other hosts, unless `--leave-open` is given too. A new observer that other
 // hosts can reach requires tokens. An existing one may have callers without a token, so its operator must choose.
 //
-// The folder is an ordinary node's folder, and is written completely or not at all. All options are saved in its config,
-// so the other commands and the systemd unit see the same node. A supervisor can repeat the same command.
+// The folder is an ordinary node's folder, and is written completely or not at all. All options are saved in its
+// config, so the other commands and the systemd unit see the same node. A supervisor can repeat the same command.
 
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';

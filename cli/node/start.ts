@@ -1,8 +1,9 @@
 // `synod start`: runs one node in the foreground, until a signal or a fatal error ends it.
 //
 // This file merges the options into the config, sets up logging and signals, and chooses the exit code.
-// daemon/node/lifecycle.ts runs the node. The first SIGTERM or SIGINT lets the node finish its work, and a second one ends
-// the process at once. An uncaught error also ends the process, because a replica in an unknown state must not vote.
+// daemon/node/lifecycle.ts runs the node. The first SIGTERM or SIGINT lets the node finish its work, and a second one
+// ends the process at once. An uncaught error also ends the process, because a replica in an unknown state must not
+// vote.
 //
 // The exit code tells a service manager whether to try again: 1 if a later start may work, and 2 if the configuration
 // is wrong. A missing config, key or sign-state gives 1, because its volume may be mounted late.

@@ -1,8 +1,8 @@
 // `synod change member` and `synod change param`: draft an epoch change. control.ts explains the
 // steps that follow.
 //
-// Each subcommand only turns its arguments into a list of changes. `write` then finds the current epoch, and either
-// prints the plan or writes an unsigned file. It writes no file for a change that would be refused even with all
+// Each subcommand only turns its arguments into a list of changes. `draftChange` then finds the current epoch, and
+// either prints the plan or writes an unsigned file. It writes no file for a change that would be refused even with all
 // signatures. Nothing here changes the network: replicas are only asked for their status.
 //
 // `change member promote` is the exception: it signs an existing file with a new replica key. The signature shows that

@@ -1,7 +1,7 @@
 // `synod completion`: tab completion for bash and zsh, built on @bomb.sh/tab.
 //
 // The printed script contains no list of commands. At each Tab it runs `synod complete -- ARGUMENTS`, which program.ts
-// passes to `complete` below. So the completions always match the installed version.
+// passes to `printCompletions` below. So the completions always match the installed version.
 
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { writeLine } from './output.ts';

@@ -1,8 +1,8 @@
 // Finds the node or the network that a command acts on. All commands use this file, so all name it in one way.
 //
 // A command about one node takes the argument `[node]`, and every other command takes `--network`. The default of both
-// is SYNOD_NETWORK, or else the current folder. `locateNetworkFiles` resolves the path, and the `find` functions read from it what
-// a command needs. The path can be one of three things:
+// is SYNOD_NETWORK, or else the current folder. `locateNetworkFiles` resolves the path, and the `find` functions read
+// from it what a command needs. The path can be one of three things:
 //
 //   the path is                         replicas' addresses come from           known HTTP APIs
 //   a node's directory or config file   that config, and the last known epoch   only that node's
@@ -12,8 +12,8 @@
 // `--replica` adds an address or replaces one, and `--epochs` supplies the proofs of later epochs.
 //
 // A default is convenient, but can name the wrong network. Two rules limit the harm:
-//   - Before a step that cannot be undone, a command calls `announceDefaultTarget`, which prints the default that was taken.
-//     It refuses if SYNOD_NETWORK names one path and the current folder is another node.
+//   - Before a step that cannot be undone, a command calls `announceDefaultTarget`, which prints the default that was
+//     taken. It refuses if SYNOD_NETWORK names one path and the current folder is another node.
 //   - `verify` and `audit` call `findTrustedGenesis`, which never takes the current folder. The sender of a forged
 //     receipt could have put a matching genesis document beside it.
 //
@@ -205,7 +205,10 @@ export function loadNodeConfigAsOwner(node: NetworkSelection | string | undefine
   return config;
 }
 
-/** Like `loadNodeConfigAsOwner`, for a command that changes no file of the node, and opens neither its log nor its sign-state. */
+/**
+ * Like `loadNodeConfigAsOwner`, for a command that changes no file of the node, and opens neither its log nor its
+ * sign-state.
+ */
 export function readNodeConfig(node: NetworkSelection | string | undefined): NodeConfig {
   const { config, directory, genesisFile } = locateNetworkFiles(
     typeof node === 'object' ? node : { network: node },

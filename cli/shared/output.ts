@@ -1,7 +1,8 @@
 // Writes to standard output and standard error, for people and for pipes.
 //
-//   - `write` waits while the reader is slow, so a long stream does not fill the memory.
-//   - If the reader has gone, as in `synod follow | head`, `write` throws ReaderGone, which ends the command quietly.
+//   - `writeStdout` waits while the reader is slow, so a long stream does not fill the memory.
+//   - If the reader has gone, as in `synod follow | head`, `writeStdout` throws ReaderGone, which ends the command
+//     quietly.
 //   - If standard output is a file and the disk is full, the partial write is removed and the command fails.
 //   - `printNotice` writes to standard error, so that remarks never mix with the result.
 //   - Colours appear only on a terminal, and only if NO_COLOR is not set.
@@ -55,7 +56,9 @@ function appendOrRollBack(bytes: Uint8Array): Error | null {
   }
 }
 
-/** Resolves when the reader can take more. Throws ReaderGone once it has left, or `CommandError` if the write failed. */
+/**
+ * Resolves when the reader can take more. Throws ReaderGone once it has left, or `CommandError` if the write failed.
+ */
 export async function writeStdout(text: string | Uint8Array): Promise<void> {
   // `drain` never comes when the pipe breaks; `error` does, and `once` rejects on it.
   if (stdoutError === undefined && !process.stdout.write(text))

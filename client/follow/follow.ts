@@ -67,7 +67,9 @@ export interface FollowContext {
   readonly onNewerEpoch: (connection: ReplicaConnection | null) => void;
   /** Creates a separate connection to the same replica. */
   readonly createConnection: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
-  /** `onOtherMessage` passes on a message that is not for the stream. `onCertificate` reports a verified certificate. */
+  /**
+   * `onOtherMessage` passes on a message that is not for the stream. `onCertificate` reports a verified certificate.
+   */
   readonly onOtherMessage: (connection: ReplicaConnection, message: GatewayMessage) => void;
   readonly onCertificate: () => void;
   /** Reports that this node's blocks have missed their deadline, and the next deadline in ms. */

@@ -240,7 +240,7 @@ export async function throwRootCause(
   throw new ClientError('genesis-mismatch', { url: node.url, yours: toHex(chainId) });
 }
 
-/** The caller's signal is the deadline. A shorter timeout of the conversation would cut off every slow answer. */
+/** The caller's signal is the deadline. A shorter timeout of the connection would cut off every slow answer. */
 function queryOptionsFor({ url, key }: NodeAddress, epochs: EpochChain, signal: AbortSignal): QueryConnectionOptions {
   const { chainId, members } = epochs.last;
   const signer = key && clientSigner(key instanceof SecretKey ? key : SecretKey.fromSeed(key), chainId);

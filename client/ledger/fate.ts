@@ -114,7 +114,8 @@ export const fateQuestion = (sent: ParsedTransaction): Bytes =>
 export const encodeBucketQuery = (name: string): Bytes => new TextEncoder().encode(`0 ${name} ${'0'.repeat(64)}`);
 
 /**
- * [FATE-4] Returns the fate that an outcome, or the bucket of the id, gives. `makeProofFile` makes the file of a proved fate.
+ * [FATE-4] Returns the fate that an outcome, or the bucket of the id, gives.
+ * `makeProofFile` makes the file of a proved fate.
  * @throws ClientError `outcome-unproven` if the outcome does not settle the transaction
  */
 export function deriveFate(

@@ -64,8 +64,8 @@ export class NodeList {
   }
 
   /**
-   * Tries each node once, for `attemptTimeoutMs()`, and returns the first success. If a retry may help at any node, returns that
-   * node's error after a pause. Otherwise throws the first node's error.
+   * Tries each node once, for `attemptTimeoutMs()`, and returns the first success. If a retry may help at any node,
+   * returns that node's error after a pause. Otherwise throws the first node's error.
    * It has its own timer, because Node 20 may collect a timeout inside `AbortSignal.any` before that fires.
    */
   async tryEachNode<Value>(

@@ -1,6 +1,7 @@
 // Signs and sends a user's payments: `ledger.as(user).send(body, { id })`.
 //
-// The ledger applies each pair of signer and id once (fate.ts), so a sender stores nothing, and its calls need no order.
+// The ledger applies each pair of signer and id once (fate.ts), so a sender stores nothing, and its calls need no
+// order.
 // It needs only a block time, from which a transaction's start and expiry are counted. All senders of a client share
 // one proved time for half a minute. The user's clock only measures how old that time is.
 //

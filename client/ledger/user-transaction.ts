@@ -54,7 +54,8 @@ export function hasValidSignature(transaction: Bytes, chainId: Bytes): boolean {
 }
 
 /**
- * [MAP-3] Returns the signer, the id, the start, the expiry and the body; or the refusal `bad-signature` or `malformed`.
+ * [MAP-3] Returns the signer, the id, the start, the expiry and the body; or the refusal `bad-signature` or
+ * `malformed`.
  * [EXACT-1] A body is malformed if it repeats a name, or has a number that JavaScript would round.
  * Never throws. Anybody can submit a transaction again, so the ledger must refuse repeats.
  */

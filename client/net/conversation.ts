@@ -2,12 +2,12 @@
 // Unlike a `ReplicaConnection` it never dials again, and it does not check the signature of an answer.
 // The node may be hostile, so each step has a timeout, and each query allows the node only a bounded number of bytes.
 //
-//   const talk = new Conversation(request);
-//   const answer = await talk.ask({ kind: 'query-checkpoint' }); // null after a failure, which `talk.code` names
-//   talk.end();
+//   const node = new QueryConnection(request);
+//   const answer = await node.ask({ kind: 'query-checkpoint' }); // null after a failure, which `node.code` names
+//   node.end();
 //
 // A caller with several open queries uses `send`, and reads `messages`. Only one reader may wait at a time.
-// No method rejects: a failure only ends the conversation.
+// No method rejects: a failure only ends the connection.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -37,7 +37,7 @@ export interface QueryConnectionOptions {
    * The connection then lasts while the node lives, and the caller times the answers.
    */
   readonly staysOpen?: boolean;
-  /** Ends the conversation. */
+  /** Ends the connection. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -63,7 +63,7 @@ export class QueryConnection {
   /** The build that the node named in the handshake, even if the builds refused each other. */
   build: Build | null = null;
   isOpen = true;
-  /** Why the conversation has ended: the argument of `end`, or the failure of the node or of the connection. */
+  /** Why the connection has ended: the argument of `end`, or the failure of the node or of the socket. */
   code = 'closed';
   /** Resolves after the handshake, or at the end if that comes first. */
   readonly ready: Promise<void>;
@@ -101,7 +101,7 @@ export class QueryConnection {
 
   /**
    * Sends a query after the handshake, and returns the node's next message. With `kind`, skips all other messages.
-   * Returns null if the conversation ends first; `code` then says why.
+   * Returns null if the connection ends first; `code` then says why.
    */
   async ask<Wanted extends Kind = Kind>(question: Query, kind?: Wanted): Promise<Received<Wanted> | null> {
     await this.ready;
@@ -112,7 +112,7 @@ export class QueryConnection {
   }
 
   /**
-   * Yields the node's messages in order, until the conversation has ended. A later loop continues where one has left.
+   * Yields the node's messages in order, until the connection has ended. A later loop continues where one has left.
    */
   async *messages(): AsyncGenerator<Received, void> {
     while (this.isOpen || this.#inbox.length > 0) {

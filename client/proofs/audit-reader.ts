@@ -2,8 +2,8 @@
 // audit asks who signed it. So an audit also accepts blocks that old keys certified after their epoch ended, and a
 // second end of one epoch. Signatures and hash links are still verified.
 //
-// Never use `AuditChainReader` to decide whether a block is in the chain. `AuditBlockRuns` keeps the few headers and certificates that
-// the audit needs later, so that a long file is not held in memory.
+// Never use `AuditChainReader` to decide whether a block is in the chain. `AuditBlockRuns` keeps the few headers and
+// certificates that the audit needs later, so that a long file is not held in memory.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

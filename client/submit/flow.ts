@@ -3,9 +3,10 @@
 // `ByteWindow` limits the bytes in flight, and sets the size of a bundle. It allows as many bytes as the network orders
 // in the time of a lone bundle plus one second. More would only wait in queues, and cause retransmissions.
 //
-// `CarrierBalancer` matters when the links are full. The member that gets a bundle must send it to all others, so one member's
-// uplink would limit the whole network. The client then spreads its bundles over all members, and gives a smaller share
-// to a member for which it has had to wait. For example, two more seconds of waiting halve a member's share.
+// `CarrierBalancer` matters when the links are full. The member that gets a bundle must send it to all others, so one
+// member's uplink would limit the whole network. The client then spreads its bundles over all members, and gives a
+// smaller share to a member for which it has had to wait.
+// For example, two more seconds of waiting halve a member's share.
 //
 // A member cannot keep a bundle for long. If a bundle stays the oldest for too long, all bundles of its carrier go to
 // one other member. If a carrier refuses a bundle or loses its connection, the bundle goes to the primary at once.

@@ -1,6 +1,6 @@
 // The receipts that `submit` and `submitBundle` return: the proof of a transaction's position in the chain.
-// receipt-verifier.ts has verified the bundle's proof before a receipt exists. A receipt is only a view of that shared proof.
-// The proof of one transaction is derived on demand, in `toJSON`, so that receipts stay cheap at high rates.
+// receipt-verifier.ts has verified the bundle's proof before a receipt exists. A receipt is only a view of that shared
+// proof. The proof of one transaction is derived on demand, in `toJSON`, so that receipts stay cheap at high rates.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -179,8 +179,8 @@ function refusalProvedBy(
   if (refusal.code === 'app-refused') return 'app-refused';
 
   const over = height >= bundle.lastHeight;
-  // If the session had passed the sequence, the block that advanced it is at or below `refusal.height`. A replica that is
-  // behind may mean an earlier session with the same number, which was forgotten since.
+  // If the session had passed the sequence, the block that advanced it is at or below `refusal.height`. A replica that
+  // is behind may mean an earlier session with the same number, which was forgotten since.
   const passed = refusal.code === 'sequence-passed' && refusal.height >= bundle.signedAt && height >= refusal.height;
   const forbidden = isGrantRefusal(refusal.code) && height >= refusal.height;
   if (!passed && !over && !forbidden) return null;

@@ -1,5 +1,5 @@
-// Decides who may use the routes of the HTTP API (`authorize`), and who may read through the client API (`mayRead`). The
-// right to write is a different matter: grants on the chain decide it, see gateway/write-access.ts.
+// Decides who may use the routes of the HTTP API (`authorize`), and who may read through the client API (`mayRead`).
+// The right to write is a different matter: grants on the chain decide it, see gateway/write-access.ts.
 //
 // The defaults follow the chain. While the chain has no issuers, everything is open. Once it has issuers, it is a
 // permissioned chain: every HTTP role except `probe` needs a token, and only known keys may read. The

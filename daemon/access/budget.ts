@@ -13,12 +13,12 @@
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
 //   - A known key counts as an address of its own, weighted by the share in its grant. On a permissioned
 //     chain, all strangers together count as one address.
-//   - Each kind of reading has a time account of its own (`READ_QUEUE_LIMITS`), so no payment waits behind reads. Inside a time
-//     account, connections take turns by cost (scheduling.ts).
+//   - Each kind of reading has a time account of its own (`READ_QUEUE_LIMITS`), so no payment waits behind reads.
+//     Inside a time account, connections take turns by cost (scheduling.ts).
 //
 // Debts are used instead of one queue, so that an expensive request delays only its sender. Time is divided by address
-// first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Rate limits and overload protection",
-// lists what a flood can still do.
+// first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Rate limits and
+// overload protection", lists what a flood can still do.
 //
 // Invariants: a debt outlives its connection, so reconnecting does not help. A time account saves nothing while it is
 // idle. Charges only delay work, and never decide whether a bundle or a block is valid.
@@ -29,16 +29,16 @@
 //
 // Ten files divide resources. A submission meets them in this order; "SDK" and "HTTP" mark those of one API only.
 //
-//     file                             resource               rule                                    over the limit
-//  1  node/socket-limits.ts                  open files             the log and the members come first      fewer slots
-//  2  transport/handshake-slots.ts (SDK)     slots for handshakes   the most crowded address loses one      disconnected
-//  3  transport/client-slots.ts (SDK)  slots for clients      known keys, then regulars, strangers    disconnected
-//  4  gateway/round-robin.ts (SDK)     the order of frames    one frame for each connection           waits
-//  5  access/budget.ts                 processor time         see above; handshakes pay too           waits
-//  6  gateway/address-quota.ts        memory, open requests  an address gets a part of what is free  `busy`
-//  7  app/fair-queue.ts                the application's time by the weights of the time accounts     waits, or `busy`
-//  8  http/request-queue.ts (HTTP)     room in a bundle       equal bytes for each address            waits, or `busy`
-//  9  gateway/uplink-queue.ts          the uplink, when full  equal bytes for each sender             waits
+//     file                                resource                rule                                over the limit
+//  1  node/socket-limits.ts               open files              the log and the members come first  fewer slots
+//  2  transport/handshake-slots.ts (SDK)  slots for handshakes    the most crowded address loses one  disconnected
+//  3  transport/client-slots.ts (SDK)     slots for clients       known keys, regulars, strangers     disconnected
+//  4  gateway/round-robin.ts (SDK)        the order of frames     one frame for each connection       waits
+//  5  access/budget.ts                    processor time          see above; handshakes pay too       waits
+//  6  gateway/address-quota.ts            memory, open requests   each address: part of what is free  `busy`
+//  7  app/fair-queue.ts                   the application's time  by the time accounts' weights       waits, or `busy`
+//  8  http/request-queue.ts (HTTP)        room in a bundle        equal bytes for each address        waits, or `busy`
+//  9  gateway/uplink-queue.ts             the uplink, when full   equal bytes for each sender         waits
 // 10  protocol/engine/mempool.ts       the mempool            a quota for each key, and a total       refused
 //
 // HTTP counts its open requests and their bodies (6) before it asks for time (5). The traffic of members meets none of

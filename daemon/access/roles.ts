@@ -36,7 +36,9 @@ export const addressOfRole = (http: ListenSettings, role: AccessRole) => ({
   port: http.roles?.[role]?.port ?? http.port,
 });
 
-/** True if this address speaks plain HTTP despite `http.tls`. All its roles must say so, and the main port never does. */
+/**
+ * True if this address speaks plain HTTP despite `http.tls`. All its roles must say so, and the main port never does.
+ */
 export function isExemptFromTls(http: ListenSettings, { host, port }: ListenSettings): boolean {
   const isSameAddress = (address: ListenSettings) => address.host === host && address.port === port;
   const served = roles.filter((role) => isSameAddress(addressOfRole(http, role)));

@@ -24,9 +24,9 @@
 //   - A node whose state contradicts a certified one signs nothing and answers no query.
 //   - Equal questions at one height reach the application once.
 //
-// Example: a user asks for a balance with its proof. `queryWithProof` queries the application, which answers at height 120 with
-// a Merkle proof. The node collects the statements of a quorum about the hash at 120, and returns all three parts.
-// The user checks the signatures and the Merkle proof, and need not trust this node.
+// Example: a user asks for a balance with its proof. `queryWithProof` queries the application, which answers at height
+// 120 with a Merkle proof. The node collects the statements of a quorum about the hash at 120, and returns all three
+// parts. The user checks the signatures and the Merkle proof, and need not trust this node.
 
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
@@ -640,7 +640,7 @@ export class AppService implements AppGate {
 
     // A question about an undecided block says nothing about this node's service.
     if (height > this.decidedHeight) counted?.end(WITHDRAWN);
-    // Under load, the asker is often a few blocks ahead of this application.
+    // Under load, the requester is often a few blocks ahead of this application.
     if (this.executor.height < height) await this.executor.waitForHeight(height, pause(CATCH_UP_MS));
 
     if (question.kind === 'query-proof') {

@@ -22,7 +22,8 @@ export function createExportSnapshots(
   const removeExportFile = () => rmSync(file, { force: true });
   /** The exports are open and have no name, so they vanish with this process. */
   let openExports: { readonly height: number; readonly fd: number }[] = [];
-  const exportFdAt = (height: number) => openExports.find((each) => each.height === height)!.fd; // the daemon asks for no other
+  // the daemon asks for no other
+  const exportFdAt = (height: number) => openExports.find((each) => each.height === height)!.fd;
   removeExportFile();
 
   return {

@@ -1,5 +1,5 @@
 // [APP-37] Divides the application's time among clients by their shares (start-time fair queueing: Goyal et
-// al., SIGCOMM 1996). app-service.ts sends every `admit` and `enqueueQuery` of a client through this queue.
+// al., SIGCOMM 1996). app-service.ts sends every `admit` and `query` of a client through this queue.
 //
 // The application answers one call at a time, and executes blocks in the order of the chain. Once a transaction is
 // ordered, nothing can overtake it. So the queue must form here, before the calls and before ordering.

@@ -43,7 +43,8 @@ export function sendFrame(stream: Duplex, message: object, sent?: (error?: Error
 }
 
 /**
- * Calls `onMessage` for each message. A malformed frame, or an exception in `onMessage`, destroys the stream with an error.
+ * Calls `onMessage` for each message.
+ * A malformed frame, or an exception in `onMessage`, destroys the stream with an error.
  */
 export function readFrames(stream: Duplex, jsonMax: number, onMessage: (message: unknown) => void): void {
   let target = Buffer.alloc(HEAD_BYTES);

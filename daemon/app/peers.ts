@@ -1,7 +1,7 @@
 // Gets statements from the applications of other nodes, as a client of theirs. No answer is trusted.
 //
 // A proved outcome needs the statements of a quorum about one state. A question takes two delays, and a new connection
-// eight more. So a node keeps one connection, a line, to each other node, and subscribes to statements before
+// eight more. So a node keeps one connection to each other node, and subscribes to statements before
 // it needs them.
 //
 // Example: a user submits at height 100. The node subscribes to the heights 101 to 180, which takes one delay. The
@@ -11,7 +11,7 @@
 // A subscription is not permanent, because each pushed statement costs a signature and a durable write.
 // A request for a proof or an outcome subscribes. So does any other submission, unless 64 have come since the last such
 // request. A push is only a shortcut. If it is missing, 500 ms late or wrong, the node asks that member.
-// A line holds only the first statement for each height that it has subscribed to.
+// A connection holds only the first statement for each height that it has subscribed to.
 // A signature is checked only when a proof needs it.
 
 import type { z } from 'zod';
@@ -83,7 +83,7 @@ export class AppPeers {
 
   /**
    * Returns the statement that the node at this address pushes, unverified.
-   * Null if the height is not subscribed, or the line ends. May never resolve.
+   * Null if the height is not subscribed, or the connection ends. May never resolve.
    */
   async awaitPushedStatement(url: string, height: number): Promise<StateStatement | null> {
     return (

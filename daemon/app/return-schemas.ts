@@ -63,7 +63,7 @@ export const returnSchemas = {
   restore: position.optional(),
 } satisfies Record<Call['method'], z.ZodType>;
 
-/** Returns true if the text is a list of `count` results, so that `resultsOf` can parse it safely. */
+/** Returns true if the text is a list of `count` results, so that `parseResults` can parse it safely. */
 export const areValidResultCodes = (codes: string, count: number): boolean =>
   codes.length <= 2 + count * QUOTED_CHARS_MAX &&
   codes.replace(/"(?:[ !#-[\]-\uffff]|\\["\\bfnrt]|\\u[0-9a-f]{4}){0,64}"/g, '0') ===

@@ -161,7 +161,9 @@ function renewReaderLease({ snapshot, takenAt, until }: RetainedSnapshot, reader
   until.peer = Math.min(until.peer, takenAt + KEPT_MS.base + KEPT_MS.perChunk * snapshot.chunks);
 }
 
-/** Fills an empty slot. A second run of the application checks that the state was stored, and then serves `onRestored`. */
+/**
+ * Fills an empty slot. A second run of the application checks that the state was stored, and then serves `onRestored`.
+ */
 export async function restoreSnapshotInto(
   host: AppHost,
   slot: Slot,

@@ -132,8 +132,8 @@ export class StateSync {
   }
 
   /**
-   * Returns true when `adoptDraft` has replaced the state by a checked draft. Returns false if the work is stuck, or is no
-   * longer wanted; the next call continues it. Leaves the retention pin at the start of the log.
+   * Returns true when `adoptDraft` has replaced the state by a checked draft. Returns false if the work is stuck, or is
+   * no longer wanted; the next call continues it. Leaves the retention pin at the start of the log.
    */
   async restore(options: StartOptions, adoptDraft: () => Promise<void>, isWanted = () => true): Promise<boolean> {
     const { host, replica, logger } = this.#parts;

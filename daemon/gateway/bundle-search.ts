@@ -1,7 +1,8 @@
-// [SEG-4] Searches the log for a bundle, at a cost that the asker pays.
+// [SEG-4] Searches the log for a bundle, at a cost that the requester pays.
 //
 // The log has one index for its recent blocks, and one for each segment. A search of an old log may so read thousands
-// of files. It therefore runs in steps, the newest blocks first, and leaves out the heights that cannot hold the bundle.
+// of files. It therefore runs in steps, the newest blocks first, and leaves out the heights that cannot hold the
+// bundle.
 
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';

@@ -1,5 +1,5 @@
-// Fresh reads in a node: `confirmReadHeight` signs a challenge as a member, and `FreshnessProver` collects the members' confirmations
-// for this node's readers. client/ledger/freshness.ts explains the proof.
+// Fresh reads in a node: `confirmReadHeight` signs a challenge as a member, and `FreshnessProver` collects the members'
+// confirmations for this node's readers. client/ledger/freshness.ts explains the proof.
 //
 // The readers that wait together form a round, which has one root:
 //
@@ -12,7 +12,7 @@
 //   - Only a round that fails can cause a block. A member may wait for a height that a view change has dropped, and
 //     learn nothing of that view. On a quiet chain only a new block ends its wait.
 //   - A subscriber's heartbeat is in no hurry. It joins the next round, and starts one only after 25 ms.
-//   - A member's work is one signature for each root, and the asker's time account pays for it (client-connection.ts).
+//   - A member's work is one signature for each root, and the requester's time account pays (client-connection.ts).
 //
 // Example: a thousand readers arrive during one round trip. The first one starts a round, and the others share the
 // next one. Each member signs twice.

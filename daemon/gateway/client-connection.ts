@@ -1,9 +1,9 @@
 // One authenticated client of the gateway. The connection checks the client's frames one by one, and reports what
 // becomes of its bundles.
 //
-// The transport only queues a frame here. round-robin.ts calls `handleNextFrame`, which handles one frame. The connection stops
-// reading its socket if too many frames wait, if its time account owes too much time, or if the client does not read
-// its answers. Further frames then wait in the client's memory, not in ours.
+// The transport only queues a frame here. round-robin.ts calls `handleNextFrame`, which handles one frame. The
+// connection stops reading its socket if too many frames wait, if its time account owes too much time, or if the client
+// does not read its answers. Further frames then wait in the client's memory, not in ours.
 //
 // A bundle is in one of three states:
 //   - The application is checking it. The bundle already counts against the client's share of the mempool.

@@ -3,8 +3,8 @@
 // A broken invariant of the core must stop the process (GEN-1). But an answer only reads the chain, so a bug there
 // cannot break agreement. If that bug stopped the process, one request could stop every replica in turn.
 //
-// So all work for a client runs inside `runCatching`, whoever starts it: the socket, a timer, a promise or a decided block.
-// A contained bug must not stay hidden. It is logged and counted, and the log line fails any test of processes.
+// So all work for a client runs inside `runCatching`, whoever starts it: the socket, a timer, a promise or a decided
+// block. A contained bug must not stay hidden. It is logged and counted, and the log line fails any test of processes.
 
 import { GuardError, GuardRefusal } from '../../keys/errors.ts';
 import { StorageError } from '../../storage/errors.ts';

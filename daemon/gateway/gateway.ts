@@ -22,8 +22,8 @@
 // tracker, the log reader and the uplink queue.
 //
 // A gateway is open, then draining, then closed. While it drains, it answers new bundles with `busy` and ends the
-// streams, but bundles in flight still get their receipts. The gateway outlives epochs: `enterEpoch` sends the epoch proof
-// to every client before anything that the new members sign.
+// streams, but bundles in flight still get their receipts. The gateway outlives epochs: `enterEpoch` sends the epoch
+// proof to every client before anything that the new members sign.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { asHeight, asWallTime, type Epoch } from '../../protocol/base/types.ts';

@@ -1,8 +1,8 @@
 // Reads blocks and their proofs from the log, for the client API and the HTTP API.
 //
 // There are two ways to read. For a stream, `readForStream` only splits the stored bytes, because the follower verifies
-// everything. For a receipt, `readCertifiedBlock` decodes the block and builds its Merkle tree again. That takes long for a
-// large block, so it runs in short turns of the event loop, and votes are read in between.
+// everything. For a receipt, `readCertifiedBlock` decodes the block and builds its Merkle tree again. That takes long
+// for a large block, so it runs in short turns of the event loop, and votes are read in between.
 //
 // Like the store, the reader throws if the log is inconsistent. No client can cause that error.
 

@@ -8,10 +8,10 @@
 //
 // A decided block arrives with its proof (LOG-22), and passes two stages here:
 //   1. Fresh: the log does not show the block yet. The tracker keeps it in memory.
-//   2. Stored: the block is found through the log's index of bundles, and read again at the asker's expense.
+//   2. Stored: the block is found through the log's index of bundles, and read again at the requester's expense.
 //
-// Invariants: a waiter gets at most one final answer for each `tryAddWaiter`, either a receipt or a refusal. A search that
-// finds nothing names the heights that it has covered, and leaves out pruned blocks and gaps.
+// Invariants: a waiter gets at most one final answer for each `tryAddWaiter`, either a receipt or a refusal. A search
+// that finds nothing names the heights that it has covered, and leaves out pruned blocks and gaps.
 //
 // Example: a bundle is decided in block 90, and the connection breaks before the receipt is sent. At height 95 the
 // client sends the bundle again. The tracker finds it in block 90, and the client gets `known` and the receipt.
@@ -190,7 +190,9 @@ export class ReceiptTracker {
     return (await this.#searchBundle(digest, heights, account)).found;
   }
 
-  /** [SEG-4] Like `findReceipt`, but at a bounded cost, and with the searched range. Rejects if the log cannot be read. */
+  /**
+   * [SEG-4] Like `findReceipt`, but at a bounded cost, and with the searched range. Rejects if the log cannot be read.
+   */
   async answerBundleQuery(digest: Hash, account?: TimeAccount): Promise<BundleLookup> {
     const validUntil = this.#recentlyRefused.get(toMapKey(digest));
     if (validUntil !== undefined) return this.#searchBundle(digest, this.#possibleHeights(validUntil), account);

@@ -1,8 +1,8 @@
 // The GET routes about the application: queries, proofs, outcomes, the results of a block, and signed statements.
 //
-// The application executes a block some time after the block is decided. So a request may name a height, and `answerAtHeight`
-// waits up to ten seconds until the application has reached it. A user who passes the height of a receipt therefore
-// reads its own write, at any node.
+// The application executes a block some time after the block is decided. So a request may name a height, and
+// `answerAtHeight` waits up to ten seconds until the application has reached it. A user who passes the height of a
+// receipt therefore reads its own write, at any node.
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 

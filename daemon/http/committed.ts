@@ -131,7 +131,7 @@ function joinIntoPages(outcomes: readonly PagedOutcome[]) {
 }
 
 /**
- * [WIRE-26] Returns the same as transactionReceipt in protocol/verify/verify.ts.
+ * [WIRE-26] Returns the same as `buildTransactionReceipt` in protocol/verify/verify.ts.
  * Reuses the block's tree, so each receipt costs O(log n).
  */
 export function transactionReceipts(

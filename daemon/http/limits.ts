@@ -2,8 +2,8 @@
 // connection alone would not bound the memory. Bodies, queued submissions and unsent answers therefore each have a
 // limit for all connections together.
 //
-// A running node takes the numbers of connections and requests from node/socket-limits.ts, which fits them to the limit of
-// open files.
+// A running node takes the numbers of connections and requests from node/socket-limits.ts, which fits them to the limit
+// of open files.
 
 export interface HttpLimits {
   readonly connectionsMax: number;

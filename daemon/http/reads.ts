@@ -144,7 +144,10 @@ export class BlockRoutes {
       : answer;
   }
 
-  /** Takes no slot of `#withBlockReadSlot`, because a search of the whole history may last minutes. The time account limits it. */
+  /**
+   * Takes no slot of `#withBlockReadSlot`, because a search of the whole history may last minutes.
+   * The time account limits it.
+   */
   async #lookUpBundle({ path, query, account }: Exchange) {
     const digest = fromHex(path.get('digest') ?? '');
     if (digest?.length !== 32)

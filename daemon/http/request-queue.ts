@@ -1,8 +1,8 @@
 // The HTTP requests that wait for a bundle of one submitter (submitter.ts). This is a fair queue: addresses
 // get equal bytes of the bundles, by deficit round robin. The connections of one address take turns too.
 //
-// The queue also measures how fast it moves while it is not empty. From that rate, `estimateWaitMs` estimates how long a new
-// request would wait. So the submitter can refuse a request at once, instead of letting it time out.
+// The queue also measures how fast it moves while it is not empty. From that rate, `estimateWaitMs` estimates how long
+// a new request would wait. So the submitter can refuse a request at once, instead of letting it time out.
 
 import { FairSubmissionQueue } from '../access/scheduling.ts';
 import type { AddressQuota } from '../gateway/address-quota.ts';

@@ -1,9 +1,9 @@
 // The answers of /v1/status, /readyz and /healthz.
 //
 // The two probes ask different questions. /healthz asks whether the event loop responds (`LoopHealth`); if not, a
-// restart may help. /readyz asks whether this node can serve a user now (`findNotReadyReason`); if not, a load balancer should
-// choose another node, and a restart does not help. Readiness comes from the same diagnosis as /v1/why, so both give
-// the same reason.
+// restart may help. /readyz asks whether this node can serve a user now (`findNotReadyReason`); if not, a load balancer
+// should choose another node, and a restart does not help. Readiness comes from the same diagnosis as /v1/why, so both
+// give the same reason.
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';

@@ -111,7 +111,9 @@ function parseJsonSubmission(body: Bytes, parameters: Parameters): Submission | 
   return checkSizeLimits(transactions, parameters, 'transactions');
 }
 
-/** Returns an allocator with one buffer for all these texts. A buffer for each would keep the garbage collector busy. */
+/**
+ * Returns an allocator with one buffer for all these texts. A buffer for each would keep the garbage collector busy.
+ */
 function sharedAllocator(texts: readonly unknown[], bytesPerChar: number): (length: number) => Bytes {
   const chars = texts.reduce((sum: number, text) => sum + (typeof text === 'string' ? text.length : 0), 0);
   const memory = new Uint8Array(Math.ceil(chars * bytesPerChar));

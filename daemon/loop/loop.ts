@@ -8,15 +8,16 @@
 //        ▲                                                                       │
 //        └────── own votes, once they are durable and signed ────────────────────┘
 //
-// The owner of the loop calls `runTurn` after the loop has called `scheduleTurn`, and at `wakeAt` at the latest. Under load more
-// inputs share one turn, and more votes share one write, so the cost for each input falls.
+// The owner of the loop calls `runTurn` after the loop has called `scheduleTurn`, and at `wakeAt` at the latest. Under
+// load more inputs share one turn, and more votes share one write, so the cost for each input falls.
 //
 // Invariants:
 //   - A turn never waits for the disk or the network.
 //   - A vote is signed and counted only after its write is durable.
 //   - Every queue has a bound (limits.ts). A bundle (a client's list of transactions) beyond the bound is refused, and
 //     a frame beyond the bound is dropped.
-//   - After the epoch has ended, no turn runs. `unprocessedInputs` returns the waiting bundles and frames for the next epoch.
+//   - After the epoch has ended, no turn runs.
+//     `unprocessedInputs` returns the waiting bundles and frames for the next epoch.
 //
 // Example: a PBFT backup among four members. The proposal causes the first turn, which starts a write. The replica's
 // own prepare comes back, and completes no quorum, so it waits. Another backup's prepare completes the quorum, and
@@ -24,12 +25,12 @@
 //
 // The other files:
 //
-//   inbox.ts, kinds.ts         queue and filter the frames of peers; frame-decoder.ts decodes and verifies them
-//   shares.ts, bill.ts         limit the time that one peer can take from this replica
-//   persister.ts, pending-write.ts   persist, then send; group commit
-//   fetch-server.ts, read-steps.ts      answer catch-up requests from the log, when the core's budget allows it
-//   next-epoch.ts              what goes on into the next epoch; carry-over-queue.ts takes the bundles there
-//   role.ts                    decides whether a node runs this loop as a member, or only observes
+//   inbox.ts, kinds.ts              queue and filter the frames of peers; frame-decoder.ts decodes and verifies them
+//   shares.ts, bill.ts              limit the time that one peer can take from this replica
+//   persister.ts, pending-write.ts  persist, then send; group commit
+//   fetch-server.ts, read-steps.ts  answer catch-up requests from the log, when the core's budget allows it
+//   next-epoch.ts                   what goes on into the next epoch; carry-over-queue.ts takes the bundles there
+//   role.ts                         decides whether a node runs this loop as a member, or only observes
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';

@@ -4,7 +4,8 @@
 // message that binds the replica, is signed only when two files are durable. The log holds the block, and the file of
 // the vote guard holds a mark for the pledge. Messages that bind nobody leave at once.
 //
-//   idle ──take──▶ pending ──begin──▶ writing ──stored('log'), stored('guard')──▶ sign, send, return to the core
+//   idle ──sendAndQueueWrite──▶ pending ──beginWrite──▶ writing
+//   writing ──onFileDurable('log'), onFileDurable('guard')──▶ sign, send, return to the core
 //
 // The caller does the writing. It calls `beginWrite` when `due` says so, writes the two files in parallel, and calls
 // `onFileDurable` for each. Records without a pledge may wait briefly, to share a write with the next vote.

@@ -6,7 +6,9 @@
 
 export type MaybePromise<T> = T | Promise<T>;
 
-/** A computation that reads and returns a T. Write it like an async function, with `yield* now(…)` for `await`. */
+/**
+ * A computation that reads and returns a T. Write it like an async function, with `yield* awaitRead(…)` for `await`.
+ */
 export type ReadSteps<T> = Generator<unknown, T, unknown>;
 
 /** Waits for a read and returns its result. */
@@ -23,7 +25,8 @@ export function runReads<T>(reading: ReadSteps<T>, read?: unknown): MaybePromise
 }
 
 /**
- * Returns the same computation, which tells `onStepMs` how long each of its steps took. Waiting for a read does not count.
+ * Returns the same computation, which tells `onStepMs` how long each of its steps took.
+ * Waiting for a read does not count.
  */
 export function* withStepTiming<T>(
   reading: ReadSteps<T>,

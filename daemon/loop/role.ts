@@ -1,6 +1,7 @@
 // [EPO-35] Decides whether a node runs as a member, observes, or refuses to start. An observer follows the chain
-// without voting (engine/observer.ts). The daemon (daemon/node/lifecycle.ts) and the simulator (lab/sim/world/replica.ts)
-// only gather the facts, and carry out the role. They ask at the start, and whenever a role or an epoch ends.
+// without voting (engine/observer.ts). The daemon (daemon/node/lifecycle.ts) and the simulator
+// (lab/sim/world/replica.ts) only gather the facts, and carry out the role.
+// They ask at the start, and whenever a role or an epoch ends.
 //
 // The rule for safety: a key never votes in an epoch that its vote guard has left. The guard
 // has dropped the marks of that epoch, so it could not prevent a second vote. For example, a node with a log in epoch 2

@@ -25,8 +25,8 @@
 // Time is measured, because a list of prices or rates for each kind of message would miss the next expensive one. A
 // peer only waits, and is never punished, because an honest member that catches up looks like one that only asks. In
 // the same way, a member that sends for many clients looks like one that makes its bundles up. So valid bundles
-// compete only with other bundles. SECURITY.md, "Limits of the resource quotas between members", says what remains possible. The simulator has
-// the queues but no time accounts, because work takes no time there.
+// compete only with other bundles. SECURITY.md, "Limits of the resource quotas between members", says what remains
+// possible. The simulator has the queues but no time accounts, because work takes no time there.
 //
 // Example: with f = 1, a backup floods this busy replica with useless requests. The backup spends its credit of 250 ms,
 // and is throttled. From then on its bulk time account earns 150 ms in a second, twice what an honest peer's bulk data

@@ -10,8 +10,8 @@
 //     15 s. If the epoch has ended and the height stands still, the member is left behind.
 //   - Connected: the scout asks every 30 s. If the epoch has ended, the peers get a minute to lead this member to the
 //     last block. After that the member is left behind.
-// A member that is behind stops voting, and catches up as an observer (lifecycle.ts). The scout also reports what only the
-// operator can resolve: a forked history, unknown rules, or a recovery that is not accepted here.
+// A member that is behind stops voting, and catches up as an observer (lifecycle.ts). The scout also reports what only
+// the operator can resolve: a forked history, unknown rules, or a recovery that is not accepted here.
 //
 // Example: node-3 is cut off for an hour, and meanwhile the other members change their keys. Afterwards no handshake
 // with a peer succeeds. The scout asks node-0 as a client, verifies the proof of the next epoch, and ends the role.

@@ -4,7 +4,8 @@
 // it. All other damage needs a new engine, which no role may have open meanwhile:
 //
 //   1. If the volume has room, the healer interrupts the running role, and lifecycle.ts calls `rebuildLogIfDamaged`.
-//   2. `rebuildLogIfDamaged` sets the files aside, and builds a new log from their sound records (storage/damage/rebuild.ts).
+//   2. `rebuildLogIfDamaged` sets the files aside, and builds a new log from their sound records
+//      (storage/damage/rebuild.ts).
 //   3. `rebuildLogIfDamaged` settles the promises, the undecided records on which this member's votes depend:
 //        the journal proves them whole   The new log gets them, and the vote guard gets a floor in the new log.
 //        their epoch has ended           They no longer matter.
@@ -93,7 +94,9 @@ export class LogHealer {
   #interruption = new AbortController();
   /** The log's head after the last `rebuildLogIfDamaged`, and at the last `advanceRepair`. */
   readonly #heads = { prepared: 0, seen: 0 };
-  /** For each gap at the last `advanceRepair`: its last height, and the highest stored one that could prove its blocks. */
+  /**
+   * For each gap at the last `advanceRepair`: its last height, and the highest stored one that could prove its blocks.
+   */
   #gapEnds: readonly string[] = [];
 
   constructor(config: NodeConfig, logger: Logger) {

@@ -53,8 +53,8 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
 }
 
 /**
- * [SEG-6] Opens the engine, and applies `retainMiB` at once if the volume is nearly full. The engine comes first, because
- * its lock shows that no other process uses the segments.
+ * [SEG-6] Opens the engine, and applies `retainMiB` at once if the volume is nearly full. The engine comes first,
+ * because its lock shows that no other process uses the segments.
  */
 async function openStoreAndMakeRoom(config: NodeConfig, logger: Logger): Promise<KeyValueStore> {
   const pruneIfDiskShort = async () => {

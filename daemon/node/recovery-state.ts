@@ -2,8 +2,8 @@
 //
 // If the chain is pruned, a new member needs a checkpoint, and the new epoch has none until that member votes. Peers
 // cannot supply an older one, because only the operator may vouch for it (EPO-30). So `synod recover accept` stores the
-// checkpoint in the data directory. The observer installs it if no node offers one, after `verifyRecoveryState` has checked the
-// signatures and the state's digest.
+// checkpoint in the data directory. The observer installs it if no node offers one, after `verifyRecoveryState` has
+// checked the signatures and the state's digest.
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -4,9 +4,9 @@
 // block could decay one after the other, and nobody would notice before the last one is needed.
 //
 // A pass checks the files that a start needs (check-setup.ts), the log, and the application's state. Each of those
-// checks records its own findings (daemon/shared/damage-record.ts). A pass is a series of short steps. After each step the scrubber
-// rests for so long that it works for only `scrub.percent` of the time. A slow or busy disk makes the steps longer, and
-// so the rests too.
+// checks records its own findings (daemon/shared/damage-record.ts). A pass is a series of short steps. After each step
+// the scrubber rests for so long that it works for only `scrub.percent` of the time. A slow or busy disk makes the
+// steps longer, and so the rests too.
 //
 // The log's segments come last, one at a time, and may take days. The file `scrub-position` has the next height, so a
 // restart goes on from there. Every ten minutes the other checks get another turn.
@@ -14,7 +14,8 @@
 // A new kind of file needs a check here, or else a line in docs/reference/node.md that says why it has none.
 //
 // The scrubber also has the last word on a damaged log: the log is healed when no segment waits for its repair, and a
-// check of the engine finds nothing. That check begins when the peers have supplied the blocks, and takes half the time.
+// check of the engine finds nothing.
+// That check begins when the peers have supplied the blocks, and takes half the time.
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

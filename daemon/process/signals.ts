@@ -2,8 +2,8 @@
 // of the host can then read that memory. Most other signals end a process silently, and some also dump its memory to a
 // file.
 //
-// `installSignalHandlers` gives these signals a listener, and closes a debugger that debugger.ts does not allow. A node also
-// defers the signals that arrive while it starts, until `onSignals` names their handler.
+// `installSignalHandlers` gives these signals a listener, and closes a debugger that debugger.ts does not allow. A node
+// also defers the signals that arrive while it starts, until `onSignals` names their handler.
 
 import { isatty } from 'node:tty';
 import { closeForbiddenDebugger } from './debugger.ts';

@@ -130,8 +130,8 @@ export class RemoteNodes implements TransferSources {
   }
 
   /**
-   * Returns the lasting connection to this address. Dials if that has ended, and the last dial was at least `redialDelayMs`
-   * ago. Undefined if the address is no longer listed.
+   * Returns the lasting connection to this address. Dials if that has ended, and the last dial was at least
+   * `redialDelayMs` ago. Undefined if the address is no longer listed.
    */
   connectionTo(url: string, redialDelayMs = REDIAL_BACKOFF.firstMs): NodeConnection | undefined {
     const last = this.#connections.get(url);

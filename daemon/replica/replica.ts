@@ -5,9 +5,9 @@
 //   frames.ts             the inbox for the frames of peers, with its metrics
 //   persist-then-send.ts  writes the log and the vote guard, then signs and sends
 //   clock.ts              the time; loop-lag.ts measures stalls, and stopwatch.ts the work for a peer
-//   evidence-store.ts      stores evidence
+//   evidence-store.ts     stores evidence
 //   recorder.ts           the flight recorder, on the files of segment-files.ts
-//   no-op.ts             submits no-ops
+//   no-op.ts              submits no-ops
 //
 // Frames, bundles and finished writes only queue an input. All input from one pass of the event loop shares one turn:
 // one step of the core. A timer causes a turn if nothing arrives before the core's `wakeAt`. Requests of peers that are

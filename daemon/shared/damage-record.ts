@@ -3,7 +3,7 @@
 //
 // The record lies on the disk that it accuses, so a state is the name of a file in the folder `damage`:
 //
-//   no file ──found──▶ PART ──healed──▶ PART.healed ──found──▶ PART
+//   no file ──recordDamage──▶ PART ──recordHealed──▶ PART.healed ──recordDamage──▶ PART
 //
 // The file's content only describes the affected data. So a flipped bit or a truncation changes no state, and a command
 // can add a part while the node runs, without a lock. If the disk takes no write, the node still knows the damage.

@@ -1,9 +1,9 @@
 // Accumulates counters and histograms in plain numbers between scrapes, for metrics.ts. prom-client builds a string of
 // all labels for every value, which took a measured 3% of a busy replica's time.
 //
-// `LabelledCells` finds the value for a set of labels, and bounds the number of such sets. `FastHistogram` is a prom-client
-// histogram that keeps its own buckets. It overrides `getForPromString`, which the library does not document, so check
-// that method when you upgrade the library.
+// `LabelledCells` finds the value for a set of labels, and bounds the number of such sets. `FastHistogram` is a
+// prom-client histogram that keeps its own buckets. It overrides `getForPromString`, which the library does not
+// document, so check that method when you upgrade the library.
 
 import { Histogram, type HistogramConfiguration, type MetricValueWithName } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';

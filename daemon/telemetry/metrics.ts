@@ -1,5 +1,5 @@
-// The daemon's Prometheus metrics: the `Meter` that all parts report to, and the text of GET /metrics. daemon/telemetry/series.ts
-// lists every series with its help text; any other name is a bug and throws.
+// The daemon's Prometheus metrics: the `Meter` that all parts report to, and the text of GET /metrics.
+// daemon/telemetry/series.ts lists every series with its help text; any other name is a bug and throws.
 //
 // Callers report times in milliseconds, under names that end in _ms. Those series are exported as _seconds, the base
 // unit of Prometheus.

@@ -6,8 +6,8 @@
 // status are in daemon/inspect/. This file gathers their input, and decides when to ask.
 //
 // The reporter has three products:
-//   - `report` and `encodedReport`: the core's explanation, with the state of the disk, the application and the connections.
-//     service-meter.ts adds what users get.
+//   - `report` and `encodedReport`: the core's explanation, with the state of the disk, the application and the
+//     connections. service-meter.ts adds what users get.
 //   - The network overview: the health status from all reports (watch.ts, poller.ts). The reporter makes one each
 //     second, for the metrics and the list of incidents (incident-file.ts).
 //   - `ring`: recent blocks, view changes and epochs, for the console.

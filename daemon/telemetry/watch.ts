@@ -2,9 +2,9 @@
 // such as `synod why`, and each node use this one class, so they all judge by the same rules. Those rules have no I/O,
 // and are in daemon/inspect/reports/.
 //
-// `refreshOverview` returns at once, with the answers that have arrived. `checkHealth` first waits until each member has answered
-// or failed. Inside a node, the node's own report needs no connection, and epochs are not learnt from the polled
-// members.
+// `refreshOverview` returns at once, with the answers that have arrived. `checkHealth` first waits until each member
+// has answered or failed. Inside a node, the node's own report needs no connection, and epochs are not learnt from the
+// polled members.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';

@@ -2,8 +2,8 @@
 // pure state machine in protocol/wire/handshake.ts; this file decodes, signs, sends, and closes on failure.
 //
 // Everything runs in the connection's callbacks, without a promise. So no frame can arrive between the end of the
-// handshake and the next handler. `whenAdmitted` lets the server postpone the signature checks until the caller's time account
-// can pay for them. There is no timer here: the caller enforces the deadline.
+// handshake and the next handler. `whenAdmitted` lets the server postpone the signature checks until the caller's time
+// account can pay for them. There is no timer here: the caller enforces the deadline.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -107,7 +107,7 @@ export class Connection {
   #isUnauthenticated = true;
   #closeReason: string | undefined;
   readonly #pauseReasons = new Set<ReadPause>();
-  /** The flusher's count of turns when this socket was corked. */
+  /** The write coalescer's count of turns when this socket was corked. */
   #corkedIn = -1;
 
   #second = 0;

@@ -1,5 +1,5 @@
-// A set of connections, grouped by the address that they come from. handshake-slots.ts and client-slots.ts use it to find the
-// address that must give up a connection slot: the one that has most.
+// A set of connections, grouped by the address that they come from. handshake-slots.ts and client-slots.ts use it to
+// find the address that must give up a connection slot: the one that has most.
 //
 // An entry is filed under its `host`. To change the host, delete the entry first and add it again afterwards.
 

@@ -168,8 +168,8 @@ export class PeerConnection {
   }
 
   /**
-   * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `hasKeyChanged` is
-   * true if either key has changed. A channel without a connection then dials at once.
+   * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `hasKeyChanged`
+   * is true if either key has changed. A channel without a connection then dials at once.
    */
   enterEpoch(ends: ConnectionEnds, key: Bytes, hasKeyChanged: boolean): void {
     const isSameKey = equalBytes(this.#key, key);

@@ -20,7 +20,8 @@
 // node-2 is back.
 //
 // The files of this folder:
-//   server.ts           accepts connections; handshake-slots.ts and client-slots.ts decide who stays (connections-by-address.ts)
+//   server.ts           accepts connections; handshake-slots.ts and client-slots.ts decide who stays
+//                       (connections-by-address.ts)
 //   dial.ts             opens a connection; failure.ts finds out why that fails
 //   authenticate.ts     runs the handshake on either side; processes.ts notices two processes with one key
 //   connection.ts       one WebSocket with its limits and pings (frame-meter.ts, options.ts)

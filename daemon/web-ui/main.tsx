@@ -1,5 +1,5 @@
-// The shell of the web page: navigation, light and dark, and the routes. This is the main file of daemon/web-ui/. A node
-// and `synod console` serve the page, and build.mjs bundles it.
+// The shell of the web page: navigation, light and dark, and the routes. This is the main file of daemon/web-ui/. A
+// node and `synod console` serve the page, and build.mjs bundles it.
 //
 // The page has two parts, which differ in where their data comes from and in what they trust:
 //   console/     the present state of a live network. It shows what its server says, and names that server.

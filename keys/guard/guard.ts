@@ -9,8 +9,8 @@
 //
 // There are three ways to sign:
 //   a pledge     Call `recordPledges`, which checks the pledge and makes its mark durable. Then call `sign`.
-//   a proposal   Call `recordLead` once for the view, which is durable. Then `signProposal` needs no disk for each block. In
-//                return, the key never votes in that view again after a restart.
+//   a proposal   Call `recordLead` once for the view, which is durable. Then `signProposal` needs no disk for each
+//                block. In return, the key never votes in that view again after a restart.
 //   a statement  A message that binds nobody, such as a status. `signStatement` signs it at once.
 //
 // Invariants:
@@ -45,7 +45,7 @@
 //   sign-state.ts           the content of the file, and its encoding
 //   slots.ts, slot-file.ts  two alternating slots that survive a torn write, and the file lock
 //   sign-state-file.ts      opens the file, and repairs it without the secret key
-//   file-identity.ts                 detects a file that was copied or restored
+//   file-identity.ts        detects a file that was copied or restored
 //   recovery.ts             tells a starting core what the guard remembers
 
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -16,7 +16,8 @@
 // for block B there is a `guard-conflict`. A view-change for view 3 then drops the mark. From now on every vote of view
 // 2 is refused with `guard-view-passed`, also the one for A.
 //
-// A protocol with a new kind of position adds a field to `Marks`, a case to `markPosition`, and its bytes to sign-state.ts.
+// A protocol with a new kind of position adds a field to `Marks`, a case to `markPosition`, and its bytes to
+// sign-state.ts.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../../protocol/base/assert.ts';

@@ -7,8 +7,8 @@
 //   in a write  `beginWrite` has returned a content that includes the change.
 //   signable    `onWriteDurable` has reported that write as durable. Only now does `authorizePledge` return the bytes.
 //
-// Three counters track this, with `#durableChanges` <= `#changesInWrite` <= `#changes`. A change that is made after `beginWrite` is
-// not part of that write, and waits for the next one.
+// Three counters track this, with `#durableChanges` <= `#changesInWrite` <= `#changes`. A change that is made after
+// `beginWrite` is not part of that write, and waits for the next one.
 //
 // Example: vote X is remembered as change 5, and a write begins. Vote Y is remembered as change 6. The write ends, so X
 // is signable. Y is still refused with `guard-not-promised`, because a crash now would lose its mark.
@@ -177,7 +177,9 @@ export class VoteGuard {
     return this.#changesInWrite !== this.#changes;
   }
 
-  /** Returns what to write. One write at a time: call `onWriteDurable` when it is durable, before the next one begins. */
+  /**
+   * Returns what to write. One write at a time: call `onWriteDurable` when it is durable, before the next one begins.
+   */
   beginWrite(): SignState {
     assert(this.#changesInWrite === this.#durableChanges, 'writes of the guard never overlap');
     this.#changesInWrite = this.#changes;

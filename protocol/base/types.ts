@@ -10,12 +10,13 @@
 // member's id may change. So a view or an id means nothing without its epoch.
 //
 // The other files:
-//   modes.ts, quorum.ts          the protocols, the faults that they tolerate, and the sizes of their quorums
-//   certificate.ts, signature-cache.ts      what a vote signs, and a cache of verified signatures
-//   layout.ts, msgpack.ts        the two encodings: fixed layouts for hashes and signatures, MessagePack for messages
-//   bounds.ts, versions.ts       how far replicas work ahead, and which formats this build knows
-//   send-window.ts, requests.ts  flow control for sending and for catching up
-//   assert.ts, printable.ts      invariants, and safe printing of a peer's text
+//   modes.ts, quorum.ts                 the protocols, the faults that they tolerate, and the sizes of their quorums
+//   certificate.ts, signature-cache.ts  what a vote signs, and a cache of verified signatures
+//   layout.ts, msgpack.ts               the two encodings: fixed layouts for hashes and signatures, MessagePack for
+//                                       messages
+//   bounds.ts, versions.ts              how far replicas work ahead, and which formats this build knows
+//   send-window.ts, requests.ts         flow control for sending and for catching up
+//   assert.ts, printable.ts             invariants, and safe printing of a peer's text
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 

@@ -3,11 +3,12 @@
 // to.
 //
 // That block is normally the first one of the epoch. A patch names an earlier block, and so also replaces the version
-// for blocks that are already decided. So `appVersionAt` searches backwards from the latest document, not from the block's own
-// epoch.
+// for blocks that are already decided. So `appVersionAt` searches backwards from the latest document, not from the
+// block's own epoch.
 //
 // A skip is a patch of another kind: it keeps one transaction from the application, from a block on.
-// A document has only the skips that began its epoch, so no number of skips can fill it. `skippedTransactionsAt` adds them up.
+// A document has only the skips that began its epoch, so no number of skips can fill it.
+// `skippedTransactionsAt` adds them up.
 //
 // The reasons for this design:
 //   - A switch is a control transaction, so it needs no running application. It holds no statements of members, as a

@@ -23,12 +23,12 @@
 //
 // The other files:
 //
-//   state.ts, value.ts        the shared state; values, and how they become blocks
-//   election.ts               when a replica may start an election
-//   leadership-transfer.ts    how a leader steps down in favour of a successor
-//   propose.ts, flow-control.ts       which bundles a value holds, and how many bytes may be in flight
-//   reads.ts, lease.ts        linearizable reads
-//   explain.ts                what the replica waits for
+//   state.ts, value.ts           the shared state; values, and how they become blocks
+//   election.ts                  when a replica may start an election
+//   leadership-transfer.ts       how a leader steps down in favour of a successor
+//   propose.ts, flow-control.ts  which bundles a value holds, and how many bytes may be in flight
+//   reads.ts, lease.ts           linearizable reads
+//   explain.ts                   what the replica waits for
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../base/assert.ts';

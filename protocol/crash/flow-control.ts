@@ -4,12 +4,12 @@
 // So a value stays in a send window (base/send-window.ts) until its slot is decided. The window shrinks if values wait
 // behind each other, and grows otherwise. The window gives three answers:
 //   - `targetBlockBytes`: how large a block should be, so that about three blocks fill the window.
-//   - `inFlightAllowanceMs`: how long the values in flight may still need. The protocols add that time to their timeouts, so that
-//     a slow transfer does not look like a failure.
+//   - `inFlightAllowanceMs`: how long the values in flight may still need. The protocols add that time to their
+//     timeouts, so that a slow transfer does not look like a failure.
 //   - `uplinkLoadOf`: whether the uplink is full, so that the APIs slow their clients down.
 //
-// Also, a follower that is far behind gets no new values (`selectRecipients`), and catches up from any peer. All of this
-// affects only speed, and never which value is chosen.
+// Also, a follower that is far behind gets no new values (`selectRecipients`), and catches up from any peer. All of
+// this affects only speed, and never which value is chosen.
 
 import { hasLeader } from '../base/modes.ts';
 import { QUEUE_MS, transferMs } from '../base/send-window.ts';

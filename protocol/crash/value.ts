@@ -1,8 +1,8 @@
 // The value of a slot in crash-fault mode: a block that is not yet linked into the chain. A value has bundles, a
 // proposer and a time. It cannot name a parent, because Paxos may choose a slot before the lower ones.
 //
-// When all lower slots are decided, `buildBlockFromValue` builds the block with the same code as PBFT, and leaves out the bundles
-// that are invalid there. All replicas have the same lower blocks, so all build the same block.
+// When all lower slots are decided, `buildBlockFromValue` builds the block with the same code as PBFT, and leaves out
+// the bundles that are invalid there. All replicas have the same lower blocks, so all build the same block.
 //
 // A value has the encoding and the limits of a block, so the wire format and the log need no special case. But its hash
 // differs from that of its block: votes name the value, and receipts name the block.

@@ -33,7 +33,9 @@ const BURST_MS = 20;
 const ANSWER_MS = 200;
 /** A peer may have this many requests waiting, each for this many T. */
 const REQUESTS = { max: 32, timeouts: 8 } as const;
-/** [BUDGET-2] The factors by which the rate rises and falls, and the T after a full uplink in which it does not rise. */
+/**
+ * [BUDGET-2] The factors by which the rate rises and falls, and the T after a full uplink in which it does not rise.
+ */
 const ADAPTATION = { rise: 1.5, fall: 1 / 2, calmTimeouts: 4 } as const;
 
 const budgetRate = (s: SharedState): number => Math.max(minUplinkRate(s) / 4, s.budget.bytesPerMs);
@@ -62,7 +64,9 @@ export function repayBudgetDebts(s: SharedState): void {
   budget.paidAt = now;
 }
 
-/** [BUDGET-1] True if a message of this use may leave for the peer. Otherwise asks for a step at the time when it may. */
+/**
+ * [BUDGET-1] True if a message of this use may leave for the peer. Otherwise asks for a step at the time when it may.
+ */
 export function hasBudgetOrSchedule(
   s: SharedState,
   peer: ReplicaId,
@@ -106,7 +110,8 @@ export function chargeBudget(s: SharedState, peer: ReplicaId, use: BudgetUse, by
 
 /**
  * [BUDGET-4] True while own batches leave the uplink to the budget. Batches that exceed the send window keep all
- * connections busy, and busy connections get equal shares. So one that also carries relays would fall ever further behind.
+ * connections busy, and busy connections get equal shares.
+ * So one that also carries relays would fall ever further behind.
  */
 export function maybeYieldUplink({ budget, uplink, out, now }: SharedState): boolean {
   if (budget.yieldMs > QUEUE_MS) {

@@ -1,6 +1,6 @@
 // Catch-up (block sync and state sync): a lagging replica fetches decided blocks, or the state of a checkpoint. All
-// protocols share this code, and daemon/loop/fetch-server.ts answers its requests. See Castro and Liskov, OSDI 1999, sections
-// 4.4 and 6.2 (state transfer). T is the view timeout.
+// protocols share this code, and daemon/loop/fetch-server.ts answers its requests. See Castro and Liskov, OSDI 1999,
+// sections 4.4 and 6.2 (state transfer). T is the view timeout.
 //
 // The core calls `tick` in every step, which compares this replica's height with the statuses of its peers:
 //

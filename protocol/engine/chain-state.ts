@@ -434,7 +434,9 @@ export class ChainState {
     return new BlockExecution(isByzantine(this.document.protocol) ? this.#crypto : null);
   }
 
-  /** [SES-1] [SES-2] [SES-5] [BLK-12] Adds one bundle to `execution`, or returns the rule that the bundle would break. */
+  /**
+   * [SES-1] [SES-2] [SES-5] [BLK-12] Adds one bundle to `execution`, or returns the rule that the bundle would break.
+   */
   #executeBundle(
     chain: readonly Extension[],
     bundle: SignedBundle,

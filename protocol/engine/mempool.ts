@@ -2,7 +2,8 @@
 // of transactions. The mempool holds the bundles of this member's own clients, and at a crash-fault leader those of its
 // peers. It is in memory only, and the mempools of two members differ.
 //
-//   admit ──▶ pooled ──▶ decided (`removeDecided`), or dropped with a code (`removeDecided`, `evictInvalid`, `sweepEarlyBundles`)
+//   admit ──▶ pooled ──▶ decided (`removeDecided`)
+//     │         └──────▶ dropped with a code (`removeDecided`, `evictInvalid`, `sweepEarlyBundles`)
 //     └─────▶ refused with a code
 //
 // A bundle stays pooled while it is sent and proposed, so a failed primary or a view change loses nothing. New bundles

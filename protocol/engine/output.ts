@@ -1,8 +1,8 @@
 // Collects the outputs of one step, in order, and builds the step's Ready (protocol/core.ts). The rules write to
 // `s.out`, and shell.ts replaces the output after each step.
 //
-// `sendTo` is for messages that may leave at once. `pledge` is for messages that bind this replica, which leave only after
-// a durable write. The types keep the two apart. In quarantine the output drops every pledge, so
+// `sendTo` is for messages that may leave at once. `pledge` is for messages that bind this replica, which leave only
+// after a durable write. The types keep the two apart. In quarantine the output drops every pledge, so
 // no rule can vote by mistake.
 
 import type { Certificate } from '../base/certificate.ts';

@@ -2,9 +2,9 @@
 // own undecided part, as pbft/recover.ts does.
 //
 // `recoverChainState` loads the log's last checkpoint, checks its digest, and replays the decided blocks above it
-// through the usual validation. If the same process has just ended the previous epoch, `inheritChainState` takes that state from
-// memory instead. The log holds only what this replica has written, so invalid data is a bug or damage, and the start
-// throws.
+// through the usual validation. If the same process has just ended the previous epoch, `inheritChainState` takes that
+// state from memory instead. The log holds only what this replica has written, so invalid data is a bug or damage, and
+// the start throws.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

@@ -7,7 +7,8 @@
 //   - A recovery has no such block. Its signed payload holds the hash, so the accepted hash of the recovery covers it.
 // An epoch proof carries the handover itself (verify/epoch-chain.ts).
 //
-// A handover also says how far earlier statements about the application's state remain true. That is `revokedFromHeight`:
+// A handover also says how far earlier statements about the application's state remain true.
+// That is `revokedFromHeight`:
 //   ordinary end  the next epoch's first block, about which no earlier epoch may speak
 //   patch        the first block that the application executes anew (APP-28), or from which it skips (APP-47)
 //   recovery      the ended epoch's first block. The base may be a prepared block, from another branch than a decided

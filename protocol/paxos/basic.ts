@@ -150,7 +150,8 @@ export class BasicPaxos extends CrashCore {
     const isAbandoned = this.#acceptor.openSlotCount > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
     if (!isAbandoned && s.mempool.pick([], s.chainState, s.parameters).length === 0) return;
 
-    const ballot = ownBallotAbove(Math.max(this.#highestBallot, this.#acceptor.promised), s.self, this.memberCount); // PXS-P-1
+    // PXS-P-1
+    const ballot = ownBallotAbove(Math.max(this.#highestBallot, this.#acceptor.promised), s.self, this.memberCount);
     this.#highestBallot = ballot;
     this.#begunAt = s.now;
     this.#ballotCount += 1;

@@ -59,7 +59,10 @@ const FOR_ALL: ReadonlySet<string> = new Set([
 /** A dropped main is used again after a pause: T, doubled with each drop, at most this many times. */
 const DOUBLINGS_MAX = 4;
 
-/** [GEN-3] The working set that a leader has asked the others to note. It counts in its ballot only: see `#requestedSet`. */
+/**
+ * [GEN-3] The working set that a leader has asked the others to note.
+ * It counts in its ballot only: see `#requestedSet`.
+ */
 interface RequestedWorkingSet extends WorkingSet {
   readonly confirmedBy: Set<ReplicaId>;
   /** The leader proposes new values only if this is true. */

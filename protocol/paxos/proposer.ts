@@ -1,11 +1,11 @@
 // The proposer of all Paxos variants: Lamport, Paxos Made Simple (2001), section 2.2. It holds the state of one ballot,
 // and the variant sends the messages.
 //
-//   idle ──begin──▶ preparing ──a quorum of promises──▶ proposing ──resign──▶ idle
+//   idle ──beginBallot──▶ preparing ──a quorum of promises──▶ proposing ──resign──▶ idle
 //
 // The promises *bind* the proposer. If any promise reports a value for a slot, that value may be chosen already. So the
-// proposer must propose the reported value with the highest ballot (`requiredValuesOf`). Only in a slot without a report may it
-// propose a value of its own. basic.ts explains why that is enough.
+// proposer must propose the reported value with the highest ballot (`requiredValuesOf`). Only in a slot without a
+// report may it propose a value of its own. basic.ts explains why that is enough.
 //
 // The proposer stores nothing on disk. After a restart it takes a ballot above its own acceptor's promise, and so never
 // uses a ballot twice (section 2.5).

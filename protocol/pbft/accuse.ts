@@ -225,7 +225,8 @@ export function checkViewChangeForConflicts(s: PbftState, signed: Verified<ViewC
 
 /** [ACC-1] Compares a new-view with the one that opened the view here. Also compares each view-change in it. */
 export function checkNewViewForConflicts(s: PbftState, signed: Verified<NewView>): void {
-  for (const each of signed.message.viewChanges) checkViewChangeForConflicts(s, asVerified(each)); // checked with the new-view
+  // checked with the new-view
+  for (const each of signed.message.viewChanges) checkViewChangeForConflicts(s, asVerified(each));
   if (s.view.newView !== null && isConflictingNewView(s, signed.message, signed.sender))
     reportEquivocation(s, s.view.newView, signed);
 }

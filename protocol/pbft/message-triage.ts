@@ -1,5 +1,6 @@
 // Answers two questions of the loop about a PBFT message, and changes nothing (LOOP-1, LOOP-2):
-//   - Is the message worth verifying? If not, daemon/loop/inbox.ts drops it (`isVoteWorthVerifying`, `isProposalWorthVerifying`).
+//   - Is the message worth verifying? If not, daemon/loop/inbox.ts drops it (`isVoteWorthVerifying`,
+//     `isProposalWorthVerifying`).
 //   - Does it need a step now? If not, it waits for the next step (`voteNeedsStep`, `statusNeedsStep`).
 //
 // Both are asked before any signature is checked. A wrong answer can cost time, but never agreement, because

@@ -6,10 +6,11 @@
 //
 //   new-view arrives ──▶ active, with a base ──the blocks up to the base are here──▶ accepting proposals
 //
-// `extendChainToViewBase` walks from the base down to the decided head, and fetches missing blocks from the certificate's signers.
+// `extendChainToViewBase` walks from the base down to the decided head, and fetches missing blocks from the
+// certificate's signers.
 // If the base is only prepared, the replica votes for it again in the new view. That vote also covers the blocks below,
-// so they need no votes of their own. `catchUpToCommitCertificate` uses the same walk for a commit certificate whose blocks are
-// missing.
+// so they need no votes of their own. `catchUpToCommitCertificate` uses the same walk for a commit certificate whose
+// blocks are missing.
 //
 // Invariants:
 //   - No proposal of the view is accepted until the chain has reached the base, or the base is dropped.

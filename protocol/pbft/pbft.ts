@@ -39,21 +39,21 @@
 //
 // THE FILES
 //
-//   state.ts, view.ts               the state; its larger parts have files of their own, such as lanes-state.ts
-//   voting.ts                       the only writer of the voting state, with the steps of the proof
-//   voting-effects.ts               how the lanes and timers follow those steps
-//   chain.ts                        validates a block before it is accepted
-//   normal-case.ts, propose.ts      the three phases, and the primary's choice of a block
-//   view-change.ts, new-view.ts     leaving a view, and entering the next
-//   hard-state.ts, recover.ts       what survives a crash, and the restart
-//   suspicion.ts, timers.ts         when a primary is too slow; heartbeats and retransmission
-//   accuse.ts                       evidence
-//   quarantine.ts                   non-voting recovery after amnesia; own-signatures.ts detects amnesia
-//   lanes.ts, broadcast.ts          how bundles reach all members, and when the primary owes them
-//   compact-block.ts                proposals that only name their bundles
-//   placement.ts, geography.ts      moving the primary near the users
-//   reads.ts                        a member's part in a linearizable read
-//   message-triage.ts, explain.ts            which messages are worth verifying; what the replica waits for
+//   state.ts, view.ts              the state; its larger parts have files of their own, such as lanes-state.ts
+//   voting.ts                      the only writer of the voting state, with the steps of the proof
+//   voting-effects.ts              how the lanes and timers follow those steps
+//   chain.ts                       validates a block before it is accepted
+//   normal-case.ts, propose.ts     the three phases, and the primary's choice of a block
+//   view-change.ts, new-view.ts    leaving a view, and entering the next
+//   hard-state.ts, recover.ts      what survives a crash, and the restart
+//   suspicion.ts, timers.ts        when a primary is too slow; heartbeats and retransmission
+//   accuse.ts                      evidence
+//   quarantine.ts                  non-voting recovery after amnesia; own-signatures.ts detects amnesia
+//   lanes.ts, broadcast.ts         how bundles reach all members, and when the primary owes them
+//   compact-block.ts               proposals that only name their bundles
+//   placement.ts, geography.ts     moving the primary near the users
+//   reads.ts                       a member's part in a linearizable read
+//   message-triage.ts, explain.ts  which messages are worth verifying; what the replica waits for
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { InvariantViolation, unreachable } from '../base/assert.ts';

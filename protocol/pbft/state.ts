@@ -7,8 +7,8 @@
 // The state is not durable. Only the log's records, among them the hard state (hard-state.ts), and the file of the vote
 // guard survive a crash.
 //
-// Three heights are easily confused. `chainState.height` is the last decided block, and `acceptedTip` is the last accepted one.
-// `headCertificate` is the highest block known to be decided anywhere, which may be missing here.
+// Three heights are easily confused. `chainState.height` is the last decided block, and `acceptedTip` is the last
+// accepted one. `headCertificate` is the highest block known to be decided anywhere, which may be missing here.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { horizonAbove } from '../base/bounds.ts';

@@ -1,8 +1,8 @@
 // Encodes a core's state for the flight recorder. keyframe.ts says which values are allowed, and decodes them.
 //
 // A keyframe is the MessagePack array [version, root value, blocks, bundles, shapes]. Each composite value is an array
-// that begins with its type (`VALUE_TYPE`). An object names its shape, which is its sorted list of keys, by an index. Blocks
-// and bundles are indexes too, so a bundle that is both in the mempool and in a block is written once.
+// that begins with its type (`VALUE_TYPE`). An object names its shape, which is its sorted list of keys, by an index.
+// Blocks and bundles are indexes too, so a bundle that is both in the mempool and in a block is written once.
 //
 // Indexes are assigned in the order of the walk, and by content, never by object identity. So equal states give equal
 // bytes.

@@ -95,8 +95,8 @@ const isStatementKind = (kind: string | undefined): kind is StatementKind =>
   kind === 'prepare' || kind === 'commit' || kind === 'checkpoint' || kind === 'view-change' || kind === 'new-view';
 
 /**
- * [EVD-1] Returns the bytes of a piece of evidence. `buildEvidence` sorts a pair, so the pair has the same bytes whichever
- * statement came first.
+ * [EVD-1] Returns the bytes of a piece of evidence. `buildEvidence` sorts a pair, so the pair has the same bytes
+ * whichever statement came first.
  * @throws InvariantViolation if the piece has too many headers or bytes
  */
 export function encodeEvidence({ chainId, epoch, key, first, second, links }: EvidencePiece): Bytes {

@@ -13,7 +13,8 @@
 // outdated, whatever a verifier learns later.
 //
 // Honest signatures can become false too: a recovery may drop blocks, and a patch executes blocks anew. So a statement
-// counts only below the `revokedFromHeight` of every later handover. A certificate needs an inclusion proof after a recovery.
+// counts only below the `revokedFromHeight` of every later handover.
+// A certificate needs an inclusion proof after a recovery.
 //
 // Example: a, b and c of four members sign an outcome in epoch 0. Epoch 1 upgrades the ledger, and epoch 2 replaces the
 // key of d. The proof still counts. Epoch 3 replaces the key of c, or adds a fifth member, so that the quorum is 4. The

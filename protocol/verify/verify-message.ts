@@ -2,8 +2,8 @@
 // can count a message without checking a signature.
 //
 // Signatures are the expensive part, so the work has two steps:
-//   1. `decodePeerFrame` finds the sender among the members, and decodes the payload. The caller can now ask the core whether
-//      it wants the message, and drop a late vote at no further cost.
+//   1. `decodePeerFrame` finds the sender among the members, and decodes the payload. The caller can now ask the core
+//      whether it wants the message, and drop a late vote at no further cost.
 //   2. `verifyMessage` checks the sender's signature, and then what is inside: certificates, the view-changes of a
 //      new-view, the parent hashes of fetched blocks, and in Byzantine mode the clients' signatures on new bundles.
 //
@@ -141,8 +141,8 @@ export const countsInEpoch = (epoch: Epoch, named: Epoch, kind: string): boolean
   named === epoch || (named < epoch && (kind === 'batch' || kind === 'ack'));
 
 /**
- * [WIRE-19] Verifies a message from `decodePeerFrame`: the sender's signature, and the signatures and certificates inside. It
- * makes no check that needs protocol state. The expensive checks come last.
+ * [WIRE-19] Verifies a message from `decodePeerFrame`: the sender's signature, and the signatures and certificates
+ * inside. It makes no check that needs protocol state. The expensive checks come last.
  *
  * Never throws. The codes of a refusal:
  * - the sender: `sender-unknown`, `signature-invalid`

@@ -1,9 +1,9 @@
 // Encodes and decodes blocks, for the wire and for the log (docs/reference/wire.md, "Blocks"). A block is [header,
 // body], and a body is [[bundle payload, signature], ...].
 //
-// Votes sign only the hash of the header. So `decodeBlockParts` returns a block only if the header commits to exactly this body,
-// and code that holds a decoded block need not compare the two again. The checks run from cheap to expensive: sizes,
-// the body hash, the form of each bundle, and last the Merkle root. Signatures are not checked here.
+// Votes sign only the hash of the header. So `decodeBlockParts` returns a block only if the header commits to exactly
+// this body, and code that holds a decoded block need not compare the two again. The checks run from cheap to
+// expensive: sizes, the body hash, the form of each bundle, and last the Merkle root. Signatures are not checked here.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';

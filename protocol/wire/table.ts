@@ -1,8 +1,8 @@
 // The building blocks from which layouts.ts describes messages. A layout lists the fields of a value in their order on
 // the wire, each with its bounds. One layout drives both the encoder and the decoder, so the two cannot disagree.
 //
-// For example, `new Tuple({ epoch: epoch(), height: height(1), hash })` writes the array [epoch, height, hash]. It
-// reads only an array of exactly those three values, with a height of at least 1 and a hash of 32 bytes.
+// For example, `new Tuple({ epoch: epochField(), height: heightField(1), hash })` writes the array [epoch, height,
+// hash]. It reads only an array of exactly those three values, with a height of at least 1 and a hash of 32 bytes.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';

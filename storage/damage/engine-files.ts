@@ -6,7 +6,8 @@
 // abort the process on a changed key. But those files may hold the only sound copy of a block.
 //
 // Both kinds of file consist of *units* with a CRC-32C each:
-//   a write-ahead log   A unit is one write batch. It is stored in fragments, none of which crosses a boundary of 32 KiB.
+//   a write-ahead log   A unit is one write batch.
+//                       It is stored in fragments, none of which crosses a boundary of 32 KiB.
 //   a table             A unit holds about 4 KiB of sorted records. An index at the end of the file lists the units.
 //
 // A unit is parsed only if its checksum fits, after a correction of at most one bit. Users choose the bytes of bodies,

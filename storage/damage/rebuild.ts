@@ -9,17 +9,18 @@
 // Both functions use only the log's ordinary writes, and can be repeated after a crash, or after peers have supplied
 // more blocks.
 //
-// The segments stay as they are. The new log takes them over by their names, so the work follows only the engine's size.
+// The segments stay as they are. The new log takes them over by their names, so the work follows only the engine's
+// size.
 //
 // Example: the newest checkpoint is at 64, the head was 70, and the blocks 20 and 67 are lost. The new log gets the
 // checkpoint, the blocks up to 66, and a gap at 20. When a peer has supplied block 67, a second call adds 68 to 70,
 // even if no peer has those. Only then does the log get its promises.
 //
 // The other files:
-//   preserve-files.ts                           keeps the damaged files
-//   engine-files.ts, salvage.ts        read those files without the engine
-//   damage-tracker.ts                  turns damaged blocks into gaps, and runs the scrubber's steps
-//   check-files.ts, check-records.ts   the steps of the scrubber
+//   preserve-files.ts                 keeps the damaged files
+//   engine-files.ts, salvage.ts       read those files without the engine
+//   damage-tracker.ts                 turns damaged blocks into gaps, and runs the scrubber's steps
+//   check-files.ts, check-records.ts  the steps of the scrubber
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

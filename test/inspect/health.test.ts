@@ -335,7 +335,8 @@ t.test('a heading holds still', async (t) => {
   const judged = (code: string, cause?: string) => {
     const causes = cause ? [{ code: cause, who: ['a'], words: cause, isClaim: false }] : [];
     const network = { state: cause === 'unreachable' ? cause : 'idle' };
-    return { code, isOutage: code === 'stopped', causes, network } as unknown as HealthAssessment; // the rest is not read
+    // the rest is not read
+    return { code, isOutage: code === 'stopped', causes, network } as unknown as HealthAssessment;
   };
   const shown = (...steps: [number, string, string?][]) => {
     const steady = new HeadlineDebouncer();

@@ -82,7 +82,9 @@ export async function scrub(log: LogStore): Promise<void> {
   for await (const _ of log.scrub());
 }
 
-/** Does what a node does: finds the damage, fills the gaps in pieces, and seals. Returns the number of missing blocks. */
+/**
+ * Does what a node does: finds the damage, fills the gaps in pieces, and seals. Returns the number of missing blocks.
+ */
 export async function heal(log: LogStore): Promise<number> {
   await scrub(log);
   const { gaps } = log;

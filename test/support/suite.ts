@@ -75,7 +75,9 @@ function secondSuitesOf(name: string, marks: readonly string[], suites: readonly
 /** For a file with the mark `split`: true if its tests of this suite run now. A file that runs by itself runs all. */
 export const runsIn = (suite: Suite): boolean => (process.env.SYNOD_TEST_SUITE ?? suite) === suite;
 
-/** For a file with the mark `split`: returns the cases that run now. Each landing runs `often`, and a release the rest. */
+/**
+ * For a file with the mark `split`: returns the cases that run now. Each landing runs `often`, and a release the rest.
+ */
 export function casesOf<Case>(all: readonly Case[], often: readonly NoInfer<Case>[]): Case[] {
   return all.filter((each) => runsIn(often.includes(each) ? 'long' : 'release'));
 }

@@ -1,5 +1,6 @@
 // The site's search, which runs in the browser (MiniSearch). It accepts whole questions, and prefers the guides.
-// VitePress sends `processTerm` and `boostDocument` to the browser as text, so they must use nothing outside themselves.
+// VitePress sends `processTerm` and `boostDocument` to the browser as text, so they must use nothing outside
+// themselves.
 
 /** Returns the stem of a word, so that "rotate", "rotating" and "rotation" match. Returns null for a filler word. */
 function processTerm(term) {

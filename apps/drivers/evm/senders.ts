@@ -53,7 +53,8 @@ export function createSenderLookup(geth: Geth): Senders {
         }
       }
 
-      return signatures.map((each) => (signers.get(each) === NOBODY ? null : signers.get(each)!)); // each is found above
+      // each is found above
+      return signatures.map((each) => (signers.get(each) === NOBODY ? null : signers.get(each)!));
     },
 
     async account(address) {

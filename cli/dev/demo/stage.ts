@@ -1,8 +1,8 @@
 // Owns the resources of `synod demo` (run.ts): its directory, the network's files and the replicas' processes.
 //
-// The demo waits for conditions through `waitUntil`, which throws once the stage has ended. So after an error or Ctrl-C, no
-// such wait keeps the process alive. A replica that ends without being asked is reported at once, so that the demo
-// fails with the reason and not with a timeout.
+// The demo waits for conditions through `waitUntil`, which throws once the stage has ended. So after an error or
+// Ctrl-C, no such wait keeps the process alive. A replica that ends without being asked is reported at once, so that
+// the demo fails with the reason and not with a timeout.
 
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';

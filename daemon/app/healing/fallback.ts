@@ -62,7 +62,9 @@ export class FallbackSnapshot {
     return saved !== null && saved.height + 1 >= from ? saved : null;
   }
 
-  /** Restores the fallback into the draft, and calls `adoptCheckedDraft`. Returns false if there is no sound fallback. */
+  /**
+   * Restores the fallback into the draft, and calls `adoptCheckedDraft`. Returns false if there is no sound fallback.
+   */
   async restore(options: StartOptions, adoptCheckedDraft: () => Promise<void>): Promise<boolean> {
     const { host, epochs, logger } = this.#parts;
     const saved = await this.readIfUsable();

@@ -1,8 +1,8 @@
 // Warns of operators that end epochs alone (protocol/epoch/lone-changes.ts). `synod why` and the console show the
 // warnings. They follow from verified epoch proofs, so no member's report can cause or hide one.
 //
-//   proofs-swell       Under rules 5, an operator has by itself exceeded a limit of rules 6. The warning lasts until the
-//                      network has rules 6, or until that operator key is gone.
+//   proofs-swell       Under rules 5, an operator has by itself exceeded a limit of rules 6. The warning lasts until
+//                      the network has rules 6, or until that operator key is gone.
 //   own-changes-limit  Under rules 6, at least half of the own changes between two agreed epochs are used up.
 
 import { equalBytes } from '../../../crypto/bytes.ts';

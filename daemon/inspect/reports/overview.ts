@@ -25,7 +25,7 @@
 // The other files of this folder:
 //   self-report.ts  the report of one member
 //   feed.ts         the schemas of an overview and of the event feed
-//   feed-ring.ts         the newest entries of that feed
+//   feed-ring.ts    the newest entries of that feed
 //   incidents.ts    the incidents of the last days
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,5 +1,5 @@
-// The parts of a node that can be damaged, and who repairs each of them. daemon/shared/damage-record.ts records the damage, and
-// `synod why`, the console, `synod node repair` and `synod backup` describe it with the words of this file.
+// The parts of a node that can be damaged, and who repairs each of them. daemon/shared/damage-record.ts records the
+// damage, and `synod why`, the console, `synod node repair` and `synod backup` describe it with the words of this file.
 
 import { z } from 'zod';
 

@@ -1,4 +1,5 @@
-// Chooses the heights at which a member reports the hash of its application's state. app-states.ts compares those hashes.
+// Chooses the heights at which a member reports the hash of its application's state.
+// app-states.ts compares those hashes.
 //
 // Example: a member at height 70 reports the heights 70, 69, 68, 64, 48 and 0, as far as it has their hashes.
 

@@ -1,8 +1,8 @@
 // Computes the health status of a network from its members' reports: first whether users are served, then why not. This
 // is the main file of why/. `synod why`, the console and the incident viewer all show its result. No I/O.
 //
-// `assessHealth` takes three steps: facts.ts weighs the reports, status.ts says what users get, and ranking.ts orders the
-// causes.
+// `assessHealth` takes three steps: facts.ts weighs the reports, status.ts says what users get, and ranking.ts orders
+// the causes.
 //
 // One member's report is enough for `partial` and `slow`, and the headline then says whose report it is. So a liar can
 // cause a warning.

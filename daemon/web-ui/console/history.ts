@@ -1,6 +1,6 @@
 // The recent past of a live network, for the console's time axis. source.ts passes each update of the event feed to
-// `applyFeedUpdate`, which returns a new history and leaves the old one unchanged. So the Pause button can simply keep an old
-// one.
+// `applyFeedUpdate`, which returns a new history and leaves the old one unchanged. So the Pause button can simply keep
+// an old one.
 //
 // The size is bounded, however many events arrive and whatever their times are. Of each 250 ms, only the highest block
 // and the slowest commit are kept, so a busy network still shows ten minutes. The first update of a connection replaces

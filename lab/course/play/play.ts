@@ -97,7 +97,7 @@ export interface PlayFrame {
   readonly members: number;
   readonly stolen: readonly number[];
   readonly deceived: readonly number[];
-  /** Pairs of replicas, as `linkName` writes them. */
+  /** Pairs of replicas, as `connectionName` writes them. */
   readonly cut: readonly string[];
 }
 

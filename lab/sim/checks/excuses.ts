@@ -62,7 +62,9 @@ export type Excuse = keyof typeof EXCUSES;
 
 let isGranted = (_excuse: Excuse): boolean => true;
 
-/** Returns true if the excuse applies. Outside the tests of the judge, that is the case whenever its condition holds. */
+/**
+ * Returns true if the excuse applies. Outside the tests of the judge, that is the case whenever its condition holds.
+ */
 export const isExcused = (excuse: Excuse, condition = true): boolean => condition && isGranted(excuse);
 
 /** For tests of the judge: runs `scene`, and lets `decide` grant or withdraw each excuse whose condition holds. */

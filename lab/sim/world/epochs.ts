@@ -2,8 +2,8 @@
 // replicas of a cluster share one instance, so a message is verified once for each epoch, and not once for each
 // receiver.
 //
-// The contexts are the daemon's (daemon/loop/frame-decoder.ts). This file also fetches and verifies the blocks and checkpoints
-// that a simulated observer takes from other nodes.
+// The contexts are the daemon's (daemon/loop/frame-decoder.ts). This file also fetches and verifies the blocks and
+// checkpoints that a simulated observer takes from other nodes.
 
 import { toHex } from '../../../crypto/bytes.ts';
 import type { Crypto } from '../../../crypto/provider.ts';

@@ -2,8 +2,9 @@
 // (keys/guard/sign-state.ts), on a simulated file.
 //
 // It has two states: the rules in memory, and the content of the file (`durable`). `beginWrite` takes a snapshot of the
-// first, and `onWriteDurable` makes that snapshot the second. A crash between the two loses the write, unless replica.ts calls
-// `kept`. `open` rebuilds the rules from the file's bytes, so a field that the format omits is lost here too.
+// first, and `onWriteDurable` makes that snapshot the second. A crash between the two loses the write, unless
+// replica.ts calls `kept`. `open` rebuilds the rules from the file's bytes, so a field that the format omits is lost
+// here too.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
 import type { Marks } from '../../../keys/guard/marks.ts';

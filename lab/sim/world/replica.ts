@@ -96,7 +96,7 @@ export interface Surroundings {
   writeMs(replica: ReplicaId): number;
   /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
   sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
-  /** Returns the daemon's opener for the replica's epoch. The opener reports its refusals to `refused`. */
+  /** Returns the daemon's frame decoder for the replica's epoch. The decoder reports its refusals to `refused`. */
   openerOf(replica: SimReplica): FrameDecoder<SimFrame>;
   /** Records that the replica has refused a frame of the node `from`. */
   refused(replica: ReplicaId, from: ReplicaId, code: string, kind: string): void;

@@ -1,7 +1,7 @@
-// Signs for each replica with its key of its current epoch, and gives it the daemon's opener (daemon/loop/frame-decoder.ts)
-// for the messages that it receives. cluster.ts gives these functions to the replicas.
+// Signs for each replica with its key of its current epoch, and gives it the daemon's frame decoder
+// (daemon/loop/frame-decoder.ts) for the messages that it receives. cluster.ts gives these functions to the replicas.
 //
-// With real signatures, every message is encoded as the daemon's frame, and each receiver's opener decodes and verifies
+// With real signatures, every message is encoded as the daemon's frame, and each receiver decodes and verifies
 // it. Stand-in signatures (signatures.ts) allow two shortcuts, but only within the epoch in which a message was signed:
 //   - The message is passed as an object, without decoding, and is verified once for all receivers.
 //   - Verification is skipped for an object that a member signed here, and that contains no proofs.

@@ -37,7 +37,9 @@ async function serve(t: Test, http: Partial<HttpLimits> = {}) {
   return { ...(await world(t, { certificate, http })), certificate, parts, seen };
 }
 
-/** Opens a connection. The returned function makes a request on it, and returns the certificate's name and the status. */
+/**
+ * Opens a connection. The returned function makes a request on it, and returns the certificate's name and the status.
+ */
 async function dial(port: number): Promise<() => Promise<string>> {
   const socket = connectTls({ host: '127.0.0.1', port, ca: ca.pem });
   await once(socket, 'secureConnect');

@@ -269,7 +269,8 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 t.test('the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // These chains are open: grants.test.ts takes grants through a keyframe.
-  // The other two are settled inside every step: see broadcastOwnBatches and leaveViewIfContradicted. The next test has fresh bundles.
+  // The other two are settled inside every step: see broadcastOwnBatches and leaveViewIfContradicted.
+  // The next test has fresh bundles.
   t.same(
     still,
     ['chainState.grants', 'mempool.fresh', 'view.contradicted'],

@@ -39,7 +39,9 @@ export function patchedBuild(
   return join(directory, 'dist/cli/main.js');
 }
 
-/** Returns the main module, and builds the release below `builds` if need be. Installs the packages of its own lockfile. */
+/**
+ * Returns the main module, and builds the release below `builds` if need be. Installs the packages of its own lockfile.
+ */
 export async function buildRelease(builds: string, release: string): Promise<string> {
   const folder = join(builds, release);
   const main = join(folder, 'dist/cli/main.js');
