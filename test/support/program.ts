@@ -23,10 +23,10 @@ export const program = programPath('cli/main.ts');
 
 /**
  * Two edits of built files that save much processor time, in the bundle and in the drill's release. A config may keep
- * fewer than 1,024 blocks, and new keys get the cheapest encrypt that a reader accepts.
+ * fewer than 1,024 blocks, and new keys get the cheapest encryption that a reader accepts.
  */
 export const CHEAPER: Readonly<Record<string, readonly [old: string, fresh: string]>> = {
-  'daemon/config.js': ['union([count(1_024,', 'union([count(1,'],
+  'daemon/config.js': ['union([intBetween(1_024,', 'union([intBetween(1,'],
   'crypto/encrypt.js': ['defaultCost = { n: 2 ** 17,', 'defaultCost = { n: 2 ** 15,'],
 };
 
