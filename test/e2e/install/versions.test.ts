@@ -16,7 +16,7 @@ t.setTimeout(0);
 /** After connecting, sends a frame of version 99 and one of kind 255. */
 const laterFrames = [
   'daemon/transport/peers.js',
-  /events\.connected\(peer\.id\);/,
+  /events\.onConnected\(peer\.id\);/,
   '$& vote.send(Uint8Array.of(0x95, 99, 1, 0, 0, 0)); vote.send(Uint8Array.of(0x95, 1, 0xcc, 255, 0, 0, 0));',
 ] as const;
 

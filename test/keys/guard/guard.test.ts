@@ -125,7 +125,7 @@ t.test('GRD-1 and GRD-7: a process killed after its promise, before or after it 
   const path = newPath();
   const voter = guardChild(
     path,
-    `await guard.remember({ pledges: [{ pledge: prepare(4, 7, 0xaa), payload }], lock: null, log });
+    `await guard.recordPledges({ pledges: [{ pledge: prepare(4, 7, 0xaa), payload }], lock: null, log });
      console.log(Buffer.from(guard.sign(prepare(4, 7, 0xaa), payload)).toString('hex'));`,
   );
   const signature = await voter.line();
@@ -139,7 +139,7 @@ t.test('GRD-1 and GRD-7: a process killed after its promise, before or after it 
 
   const primary = guardChild(
     path,
-    `await guard.lead(5);
+    `await guard.recordLead(5);
      console.log(Buffer.from(guard.signProposal(prepare(5, 8, 0xaa))).toString('hex'));`,
   );
   t.ok(verifies(voteSigningBytes(chainId, { phase: 'prepare', ...proposal(5, 8, A) }), fromHex(await primary.line())!));
@@ -160,7 +160,7 @@ t.test('GRD-1: a process killed at any moment of a stream of promises is bound b
       path,
       `for (let height = ${next}; ; height++) {
          const pledge = prepare(1, height, height % 251);
-         await guard.remember({ pledges: [{ pledge, payload }], lock: null, log });
+         await guard.recordPledges({ pledges: [{ pledge, payload }], lock: null, log });
          console.log(height + ' ' + Buffer.from(guard.sign(pledge, payload)).toString('hex'));
        }`,
     );
