@@ -209,6 +209,13 @@ condition('REC-14: the epoch ends above the answers', /may have ended before/, (
     .answer(OTHERS, certificate(0, a(1)))
     .endEpoch(isRight ? 2 : 1),
 );
+condition('REC-14: the answers still count while a readmission is written', /may have ended before/, (h, isRight) => {
+  h.decide(0, a(1))
+    .forget()
+    .answer(OTHERS, certificate(0, a(1)));
+  h.decide(0, a(2), a(3), a(4), a(5), a(6)).readmit(0, 5, certificate(0, a(6)));
+  h.endEpoch(isRight ? 7 : 1);
+});
 
 /** Goes on in its view after the others have decided another chain. */
 class StaysWhenContradicted extends Wrong {

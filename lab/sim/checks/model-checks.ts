@@ -61,7 +61,10 @@ export class ModelChecks {
   /** The start block, which counts as decided before view 0. */
   readonly #start: Votes;
   readonly #members: Map<number, Own>;
-  readonly #quarantines = new Map<number, Answers>();
+  /** The nodes in quarantine that have not yet asked their guard for readmission. */
+  readonly #quarantined = new Set<number>();
+  /** The answers that each node has got since its start. Its epoch may end while its guard records a readmission. */
+  readonly #answers = new Map<number, Answers>();
   /** A nonce belongs to the quarantine that used it first. */
   readonly #nonces = new Map<string, Answers | undefined>();
 
@@ -78,8 +81,9 @@ export class ModelChecks {
 
   /** The step `forget`, if the node starts in quarantine. */
   started(node: number, isQuarantined: boolean): void {
-    if (isQuarantined) this.#quarantines.set(node, new Map());
-    else this.#quarantines.delete(node);
+    this.#answers.set(node, new Map());
+    if (isQuarantined) this.#quarantined.add(node);
+    else this.#quarantined.delete(node);
   }
 
   /** Learns the parents of the stored blocks, and checks the end of a quarantine. */
@@ -89,10 +93,11 @@ export class ModelChecks {
       if (record.type === 'block') this.#block(record).parent ??= this.#parentOf(decodeHeader(record.bytes.header)!);
     if (this.#isFaulty(node)) return;
     const answersAre = (fits: (height: number) => boolean) =>
-      this.#isQuorum((other) => fits(this.#quarantines.get(node)?.get(other) ?? Infinity));
+      this.#isQuorum((other) => fits(this.#answers.get(node)?.get(other) ?? Infinity));
     if (ended?.endsQuarantine === true && !answersAre((height) => height < ended.next.start.height))
       this.#fail(node, 'ends its quarantine with an epoch that may have ended before the answers');
     if (readmit === null) return;
+    if (!this.#quarantined.has(node)) this.#fail(node, 'returns without being in quarantine');
     const { view, height: bound, prepared } = readmit;
     if (!answersAre((height) => this.#horizon(height) <= bound))
       this.#fail(node, `returns with the bound ${bound}, which the answers of no quorum allow`);
@@ -100,7 +105,7 @@ export class ModelChecks {
       this.#fail(node, `gives up the views up to ${view}, which have decided nothing above its bound ${bound}`);
     if (prepared.height <= bound || !this.#has('prepare', this.#at(prepared)))
       this.#fail(node, `returns without a prepared certificate above its bound ${bound}`);
-    this.#quarantines.delete(node);
+    this.#quarantined.delete(node);
   }
 
   /** Checks a message that the node has signed in this epoch. */
@@ -120,7 +125,7 @@ export class ModelChecks {
         return this.#viewChange(node, message.view, this.#at(message.prepared));
       case 'fetch-standing':
         if (!this.#nonces.has(toHex(message.nonce)))
-          this.#nonces.set(toHex(message.nonce), this.#quarantines.get(node));
+          this.#nonces.set(toHex(message.nonce), this.#quarantined.has(node) ? this.#answers.get(node) : undefined);
         return;
       case 'standing': {
         const lock = this.#at(message.prepared);
@@ -146,7 +151,7 @@ export class ModelChecks {
   }
 
   #showsLock(node: number, lock: Votes): void {
-    if (this.#quarantines.has(node)) this.#fail(node, 'shows a lock in quarantine');
+    if (this.#quarantined.has(node)) this.#fail(node, 'shows a lock in quarantine');
     if (isAbove(this.#members.get(node)!.committed, lock) || !this.#has('prepare', lock))
       this.#fail(node, 'shows a lock that is not prepared, or is earlier than a commit of its key');
   }
@@ -157,7 +162,7 @@ export class ModelChecks {
     const own = this.#members.get(node)!; // only a member has a core
     const must = (holds: boolean, problem: string) =>
       holds || this.#fail(node, `signs a ${phase} at height ${height} of view ${view} ${problem}`);
-    must(!this.#quarantines.has(node), 'in quarantine');
+    must(!this.#quarantined.has(node), 'in quarantine');
     must(view >= own.asked, 'after it has left the view');
     if (phase === 'commit') {
       must(this.#has('prepare', votes), 'that no quorum has prepared');
