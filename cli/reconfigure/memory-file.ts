@@ -24,7 +24,7 @@ import { CommandError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
 
 /** A certificate and its block's header, which is null if no available log leads to the block. */
-export interface CertifiedHeader {
+export interface CertificateWithHeader {
   readonly certificate: Certificate;
   readonly header: Bytes | null;
 }
@@ -39,7 +39,7 @@ export interface Memory {
    * False for an observer, or after a lost sign-state.
    */
   readonly isFrozen: boolean;
-  readonly found: readonly CertifiedHeader[];
+  readonly found: readonly CertificateWithHeader[];
   /** [REC-33] The log has these blocks without a gap. */
   readonly log: { readonly from: number; readonly to: number };
   readonly hasApp: boolean;
@@ -61,7 +61,7 @@ export async function collectLatestCertificates(
   own: LocalLog,
   lock: Bytes | null,
   start?: Certificate,
-): Promise<CertifiedHeader[]> {
+): Promise<CertificateWithHeader[]> {
   const { log } = own;
   const certificates = lock === null ? [] : [decodeStoredCertificate(lock)];
   if (start !== undefined) certificates.push(start);
@@ -74,7 +74,7 @@ export async function collectLatestCertificates(
     break;
   }
 
-  const certified: CertifiedHeader[] = [];
+  const certified: CertificateWithHeader[] = [];
   for (const certificate of certificates)
     certified.push({ certificate, header: await findCertifiedHeader(own, certificate) });
   return certified;

@@ -17,14 +17,14 @@ import { blockHash } from '../../protocol/chain/block.ts';
 import { type EpochChain, signersOf } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { type EpochDocument, verifyCertificate } from '../../protocol/verify/verify.ts';
-import type { CertifiedHeader, Memory } from './memory-file.ts';
+import type { CertificateWithHeader, Memory } from './memory-file.ts';
 
 /** The certificates in one file. */
 export interface FileCertificates {
   readonly file: string;
   /** The member that wrote this file and the epoch that it froze, if any. */
   readonly frozen: { readonly member: string; readonly epoch: number } | null;
-  readonly found: readonly CertifiedHeader[];
+  readonly found: readonly CertificateWithHeader[];
   /** Absent for a receipt or a chain file. */
   readonly memory?: Memory;
 }

@@ -6,10 +6,9 @@
 // Receipts do not count here: a receipt proves the bytes of a transaction but not its bundle, so a lying replica could
 // show the receipt of an equal transaction.
 
-import { fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
 import { ClientError } from '../errors.ts';
-import type { FollowRequest, FollowStream } from '../follow/follow.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
 import type { RefusalQuorum } from './refusal-tracker.ts';
 import { isGrantRefusal } from './session-rules.ts';
@@ -39,7 +38,13 @@ export type OrderStatus = Ordered | { readonly status: 'never' | 'pending' | 'ou
 interface ChainAccess {
   readonly nodes: readonly ReplicaConnection[];
   head(): { readonly height: number };
-  follow(request: FollowRequest): FollowStream;
+  follow(range: { from: number; to: number }): AsyncIterable<SearchedBlock> & { fail(error: ClientError): void };
+}
+
+/** The fields of a verified block that a search reads. */
+interface SearchedBlock {
+  readonly header: { readonly height: number };
+  readonly bundles: readonly { readonly digest: Bytes; readonly transactions: readonly Bytes[] }[] | null;
 }
 
 /** Sends prepared bundles, and counts the replicas that refuse them. */

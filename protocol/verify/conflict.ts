@@ -42,7 +42,7 @@ export interface Conflict {
 }
 
 /** A pledge with its encoded message: at one position an honest key signs one payload. */
-export type EncodedPledge = Pick<SignedMessage<PbftPledge>, 'message' | 'payload'>;
+export type PledgeWithPayload = Pick<SignedMessage<PbftPledge>, 'message' | 'payload'>;
 
 const offences = {
   prepare: 'two-prepares',
@@ -72,7 +72,7 @@ function positionOf(pledge: PbftPledge): Omit<Conflict, 'offence'> & { readonly 
  * [EVD-3] Returns the offence that two pledges of one key prove, in either order, or null. A proposal counts as a
  * prepare, because it has the same signature (PBFT-PP-5).
  */
-export function findConflict(a: EncodedPledge, b: EncodedPledge): Conflict | null {
+export function findConflict(a: PledgeWithPayload, b: PledgeWithPayload): Conflict | null {
   const one = a.message;
   const other = b.message;
   if (one.kind === 'view-change' && other.kind === 'commit') return findConflict(b, a);
@@ -95,7 +95,7 @@ export interface ChainedBlock {
 }
 
 /** Returns the two votes, the lower one first. Null unless both statements are votes of the same view. */
-export function votesOfOneView(a: EncodedPledge, b: EncodedPledge): readonly [Vote, Vote] | null {
+export function votesOfOneView(a: PledgeWithPayload, b: PledgeWithPayload): readonly [Vote, Vote] | null {
   const one = a.message;
   const other = b.message;
   if ((one.kind !== 'prepare' && one.kind !== 'commit') || (other.kind !== 'prepare' && other.kind !== 'commit'))
@@ -110,8 +110,8 @@ export function votesOfOneView(a: EncodedPledge, b: EncodedPledge): readonly [Vo
  * These blocks show that the higher block does not extend the lower one.
  */
 export function findTwoChainsConflict(
-  a: EncodedPledge,
-  b: EncodedPledge,
+  a: PledgeWithPayload,
+  b: PledgeWithPayload,
   links: readonly ChainedBlock[],
 ): Conflict | null {
   const votes = votesOfOneView(a, b);
@@ -142,7 +142,7 @@ function parentHashOfChain(links: readonly ChainedBlock[], top: Pick<Vote, 'heig
  * [EVD-6] [EPO-9] Detects a vote for a block that extends the end of its epoch. `links` ascend from the epoch's last
  * block to the vote's block. The caller has checked that the first block ends the vote's epoch.
  */
-export function findVoteAfterEnd({ message }: EncodedPledge, links: readonly ChainedBlock[]): Conflict | null {
+export function findVoteAfterEnd({ message }: PledgeWithPayload, links: readonly ChainedBlock[]): Conflict | null {
   if (message.kind !== 'prepare' && message.kind !== 'commit') return null;
   if (links.length < 2 || parentHashOfChain(links, message) === null) return null;
   const { epoch, view, height } = message;
