@@ -135,6 +135,25 @@ t.test('the table of folders has no circle', async (t) => {
     );
 });
 
+/** Returns the files that import themselves through other files. Types and dynamic imports count too. */
+function filesInCircles(files: readonly Source[]): string[] {
+  const targetsByPath = new Map(files.map(({ path, imports }) => [path, imports.map(({ target }) => target)]));
+  return [...targetsByPath].flatMap(([path, targets]) => {
+    const reached = new Set(targets);
+    for (const file of reached) for (const target of targetsByPath.get(file) ?? []) reached.add(target);
+    return reached.has(path) ? path : [];
+  });
+}
+
+t.test('no files import each other', async (t) => {
+  t.strictSame(filesInCircles(sources), []);
+
+  const planted = ['ab', 'bc', 'cb'].map(([from, to]) =>
+    sourceOf(`cli/${from}.ts`, `import type { A } from './${to}.ts';`),
+  );
+  t.strictSame(filesInCircles(planted), ['cli/b.ts', 'cli/c.ts']);
+});
+
 t.test('protocol/ and all it imports run in any JavaScript engine', async (t) => {
   const byPath = new Map(sources.map((source) => [source.path, source]));
   const seen = new Set<string>();
