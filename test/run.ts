@@ -180,7 +180,9 @@ function checks(): Job[] {
 
 function testJob(file: TestFile, node: string, runsTypeScript: boolean, bundle: string): Job {
   const { name, alone, background, noBuild } = file;
-  const built = ['--enable-source-maps', projectPath(`dist/test/${name}.test.js`)];
+  // Source maps cost a seventh of a short file's time. Naming a failed file runs it again with them.
+  const sourceMaps = settings.suite === 'short' ? [] : ['--enable-source-maps'];
+  const built = [...sourceMaps, projectPath(`dist/test/${name}.test.js`)];
   // A file that only computes makes much short-lived garbage, and a large young generation collects it more cheaply.
   const heap = background ? ['--min-semi-space-size=64', '--max-semi-space-size=64'] : [];
   const args = [...heap, ...(noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built)];

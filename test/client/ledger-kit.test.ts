@@ -1,5 +1,5 @@
 // The parts that ledgers share, and the rules of the examples.
-// Suite: no build.
+// Suite: long, every Node, no build, 5 s.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

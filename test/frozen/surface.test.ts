@@ -1,5 +1,6 @@
 // This build keeps the API, the layouts and the proofs of every release. A failure here breaks somebody's network:
 // change the code, and never the fixture.
+// Suite: long, every Node, 10 s.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // Secret keys and their files: who can read them, and what they sign.
-// Suite: no build.
+// Suite: long, every Node, no build, 5 s.
 
 import { readdirSync } from 'node:fs';
 import { chmod, copyFile, readFile, stat, writeFile } from 'node:fs/promises';

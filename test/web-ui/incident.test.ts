@@ -1,4 +1,5 @@
 // The incident page without a browser: loading, merging and moving through flight recordings.
+// Suite: long, 5 s.
 
 import { File } from 'node:buffer';
 import { readFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
 // Tests the TLS of the HTTP API over real sockets: trust, reloads, and the limits of handshakes.
+// Suite: long, every Node, 5 s.
 
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
 // The sign-state file: its layouts, its longest content, torn or damaged slots, and its lock.
-// Suite: no build.
+// Suite: long, every Node, no build, 5 s.
 
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { inspect } from 'node:util';
