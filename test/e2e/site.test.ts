@@ -100,7 +100,7 @@ t.test('the sidebar has every page for users', async (t) => {
 });
 
 t.test("the front page leads to the HTTP reference, the course, and the SDK's reference", async (t) => {
-  for (const [name, title] of Object.entries({ 'HTTP API': /HTTP/, Course: /playground/i, 'SDK reference': /SDK/ })) {
+  for (const [name, title] of Object.entries({ 'HTTP API': /HTTP/, Course: /Learn Paxos/, 'SDK reference': /SDK/ })) {
     await page.goto(home);
     await keepScreenshot('front');
     await page.getByRole('link', { name, exact: true }).click();
