@@ -347,7 +347,7 @@ t.test(
       'the action is enough',
     );
     t.notOk(isBlamed(), 'and nobody is blamed meanwhile');
-    t.ok(tally.moved.has('own.lacks'), 'a keyframe has it');
+    t.ok(tally.moved.has('own.unreachableSet'), 'a keyframe has it');
   },
 );
 

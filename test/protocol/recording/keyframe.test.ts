@@ -39,7 +39,7 @@ const SEEDS = Number(process.env.SEEDS ?? 4);
 
 /** Fields that rarely change: only when two values collide, or when a working set is missing (cheap.test.ts). */
 const RARE: Readonly<Record<string, readonly string[]>> = {
-  'cheap-paxos': ['own.lacks'],
+  'cheap-paxos': ['own.unreachableSet'],
   'fast-paxos': ['own.collisions'],
 };
 const sources = projectPath('protocol');
