@@ -1,4 +1,5 @@
 // `synod recover draft` reads each certificate by the protocol of its own epoch.
+// Suite: long, every Node, 5 s.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
