@@ -310,12 +310,12 @@ t.test('a core that has not taken a step yet, and fresh bundles of a mempool', a
 
 /** Private fields that are constant, are derived from other fields, or belong to a core that takes no further step. */
 const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
-  Acceptor: ['numberOf'],
+  Acceptor: ['proposalNumberOf'],
   CheapPaxos: ['mains', 'isAuxiliary'],
   // The shared state is traversed field by field (recording/state-keyframe.ts).
   CrashCore: ['s', 'rules'],
   Shell: ['wakeAt'], // written beside the state
-  FastPaxos: ['quorum'],
+  FastPaxos: ['fastQuorum'],
   MultiPaxos: ['isChosen'],
   VoteBox: ['epoch', 'quorums'],
   Checkpoints: ['quorums', 'interval', 'start'],
@@ -323,7 +323,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   // The cache of `cachingCrypto` holds only facts about bytes, so it changes no result.
   ChainState: ['crypto', 'cachingCrypto', 'sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
   Mempool: ['bytes', 'cost', 'sources', 'limits'],
-  SessionTable: ['all', 'chunks', 'expiring'], // derived from its buckets
+  SessionTable: ['sessionsByKey', 'chunks', 'expiring'], // derived from its buckets
 };
 /** Classes that hold no state of a core between steps. `Pbft` is not listed, because keyframes consist of its state. */
 const NO_STATE = [
@@ -361,7 +361,7 @@ function classesIn(source: string): Class[] {
     fields: [...body.matchAll(/^ {2}(?:(?:readonly )?#|protected (?:readonly )?)(\w+)(?=[:;]| =)/gm)].map(
       ([, field = '']) => field,
     ),
-    method: (method) => new RegExp(`^ {2}(?:override )?${method}\\([\\s\\S]*?^ {2}\\}`, 'm').exec(body)?.[0] ?? '',
+    method: (method) => new RegExp(`^ {2}(?:override )?${method}\\([\\s\\S]*?^ {2}\\}$`, 'm').exec(body)?.[0] ?? '',
   }));
 }
 
