@@ -1,21 +1,41 @@
 // Builds the last release from its commit, and rolls a loaded network from it to the working tree, and back.
 // The working tree plays a made-up next release, which knows one more wire format, and later rules.
-// A second network goes through every recorded release, and changes its members while two builds run in it.
+// A second network goes through every recorded release and to the newest rules, by docs/how-to/upgrade.md.
+// It changes its members while two builds run in it.
 // Suite: release, 240 s.
 
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../../daemon/process/project-files.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { releases } from '../../frozen/releases.ts';
+import { blockOf, filled, pages } from '../../support/drill/pages.ts';
 import { eventually } from '../../support/eventually.ts';
 import { buildRelease, constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
+import { GENESIS } from '../../support/hosts/epoch-net.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
+import { synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
 const builds = testdir(t);
+
+/** Returns the arguments of one of the guide's commands, for the network in the folder `net`. */
+const argumentsOf = (command: string): string[] => [...command.split(' ').slice(1), '--network', 'net'];
+
+/** Types the guide's three commands that activate the newest rules. */
+async function activateNewestRules(net: MixedNet): Promise<void> {
+  const [draft, sign, submit] = blockOf('upgrade', 'sh').split('\n');
+  for (const [index, file] of ['east.json', 'south.json', 'west.json'].entries())
+    writeFileSync(join(net.dir, file), await (await fetch(`${net.api(net.names[index]!)}/v1/status`)).text());
+
+  await net.ok(...argumentsOf(draft!));
+  for (const name of net.names.slice(0, 3))
+    await net.ok(...argumentsOf(filled(sign!, { 'operator.key': `net/operators/${name}.key` })));
+  await net.ok(...argumentsOf(submit!), '--timeout', '180s');
+}
 
 t.test('VER-1: four replicas roll forward to the next release and back', async (t) => {
   const net = new MixedNet(t, testdir(t));
@@ -50,51 +70,70 @@ t.test('VER-1: four replicas roll forward to the next release and back', async (
   t.strictSame(net.penalties, []);
 });
 
-t.test('VER-1: a loaded network goes through every release, and changes its members on the way', async (t) => {
-  const net = new MixedNet(t, testdir(t));
-  const mains: string[] = [];
-  for (const release of releases()) mains.push(await buildRelease(builds, release));
-  const [first, ...later] = [...mains, projectPath('dist/cli/main.js')];
-  await net.command(first!, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
-  for (const name of net.names) await net.run(name, first!);
-  await net.together(0);
+t.test(
+  'VER-1: a loaded network goes through every release, changes its members, and adopts the newest rules',
+  async (t) => {
+    const net = new MixedNet(t, testdir(t));
+    const mains: string[] = [];
+    for (const release of releases()) mains.push(await buildRelease(builds, release));
+    const [first, ...later] = [...mains, projectPath('dist/cli/main.js')];
+    await net.command(first!, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
+    for (const name of net.names) await net.run(name, first!);
+    await net.together(0);
+    await net.command(first!, 'submit', 'first', '--network', 'net', '--receipt', 'first.receipt');
 
-  const client = await net.client();
-  t.teardown(() => client.close());
-  const load = new SteadyLoad([client]);
-  const operators = net.names.map((name) => `net/operators/${name}.key`);
+    const client = await net.client();
+    t.teardown(() => client.close());
+    const load = new SteadyLoad([client]);
+    const operators = net.names.map((name) => `net/operators/${name}.key`);
 
-  const addMember = async () => {
-    await net.ok('keys', 'generate', 'node-4.key', '--unencrypted');
-    const peers = Object.fromEntries(net.names.map((name) => [name, `ws://127.0.0.1:${net.config(name).listen.port}`]));
-    const url = await net.observer('node-4', { peers });
-    await net.isClose('node-4', 'node-3');
+    const addMember = async () => {
+      await net.ok('keys', 'generate', 'node-4.key', '--unencrypted');
+      const peers = Object.fromEntries(
+        net.names.map((name) => [name, `ws://127.0.0.1:${net.config(name).listen.port}`]),
+      );
+      const url = await net.observer('node-4', { peers });
+      await net.isClose('node-4', 'node-3');
 
-    const key = ['--key', 'net/node-4/replica.key'];
-    const add = ['change', 'member', 'add', 'node-4', ...key, '--operator', 'node-4.key', '--address', url];
-    const { height } = await eventually('node-4 answers', () => net.status('node-4'));
-    await net.submit('node-3', await net.change('node-3', operators, add, [...key, '--at', String(height)]));
-    await net.inEpoch(1, [...net.names, 'node-4']);
-  };
-  const removeMember = async () => {
-    await net.submit('node-3', await net.change('node-3', operators, ['change', 'member', 'remove', 'node-4']));
-    await net.inEpoch(2, net.names);
-  };
-  // During the first upgrade, these changes follow the second and the third member.
-  const changes = [null, addMember, removeMember];
+      const key = ['--key', 'net/node-4/replica.key'];
+      const add = ['change', 'member', 'add', 'node-4', ...key, '--operator', 'node-4.key', '--address', url];
+      const { height } = await eventually('node-4 answers', () => net.status('node-4'));
+      await net.submit('node-3', await net.change('node-3', operators, add, [...key, '--at', String(height)]));
+      await net.inEpoch(1, [...net.names, 'node-4']);
+    };
+    const removeMember = async () => {
+      await net.submit('node-3', await net.change('node-3', operators, ['change', 'member', 'remove', 'node-4']));
+      await net.inEpoch(2, net.names);
+    };
+    // During the first upgrade, these changes follow the second and the third member.
+    const changes = [null, addMember, removeMember];
 
-  for (const main of later)
-    for (const name of net.names) {
-      await net.stop(name);
-      const { height } = await client.submit(Buffer.from(`without ${name}`));
-      await net.run(name, main);
-      await net.together(height);
-      await changes.shift()?.();
-    }
+    for (const [index, main] of later.entries())
+      for (const name of net.names) {
+        await eventually(`the installed release finds no fault at ${name}`, async () => {
+          const { stdout } = await synod(['why'], { main: mains[index]!, cwd: join(net.dir, 'net', name) });
+          return /^(healthy|idle)/.test(stdout);
+        });
 
-  await load.end();
-  await net.together(load.height);
-  t.strictSame(await load.wrongs(client), [], `${load.receipts.size} transactions, each once and in its place`);
-  t.strictSame(net.penalties, []);
-  t.match(await net.synod('doctor', 'net/node-0', '--timeout', '60s'), { stdout: /^epoch +ok +epoch 2 is proved/m });
-});
+        await net.stop(name);
+        const { height } = await client.submit(Buffer.from(`without ${name}`));
+        await net.run(name, main);
+        await net.together(height);
+        await eventually(`${name} is ready`, async () => (await fetch(net.api(name) + pages.upgrade('/readyz'))).ok);
+
+        await changes.shift()?.();
+      }
+
+    await activateNewestRules(net);
+    await net.inEpoch(3, net.names);
+    await client.submit(Buffer.from('under the newest rules'));
+    t.equal(client.epochs.last.rules, thisBuild.rules);
+    t.match(await net.ok('verify', 'first.receipt', ...GENESIS), { stdout: /^proved/ }, 'the first receipt verifies');
+
+    await load.end();
+    await net.together(load.height);
+    t.strictSame(await load.wrongs(client), [], `${load.receipts.size} transactions, each once and in its place`);
+    t.strictSame(net.penalties, []);
+    t.match(await net.synod('doctor', 'net/node-0', '--timeout', '60s'), { stdout: /^epoch +ok +epoch 3 is proved/m });
+  },
+);

@@ -23,6 +23,7 @@ const files = {
   serve: 'how-to/serve-users',
   takeover: 'how-to/end-a-takeover',
   tokens: 'how-to/tokens',
+  upgrade: 'how-to/upgrade',
 };
 type PageName = keyof typeof files;
 
