@@ -138,12 +138,12 @@ function proposableBatchesOf(s: PbftState, owner: ReplicaId): HeldBatch[] {
   return ready;
 }
 
-/** True if the bundle is in no undecided block, and does not wait for the next heartbeat. */
-const isProposableBundle = ({ view }: PbftState, digest: Hex): boolean =>
-  !view.proposedBundles.has(digest) && !view.refused.has(digest);
+/** True if the bundle is in no undecided block, and its copy in this batch does not wait for the next heartbeat. */
+const isProposableBundle = ({ view }: PbftState, { name }: HeldBatch, digest: Hex): boolean =>
+  !view.proposedBundles.has(digest) && !view.refused.has(digest) && !view.refusedByBatch.get(name)?.has(digest);
 
-function hasProposableBundle(s: PbftState, { openBundles }: HeldBatch): boolean {
-  for (const digest of openBundles.keys()) if (isProposableBundle(s, digest)) return true;
+function hasProposableBundle(s: PbftState, batch: HeldBatch): boolean {
+  for (const digest of batch.openBundles.keys()) if (isProposableBundle(s, batch, digest)) return true;
   return false;
 }
 
@@ -156,7 +156,7 @@ function releaseRefusedBundle(
   const waiting = s.view.refusedEarly.get(key);
   if (waiting === undefined) return undefined;
   s.view.refusedEarly.delete(key);
-  s.view.refused.delete(waiting.digest);
+  s.view.refusedByBatch.get(waiting.name)?.delete(waiting.digest);
 
   const batch = s.lanes.held.get(waiting.name);
   const index = batch?.openBundles.get(waiting.digest);
@@ -181,11 +181,15 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
     const count = (invalidCounts.get(batch.owner) ?? 0) + 1;
     invalidCounts.set(batch.owner, count);
 
-    // The check of a control transaction is expensive, so even the first one waits. A copy of a chosen bundle must not
-    // hold that bundle up, because this block may not leave yet.
+    // The check of a control transaction is expensive, so even the first one waits.
     const digest = hexOf(bundle.digest);
-    const mustWait = problem === 'block-control' || (count > RETRIES_MAX && !chosenDigests.has(digest));
-    if (mustWait) s.view.refused.add(digest);
+    if (problem === 'block-control') s.view.refused.add(digest);
+
+    // Only the copy in this batch waits: the bundle may be valid in a later batch, and the backups then time it.
+    // A chosen bundle never waits, because this block may not leave yet.
+    const { refusedByBatch } = s.view;
+    const mustWait = count > RETRIES_MAX && !chosenDigests.has(digest);
+    if (mustWait) refusedByBatch.set(batch.name, (refusedByBatch.get(batch.name) ?? new Set<Hex>()).add(digest));
     if (problem !== 'block-bundle-out-of-sequence') return;
 
     const key = `${sessionKey(bundle)}:${bundle.sequence}`;
@@ -241,7 +245,7 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
     const lane = lanes.reduce((a, b) => (b.blocks < a.blocks ? b : a));
     const batch = lane.ready.shift()!; // an empty lane is removed
     const countBefore = choice.bundles.size;
-    const open = [...batch.openBundles].filter(([digest]) => isProposableBundle(s, digest));
+    const open = [...batch.openBundles].filter(([digest]) => isProposableBundle(s, batch, digest));
     const fits = open.every(([, index]) => offerBundle(batch, batch.bundles[index]!)); // an index of the batch
 
     if (choice.bundles.size > countBefore) lane.blocks += batch.blocks;

@@ -119,6 +119,7 @@ function maybeRunHeartbeat(s: PbftState): void {
 
   // Time alone can make bundles valid, so the primary tries the refused ones again.
   s.view.refused.clear();
+  s.view.refusedByBatch.clear();
   s.view.refusedEarly.clear();
   s.mayPropose = true;
 

@@ -84,8 +84,10 @@ interface AnyView {
   /** At the primary: the compact blocks of the undecided blocks, and the digests of their bundles. */
   readonly sentProposals: Map<Height, Pick<CompactBlock, 'batches' | 'picks'>>;
   readonly proposedBundles: Set<Hex>;
-  /** [LANE-13] At the primary: the bundles that no block could hold, and that wait for the next heartbeat. */
+  /** At the primary: the control transactions that no block could hold since the last heartbeat. */
   readonly refused: Set<Hex>;
+  /** [LANE-13] At the primary: the invalid bundles that wait for the next heartbeat, by their batch. */
+  readonly refusedByBatch: Map<BatchName, Set<Hex>>;
   /** Those of them that came before their predecessors, by session and sequence number. */
   readonly refusedEarly: Map<string, { readonly name: BatchName; readonly digest: Hex }>;
   /** [PACE-6] At the primary: the pace of small blocks. */
@@ -167,6 +169,7 @@ function emptyView(
     sentProposals: new Map(),
     proposedBundles: new Set(),
     refused: new Set(),
+    refusedByBatch: new Map(),
     refusedEarly: new Map(),
     pacedAt: 0,
     nearRounds: 0,

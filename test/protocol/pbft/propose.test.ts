@@ -1,6 +1,7 @@
 // Which bundles a PBFT primary proposes, and when it does so.
 
 import t from 'tap';
+import { domainTag } from '../../../protocol/base/layout.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { batch, CREDIT, newSession, settled, several, sized } from '../../support/core/batches.ts';
@@ -163,4 +164,22 @@ t.test('[LANE-13] bundles that no block can hold are tried once in a heartbeat, 
   t.equal(order(sized(solo)), 1);
   t.ok(tries < waiting.length / 2, `${tries} tries`);
   t.equal(order(first!), 301, 'when the gap closes, nothing waits for a heartbeat');
+});
+
+t.test('[LANE-13] a copy that waits in another batch does not hold up an orderable bundle', async (t) => {
+  const solo = near({ self: 0 });
+  const session = newSession(solo);
+  const orderable = Array.from({ length: 30 }, () => session.bundle([text('x')]));
+  const filler = Array.from({ length: 32 }, () => newSession(solo).bundle([text('x')], { sequence: 2 }));
+
+  // The copies come too early. Each has an invalid rival, which takes its place as the next bundle of the session.
+  const malformedChange = domainTag('synod-v1:control');
+  const copiesAndRivals = orderable
+    .slice(1)
+    .toReversed()
+    .flatMap((bundle) => [bundle, session.bundle([malformedChange], { sequence: bundle.sequence })]);
+
+  const lane = [filler, copiesAndRivals, orderable].map((bundles, number) => batch(bundles, { number }));
+  const out = solo.all(...lane.flatMap((each) => settled(solo, 3, each)));
+  t.strictSame(sizes(out), [orderable.length], 'the backups time the last batch');
 });
