@@ -287,6 +287,15 @@ export class Mempool {
       return false;
     };
 
+    // An ineligible bundle stays so for this block. Checking it in each round would decode a change again and again.
+    const ineligible = new Set<MempoolEntry>();
+    const checkEligibleOnce = (entry: MempoolEntry): boolean => {
+      if (ineligible.has(entry)) return false;
+      if (isEligible(entry)) return true;
+      ineligible.add(entry);
+      return false;
+    };
+
     // In each round, every client that still has an eligible bundle adds one.
     let round = [...this.#clients.values()];
     while (round.length > 0) {
@@ -296,7 +305,7 @@ export class Mempool {
           client,
           nextSequences,
           (bundle) => chainState.nextSequence(chain, bundle, height),
-          isEligible,
+          checkEligibleOnce,
         );
         if (entry === undefined) continue;
 

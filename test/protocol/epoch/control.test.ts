@@ -433,6 +433,24 @@ t.test('[REQ-4] a change that has expired in the mempool takes no room in a smal
   t.strictSame(mempool.pick([], chainState, { ...parameters, blockBytesMax: 1 }), [plain]);
 });
 
+t.test('[REQ-4] copies of a change that a block cannot take are checked once, and not in each round', async (t) => {
+  const world = new EpochWorld();
+  const { chainState } = world;
+  const { parameters } = chainState.document;
+  const body = { validUntil: asHeight(2) };
+  const change = controlFor(world.epoch, { changes: [set('blockBytesMax', 400_000)], by: abc, body });
+  const copies = Array.from({ length: 20 }, () => world.bundle(change));
+  const plain = Array.from({ length: 20 }, () => world.bundle('plain'));
+  const mempool = new Mempool();
+  for (const bundle of [...copies, ...plain])
+    mempool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters });
+  world.idle(2);
+
+  const checks = t.capture(chainState, 'controlProblem', chainState.controlProblem);
+  t.strictSame(mempool.pick([], chainState, parameters), plain);
+  t.equal(checks.calls.length, copies.length + plain.length);
+});
+
 t.test('[EPO-8] a control transaction is alone in its block, and goes before other waiting bundles', async (t) => {
   const world = new EpochWorld();
   const { chainState } = world;
