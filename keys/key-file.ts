@@ -4,13 +4,13 @@
 // The public key is derived from the secret again and compared with the stated one, so an edited file cannot pass for
 // another key. No error quotes the text, which may hold the secret.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { equalBytes, fromHex } from '../crypto/bytes.ts';
 import { decryptEnvelope } from '../crypto/encrypt.ts';
 import { KeyError } from './errors.ts';
 import { SecretKey } from './keypair.ts';
 
-const hex32 = z.string().regex(/^[0-9a-f]{64}$/);
+const hex32 = z.string().check(z.regex(/^[0-9a-f]{64}$/));
 const keyFileSchema = z.union([
   // crypto/encrypt.ts parses the envelope, just as strictly.
   z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, encrypted: z.record(z.string(), z.unknown()) }),

@@ -4,7 +4,7 @@
 // people to read. No signature covers those fields, so the verifier of each kind compares them with what it has proved.
 // The kind `state` is for any other question. Only the application's own verifier can check such a value.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { OWN_PATHS } from './outcome-log.ts';
 import { answerSchema, hexSchema, statementSchema } from './state-statement.ts';
@@ -15,36 +15,39 @@ export const certifiedAnswerSchema = z.object({
   path: z.string(),
   data: hexSchema,
   ...answerSchema.shape,
-  statements: z.array(statementSchema.strict()).max(128),
+  statements: z.array(z.strictObject(statementSchema.shape)).check(z.maxLength(128)),
   epochs: z.array(hexSchema),
 });
 export type CertifiedAnswer = z.output<typeof certifiedAnswerSchema>;
 
 /** A certified answer with consecutive outcomes, without its question and its epoch proofs. */
-export const pageAnswerSchema = certifiedAnswerSchema.omit({ kind: true, path: true, data: true, epochs: true });
+export const pageAnswerSchema = z.omit(certifiedAnswerSchema, { kind: true, path: true, data: true, epochs: true });
 
-const answerSchemaOf = <Kind extends string>(kind: Kind, path: z.ZodType<string>) =>
-  certifiedAnswerSchema.extend({ kind: z.literal(kind), path }).strict();
+const answerSchemaOf = <Kind extends string>(kind: Kind, path: z.ZodMiniType<string>) =>
+  z.strictObject(z.extend(certifiedAnswerSchema, { kind: z.literal(kind), path }).shape);
 
 export const answerForms = {
   value: answerSchemaOf('value', z.literal('state')),
-  list: answerSchemaOf('list', z.literal(OWN_PATHS.list)).extend({
+  list: z.extend(answerSchemaOf('list', z.literal(OWN_PATHS.list)), {
     entries: z
-      .array(z.array(z.unknown()).length(2))
-      .optional()
-      .describe('What `value` holds: pairs of a key and its value.'),
-    next: z.string().nullish().describe('Null if the list ends here. Otherwise ask again, with this key as `after`.'),
+      .optional(z.array(z.array(z.unknown()).check(z.length(2))))
+      .check(z.describe('What `value` holds: pairs of a key and its value.')),
+    next: z
+      .nullish(z.string())
+      .check(z.describe('Null if the list ends here. Otherwise ask again, with this key as `after`.')),
   }),
-  outcomes: answerSchemaOf('outcomes', z.enum([OWN_PATHS.outcome, OWN_PATHS.outcomes])).extend({
-    outcomes: z.array(z.unknown()).optional().describe('What `value` holds: docs/reference/ledger.md, "Outcomes".'),
+  outcomes: z.extend(answerSchemaOf('outcomes', z.enum([OWN_PATHS.outcome, OWN_PATHS.outcomes])), {
+    outcomes: z
+      .optional(z.array(z.unknown()))
+      .check(z.describe('What `value` holds: docs/reference/ledger.md, "Outcomes".')),
   }),
-  fate: answerSchemaOf('fate', z.literal(OWN_PATHS.fate)).extend({
+  fate: z.extend(answerSchemaOf('fate', z.literal(OWN_PATHS.fate)), {
     fate: z
       .strictObject({
         status: z.enum(['applied', 'refused', 'conflict', 'never']),
         bytes: hexSchema,
       })
-      .describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".'),
+      .check(z.describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".')),
   }),
   account: answerSchemaOf('account', z.literal('account')),
   state: answerSchemaOf('state', z.string()),

@@ -12,7 +12,7 @@
 // cannot tell a refused origin from a balancer's error page. So the node lets any page read its refusal at
 // `/v1/genesis`, from which a hostile page learns only that a node listens there.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';

@@ -22,7 +22,7 @@
 // Example: a user has a receipt for block 120, and asks for her balance with `height: 120`. The node answers at height
 // 123, with the statements of three of four members. Anybody with the genesis document can check that answer offline.
 
-import type * as z from 'zod';
+import type * as z from 'zod/mini';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { quorumsOf, type Trust } from '../../protocol/base/modes.ts';
@@ -83,7 +83,7 @@ export function verifyState(text: string, genesis: Bytes, known: KnownHistory = 
 
 /** Returns a file of this form, and the state that it certifies. The caller checks the fields of the file's kind. */
 export function verifySavedAnswer<File extends CertifiedAnswer>(
-  form: z.ZodType<File>,
+  form: z.core.$ZodType<File>,
   text: string,
   genesis: Bytes,
   known: KnownHistory,

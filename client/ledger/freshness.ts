@@ -28,7 +28,7 @@
 //     they would rarely sign the same state. Separate statements are also shared by all readers and outcomes of a
 //     height.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
@@ -39,7 +39,7 @@ import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { ClientError } from '../errors.ts';
 import { randomBytes } from '../runtime.ts';
 import { certifiedAnswerSchema } from './answer-forms.ts';
-import { hexSchema, hexToBytes, statementSchema } from './state-statement.ts';
+import { hex32Schema, hexToBytes, statementSchema } from './state-statement.ts';
 
 /** The options of a read. docs/reference/reads.md says what each kind of read guarantees. */
 export interface ReadOptions {
@@ -52,17 +52,17 @@ export interface ReadOptions {
   readonly height?: number | undefined;
 }
 
-const confirmationSchema = statementSchema.pick({ epoch: true, height: true, key: true, signature: true });
+const confirmationSchema = z.pick(statementSchema, { epoch: true, height: true, key: true, signature: true });
 const freshnessSchema = z.object({
-  root: hexSchema.length(64),
+  root: hex32Schema,
   /** The position of the reader's challenge among the `size` leaves, and the siblings on the way to the root. */
-  index: z.int().min(0),
-  size: z.int().min(1),
-  siblings: z.array(hexSchema.length(64)).max(53),
-  confirmations: z.array(confirmationSchema).max(128),
+  index: z.int().check(z.minimum(0)),
+  size: z.int().check(z.minimum(1)),
+  siblings: z.array(hex32Schema).check(z.maxLength(53)),
+  confirmations: z.array(confirmationSchema).check(z.maxLength(128)),
 });
 /** A certified answer, with `fresh` if the question had a challenge. */
-export const freshAnswerSchema = certifiedAnswerSchema.extend({ fresh: freshnessSchema.optional() });
+export const freshAnswerSchema = z.extend(certifiedAnswerSchema, { fresh: z.optional(freshnessSchema) });
 export type SignedConfirmation = z.output<typeof confirmationSchema>;
 export type FreshAnswer = z.output<typeof freshAnswerSchema>;
 export type Freshness = z.output<typeof freshnessSchema>;

@@ -4,7 +4,7 @@
 // block, and the SDK cuts each payment's file from that part. The result equals the ledger's own proof, byte for byte.
 // Cutting verifies nothing: a part is true if the page is.
 
-import type * as z from 'zod';
+import type * as z from 'zod/mini';
 import { toHex } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';

@@ -7,7 +7,7 @@
 // which hides a patch or a recovery. So a statement names the hash of the epoch's document. It also names the block
 // that the epoch starts from, for verifiers that read only handovers and cannot compute that document.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -16,28 +16,30 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import { encodeFlat } from '../../protocol/wire/layouts.ts';
 
-export const hexSchema = z
-  .string()
-  .refine((text) => text.length % 2 === 0 && !/[^0-9a-f]/.test(text))
-  .meta({ pattern: '^([0-9a-f]{2})*$' });
+export const hexSchema = z.string().check(
+  z.refine((text) => text.length % 2 === 0 && !/[^0-9a-f]/.test(text)),
+  z.meta({ pattern: '^([0-9a-f]{2})*$' }),
+);
+/** A hash or a public key: 32 bytes in hex. */
+export const hex32Schema = hexSchema.check(z.length(64));
 export const stateSchema = z.object({
-  height: z.int().min(0),
+  height: z.int().check(z.minimum(0)),
   /** The block's time, in ms since 1970. */
-  time: z.int().min(0),
-  blockHash: hexSchema.length(64),
-  hash: hexSchema.length(64),
+  time: z.int().check(z.minimum(0)),
+  blockHash: hex32Schema,
+  hash: hex32Schema,
 });
-export const statementSchema = stateSchema.extend({
-  epoch: z.int().min(0),
-  epochHash: hexSchema.length(64),
+export const statementSchema = z.extend(stateSchema, {
+  epoch: z.int().check(z.minimum(0)),
+  epochHash: hex32Schema,
   /** The hash of the block that the epoch starts from. */
-  epochStart: hexSchema.length(64),
-  key: hexSchema.length(64),
-  signature: hexSchema.length(128),
+  epochStart: hex32Schema,
+  key: hex32Schema,
+  signature: hexSchema.check(z.length(128)),
 });
 /** The answers of `GET /v1/query/{path}` and `GET /v1/statements/{height}`. */
-export const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
-export const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
+export const answerSchema = z.extend(stateSchema, { value: z.nullable(hexSchema), proof: z.nullable(hexSchema) });
+export const servedSchema = z.extend(statementSchema, { epochs: z.array(hexSchema) });
 export type StateAtHeight = z.output<typeof stateSchema>;
 export type StateStatement = z.output<typeof statementSchema>;
 
@@ -45,9 +47,9 @@ export type StateStatement = z.output<typeof statementSchema>;
 export const hexToBytes = (hex: string): Bytes => fromHex(hex)!;
 
 /** Returns null if the text is not JSON of this form. */
-export function tryParseJsonAs<Value>(schema: z.ZodType<Value>, text: string): Value | null {
+export function tryParseJsonAs<Value>(schema: z.core.$ZodType<Value>, text: string): Value | null {
   try {
-    return schema.parse(parseExact(text));
+    return z.parse(schema, parseExact(text));
   } catch {
     return null;
   }

@@ -5,7 +5,7 @@
 // A node of release 0.4 refuses the parameter for shared proofs before it orders anything. The request is then repeated
 // without the parameter, and each proof in the answer counts as a page with one outcome.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
@@ -19,11 +19,14 @@ import { extractProvenOutcomes } from './proven-outcome.ts';
 import { hexSchema, hexToBytes, tryParseJsonAs } from './state-statement.ts';
 
 const answerSchema = z.object({
-  height: z.int().min(0),
-  proof: z.object({ outcomes: z.array(certifiedAnswerSchema).max(OUTCOMES_PER_REQUEST) }).optional(),
-  sharedProof: z
-    .object({ outcomePages: z.array(pageAnswerSchema).max(OUTCOMES_PER_REQUEST), epochs: z.array(hexSchema) })
-    .optional(),
+  height: z.int().check(z.minimum(0)),
+  proof: z.optional(z.object({ outcomes: z.array(certifiedAnswerSchema).check(z.maxLength(OUTCOMES_PER_REQUEST)) })),
+  sharedProof: z.optional(
+    z.object({
+      outcomePages: z.array(pageAnswerSchema).check(z.maxLength(OUTCOMES_PER_REQUEST)),
+      epochs: z.array(hexSchema),
+    }),
+  ),
 });
 /** After this time, a node that has refused shared proofs may have been upgraded. */
 const OLDER_NODE_MS = 600_000;

@@ -5,7 +5,7 @@
 // The text also names the limits of a proof. Under Paxos and Raft, a proof holds only if no member lies. After a
 // recovery, a proof also rests on the operators' choice of where the history went on.
 
-import type * as z from 'zod';
+import type * as z from 'zod/mini';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkpointQuorum, type OfProtocol, quorumsOf, type Trust } from '../../protocol/base/modes.ts';

@@ -2,7 +2,7 @@
 // The certificate proves the header's bytes, and the header's hashes prove the bundles. The answer also repeats the
 // header as an object for people to read. [PRF-1] That object and the bundles' digests must match the proved bytes.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { fromBase64 } from '../../crypto/base64.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
@@ -15,32 +15,31 @@ import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
 import { certificateFromJson, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
 import { inclusionFromJson, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { decodeBundle, encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
-import { hexSchema, hexToBytes } from '../ledger/state-statement.ts';
+import { hex32Schema, hexSchema, hexToBytes } from '../ledger/state-statement.ts';
 import { systemTransactionIndexes } from '../system.ts';
 
 const { links, certificate, inclusion } = receiptSchema.shape;
 export const servedHeaderSchema = z.object({
   headerBytes: hexSchema,
-  links: links.default([]),
+  links: z._default(links, []),
   certificate,
   inclusion,
 });
-const count = z.int().min(0);
+const count = z.int().check(z.minimum(0));
 const bundleSchema = z.strictObject({
-  digest: hexSchema.length(64).describe('SHA-256 of the signed payload.'),
-  client: hexSchema.length(64),
+  digest: hex32Schema.check(z.describe('SHA-256 of the signed payload.')),
+  client: hex32Schema,
   session: count,
-  sequence: count.min(1),
+  sequence: count.check(z.minimum(1)),
   validUntil: count,
-  expiresAt: count.optional().describe('Present if the bundle also expires by time, in ms since 1970.'),
-  signature: hexSchema.length(128).describe("The client's signature."),
-  transactions: z.array(z.string().min(2)).min(1),
+  expiresAt: z.optional(count).check(z.describe('Present if the bundle also expires by time, in ms since 1970.')),
+  signature: hexSchema.check(z.length(128), z.describe("The client's signature.")),
+  transactions: z.array(z.string().check(z.minLength(2))).check(z.minLength(1)),
   system: z
-    .array(count)
-    .optional()
-    .describe("The indexes of synod's own transactions, if any: changes, grants and no-ops."),
+    .optional(z.array(count))
+    .check(z.describe("The indexes of synod's own transactions, if any: changes, grants and no-ops.")),
 });
-export const blockSchema = servedHeaderSchema.strict().extend({
+export const blockSchema = z.extend(z.strictObject(servedHeaderSchema.shape), {
   kind: z.literal('block'),
   header: z.unknown(),
   links,

@@ -7,7 +7,7 @@
 // Each receipt keeps its own Merkle path. One range proof would be shorter, but this way a program in any language gets
 // a receipt by merging two objects. Outcomes come as pages (ledger/outcome-page.ts), which a client verifies once.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { pageAnswerSchema } from '../ledger/answer-forms.ts';
 import { parsePage } from '../ledger/outcome-page.ts';
@@ -17,10 +17,12 @@ import { invalidProofError } from './not-proved.ts';
 const OWN_FIELDS = { index: true, proof: true, transaction: true } as const;
 
 export const sharedProofSchema = z.object({
-  receiptBase: receiptSchema.omit(OWN_FIELDS).optional().describe('The fields that all receipts share.'),
-  receipts: z.array(receiptSchema.pick(OWN_FIELDS)).describe('Merge an item with `receiptBase` to get its receipt.'),
-  outcomePages: z.array(pageAnswerSchema).describe('Each page proves consecutive outcomes of the request.'),
-  epochs: z.array(hexSchema).describe('The epoch proofs that the pages need, after those of `receiptBase`.'),
+  receiptBase: z.optional(z.omit(receiptSchema, OWN_FIELDS)).check(z.describe('The fields that all receipts share.')),
+  receipts: z
+    .array(z.pick(receiptSchema, OWN_FIELDS))
+    .check(z.describe('Merge an item with `receiptBase` to get its receipt.')),
+  outcomePages: z.array(pageAnswerSchema).check(z.describe('Each page proves consecutive outcomes of the request.')),
+  epochs: z.array(hexSchema).check(z.describe('The epoch proofs that the pages need, after those of `receiptBase`.')),
 });
 
 /**

@@ -18,7 +18,7 @@
 // Example: a forger edits a refused payment to say "applied", and attaches the true proof of another payment. No kind
 // has both sets of fields. If the forger sends that true proof alone, the option `transaction` refuses it.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8, jsonForDisplay } from '../../crypto/exact-text.ts';
@@ -68,7 +68,7 @@ const proofSchema = z.discriminatedUnion('kind', [
   receiptSchema,
   blockSchema,
   submissionSchema,
-  ...savedAnswerSchema.options,
+  ...savedAnswerSchema.def.options,
 ]);
 
 type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: readonly Bytes[] };

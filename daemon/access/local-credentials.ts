@@ -32,7 +32,7 @@ export const OWN_READER = '(backup)';
 export const OWN_TOKEN_PREFIX = 'synod__';
 
 const schema = z.object({
-  seed: hexSchema.length(2 * SEED_BYTES),
+  seed: hexSchema.check(z.length(2 * SEED_BYTES)),
   passes: hexSchema,
   token: hexSchema,
   app: z.string().optional(),

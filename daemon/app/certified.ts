@@ -36,7 +36,10 @@ import type { DamageRecord } from '../shared/damage-record.ts';
 export const CERTIFIED_FILE = 'app-certified.json';
 export const WITNESS_FILE = 'app-record-exists';
 
-const highWaterMarkSchema = stateSchema.omit({ time: true }).extend({ epoch: z.int().min(0) });
+const highWaterMarkSchema = z
+  .object(stateSchema.shape)
+  .omit({ time: true })
+  .extend({ epoch: z.int().min(0) });
 export const certifiedSchema = highWaterMarkSchema.extend({ statements: z.array(statementSchema).max(128) });
 const fileSchema = z.object({
   certified: certifiedSchema.nullable(),

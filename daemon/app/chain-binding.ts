@@ -12,7 +12,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { z } from 'zod';
-import { hexSchema, type StateAtHeight } from '../../client/ledger/state-statement.ts';
+import { hex32Schema, type StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
 import type { AppProcess } from './app-process.ts';
@@ -21,7 +21,7 @@ import { decodeJsonAs } from './peers.ts';
 
 const NOTE = 'synod-chain';
 export const DURABLE_FILE = 'app-durable';
-const hash = hexSchema.length(64).optional();
+const hash = z.optional(hex32Schema);
 const bindingSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash });
 type Executed = Pick<StateAtHeight, 'height' | 'blockHash'>;
 type ChainBinding = z.output<typeof bindingSchema>;

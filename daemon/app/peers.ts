@@ -32,7 +32,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { RemoteNodes } from '../remote/remote-nodes.ts';
 import { deferred } from '../shared/deferred.ts';
 
-export const decodeJsonAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): Value | null =>
+export const decodeJsonAs = <Value>(schema: z.core.$ZodType<Value>, bytes: Bytes | null): Value | null =>
   bytes && tryParseJsonAs(schema, Buffer.from(bytes).toString());
 
 export class AppPeers {

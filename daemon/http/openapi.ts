@@ -16,9 +16,9 @@ export interface Operation extends Pick<Route, 'role' | 'method' | 'path' | 'isF
   readonly description?: string;
   readonly parameters?: readonly RouteParameter[];
   /** The schemas of the request's body, by content type. */
-  readonly body?: Readonly<Record<string, z.ZodType>>;
+  readonly body?: Readonly<Record<string, z.core.$ZodType>>;
   /** The answer with status 200, and its content type if that is not JSON. */
-  readonly answer: z.ZodType;
+  readonly answer: z.core.$ZodType;
   readonly type?: string;
   /** The meaning of status 202, whose answer has the same schema. */
   readonly accepted?: string;
@@ -54,7 +54,7 @@ const retryAfter = {
 const mapValues = <From, To>(record: Readonly<Record<string, From>>, map: (value: From) => To) =>
   Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]));
 
-const names = new Map<z.ZodType, string>(
+const names = new Map<z.core.$ZodType, string>(
   Object.entries(schemas).map(([name, schema]) => [schema, name.replace(/^./, (first) => first.toUpperCase())]),
 );
 const schemaUri = (name: string) => `#/components/schemas/${name}`;
@@ -101,7 +101,7 @@ function buildComponentSchemas() {
   return mapValues(converted.schemas, ({ $schema, $id, ...schema }) => schema);
 }
 
-function toOpenapiSchema(schema: z.ZodType): object {
+function toOpenapiSchema(schema: z.core.$ZodType): object {
   const name = names.get(schema);
   if (name !== undefined) return { $ref: schemaUri(name) };
   const { $schema, ...inline } = z.toJSONSchema(schema);
@@ -111,8 +111,8 @@ function toOpenapiSchema(schema: z.ZodType): object {
 function toOpenapiOperation(operation: Operation, tag: string) {
   const { id, role, path, summary, description, parameters = [], body, answer, type, accepted } = operation;
   const describeResponse = (
-    schema: z.ZodType,
-    description = schema.description ?? summary,
+    schema: z.core.$ZodType,
+    description = z.globalRegistry.get(schema)?.description ?? summary,
     type = 'application/json',
   ) => ({
     description,

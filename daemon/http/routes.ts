@@ -71,7 +71,7 @@ export interface RouteParts {
 }
 
 /** Returns a row of the table. The compiler holds the JSON that `handle` returns against the row's schemas. */
-function defineRoute<Ok extends z.ZodType>(
+function defineRoute<Ok extends z.core.$ZodType>(
   id: string,
   role: Route['role'],
   path: string,

@@ -63,7 +63,7 @@ export const error = z.object({
 
 export const transactionReceipt = receiptSchema;
 export const certificate = receiptSchema.shape.certificate;
-export const inclusion = receiptSchema.shape.inclusion.unwrap();
+export const inclusion = receiptSchema.shape.inclusion.def.innerType;
 
 export const submission = z.strictObject({ encoding, transactions: z.array(text.min(2)).min(1) });
 
@@ -71,15 +71,20 @@ const slice = { bundle: hash.describe('Digest of the bundle.'), firstInBundle: c
 
 export const certifiedAnswer = freshAnswerSchema;
 export const { outcomes } = answerForms;
-export const list = answerForms.list.extend({ fresh: freshAnswerSchema.shape.fresh });
-export const fate = answerForms.fate.partial().extend({
-  status: z.literal('unknown').optional().describe('With 202, the answer has only this field and `until`.'),
-  until: count.optional().describe('The expiry, in milliseconds since 1970. Ask again after that time at the latest.'),
-});
+export const list = z.strictObject({ ...answerForms.list.shape, fresh: freshAnswerSchema.shape.fresh });
+export const fate = z
+  .strictObject(answerForms.fate.shape)
+  .partial()
+  .extend({
+    status: z.literal('unknown').optional().describe('With 202, the answer has only this field and `until`.'),
+    until: count
+      .optional()
+      .describe('The expiry, in milliseconds since 1970. Ask again after that time at the latest.'),
+  });
 
-export const sharedProof = sharedProofSchema.describe(
-  'With proofs=shared, this replaces `proof`. See docs/reference/proofs.md, "Shared proofs".',
-);
+export const sharedProof = z
+  .object(sharedProofSchema.shape)
+  .describe('With proofs=shared, this replaces `proof`. See docs/reference/proofs.md, "Shared proofs".');
 
 export const omission = z
   .object({
@@ -167,14 +172,14 @@ export const header = z.object({
 const headed = z.object({
   header,
   headerBytes: hexOf(HEADER_BYTES).describe('The bytes that are hashed.'),
-  inclusion: inclusion.optional(),
+  inclusion: z.optional(inclusion),
 });
 
-export const block = blockSchema.extend(headed.shape);
+export const block = z.strictObject(blockSchema.shape).extend(headed.shape);
 
 export const headers = z.object({
   blocks: z
-    .array(headed.extend({ certificate: certificate.nullable().describe("Null if a later block's covers this one.") }))
+    .array(headed.extend({ certificate: z.nullable(certificate).describe("Null if a later block's covers this one.") }))
     .describe('Consecutive. Empty if the height is not decided yet.'),
   next: int.describe('The first height of the next page.'),
   lowest: count,
@@ -185,14 +190,17 @@ export const headers = z.object({
 
 export const queryAnswer = answerSchema;
 const result = z.union([z.literal('applied'), z.object({ refused: text })]);
-export const results = stateSchema.partial({ hash: true }).extend({
-  results: z
-    .array(result.nullable())
-    .describe(
-      'Null for control transactions, grant transactions and no-ops. If the node has no results of a block in which ' +
-        'a transaction is skipped, all other transactions have null too.',
-    ),
-});
+export const results = z
+  .object(stateSchema.shape)
+  .partial({ hash: true })
+  .extend({
+    results: z
+      .array(result.nullable())
+      .describe(
+        'Null for control transactions, grant transactions and no-ops. If the node has no results of a block in which ' +
+          'a transaction is skipped, all other transactions have null too.',
+      ),
+  });
 export const statement = servedSchema;
 
 // ---- the replica ----------------------------------------------------------------------------------------------------

@@ -88,5 +88,7 @@ export interface Policy {
 export const hexOf = (hash: Hash): Hex => toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
 
 /** The value that a zod schema describes, read-only at every depth. */
-export type JsonOf<Schema extends { readonly _output: unknown }> = DeepReadonly<Schema['_output']>;
+export type JsonOf<Schema extends { readonly _zod: { readonly output: unknown } }> = DeepReadonly<
+  Schema['_zod']['output']
+>;
 type DeepReadonly<Value> = Value extends object ? { readonly [Key in keyof Value]: DeepReadonly<Value[Key]> } : Value;

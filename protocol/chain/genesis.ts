@@ -9,7 +9,8 @@
 // epochs must pass the same `parameterProblem`. `Genesis.initial` describes only epoch 0: for the members and
 // parameters in force, use the current `EpochDocument` (epoch/document.ts).
 
-import * as z from 'zod';
+import { en } from 'zod/locales';
+import * as z from 'zod/mini';
 import { type Bytes, concat, fromHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
@@ -83,24 +84,27 @@ export interface Genesis {
 /** The largest message on the wire; `blockBytesMax` and `bundleBytesMax` leave room for what surrounds them. */
 export const FRAME_BYTES_MAX = 1 << 20;
 
-const integerBetween = (low: number, high: number) => z.int().min(low).max(high);
+/** Without this option, zod/mini describes every problem as "Invalid input". */
+const englishMessages = { error: en().localeError };
+
+const integerBetween = (low: number, high: number) => z.int().check(z.minimum(low), z.maximum(high));
 
 const parametersSchema = z.strictObject({
-  blockBytesMax: integerBetween(1024, 786_432).default(524_288),
-  blockBundlesMax: integerBetween(1, 2048).default(1024),
-  bundleBytesMax: integerBetween(256, 524_288).default(262_144),
-  bundleTransactionsMax: integerBetween(1, 4096).default(1024),
-  transactionBytesMax: integerBetween(1, 524_288).default(131_072),
-  window: integerBetween(1, WINDOW_MAX).default(8),
-  checkpointInterval: integerBetween(4, 4096).default(64),
-  validUntilHorizon: integerBetween(64, 10_000_000).default(100_000),
-  timeDriftMsMax: integerBetween(100, 3_600_000).default(10_000),
-  viewTimeoutMs: integerBetween(50, 600_000).default(500),
-  heartbeatMs: integerBetween(10, 60_000).default(100),
-  leaseMs: integerBetween(0, 600_000).default(0),
-  retainBlocksMin: integerBetween(0, 1_000_000_000).default(0),
-  clientMempoolPercent: integerBetween(1, 100).default(50),
-  uplinkMbit: integerBetween(1, 100_000).default(5),
+  blockBytesMax: z._default(integerBetween(1024, 786_432), 524_288),
+  blockBundlesMax: z._default(integerBetween(1, 2048), 1024),
+  bundleBytesMax: z._default(integerBetween(256, 524_288), 262_144),
+  bundleTransactionsMax: z._default(integerBetween(1, 4096), 1024),
+  transactionBytesMax: z._default(integerBetween(1, 524_288), 131_072),
+  window: z._default(integerBetween(1, WINDOW_MAX), 8),
+  checkpointInterval: z._default(integerBetween(4, 4096), 64),
+  validUntilHorizon: z._default(integerBetween(64, 10_000_000), 100_000),
+  timeDriftMsMax: z._default(integerBetween(100, 3_600_000), 10_000),
+  viewTimeoutMs: z._default(integerBetween(50, 600_000), 500),
+  heartbeatMs: z._default(integerBetween(10, 60_000), 100),
+  leaseMs: z._default(integerBetween(0, 600_000), 0),
+  retainBlocksMin: z._default(integerBetween(0, 1_000_000_000), 0),
+  clientMempoolPercent: z._default(integerBetween(1, 100), 50),
+  uplinkMbit: z._default(integerBetween(1, 100_000), 5),
 });
 
 /** For the names of networks and members. */
@@ -112,47 +116,50 @@ export const ADDRESS_PATTERN =
 export const MEMBERS_MIN = 3;
 export const ISSUERS_MAX = 16;
 
-const name = z.string().regex(NAME_PATTERN, 'a name of 1 to 32 characters out of a-z, 0-9 and -');
-const key = z.string().regex(/^[0-9a-f]{64}$/, '64 characters of lower-case hex');
+const name = z.string().check(z.regex(NAME_PATTERN, 'a name of 1 to 32 characters out of a-z, 0-9 and -'));
+const key = z.string().check(z.regex(/^[0-9a-f]{64}$/, '64 characters of lower-case hex'));
 
 const documentSchema = z.strictObject({
   synod: z.literal(1),
   name,
   protocol: z.enum(protocols),
-  rules: z.int().min(RULES_MIN).max(thisBuild.rules, 'this version does not know these rules: install a later one'),
+  rules: z
+    .int()
+    .check(
+      z.minimum(RULES_MIN),
+      z.maximum(thisBuild.rules, 'this version does not know these rules: install a later one'),
+    ),
   createdAt: integerBetween(0, Number.MAX_SAFE_INTEGER),
   members: z
     .array(
       z.strictObject({
         name,
         publicKey: key,
-        operatorKey: key.optional(),
-        address: z
-          .string()
-          .regex(ADDRESS_PATTERN, 'a WebSocket address with its port, such as ws://10.0.0.2:7000')
-          .optional(),
+        operatorKey: z.optional(key),
+        address: z.optional(
+          z.string().check(z.regex(ADDRESS_PATTERN, 'a WebSocket address with its port, such as ws://10.0.0.2:7000')),
+        ),
       }),
     )
-    .min(MEMBERS_MIN)
-    .max(128),
-  issuers: z.array(key).min(1).max(ISSUERS_MAX).optional(),
-  app: z
-    .strictObject({
+    .check(z.minLength(MEMBERS_MIN), z.maxLength(128)),
+  issuers: z.optional(z.array(key).check(z.minLength(1), z.maxLength(ISSUERS_MAX))),
+  app: z.optional(
+    z.strictObject({
       name,
-      version: z.int().min(1),
-      code: z.string().regex(HASH_PATTERN, '64 characters of lower-case hex'),
-      settings: z.string().regex(SETTINGS_PATTERN, '1 to 4,096 printable ASCII characters'),
-    })
-    .optional(),
-  parameters: parametersSchema.prefault({}),
-  policy: z.strictObject({ signatures: integerBetween(1, 128) }).optional(),
+      version: z.int().check(z.minimum(1)),
+      code: z.string().check(z.regex(HASH_PATTERN, '64 characters of lower-case hex')),
+      settings: z.string().check(z.regex(SETTINGS_PATTERN, '1 to 4,096 printable ASCII characters')),
+    }),
+  ),
+  parameters: z.prefault(parametersSchema, {}),
+  policy: z.optional(z.strictObject({ signatures: integerBetween(1, 128) })),
 });
 
 /**
  * [VER-7] Matches a document with earlier rules or with none.
  * Its other fields may have a form that this build does not know.
  */
-const olderSchema = z.object({ synod: z.literal(1), rules: z.int().lt(RULES_MIN).optional() });
+const olderSchema = z.object({ synod: z.literal(1), rules: z.optional(z.int().check(z.lt(RULES_MIN))) });
 
 /** The content of the JSON file before defaults are applied, as `synod init` writes it. */
 export type GenesisDocument = z.input<typeof documentSchema>;
@@ -189,7 +196,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
     return { refused: 'genesis-older', field: 'rules', problem };
   }
 
-  const parsed = documentSchema.safeParse(json);
+  const parsed = documentSchema.safeParse(json, englishMessages);
   if (!parsed.success) {
     const issue = parsed.error.issues[0];
     return refuse(issue?.path.join('.') || '(document)', issue?.message ?? 'invalid');
@@ -309,7 +316,7 @@ export const storedParameters: Parameters = {
 
 /** Returns the first problem with a parameter or a combination of them. Null if all are valid. */
 export function parameterProblem(parameters: Parameters, protocol: Protocol): ParameterProblem | null {
-  const parsed = parametersSchema.safeParse(parameters);
+  const parsed = parametersSchema.safeParse(parameters, englishMessages);
   if (!parsed.success) {
     const issue = parsed.error.issues[0];
     const field = parameterNames.find((candidate) => candidate === issue?.path[0]) ?? '(parameters)';

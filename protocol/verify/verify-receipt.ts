@@ -18,7 +18,7 @@
 // A receipt proves the order, and not what an application made of the transaction. A file must also state if it depends
 // on crash-fault mode or on a recovery, so that a weaker proof cannot pass for a stronger one.
 
-import * as z from 'zod';
+import * as z from 'zod/mini';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
@@ -350,8 +350,8 @@ export function receiptBase(decided: DecidedHeader, context: ReceiptBasis, known
   };
 }
 
-const hexSchema = (bytes: number) => z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
-const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
+const hexSchema = (bytes: number) => z.string().check(z.regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`)));
+const count = z.int().check(z.minimum(0), z.maximum(Number.MAX_SAFE_INTEGER));
 /** Base64 of the largest transaction that any genesis allows. */
 const transactionCharsMax = Math.ceil(524_288 / 3) * 4;
 
@@ -359,54 +359,60 @@ const certificateSchema = z.strictObject({
   epoch: count,
   view: count,
   height: count,
-  hash: hexSchema(32).describe('Hash of the block.'),
-  phase: z.literal('prepare').optional().describe('Present only for the base of a recovery.'),
+  hash: hexSchema(32).check(z.describe('Hash of the block.')),
+  phase: z.optional(z.literal('prepare')).check(z.describe('Present only for the base of a recovery.')),
   signatures: z
-    .array(z.strictObject({ replica: count.max(MEMBERS_MAX - 1), signature: hexSchema(64) }))
-    .max(MEMBERS_MAX)
-    .describe(
-      'Ed25519 signatures of the commit vote. In crash-fault mode, of the statement that the block is decided.',
+    .array(z.strictObject({ replica: count.check(z.maximum(MEMBERS_MAX - 1)), signature: hexSchema(64) }))
+    .check(
+      z.maxLength(MEMBERS_MAX),
+      z.describe(
+        'Ed25519 signatures of the commit vote. In crash-fault mode, of the statement that the block is decided.',
+      ),
     ),
 });
 
 const inclusionSchema = z
   .strictObject({
-    nextLeaf: hexSchema(LOG_LEAF_BYTES).describe(
-      "The next block's leaf in the log tree, which names this block's hash.",
+    nextLeaf: hexSchema(LOG_LEAF_BYTES).check(
+      z.describe("The next block's leaf in the log tree, which names this block's hash."),
     ),
     path: z
       .array(hexSchema(32))
-      .max(PROOF_HASHES_MAX)
-      .describe("RFC 6962 proof of that leaf under the epoch's last root."),
+      .check(z.maxLength(PROOF_HASHES_MAX), z.describe("RFC 6962 proof of that leaf under the epoch's last root.")),
   })
-  .describe(
-    'Proves that the block lies below the end of its epoch. After the end, a certificate alone proves nothing.',
+  .check(
+    z.describe(
+      'Proves that the block lies below the end of its epoch. After the end, a certificate alone proves nothing.',
+    ),
   );
 
 export const receiptSchema = z.strictObject({
-  kind: z.literal('receipt').describe('A file that proves that the transaction is in the log.'),
-  chainId: hexSchema(32).describe('Hash of the genesis document, which is all that a verifier needs.'),
+  kind: z.literal('receipt').check(z.describe('A file that proves that the transaction is in the log.')),
+  chainId: hexSchema(32).check(z.describe('Hash of the genesis document, which is all that a verifier needs.')),
   trust: z
-    .literal('crash-fault')
-    .optional()
-    .describe('Present if this or an earlier epoch assumed that no member lies. If absent, a quorum has signed.'),
-  header: hexSchema(HEADER_BYTES).describe("The block's header."),
-  links: z.array(hexSchema(HEADER_BYTES)).max(LINKS_MAX).describe('The following headers, up to the certified one.'),
+    .optional(z.literal('crash-fault'))
+    .check(
+      z.describe('Present if this or an earlier epoch assumed that no member lies. If absent, a quorum has signed.'),
+    ),
+  header: hexSchema(HEADER_BYTES).check(z.describe("The block's header.")),
+  links: z
+    .array(hexSchema(HEADER_BYTES))
+    .check(z.maxLength(LINKS_MAX), z.describe('The following headers, up to the certified one.')),
   certificate: certificateSchema,
-  index: count.describe("The transaction's index in its block."),
-  proof: z.array(hexSchema(32)).max(PROOF_HASHES_MAX).describe('RFC 6962 inclusion proof, from the leaf up.'),
-  transaction: z.string().max(transactionCharsMax).meta({ contentEncoding: 'base64' }),
-  epochs: z
-    .array(z.string().regex(/^(?:[0-9a-f]{2})+$/))
-    .min(1)
-    .optional()
-    .describe('The epoch proofs that the receipt needs. Those that the verifier knows may be left out.'),
-  recoveries: z
+  index: count.check(z.describe("The transaction's index in its block.")),
+  proof: z
     .array(hexSchema(32))
-    .min(1)
-    .optional()
-    .describe("The hashes of the recoveries up to the block. The receipt then rests on the operators' honesty too."),
-  inclusion: inclusionSchema.optional(),
+    .check(z.maxLength(PROOF_HASHES_MAX), z.describe('RFC 6962 inclusion proof, from the leaf up.')),
+  transaction: z.string().check(z.maxLength(transactionCharsMax), z.meta({ contentEncoding: 'base64' })),
+  epochs: z
+    .optional(z.array(z.string().check(z.regex(/^(?:[0-9a-f]{2})+$/))).check(z.minLength(1)))
+    .check(z.describe('The epoch proofs that the receipt needs. Those that the verifier knows may be left out.')),
+  recoveries: z
+    .optional(z.array(hexSchema(32)).check(z.minLength(1)))
+    .check(
+      z.describe("The hashes of the recoveries up to the block. The receipt then rests on the operators' honesty too."),
+    ),
+  inclusion: z.optional(inclusionSchema),
 });
 
 /**

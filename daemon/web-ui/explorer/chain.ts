@@ -49,14 +49,14 @@ function throwIfRefused<Value extends object>(value: Value): Exclude<Value, { re
 
 const { certificate } = receiptSchema.shape;
 const headersSchema = z.object({
-  blocks: z.array(servedHeaderSchema.extend({ certificate: certificate.nullable() })).max(256),
+  blocks: z.array(z.object({ ...servedHeaderSchema.shape, certificate: z.nullable(certificate) })).max(256),
 });
 
 const fetchBytes = async (path: string): Promise<Bytes> =>
   new Uint8Array(await (await fetchOrThrow(path)).arrayBuffer());
 
-export async function fetchJson<Value>(path: string, schema: z.ZodType<Value>): Promise<Value> {
-  const { success, data } = schema.safeParse(await (await fetchOrThrow(path)).json());
+export async function fetchJson<Value>(path: string, schema: z.core.$ZodType<Value>): Promise<Value> {
+  const { success, data } = z.safeParse(schema, await (await fetchOrThrow(path)).json());
   if (!success) throw new NotProved('answer-malformed');
   return data;
 }
