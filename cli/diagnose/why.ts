@@ -206,7 +206,7 @@ function formatMemberDetails({ overview: { level, members }, answers, localNode 
     ...silent,
     `  ${formatter.nameOf(self)} stands ${describePosition(explanation, formatter)}, ${work}`,
     ...waits.map((wait) => `  waits: ${describeWait(wait, formatter)}`),
-    ...peers.map((peer) => paletteFor(process.stdout).dim(`  heard: ${describePeer(peer, formatter)}`)),
+    ...peers.map((peer) => paletteFor(process.stdout).dim(`  last message from ${describePeer(peer, formatter)}`)),
   ];
 }
 

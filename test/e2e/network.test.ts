@@ -222,8 +222,8 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   t.match(lines[0], /3 are needed; node-1 was last seen [\d.]+ m?s ago, node-3 was last seen .* \[no-quorum\]$/);
   t.match(lines[1], /^ {2}do: bring back node-1 or node-3\b/);
   t.match(lines.slice(2).join('\n'), /^ {2}node-1 gives no report: .*\n {2}node-3 gives no report: .*\n$/);
-  const heard = /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/;
-  t.match(await told(heard, ['why', '--network', 'net/node-2/config.json']), { code: 1 });
+  const lastMessage = /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}last message from node-0: \w+ \d+/;
+  t.match(await told(lastMessage, ['why', '--network', 'net/node-2/config.json']), { code: 1 });
   const fromDead = await told(/nothing is ordered: 2 of 4/, ['status', '--network', 'net/node-1']);
   t.match(fromDead.stdout, /\nnode-0 +\d.*\nnode-1 .*no report[\s\S]*\nnothing is ordered: 2 of 4/, '[CON-7]');
   const plan = await synod(['change', 'param', 'set', 'window=2', '--plan', '--network', 'net/node-0'], dir);
