@@ -69,13 +69,12 @@ async function serveApplication(
   );
   await checkDriver(host.module, options);
 
-  await wrapAsUsageError('--state', 'the folder in which the application stores its state', () =>
+  await wrapAsUsageError('--state', 'Give a folder that this user can create or write to.', () =>
     makeDirectory(state).then(() => accessSync(state, constants.W_OK)),
   );
   await wrapAsUsageError(
     '--socket',
-    "listen on this Unix socket, which the node's config names as `appSocket`; only this user and the socket's " +
-      'group may connect',
+    `Give an unused path of at most ${SOCKET_PATH_BYTES_MAX} bytes, in a folder that this user can write to.`,
     async () => {
       if (Buffer.byteLength(socket) > SOCKET_PATH_BYTES_MAX) throw new Error('the path is too long');
       await removeStaleSocket(socket);
