@@ -510,13 +510,17 @@ export class AppService implements AppGate {
 
   /**
    * Returns the results of a block that has `count` transactions for the application.
-   * Null if they are not kept, and undefined if the application cannot answer now.
+   * Returns 'not-kept' if the application has no valid results, and 'unavailable' if it cannot answer now.
    */
-  async readBlockResults(height: number, count: number, account: TimeAccount): Promise<Result[] | null | undefined> {
+  async readBlockResults(
+    height: number,
+    count: number,
+    account: TimeAccount,
+  ): Promise<Result[] | 'not-kept' | 'unavailable'> {
     const codes =
       this.executor.results.get(height) ?? (await this.#queryOwnPathAsText(OWN_PATHS.results, `${height}`, account));
-    if (codes === undefined) return undefined;
-    return areValidResultCodes(codes, count) ? parseResults(codes) : null;
+    if (codes === undefined) return 'unavailable';
+    return areValidResultCodes(codes, count) ? parseResults(codes) : 'not-kept';
   }
 
   /** [APP-48] Returns the results that need no application, with null for the others. Null if nothing is skipped. */

@@ -38,11 +38,11 @@ export const serveResults = (app: AppService | undefined, exchange: Exchange, tr
     const block = (await tracker.getCertifiedBlock(asHeight(height), exchange.account))?.block;
     if (block === undefined) return notKept;
 
-    // The application gives undefined if it cannot answer now, and null if it has no results of the block.
     const transactions = block.bundles.flatMap((bundle) => bundle.transactions);
     const stored = await app.readBlockResults(height, transactions.filter(isForApp).length, exchange.account);
-    const resultsOfApp = stored === null ? app.skippedResults(block) : stored;
-    if (resultsOfApp === undefined) return unavailable;
+    if (stored === 'unavailable') return unavailable;
+
+    const resultsOfApp = stored === 'not-kept' ? app.skippedResults(block) : stored;
     if (resultsOfApp === null) return notKept;
 
     let position = 0;

@@ -236,7 +236,8 @@ export class DiagnosisRoutes {
     const { bytes, ...found } = own[index] ?? { bytes: null };
     if (block === undefined || bytes === null || !equalBytes(replica.crypto.sha256(bytes), wantedHash)) return null;
 
-    const result = (await app?.readBlockResults(block.header.height, own.length, account))?.[index];
+    const results = await app?.readBlockResults(block.header.height, own.length, account);
+    const result = Array.isArray(results) ? results[index] : undefined;
     return { ...found, stage: 'decided' as const, height: block.header.height, result };
   }
 
