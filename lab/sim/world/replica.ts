@@ -97,7 +97,7 @@ export interface Surroundings {
   /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
   sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
   /** Returns the daemon's frame decoder for the replica's epoch. The decoder reports its refusals to `refused`. */
-  openerOf(replica: SimReplica): FrameDecoder<SimFrame>;
+  createDecoderFor(replica: SimReplica): FrameDecoder<SimFrame>;
   /** Records that the replica has refused a frame of the node `from`. */
   refused(replica: ReplicaId, from: ReplicaId, code: string, kind: string): void;
   /** [EPO-23] Returns the key that the node `from` has proved on its connection, unless the replica's epoch has it. */
@@ -181,7 +181,7 @@ export class SimReplica {
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
   /** This field and the next five belong to the running core. */
-  #opener: FrameDecoder<SimFrame> | null = null;
+  #decoder: FrameDecoder<SimFrame> | null = null;
   #inbox: PeerInbox<SimFrame> | null = null;
   #loop: Loop<SimFrame> | null = null;
   #persister: Persister | null = null;
@@ -304,10 +304,10 @@ export class SimReplica {
   #runs(core: Core, self: ReplicaId): void {
     const { world, disk, clock } = this;
     const { timeline } = world;
-    const opener = world.openerOf(this);
+    const decoder = world.createDecoderFor(this);
     const inbox = new PeerInbox<SimFrame>({
       core,
-      decoder: { ...opener, verify: (signed, carrier) => this.accepts(signed, carrier) },
+      decoder: { ...decoder, verify: (signed, carrier) => this.accepts(signed, carrier) },
       now: () => timeline.now,
       onRefused: (from, code, kind) => world.refused(this.id, asReplicaId(nodeOf(this.epoch, from)), code, kind),
       onDropped: () => {},
@@ -360,7 +360,7 @@ export class SimReplica {
       fetchFromOwnLog: (request, take) => take(this.answer(request)),
       scheduleTurn: () => this.wake(),
     });
-    this.#opener = opener;
+    this.#decoder = decoder;
     this.#inbox = inbox;
     this.#persister = persister;
     this.#loop = loop;
@@ -373,7 +373,7 @@ export class SimReplica {
   /** Stops the core, and drops the writes in progress. */
   #stops(): void {
     this.core = null;
-    this.#opener = null;
+    this.#decoder = null;
     this.#carryOver = null;
     this.#inbox = null;
     this.#loop = null;
@@ -523,7 +523,7 @@ export class SimReplica {
     signed: SignedMessage<ReplicaMessage>,
     carrier: Carrier = { from: signed.sender },
   ): Verified<ReplicaMessage> | null {
-    return this.#opener!.verify(signed, carrier); // only a running core has an inbox
+    return this.#decoder!.verify(signed, carrier); // only a running core has an inbox
   }
 
   // ---- a turn -------------------------------------------------------------------------------------------------------

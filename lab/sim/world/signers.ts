@@ -50,10 +50,10 @@ export class Signers {
     return new Signers({ ...this.#options, nodeOf: (id) => hostOf(id) ?? this.#options.nodeOf(id) });
   }
 
-  get surroundings(): Pick<Surroundings, 'sign' | 'openerOf' | 'newKeyOf' | 'hasRetiredKey' | 'signDecided'> {
+  get surroundings(): Pick<Surroundings, 'sign' | 'createDecoderFor' | 'newKeyOf' | 'hasRetiredKey' | 'signDecided'> {
     return {
       sign: (id, message, payload, bytes) => this.sign(id, message, payload, bytes),
-      openerOf: (replica) => this.#openerOf(replica),
+      createDecoderFor: (replica) => this.#createDecoderFor(replica),
       newKeyOf: (replica, from, signed) => this.#newKeyOf(replica, from, signed),
       hasRetiredKey: (replica, signed) => this.#hasRetiredKey(replica, signed),
       signDecided: (id, position) => this.keyOf(id).sign(decidedSigningBytes(this.#options.chainId, position)),
@@ -89,11 +89,11 @@ export class Signers {
     return encodeFrame({ kind: message.kind, payload, sender: key, signature });
   }
 
-  #openerOf({ id, epoch: document }: SimReplica): FrameDecoder<SimFrame> {
+  #createDecoderFor({ id, epoch: document }: SimReplica): FrameDecoder<SimFrame> {
     const { epochs, isReal, refused } = this.#options;
     const { epoch } = document;
     epochs.know(document);
-    const opener = createFrameDecoder({
+    const decoder = createFrameDecoder({
       verify: epochs.contextOf(epoch)!, // known now
       onRefused: (from, code, kind) => refused(id, asReplicaId(nodeIn(document, from)), code, kind),
       runVerification: (signed, context, key) =>
@@ -101,14 +101,14 @@ export class Signers {
     });
 
     return {
-      ...opener,
-      sizeOf: (frame) => ('message' in frame ? frame.payload.length : opener.sizeOf(frame)),
-      kindOf: (frame) => ('message' in frame ? frame.message.kind : opener.kindOf(frame)),
+      ...decoder,
+      sizeOf: (frame) => ('message' in frame ? frame.payload.length : decoder.sizeOf(frame)),
+      kindOf: (frame) => ('message' in frame ? frame.message.kind : decoder.kindOf(frame)),
       decode: ({ frame, ...sender }) => {
         const needsNoDecoding = !isReal && 'message' in frame && (originOf(frame) ?? epoch) === epoch;
         if (needsNoDecoding) return frame;
 
-        const opened = opener.decode({ ...sender, frame: 'message' in frame ? this.frameOf(frame) : frame });
+        const opened = decoder.decode({ ...sender, frame: 'message' in frame ? this.frameOf(frame) : frame });
         return 'message' in opened ? numberedIn(epoch, opened) : opened;
       },
     };
