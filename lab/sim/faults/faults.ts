@@ -122,7 +122,13 @@ type Forgetting = {
   /** The replica is isolated or mute for this long before it crashes, so that no peer sees its last signatures. */
   readonly unheardMs: number;
   readonly unheard: 'alone' | 'mute';
-} /** The sign-state is lost and replaced by a quarantined one. The log is kept, wiped, or restored to its state at `copiedAt`. */ & (
+} & StateLoss;
+
+type StateLoss =
+  /**
+   * The sign-state is lost and replaced by a quarantined one.
+   * The log is kept, wiped, or restored to its state at `copiedAt`.
+   */
   | {
       readonly kind: 'amnesia';
       readonly log: 'wiped' | 'kept' | 'older';
@@ -134,8 +140,7 @@ type Forgetting = {
    * The whole disk silently returns to its state at `copiedAt`. The replica may notice (REC-9);
    * otherwise the operator does when the fault ends.
    */
-  | { readonly kind: 'rollback'; readonly copiedAt: number }
-);
+  | { readonly kind: 'rollback'; readonly copiedAt: number };
 
 export type ForgettingFault = Timed & Forgetting;
 export type FaultKind = Fault['kind'];
