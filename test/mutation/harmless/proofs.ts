@@ -23,9 +23,6 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
     'protocol/epoch/successor.ts checkContinuity: height !== null => true',
     'protocol/epoch/successor.ts epochMismatch: height !== null => true',
   ],
-  'No member has the name null, so the second half refuses too.': [
-    'protocol/epoch/successor.ts unauthorised: own === null => false',
-  ],
   'The line before notes the problem, and the piece is refused whatever kind stands here.': [
     'protocol/verify/evidence.ts readStatement: isStatementKind(kind) => true',
   ],
