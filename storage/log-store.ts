@@ -358,8 +358,24 @@ class Log implements LogStore {
       let next = heights.from - CERTIFIED_RUN_MAX;
       await this.#clearDamage({ from: next, to: heights.from - 1 });
       while (next < heights.from) next = await this.#runRead((reader) => checkBlocks(reader, next));
+      if (isNew && frontiers.length === 0) await this.#restoreFrontiers(blocks);
     }
     return blocks.length === offered.length ? 'stored' : 'unprovable';
+  }
+
+  /**
+   * [SEG-3] Stores the frontiers of filled blocks, after the blocks below them have left a gap without a fill.
+   * No later fill could compute those frontiers, and the inclusion proofs of older blocks need them too.
+   */
+  async #restoreFrontiers(blocks: readonly FilledBlock[]): Promise<void> {
+    const frontiers = await this.#runRead((reader) => computeFrontiersAfterFill(reader, blocks));
+    if (frontiers.length === 0) return;
+
+    await this.#enqueueBatch(() => {
+      const batch = new Batch();
+      for (const { size, hashes } of frontiers) batch.put(keys.tree(size), ...hashes);
+      return this.#commitBatch(batch, { batch, decided: [], certified: new Map() });
+    });
   }
 
   /** [DMG-3] Has the engine drop the damaged bytes of these blocks, and shows the new ones if they can be read. */

@@ -7,6 +7,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
+import { toHex } from '../../crypto/bytes.ts';
 import { crc32 } from '../../crypto/crc32.ts';
 import { BundleSearch } from '../../daemon/gateway/bundle-search.ts';
 import { Random } from '../../lab/sim/random.ts';
@@ -35,7 +36,7 @@ import {
   scrub,
   writeChain,
 } from '../support/sealed-log.ts';
-import { chain, chainId, digestsOf, keysIn, sha256 } from '../support/storage-compliance.ts';
+import { chain, chainId, chunk, digestsOf, keysIn, reset, sha256 } from '../support/storage-compliance.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -402,4 +403,35 @@ t.test('[SEG-3] a file that is found damaged while it is pruned does not stay da
   await Promise.all([catalog.remove(oldest), catalog.markDamaged(oldest)]);
   await catalog.markDamaged(oldest);
   t.equal(catalog.damaged.size, 0);
+});
+
+t.test('[SEG-3] [LOG-18] a peer that skips the first block of a gap cannot destroy inclusion proofs', async (t) => {
+  // A proof can do without one frontier, so this file must be long enough to lose several.
+  const long = chain(700).map((block) => ({
+    ...block,
+    certificate: block.height % 2 === 0 ? block.hash : null,
+    bundles: digestsOf(block.height),
+  }));
+  const head = long.at(-1)!;
+  const volume = new MemoryVolume();
+  const log = await openLog(volume.open(), { ...healing, segmentBytes: 260_000 });
+  await log.write([chunk(head.height, 0), reset(head)]);
+  await log.fill(long);
+  await log.seal();
+
+  const readProofs = (from: LogStore) =>
+    Promise.all([1, 300, 500].map((height) => from.readInclusionProof(asHeight(height), head.height)));
+  const proofs = await readProofs(log);
+  t.notOk(proofs.includes(undefined));
+
+  volume.damage(volume.segmentNames[0]!, (bytes) => bytes.subarray(0, bytes.indexOf(long[19]!.bytes.header)));
+  await scrub(log);
+  t.match(log.gaps, [{ from: 19 }], 'block 19 has lost only its proof');
+
+  for (let from = 20; log.gaps.length > 0; from += 128)
+    ok((await log.fill(long.slice(from - 1, from + 128))) === 'stored');
+  await log.seal();
+
+  const healed = await readProofs(await openLog(volume.afterCrash().open()));
+  for (const [i, proof] of proofs.entries()) t.same(healed[i]?.path.map(toHex), proof?.path.map(toHex));
 });
