@@ -134,8 +134,10 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
   if (cached !== undefined && equalBytes(cached.hash, hash)) return cached.bytes;
 
   if (gapAt(context.view.sealed, height) !== undefined) {
-    const sealed = await readDecided(context, height);
-    return sealed !== undefined && equalBytes(sealed.hash, hash) ? sealed.bytes : undefined;
+    // A peer pays for the bytes of its answer, so a wrong hash must not cost the read of a body.
+    const [entry] = await readEntries(context, height, height);
+    if (entry === undefined || !equalBytes(entry.hash, hash)) return undefined;
+    return (await loadBodies(context, [entry]))[0]?.bytes;
   }
 
   const headerKey = keys.header(height, hash);

@@ -212,3 +212,27 @@ t.test('[SEG-5] the new engine of a pruned log has no gap in its oldest file, an
   t.same([log.gaps, log.hasDamagedSegments], [[], false]);
   await assertWhole(await openLog(volume.afterCrash().open()), lowest);
 });
+
+t.test('[SHARE-1] a request for a sealed height with a wrong hash reads no body', async (t) => {
+  const kv = sealed.afterCrash().open();
+  const { open } = kv.segments!;
+  const reads: Uint8Array[] = [];
+  kv.segments!.open = async (name) => {
+    const file = (await open(name))!;
+    const read: typeof file.read = async (at, bytes) => {
+      const content = await file.read(at, bytes);
+      reads.push(content);
+      return content;
+    };
+    return { ...file, read };
+  };
+
+  const log = await openLog(kv);
+  const { height, hash, bytes } = blocks[6]!;
+  const hasReadBody = () => Buffer.concat(reads).includes(Buffer.from(bytes.body));
+  t.equal(await log.readBlock(height, blocks[7]!.hash), undefined);
+  t.notOk(hasReadBody());
+
+  await log.readBlock(height, hash);
+  t.ok(hasReadBody());
+});
