@@ -36,6 +36,8 @@
                 <!-- A later node may answer with more fields, and with new codes. -->
                 <disallowAdditionalPropertiesIfNotPresent>false</disallowAdditionalPropertiesIfNotPresent>
                 <enumUnknownDefaultCase>true</enumUnknownDefaultCase>
+                <!-- Parameters go by name, so that a new optional parameter breaks no call. -->
+                <useSingleRequestParameter>true</useSingleRequestParameter>
               </configOptions>
             </configuration>
           </execution>

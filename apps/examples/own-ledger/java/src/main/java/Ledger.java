@@ -23,7 +23,7 @@ public class Ledger {
     for (; ; Thread.sleep(1000)) {
       try {
         var node = new TransactionsApi(CLIENT.setBasePath(urls.get(new Random().nextInt(urls.size()))));
-        var answer = node.postTransactionsWithHttpInfo(body, null, 5000L, "none", null);
+        var answer = node.postTransactions(body).timeout(5000L).receipts("none").executeWithHttpInfo();
         if (answer.getStatusCode() == 200) return answer.getData().getHeight();
       } catch (ApiException error) {
         var text = Objects.toString(error.getResponseBody());
@@ -83,7 +83,7 @@ public class Ledger {
     db.setAutoCommit(false);
     for (var observer = new TransactionsApi(CLIENT.setBasePath(url)); ; ) {
       try {
-        var page = observer.deliver(sql("SELECT position FROM reader"), null, null);
+        var page = observer.deliver().after(sql("SELECT position FROM reader")).execute();
         if (!page.getCurrent()) System.err.println("the observer is cut off or behind");
         for (var transaction : page.getTransactions()) apply(transaction.getData());
         sql("UPDATE reader SET position = ?", page.getNext());
