@@ -22,6 +22,7 @@
 // would then have started at or above it.
 
 import { assert } from '../base/assert.ts';
+import { undecidedMax } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Hash, Height } from '../base/types.ts';
 import { CERTIFIED_RUN_MAX } from '../chain/provable.ts';
@@ -52,6 +53,9 @@ export function extendChainToViewBase(s: PbftState): void {
 
   // Catch-up may have decided the base's height in the meantime.
   if (certificate.height <= s.chainState.height) return dropBase(s);
+
+  // The whole path stays in memory, so a replica that is far behind lets catch-up decide the lower blocks first.
+  if (certificate.height - s.chainState.height > undecidedMax(s.parameters)) return;
 
   const path = pathFromHead(s, certificate);
   if (path.kind === 'missing') fetchFromSigners(s, certificate, path, { inTransit: false });

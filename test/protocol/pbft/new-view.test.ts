@@ -2,6 +2,7 @@
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { undecidedMax } from '../../../protocol/base/bounds.ts';
 import { asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { viewBaseOf } from '../../../protocol/pbft/view.ts';
@@ -41,6 +42,7 @@ import {
   said,
   sentKinds,
   signatureOf,
+  small,
   T,
   text,
   viewChange,
@@ -338,6 +340,21 @@ t.test('PBFT-NV-4: a missing base, and then its parent, are fetched by hash from
   t.strictSame(solo.prepares(), []);
   solo.hear(0, { kind: 'block-data', block: one });
   t.strictSame(solo.prepares(), ['1/2']);
+});
+
+t.test('PBFT-NV-4: a replica that is far below the base catches up before it fetches by hash', async (t) => {
+  const solo = new Solo({ n: 7, self: 6, parameters: small }).connect();
+  const blocks = history(solo, undecidedMax(small) + 1);
+  const prepared = solo.certificate('prepare', blocks.at(-1)!, 0, [0, 2, 3, 4, 5]);
+
+  solo.hear(1, solo.newView(1, [{ prepared }]));
+  for (const block of blocks.toReversed()) solo.hear(0, { kind: 'block-data', block });
+  t.equal(solo.core.explain().inFlight, 0, 'the path is one block too long');
+
+  catchUp(solo, blocks.slice(0, 1));
+  for (const block of blocks.toReversed()) solo.hear(0, { kind: 'block-data', block });
+  t.equal(solo.core.explain().inFlight, undecidedMax(small), 'after one decision, the path fits');
+  t.strictSame(solo.prepares(), [`1/${blocks.length}`]);
 });
 
 t.test('PBFT-NV-4, A6: a block that a quorum prepared and nobody showed is fetched from them', async (t) => {
