@@ -38,14 +38,19 @@ export const peerQuotaFraction = (
 ): number => (members.length - 1) * Math.max(bundles / STORE.bundles, cost / STORE.cost);
 
 /** Returns the share of a block that the bundle takes, by the limit that it comes nearest to. */
-export function blockShareOf({ parameters }: SharedState, { payload, transactions, sequence }: SignedBundle): number {
+export function exactBlockShareOf({ parameters }: SharedState, bundle: SignedBundle): number {
+  const { payload, transactions, sequence } = bundle;
   return Math.max(
     payload.length / parameters.blockBytesMax,
     transactions.length / blockTransactionsMax(parameters),
     1 / parameters.blockBundlesMax,
-    sequence === 1 ? 1 / BLOCK_OPENINGS_MAX : BLOCK_SHARE_MIN,
+    sequence === 1 ? 1 / BLOCK_OPENINGS_MAX : 0,
   );
 }
+
+/** Returns the share of a block that the bundle counts as: its exact share, but at least BLOCK_SHARE_MIN. */
+export const blockShareOf = (s: SharedState, bundle: SignedBundle): number =>
+  Math.max(exactBlockShareOf(s, bundle), BLOCK_SHARE_MIN);
 
 /** Queues a pooled bundle for sending, unless it already waits or has left. */
 export function enqueueForSending({ queue }: SharedState, bundle: SignedBundle): void {

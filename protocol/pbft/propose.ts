@@ -4,9 +4,10 @@
 // A primary proposes only after its vote guard has recorded that it leads the view. After a restart it never leads that
 // view again. So a proposal can leave at once, without waiting for a write, and still never has a rival.
 //
-// The lanes (lanes.ts) get equal shares of each block, and take turns in being first. A lane offers its settled
-// batches, and unsettled ones within its credit. Each bundle is tried against the chain state, so the block is always
-// valid. The proposal travels as a compact block, which only names the bundles (compact-block.ts).
+// The lanes (lanes.ts) take turns in being first. The first lane may fill half of the block, and all lanes get equal
+// shares of the rest. A lane offers its settled batches, and unsettled ones within its credit. Each bundle is tried
+// against the chain state, so the block is always valid. The proposal travels as a compact block, which only names the
+// bundles (compact-block.ts).
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asReplicaId, type Hex, hexOf, plus, type ReplicaId } from '../base/types.ts';
@@ -17,6 +18,7 @@ import type { BlockProblem } from '../engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX, sessionKey } from '../engine/client-sessions.ts';
 import { isSmallBlockDueOrSchedule } from '../engine/pacing.ts';
 import { baseQuorumRoundTripMs, wasUplinkFull } from '../engine/paths.ts';
+import { exactBlockShareOf } from '../engine/send-queue.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { CompactBlock } from '../wire/replica-messages.ts';
 import { isAnyUplinkSaturated, nextPacedSendAt } from './broadcast.ts';
@@ -44,6 +46,12 @@ const BLOCK_BYTES = 830;
  * thousands of them, and no peer pays for the work of a proposal.
  */
 const RETRIES_MAX = 32;
+/**
+ * [LANE-6] This share of a block is reserved for the lane that is first. Neither other lanes nor early bundles that
+ * follow their predecessors out of turn may take it. So each lane gets half a block in every n blocks, which is the
+ * rate at which its batches become due (LANE-8).
+ */
+const FIRST_LANE_SHARE = 1 / 2;
 
 /** The bundles of the next block. */
 interface BundleSelection {
@@ -175,6 +183,9 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
   const readyByOwner = members.map(({ id }) => proposableBatchesOf(s, id));
   const chosenDigests = new Set<Hex>();
   const invalidCounts = new Map<ReplicaId, number>();
+  let outOfTurnShare = 0;
+  /** The successors that would take the first lane's share. They get the room that the lanes leave. */
+  const postponedSuccessors: Parameters<typeof offerBundle>[] = [];
 
   /** Records when to try an invalid bundle again: after its predecessor, or after the next heartbeat. */
   function deferInvalidBundle(batch: HeldBatch, bundle: SignedBundle, problem: BlockProblem | 'disk-low'): void {
@@ -233,7 +244,12 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
     used = { bytes, transactions, openings };
 
     const successor = releaseNextInSession(bundle);
-    return successor === undefined || offerBundle(...successor);
+    if (successor === undefined) return true;
+
+    outOfTurnShare += exactBlockShareOf(s, successor[1]);
+    if (outOfTurnShare <= 1 - FIRST_LANE_SHARE) return offerBundle(...successor);
+    postponedSuccessors.push(successor);
+    return true;
   }
 
   const owners = members.map(({ id }) => asReplicaId((id + s.lanes.firstLane) % members.length));
@@ -248,10 +264,14 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
     const open = [...batch.openBundles].filter(([digest]) => isProposableBundle(s, batch, digest));
     const fits = open.every(([, index]) => offerBundle(batch, batch.bundles[index]!)); // an index of the batch
 
-    if (choice.bundles.size > countBefore) lane.blocks += batch.blocks;
+    // The first lane is the first that gives a bundle. Its reserved share does not count.
+    const uncountedShare = countBefore === 0 ? FIRST_LANE_SHARE : 0;
+    if (choice.bundles.size > countBefore) lane.blocks += batch.blocks - uncountedShare;
     if (!fits || lane.ready.length === 0) lanes.splice(lanes.indexOf(lane), 1);
   }
 
+  // The list grows during this loop, because a chosen bundle appends its own successor.
+  for (const successor of postponedSuccessors) offerBundle(...successor);
   return choice;
 }
 

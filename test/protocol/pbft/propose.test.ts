@@ -39,15 +39,15 @@ t.test('LANE-6: unsettled batches are proposed within the credit, which only set
   );
 });
 
-t.test('LANE-6: the lanes share each block equally, and each is served in its order', async (t) => {
+t.test('LANE-6: the lanes take turns at half a block, share the rest, and are served in their order', async (t) => {
   const solo = replica({ self: 0, parameters: { blockBundlesMax: 3 } });
   const lanes = [5, 3, 1].map((count) => several(solo, count));
   const inputs = lanes.flatMap((lane, i) => lane.map((bundle, number) => heard(i + 1, batch([bundle], { number }))));
   const blocks = proposed(solo.all(...inputs.reverse()));
   const places = blocks.map(({ bundles }) => bundles.map((bundle) => lanes.flat().indexOf(bundle)));
   t.strictSame(places, [
-    [0, 5, 8],
-    [6, 1, 7],
+    [0, 1, 5],
+    [6, 7, 8],
     [2, 3, 4],
   ]);
 });
@@ -182,4 +182,49 @@ t.test('[LANE-13] a copy that waits in another batch does not hold up an orderab
   const lane = [filler, copiesAndRivals, orderable].map((bundles, number) => batch(bundles, { number }));
   const out = solo.all(...lane.flatMap((each) => settled(solo, 3, each)));
   t.strictSame(sizes(out), [orderable.length], 'the backups time the last batch');
+});
+
+t.test("[LANE-6] large successors in another lane do not use up a lane's turn", async (t) => {
+  const solo = near({ self: 0 });
+  const sessions = Array.from({ length: 20 }, () => newSession(solo));
+  const firsts = sessions.map((session) => session.bundle([text('x')]));
+
+  // Each successor takes almost half a block. Their lane comes first, and has nothing else.
+  const successors = sessions.map((session) => session.bundle([new Uint8Array(130_900), new Uint8Array(130_900)]));
+  solo.all(...successors.flatMap((bundle, number) => settled(solo, 1, batch([bundle], { number }))));
+
+  const [block] = proposed(solo.all(...settled(solo, 2, batch(firsts))));
+  t.equal(block?.bundles.filter((bundle) => firsts.includes(bundle)).length, firsts.length);
+});
+
+t.test('[LANE-6] large batches of other lanes do not end the turn of a lane with small batches', async (t) => {
+  const solo = near({ self: 0 });
+  const small = several(solo, 20);
+
+  // Two of these bundles leave room for only a few small ones.
+  const half = () => newSession(solo).bundle([new Uint8Array(130_900), new Uint8Array(130_900)]);
+  const lanes = [small, [half()], [half()]].flatMap((lane, i) =>
+    lane.flatMap((bundle, number) => settled(solo, i + 1, batch([bundle], { number }))),
+  );
+
+  const [block] = proposed(solo.all(...lanes));
+  t.equal(block?.bundles.filter((bundle) => small.includes(bundle)).length, small.length);
+});
+
+t.test('[LANE-6] a lane with only invalid bundles does not take the turn of the next lane', async (t) => {
+  const solo = near({ self: 0 });
+  const small = several(solo, 20);
+  const invalid = newSession(solo).bundle([text('x')], { sequence: 9 });
+  const halves = [0, 1].map(() => newSession(solo).bundle([new Uint8Array(130_900), new Uint8Array(130_900)]));
+
+  // The successor follows the first small bundle out of turn, and the other half comes in the turn of its own lane.
+  const session = newSession(solo);
+  const first = session.bundle([text('x')]);
+  const successor = session.bundle([new Uint8Array(130_900), new Uint8Array(130_900)]);
+  const lanes = [[invalid, successor], [first, ...small], halves].flatMap((lane, i) =>
+    lane.flatMap((bundle, number) => settled(solo, i + 1, batch([bundle], { number }))),
+  );
+
+  const [block] = proposed(solo.all(...lanes));
+  t.equal(block?.bundles.filter((bundle) => small.includes(bundle)).length, small.length);
 });
