@@ -11,6 +11,11 @@
 //     votes says so, and the other backups then relay the compact blocks. They also do so after that primary's view has
 //     ended.
 //
+// An honest primary can exceed the credit too. After a long outage, it may see a batch as settled that the backups have
+// dropped with its reports. If more than f views have failed in a row, one of them had an honest primary. The credit
+// then only delays a block: after T, the backup accepts the block as if it had come with its bundles, and charges the
+// primary. Faulty primaries alone cannot make so many views fail, so they cannot use this to leave a member behind.
+//
 // The signature covers only the header, so a compact block can be altered on its way. A wrong compact block is dropped
 // without blame, and does not keep out that of another peer.
 //
@@ -51,6 +56,8 @@ import { rememberBlock } from './voting.ts';
 
 /** [LANE-7] After this many T without the batches, the whole block is fetched. */
 const AWAITED_TIMEOUTS = 2;
+/** [LANE-7] After this many T beyond the credit of its lanes, a block may be charged to the primary instead. */
+const BEYOND_CREDIT_TIMEOUTS = 1;
 /** [LANE-4] The primary's own copy of a compact block may arrive this many T after a relayed one. */
 const PRIMARY_COPY_TIMEOUTS = 3 / 4;
 /** [LANE-10] A backup asks for relayed compact blocks for this many T. */
@@ -58,20 +65,28 @@ const LACKING_TIMEOUTS = 20;
 /** [LANE-12] The room for fetched blocks returns within this many T. */
 const FETCH_REFILL_TIMEOUTS = 60;
 
-/** [LANE-7] Returns the proposals whose batches are all here, and within the credit. */
+/** [LANE-7] Returns the proposals whose batches are all here, if the lanes or the primary have credit for them. */
 export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   const rebuilt: Verified<PrePrepare>[] = [];
-  for (const [height, { copies }] of s.view.compactBlocks) {
+  const hasHonestPrimaryFailed = s.suspicion.failed > s.quorums.f;
+  for (const { copies, since } of s.view.compactBlocks.values()) {
     for (const [from, signed] of copies) {
       if (signed === null) continue;
-      const batches = usableBatchesOf(s, height, signed.message);
+      const batches = heldBatchesOf(s, signed.message);
       if (batches === null) continue;
+
+      // A relayed copy may be altered, so only the primary's own copy can spend the primary's credit.
+      const isCoveredByLanes = areBatchesUsable(s, signed.message, batches);
+      const isOverdue = hasHonestPrimaryFailed && isOlderThanTimeouts(s, since, BEYOND_CREDIT_TIMEOUTS);
+      const mayChargePrimary = isOverdue && from === signed.sender;
+      if (!isCoveredByLanes && !(mayChargePrimary && tryChargeFullBlock(s, signed.message))) continue;
 
       // Each copy is tried only once, and the first one that matches its header is enough.
       copies.set(from, null);
       const proposal = tryRebuildProposal(s, signed, from, batches);
       if (proposal === null) continue;
 
+      if (isCoveredByLanes) for (const batch of batches) markBatchProposed(s, batch);
       rebuilt.push(proposal);
       break;
     }
@@ -80,16 +95,18 @@ export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   return rebuilt;
 }
 
-/** [LANE-7] Returns the batches that a compact block names. Null while one is missing, or the credit is too small. */
-function usableBatchesOf(s: PbftState, height: Height, message: CompactBlock): HeldBatch[] | null {
+/** [LANE-7] Returns the batches that a compact block names. Null while one is missing. */
+function heldBatchesOf(s: PbftState, message: CompactBlock): HeldBatch[] | null {
   if (!message.batches.every((name) => s.lanes.held.has(name))) return null;
-  const batches = message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
+  return message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
+}
 
+/** [LANE-7] True if the batches of a compact block are within the credit of their lanes, or need no credit. */
+function areBatchesUsable(s: PbftState, { view, header }: CompactBlock, batches: readonly HeldBatch[]): boolean {
   // A block of an earlier view needs no credit, and neither does a height that a quorum has prepared.
-  const isOfEarlierView = message.view < s.view.number;
-  if (isOfEarlierView || isWithinCredit(s, batches)) return batches;
-  const isPrepared = s.view.votes.quorumHash('prepare', height) !== undefined;
-  return isPrepared ? batches : null;
+  const isOfEarlierView = view < s.view.number;
+  if (isOfEarlierView || isWithinCredit(s, batches)) return true;
+  return s.view.votes.quorumHash('prepare', header.height) !== undefined;
 }
 
 /**
@@ -118,7 +135,6 @@ function tryRebuildProposal(
     return null;
   }
 
-  for (const batch of batches) markBatchProposed(s, batch);
   retainForRelay(s, signed);
   return toPrePrepare(signed, block);
 }
@@ -205,7 +221,7 @@ function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
  * [LANE-7] Returns true if the primary's credit covers a proposal that comes with its bundles, and charges it.
  * No batch has those bundles, so they never settle, and the credit comes back only with time.
  */
-export function tryChargeFullBlock(s: PbftState, { header }: Block): boolean {
+export function tryChargeFullBlock(s: PbftState, { header }: Pick<Block, 'header'>): boolean {
   const { view, now } = s;
   const creditMs = 2 * s.parameters.viewTimeoutMs;
   if (view.fullBlocksPaidAt > now + 2 * creditMs) return false;
@@ -261,19 +277,23 @@ export function requestMissingProposals(s: PbftState): void {
 }
 
 /**
- * [LANE-4] At each heartbeat: wants the batches that relayed compact blocks name. Those batches may be unconfirmed at
- * all honest members, and then no report names them. A liar can fill its copy with invented names. So a name counts
- * only if f+1 copies have it, or if the primary's own copy stays away.
+ * [LANE-4] At each heartbeat: wants the batches that waiting compact blocks name. Those batches may be unconfirmed at
+ * all honest members, and then no report names them. A liar can fill its relayed copy with invented names. So a name
+ * counts only if f+1 copies have it, or if the primary's own copy stays away. A name in the primary's own copy counts
+ * once the next block is late, because this replica may have dropped that batch since the copy arrived.
  */
-export function requestBatchesOfRelayedBlocks(s: PbftState): void {
+export function requestBatchesOfWaitingBlocks(s: PbftState): void {
   const primary = primaryOf(s, s.view.number);
-  for (const { since, copies, wantedFrom } of s.view.compactBlocks.values()) {
-    const isWithheld = !copies.has(primary) && isOlderThanTimeouts(s, since, PRIMARY_COPY_TIMEOUTS);
+  for (const [height, { since, copies, wantedFrom }] of s.view.compactBlocks) {
+    const isLate = isOlderThanTimeouts(s, since, PRIMARY_COPY_TIMEOUTS);
+    const isWithheld = isLate && !copies.has(primary);
+    // The names of all heights would not fit the list of missing batches, and would evict each other at each heartbeat.
+    const isHoldingUpChain = isLate && height === acceptedTip(s).height + 1;
     const copyCounts = new Map<BatchName, number>();
 
     for (const [from, signed] of copies) {
       if (signed?.message.view !== s.view.number) continue;
-      const wantsAll = isWithheld && !wantedFrom.has(from);
+      const wantsAll = from === primary ? isHoldingUpChain : isWithheld && !wantedFrom.has(from);
       if (wantsAll) wantedFrom.add(from);
 
       for (const name of new Set(signed.message.batches.filter((each) => !s.lanes.held.has(each)))) {

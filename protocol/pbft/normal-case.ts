@@ -154,7 +154,7 @@ function bufferCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: 
   pending.copies.set(from, signed);
   s.view.compactBlocks.set(height, pending);
 
-  // A relayed copy may name invented batches, so `requestBatchesOfRelayedBlocks` handles those copies later.
+  // A relayed copy may name invented batches, so `requestBatchesOfWaitingBlocks` handles those copies later.
   if (from === sender) requestMissingBatches(s, signed);
 }
 

@@ -21,7 +21,7 @@ import {
   type ReportedNames,
   retransmitLaneReport,
 } from './broadcast.ts';
-import { refillFetchQuota, requestBatchesOfRelayedBlocks } from './compact-block.ts';
+import { refillFetchQuota, requestBatchesOfWaitingBlocks } from './compact-block.ts';
 import { sweepLanes } from './lanes.ts';
 import { fetchWithheldBlocks } from './normal-case.ts';
 import { declineLeadership, updatePrimaryPlacement } from './placement.ts';
@@ -108,7 +108,7 @@ function maybeRunHeartbeat(s: PbftState): void {
 
   sweepLanes(s);
   retransmitLaneReport(s);
-  requestBatchesOfRelayedBlocks(s);
+  requestBatchesOfWaitingBlocks(s);
   refillFetchQuota(s);
 
   s.out.sendTo('all', statusWithLaneReport(s, drainLaneReport(s), choosePeerToAskForNewView(s)));

@@ -2,21 +2,27 @@
 
 import t from 'tap';
 import { asReplicaId } from '../../../protocol/base/types.ts';
+import type { Block } from '../../../protocol/chain/block.ts';
 import {
   batch,
   CREDIT,
   compactBlock,
+  newSession,
   receive,
   relayed,
   reported,
+  settled,
   sized,
   submitted,
   unanswered,
 } from '../../support/core/batches.ts';
 import {
+  asking,
   candidates,
   connected,
   culprits,
+  depose,
+  enter,
   fetches,
   near,
   proposed,
@@ -40,6 +46,10 @@ import {
 t.setTimeout(0);
 
 const blockOf = (solo: Solo, ...sizes: number[]) => solo.block({ bundles: sizes.map((bytes) => sized(solo, bytes)) });
+
+/** Returns a block whose only bundle is three times the credit. */
+const oversizedBlockOf = (solo: Solo) =>
+  solo.block({ bundles: [newSession(solo).bundle([1, 2, 3].map(() => new Uint8Array(CREDIT)))] });
 
 const MISSING = ['ff'.repeat(16)];
 
@@ -101,6 +111,67 @@ t.test('[LANE-7] beyond twice the credit, a vote waits for an honest pass or for
     solo.all(...(release === 'pass' ? solo.reports([1], { passed: names.slice(0, 1) }) : votes('prepare', blocks[2]!)));
     t.equal(solo.prepares().at(-1), '0/3', release);
   }
+});
+
+/** Returns a backup in view 4, whose primary is member 0 again, after one or two failed views. */
+function afterFailedViews(count: 1 | 2): Solo {
+  const solo = near();
+  depose(solo);
+  if (count === 2) {
+    solo.all(...asking(1));
+    suspectedAfter(solo, 20 * T);
+    solo.all(...asking(4));
+  }
+
+  // If nothing waited, the first heartbeat would halve the failed views.
+  solo.all(...settled(solo, 2, batch([sized(solo)])));
+  enter(solo, 4);
+  return solo;
+}
+
+/** The batch of the block arrives in lane 1, and the primary of view 4 proposes the block. */
+const proposeInView4 = (solo: Solo, block: Block): Out =>
+  solo.hear(0, compactBlock(block, [receive(solo, 1, block.bundles)], 4));
+
+// Seed 81030101 stood still under one honest primary after another, which saw dropped batches as settled.
+t.test('[LANE-7] after more than f failed views, a block beyond the credit counts as a whole proposal', async (t) => {
+  const solo = afterFailedViews(2);
+  for (let i = 0; i < 3; i++) proposeInView4(solo, oversizedBlockOf(solo));
+
+  solo.wait(T);
+  t.strictSame(solo.prepares(), []);
+  solo.wait(T / 2);
+  t.strictSame(solo.prepares(), ['4/1'], 'the first block has used up the credit of the primary');
+});
+
+t.test('[LANE-7] after only f failed views, such a block gets no vote', async (t) => {
+  const solo = afterFailedViews(1);
+  proposeInView4(solo, oversizedBlockOf(solo));
+  solo.wait(3 * T);
+  t.strictSame([solo.view, solo.prepares()], ['4', []]);
+});
+
+t.test("[LANE-7] a block that is charged to the primary takes no lane's credit", async (t) => {
+  const solo = afterFailedViews(2);
+  proposeInView4(solo, oversizedBlockOf(solo));
+  solo.wait(1.5 * T);
+  proposeInView4(solo, blockOf(solo, CREDIT));
+  t.strictSame(solo.prepares(), ['4/1', '4/2']);
+});
+
+t.test('[LANE-4] a batch that is dropped while its block waits is wanted again, if that block is next', async (t) => {
+  const solo = near();
+  const blocks = [blockOf(solo, 1, 1), blockOf(solo, 1, 1)];
+  const names = blocks.map(({ bundles }) => receive(solo, 1, bundles.slice(0, 1)));
+
+  // An unsettled batch is kept for 20 T.
+  solo.wait(19.75 * T);
+  solo.all(...blocks.map((block, i) => heard(0, compactBlock(block, [names[i]!, ...MISSING]))));
+  const wanted = reported(solo.wait(1.5 * T), 'wanted');
+  t.strictSame(
+    names.map((name) => wanted.includes(name)),
+    [true, false],
+  );
 });
 
 t.test('[LANE-7] a primary cannot avoid the credit by sending whole blocks', async (t) => {
