@@ -1,7 +1,10 @@
-// The simulator's check that a member sends as its own only a batch that it has just made, or has a reason for.
+// The simulator's check that a member sends or reports only a batch that it has just made, or has a reason for.
 
 import t from 'tap';
+import { native } from '../../crypto/native.ts';
 import { LaneChecks } from '../../lab/sim/checks/lane-checks.ts';
+import { asReplicaId } from '../../protocol/base/types.ts';
+import { nameOf } from '../../protocol/pbft/lanes.ts';
 import { Pbft } from '../../protocol/pbft/pbft.ts';
 
 const VIEW_TIMEOUT_MS = 500;
@@ -17,11 +20,11 @@ const epochOf = (...nodes: number[]) => ({
 });
 
 // Casts: the checks read only these few fields of a replica, a frame and a step.
-function replicaAt(node: number, nodes: number[], now: number): never {
+function replicaAt(node: number, nodes: number[], now: number, epoch = 0): never {
   const lanes = { held: new Map(), all: [] };
   const s = {
     self: nodes.indexOf(node),
-    epoch: 0,
+    epoch,
     now,
     lanes,
     quorums: { f: 1 },
@@ -61,4 +64,26 @@ t.test('LANE-11: that member is still caught if it sends a relayed copy as its o
 t.test('LANE-11: so is an owner that sends its old batch again', async (t) => {
   const later = replicaAt(1, [0, 1, 2, 3], 30 * VIEW_TIMEOUT_MS);
   t.throws(() => afterFirstSend().checkStep(later, stepThatSends(batch)), /node-1 sends as its own/);
+});
+
+/** In epoch 0, node-2 gets the owner's batch for epoch 2. Returns a check of node-2's report, 30 T after that. */
+function reportInEpoch(reportEpoch: number): () => void {
+  const checks = afterFirstSend();
+  const receiverAt = (now: number, epoch: number) => replicaAt(2, [0, 1, 2, 3], now, epoch);
+  const message = { ...batch, epoch: 2 };
+  checks.recordArrival(OWNER, receiverAt(0, 0), { sender: OWNER, message } as never, false);
+  for (let epoch = 0; epoch < reportEpoch; epoch++) checks.checkStep(receiverAt(0, epoch), stepThatSends());
+
+  const report = { held: [nameOf(native, asReplicaId(OWNER), batch as never)], passed: [] };
+  const later = receiverAt(30 * VIEW_TIMEOUT_MS, reportEpoch);
+  return () => checks.checkStep(later, stepThatSends({ kind: 'status', report }));
+}
+
+// In seed 81030163 the inbox opened such a frame only in epoch 1, and then kept it for epoch 2.
+t.test("LANE-11: an owner's batch for the epoch after the next is a reason when that epoch begins", async (t) => {
+  t.doesNotThrow(reportInEpoch(2));
+});
+
+t.test('LANE-11: a member that reports that batch only in a still later epoch is caught', async (t) => {
+  t.throws(reportInEpoch(3), /node-2 reports the batch/);
 });

@@ -140,8 +140,10 @@ export class LaneChecks {
     if (s === null || this.#network.byzantine.has(replica.id)) return;
     const member = this.#historyOf(replica.id);
 
-    // [EPO-22] A frame of the next epoch waits for that epoch.
-    const isEarly = ({ message }: Arrival) => epochOfMessage(message) === s.epoch + 1 || ready.ended !== null;
+    // [EPO-22] A frame of the next epoch waits for that epoch. The inbox may open a frame only after the current epoch
+    // has ended, so a frame of the epoch after the next can wait too.
+    const awaitedEpochs: readonly (number | null)[] = [s.epoch + 1, s.epoch + 2];
+    const isEarly = ({ message }: Arrival) => awaitedEpochs.includes(epochOfMessage(message)) || ready.ended !== null;
     const taken = member.arrivals;
     member.arrivals = taken.filter(isEarly);
     if (replica.inputFilter !== null) this.#filtered.add(s.lanes);
