@@ -5,10 +5,16 @@
 // and only one replica salvages each of them. So some blocks that users have receipts for are decided in no log, and
 // only the locks in the sign-states remember them. The chain must go on from those blocks, and all other checks still
 // apply.
+//
+// A key that has signed in the next epoch never votes in the earlier one again. So that key cannot help to decide the
+// earlier epoch's last block anew (SECURITY.md). If no damaged log would keep that block, one replica with such a key
+// loses nothing.
 
 import { toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
+import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import { isExcused } from '../checks/excuses.ts';
 import { fail } from '../failure.ts';
 import type { Random } from '../random.ts';
@@ -29,6 +35,17 @@ function drawKeepers(cluster: Cluster, healed: readonly number[], random: Random
   return new Map([...holders].map(([hash, ids]) => [hash, random.pick(ids)]));
 }
 
+/** Returns a replica whose key has signed in an epoch that none of these copies of the logs reaches, or undefined. */
+function findSignerBeyond(cluster: Cluster, healed: readonly number[], copies: readonly SimDisk[]): number | undefined {
+  const reached = Math.max(
+    ...copies.map((copy) => epochOfLog(native.sha256, cluster.genesis, copy.copy().recover()).epoch),
+  );
+  const signedEpochOf = (id: number) => cluster.nodes[id]!.guard.durable.marks.epoch;
+
+  const [latest] = healed.toSorted((a, b) => signedEpochOf(b) - signedEpochOf(a));
+  return latest !== undefined && signedEpochOf(latest) > reached ? latest : undefined;
+}
+
 /** Adds the damaged replicas to `faulty`. Clients must keep submitting. */
 export function checkLostTails(
   cluster: Cluster,
@@ -47,7 +64,11 @@ export function checkLostTails(
   cluster.remark('the logs of all replicas are damaged');
   for (const id of healed) cluster.crash(id);
   const keepers = drawKeepers(cluster, healed, random);
+  const spared = findSignerBeyond(cluster, healed, copies);
+  if (spared !== undefined) cluster.remark(`node-${spared} has signed in a later epoch, and keeps its log`);
+
   for (const [index, id] of healed.entries()) {
+    if (id === spared) continue;
     const node = cluster.nodes[id]!;
     const copy = copies[index]!;
     const salvaged = blocksOf(node.disk)
