@@ -3,6 +3,8 @@
 
 import t from 'tap';
 import { type Smuggling, smuggle } from '../../lab/sim/faults/smuggler.ts';
+import { watchLanes } from '../../lab/sim/trials/authority-and-lanes.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
 import { overload } from '../support/core/overload.ts';
 
 t.setTimeout(0);
@@ -29,4 +31,14 @@ t.test('PBFT-VC-1: a primary that proposes batches and withholds them is replace
   const { cluster, rate } = withLiar(0, 'withholds', 2_000);
   t.not(cluster.primary, 0);
   t.ok(rate > 0);
+});
+
+// In seed 951343168, the primary got a signature that only a cluster with stand-ins accepts.
+t.test('with real signatures, the lie twice gives no honest member an invalid bundle', async (t) => {
+  const cluster = new Cluster({ n: 4, realSignatures: true });
+  watchLanes(cluster);
+  smuggle(cluster, 3, 'twice');
+
+  t.doesNotThrow(() => cluster.run(1_000));
+  t.ok(cluster.chain.size > 0);
 });

@@ -9,7 +9,7 @@ import { NAMES_MAX } from '../../../protocol/wire/limits.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient, validForIn } from '../users/clients.ts';
 import type { Cluster } from '../world/cluster.ts';
-import { standInKey } from '../world/signatures.ts';
+import { standInCrypto, standInKey } from '../world/signatures.ts';
 
 /** Each lie, with the words for a trace. */
 export const SMUGGLINGS = {
@@ -59,7 +59,8 @@ export function smuggle(cluster: Cluster, liar: number, how: Smuggling): void {
 
 /**
  * Gives the liar and the primary a bundle with one signature, and the others a second one.
- * A cluster with stand-ins accepts both.
+ * A cluster with stand-ins accepts both. With real signatures, every member gets the real one: `submit` skips the
+ * client API's check, so an honest member would pass an invalid signature on.
  */
 function signTwice(cluster: Cluster, liar: number): void {
   const { genesis } = cluster;
@@ -68,7 +69,7 @@ function signTwice(cluster: Cluster, liar: number): void {
     cluster.after(i * TWICE_SIGNED.everyMs, () => {
       const bundle = client.bundle([Uint8Array.of(0x61)], { validUntil: cluster.chain.size + validForIn(genesis) });
       const signature = standInKey('smuggler').sign(bundleSigningBytes(genesis.chainId, bundle.digest));
-      for (const id of cluster.live())
-        cluster.submit(id, id === liar || id === cluster.primary ? { ...bundle, signature } : bundle);
+      const twin = cluster.crypto === standInCrypto ? { ...bundle, signature } : bundle;
+      for (const id of cluster.live()) cluster.submit(id, id === liar || id === cluster.primary ? twin : bundle);
     });
 }
