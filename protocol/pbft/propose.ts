@@ -31,6 +31,7 @@ import {
   laneOf,
   markBatchProposed,
   STUCK_TIMEOUTS,
+  totalBlockShareOf,
 } from './lanes.ts';
 import type { HeldBatch } from './lanes-state.ts';
 import { acceptedTip, type PbftState } from './state.ts';
@@ -264,9 +265,11 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
     const open = [...batch.openBundles].filter(([digest]) => isProposableBundle(s, batch, digest));
     const fits = open.every(([, index]) => offerBundle(batch, batch.bundles[index]!)); // an index of the batch
 
+    // Only chosen bundles count, because a client can fill an honest lane with bundles that are not valid yet.
+    const chosen = batch.bundles.filter((bundle) => choice.bundles.get(bundle) === batch);
     // The first lane is the first that gives a bundle. Its reserved share does not count.
     const uncountedShare = countBefore === 0 ? FIRST_LANE_SHARE : 0;
-    if (choice.bundles.size > countBefore) lane.blocks += batch.blocks - uncountedShare;
+    if (choice.bundles.size > countBefore) lane.blocks += totalBlockShareOf(s, chosen) - uncountedShare;
     if (!fits || lane.ready.length === 0) lanes.splice(lanes.indexOf(lane), 1);
   }
 

@@ -228,3 +228,19 @@ t.test('[LANE-6] a lane with only invalid bundles does not take the turn of the 
   const [block] = proposed(solo.all(...lanes));
   t.equal(block?.bundles.filter((bundle) => small.includes(bundle)).length, small.length);
 });
+
+t.test("[LANE-6] the early bundles that stay in a batch do not use up their lane's turn", async (t) => {
+  const solo = near({ self: 0 });
+  const small = several(solo, 20);
+  const half = () => newSession(solo).bundle([new Uint8Array(130_900), new Uint8Array(130_900)]);
+
+  // Each of these batches counts as almost half a block, but only its small bundle is valid yet.
+  const early = () => newSession(solo).bundle([new Uint8Array(120_000), new Uint8Array(120_000)], { sequence: 2 });
+  const mostlyEarly = [0, 1].map(() => [...several(solo, 1), early()]);
+  const lanes = [[...mostlyEarly, small], [[half()]], [[half()]]].flatMap((lane, i) =>
+    lane.flatMap((bundles, number) => settled(solo, i + 1, batch(bundles, { number }))),
+  );
+
+  const [block] = proposed(solo.all(...lanes));
+  t.equal(block?.bundles.filter((bundle) => small.includes(bundle)).length, small.length);
+});
