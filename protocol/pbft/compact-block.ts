@@ -69,16 +69,18 @@ const FETCH_REFILL_TIMEOUTS = 60;
 export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   const rebuilt: Verified<PrePrepare>[] = [];
   const hasHonestPrimaryFailed = s.suspicion.failed > s.quorums.f;
-  for (const { copies, since } of s.view.compactBlocks.values()) {
+  for (const [height, { copies, since }] of s.view.compactBlocks) {
     for (const [from, signed] of copies) {
       if (signed === null) continue;
       const batches = heldBatchesOf(s, signed.message);
       if (batches === null) continue;
 
-      // A relayed copy may be altered, so only the primary's own copy can spend the primary's credit.
+      // A relayed copy may be altered, so only the primary's own copy can spend the primary's credit. A later block must
+      // not spend it, because the next block would then wait, and all later blocks with it.
       const isCoveredByLanes = areBatchesUsable(s, signed.message, batches);
       const isOverdue = hasHonestPrimaryFailed && isOlderThanTimeouts(s, since, BEYOND_CREDIT_TIMEOUTS);
-      const mayChargePrimary = isOverdue && from === signed.sender;
+      const isNext = height === acceptedTip(s).height + 1;
+      const mayChargePrimary = isOverdue && isNext && from === signed.sender;
       if (!isCoveredByLanes && !(mayChargePrimary && tryChargeFullBlock(s, signed.message))) continue;
 
       // Each copy is tried only once, and the first one that matches its header is enough.

@@ -144,6 +144,18 @@ t.test('[LANE-7] after more than f failed views, a block beyond the credit count
   t.strictSame(solo.prepares(), ['4/1'], 'the first block has used up the credit of the primary');
 });
 
+t.test("[LANE-7] a later block cannot take the primary's credit from the next block", async (t) => {
+  const solo = afterFailedViews(2);
+  const next = oversizedBlockOf(solo);
+  const lateBatch = batch(next.bundles, { number: 9000 });
+  solo.hear(0, compactBlock(next, [batchName(1, lateBatch)], 4));
+  for (let i = 0; i < 3; i++) proposeInView4(solo, oversizedBlockOf(solo));
+
+  solo.wait(1.25 * T);
+  solo.all(relayed(0, 1, lateBatch));
+  t.strictSame(solo.prepares(), ['4/1']);
+});
+
 t.test('[LANE-7] after only f failed views, such a block gets no vote', async (t) => {
   const solo = afterFailedViews(1);
   proposeInView4(solo, oversizedBlockOf(solo));
