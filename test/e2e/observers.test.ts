@@ -40,6 +40,12 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     const answer = await fetch(`${net.api(name)}/v1/transactions?${query}`, request);
     return { code: answer.status, ...JSON.parse(await answer.text()) };
   };
+  /** [FINAL-1] Posts again after a 503, as a user does: a ready observer may still be fetching a block. */
+  const finalAnswerTo = (body: string, name = 'left') =>
+    eventually(`${name} gives a final answer to "${body}"`, async () => {
+      const answer = await post(body, '', name);
+      return answer.code !== 503 && answer;
+    });
   /** Has the application of an observer submit, and returns what the node has answered. */
   const own = async (name: string, what: string): Promise<number[] | string> => {
     // The node answers equal questions once for each block, so each question differs.
@@ -76,6 +82,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   );
   await grant('net/left/replica.key', 'left');
   await Promise.all(['left', 'right'].map(isReady));
+  await Promise.all(sources.map(({ name }) => net.isClose(name, 'node-1')));
 
   step(t, 'HTTP needs a grant, and then answers in all three modes');
   const { stdout, stderr } = await net.ok(
@@ -89,7 +96,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     'net/left/config.json',
   );
   token = /synod_\S+/.exec(stdout)![0];
-  t.match(await post('early'), { code: 403, error: { code: 'not-granted' } });
+  t.match(await finalAnswerTo('early'), { code: 403, error: { code: 'not-granted' } });
   await grant(/\b[0-9a-f]{64}\b/.exec((stdout + stderr).replace(token, ''))![0], 'shop');
   await eventually('left knows the grant', async () => (await post('first')).code === 200);
   const accepted = await post('second', 'wait=accepted');
@@ -105,7 +112,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     await post(wait.padEnd(20_000), `wait=${wait}`);
     t.equal((await firstCopies()) - before, copies, `[RLY-5] the copies of a large bundle with wait=${wait}`);
   }
-  t.match(await post('bad'), { code: 422, error: { code: 'app-refused' } });
+  t.match(await finalAnswerTo('bad'), { code: 422, error: { code: 'app-refused' } });
   const ledger = new LedgerClient({ genesis, url: net.api('left'), token, timeoutMs: 120_000 });
   t.match(await ledger.as(users.bank).send({ to: users.alice.id, amount: 5 }), { status: 'applied' });
   t.match(await ledger.value(users.alice.id), { value: 5 }, 'a fresh read');
@@ -118,8 +125,8 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   await isReady('inner');
   await net.isClose('inner', 'left');
   cpSync(path('left/data/tokens'), path('inner/data/tokens'), { recursive: true });
-  t.match(await post('bad', '', 'inner'), { code: 422, error: { code: 'app-refused' } });
-  t.match(await post('third', '', 'inner'), { code: 200 });
+  t.match(await finalAnswerTo('bad', 'inner'), { code: 422, error: { code: 'app-refused' } });
+  t.match(await finalAnswerTo('third', 'inner'), { code: 200 });
 
   step(t, "the application submits in order, if its node's key has a grant");
   const heights = await own('left', 'submit/3000');
@@ -130,6 +137,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   );
   const [tick = 0] = await own('left', 'tick');
   t.ok(Number(tick) > heights.at(-1)!);
+  await net.isClose('right', 'left');
   t.equal(await own('right', 'submit/1'), 'not-granted');
 
   step(t, 'the SDK and `synod submit` need a grant');
