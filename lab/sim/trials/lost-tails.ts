@@ -64,7 +64,8 @@ export function checkLostTails(
   cluster.remark('the logs of all replicas are damaged');
   for (const id of healed) cluster.crash(id);
   const keepers = drawKeepers(cluster, healed, random);
-  const spared = findSignerBeyond(cluster, healed, copies);
+  const signer = findSignerBeyond(cluster, healed, copies);
+  const spared = isExcused('signed-in-later-epoch', signer !== undefined) ? signer : undefined;
   if (spared !== undefined) cluster.remark(`node-${spared} has signed in a later epoch, and keeps its log`);
 
   for (const [index, id] of healed.entries()) {

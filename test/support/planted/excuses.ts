@@ -434,6 +434,27 @@ const TRIAL_SCENES = {
       checkLostTails(stage, ALL, new Random(1), faulty);
     },
   },
+  'signed-in-later-epoch': {
+    fault: 'the end of the epoch never gets from the whole log to the other replicas',
+    caughtBy: /^damage-heals/,
+    isSlow: true,
+    play(isPlanted) {
+      const stage = new Stage({ operators: true });
+      const change = new Operators(stage).bundle([{ change: 'set-parameter', parameter: 'window', value: 3 }]);
+      stage.keepSubmitting([1], 4);
+      stage.pass(2);
+
+      // With this draw, the logs are copied 60 ms apart. So the epoch ends between the last copy and the damage.
+      const random = Object.assign(new Random(1), { next: () => 0.999 });
+      stage.after(181, () => stage.submit(0, change));
+      stage.after(210, () => stage.submitAt(0));
+      if (isPlanted)
+        stage.after(239, () => {
+          stage.partition = [[0], [1, 2, 3]];
+        });
+      checkLostTails(stage, ALL, random);
+    },
+  },
   'blocked-main': {
     fault: 'the remaining main stops again after it has taken over',
     caughtBy: /^keeps-ordering: .* after it had recovered/,
