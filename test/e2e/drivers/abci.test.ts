@@ -202,6 +202,9 @@ if (runsIn('release'))
     const client = await SigningStargateClient.connectWithSigner(net.rpc('node-1'), wallet, {
       broadcastPollIntervalMs: 100,
     });
+    // The Cosmos SDK answers no query before block 1, which the driver orders without any user.
+    await eventually('the application has its first block', () => client.getSequence(address).catch(() => null));
+
     const friend = 'cosmos1pkptre7fdkl6gfrzlesjjvhxhlc3r4gmmk8rs6';
     const amount = [{ denom: 'stake', amount: '1' }];
     const fee = { amount: [], gas: '200000' };
