@@ -36,7 +36,7 @@ import { CoreOutput } from './engine/output.ts';
 import { maybeResumeProposing } from './engine/pacing.ts';
 import { ackAndExpireFlights, onAck, resetPath } from './engine/paths.ts';
 import { uplinkLoad } from './engine/send-queue.ts';
-import { stalledMs, withStall } from './engine/stalls.ts';
+import { primaryWorkMs, stalledMs, withStall } from './engine/stalls.ts';
 import type { EngineState, SharedPeer } from './engine/state.ts';
 import { quorumClockOffset } from './engine/wall-clock.ts';
 import type { MempoolExplanation, UplinkLoad } from './explanation.ts';
@@ -48,7 +48,9 @@ import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wi
 /** The inputs that each protocol handles in its own way. */
 export type ProtocolInput = Exclude<
   Input,
-  { type: 'message' | 'answered' | 'own' | 'bundle' | 'disk' | 'retained' | 'lag' | 'stalled' | 'wall' }
+  {
+    type: 'message' | 'answered' | 'own' | 'bundle' | 'disk' | 'retained' | 'lag' | 'stalled' | 'primary-work' | 'wall';
+  }
 >;
 
 export abstract class Shell {
@@ -152,7 +154,7 @@ export abstract class Shell {
     repayBudgetDebts(s);
 
     // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/explain/adversary.md, A32).
-    const lateMs = now - this.#wakeAt;
+    const lateMs = now - this.#wakeAt - primaryWorkMs(inputs);
     const loopMs = stalledMs(inputs, 'loop');
     this.#recordStall('loop', lateMs > s.parameters.heartbeatMs ? Math.max(lateMs, loopMs) : loopMs);
     this.#recordStall('disk', stalledMs(inputs, 'disk'));
@@ -241,7 +243,8 @@ export abstract class Shell {
       case 'lag':
         s.paths.lagMs = input.ms;
         return;
-      case 'stalled': // handled at the start of the step
+      case 'stalled':
+      case 'primary-work': // both are handled at the start of the step
         return;
       case 'wall': // STALL-3
         s.wallAheadMs = input.aheadMs;

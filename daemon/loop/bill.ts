@@ -40,21 +40,21 @@ export class TurnBill {
 
   /** Runs the step with these inputs, charges every noted frame, and returns the step's Ready. */
   runStepAndCharge(inputs: readonly Input[], step: (observer?: StepObserver) => Ready): Ready {
-    if (this.#costs.size === 0) return step();
-
-    let rulesCost = () => 0;
+    let rulesCost = this.#shares.meterWork('rules');
     const ready = step((signed, isRequested) => {
-      const messageCost = this.#shares.meterWork();
+      const cost = this.#costs.get(signed);
+      const messageCost = this.#shares.meterWork(cost?.from ?? signed.sender);
       return () => {
-        const cost = this.#costs.get(signed);
         if (cost !== undefined) Object.assign(cost, { ms: cost.ms + messageCost(), isRequested });
         // The rules run after the last message.
-        rulesCost = this.#shares.meterWork();
+        rulesCost = this.#shares.meterWork('rules');
       };
     });
 
+    const allRulesMs = rulesCost();
     const hasProgress = ready.records.length + ready.pledges.length + ready.deliver.length > 0;
-    const rulesMs = hasProgress ? 0 : this.#shares.apportionRulesCost(rulesCost(), inputs.length);
+    const isFree = hasProgress || this.#costs.size === 0;
+    const rulesMs = isFree ? 0 : this.#shares.apportionRulesCost(allRulesMs, inputs.length);
     for (const [signed, cost] of this.#costs) this.#chargeSender(signed, cost, cost.ms + rulesMs);
     return ready;
   }

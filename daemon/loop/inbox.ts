@@ -86,6 +86,7 @@ const NO_VOTERS: ReadonlySet<ReplicaId> = new Set();
 const PRIORITY = { usual: 0, afterVotes: 1, inDebt: 2 } as const;
 
 interface QueuedFrame<Frame> extends ReceivedFrame<Frame> {
+  /** [STALL-1] The time of arrival, less all time that had gone into the primary's messages until then. */
   readonly at: number;
   /** Counts the frames of all peers. */
   readonly number: number;
@@ -149,12 +150,15 @@ export class PeerInbox<Frame> {
   get isBehind(): boolean {
     return this.#isBehind;
   }
-  /** When the oldest waiting frame arrived, or null. The backlog of a peer in debt does not count: it is no stall. */
+  /**
+   * [STALL-1] When the oldest waiting frame arrived, or null. Waits that are not this replica's own stall do not count:
+   * the backlog of a peer in debt, and the time that has since gone into the primary's messages.
+   */
   get oldestAt(): number | null {
     const times = [...this.#nonEmptyQueues].flatMap((queue) =>
       this.#isSenderInDebt(queue) ? [] : queue.frames[0]!.at,
     ); // not empty
-    return times.length === 0 ? null : Math.min(...times);
+    return times.length === 0 ? null : Math.min(...times) + (this.#parts.shares?.primaryWorkMs ?? 0);
   }
 
   /**
@@ -186,7 +190,7 @@ export class PeerInbox<Frame> {
     const { from, frame, key } = arrived;
     const kind = decoder.kindOf(frame);
     const queue = this.#queueFor(from, queueNameOf(kind));
-    const readCostMs = shares?.meterFrame(decoder.sizeOf(frame));
+    const readCostMs = shares?.meterFrame(from, decoder.sizeOf(frame));
 
     const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
     if (isFull) onDropped();
@@ -197,7 +201,9 @@ export class PeerInbox<Frame> {
     }
 
     const signed = preview === 'undecoded' ? null : preview;
-    queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed, costMs: readCostMs?.() ?? 0 });
+    const costMs = readCostMs?.() ?? 0;
+    const at = now() - (shares?.primaryWorkMs ?? 0);
+    queue.frames.push({ from, frame, key, at, number: this.#pushed++, signed, costMs });
     queue.bytes += decoder.sizeOf(frame);
     this.#nonEmptyQueues.add(queue);
 
@@ -291,7 +297,7 @@ export class PeerInbox<Frame> {
     if (queue.frames.length === 0) this.#nonEmptyQueues.delete(queue);
 
     const arrived = { from, frame, key };
-    const readCostMs = shares?.meterWork();
+    const readCostMs = shares?.meterWork(from);
     const verified = signed === null ? this.#decodeAndVerify(arrived) : this.#verifyIfWanted(arrived, signed);
     const ms = costMs + (readCostMs?.() ?? 0);
 

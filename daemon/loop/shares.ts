@@ -95,6 +95,7 @@ interface TimeAccount {
 
 export interface SharesParts {
   readonly core: Pick<Core, 'primary' | 'countOldBatches'>;
+  readonly self?: ReplicaId;
   readonly faultyMax: number;
   /** Milliseconds of any clock. */
   readonly now: () => number;
@@ -152,6 +153,7 @@ export class PeerShares {
   readonly #throttled = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
   #contendedAt = Number.NEGATIVE_INFINITY;
   #primary: ReplicaId | undefined;
+  #primaryWorkMs = 0;
 
   constructor(parts: SharesParts) {
     this.#parts = parts;
@@ -160,15 +162,33 @@ export class PeerShares {
     this.#primary = parts.core.primary;
   }
 
-  /** Call this before some work. Returns a function that tells what the work has cost, in ms. */
-  meterWork(): () => number {
+  /**
+   * [STALL-1] The processor time that this backup has spent on its primaries' messages since the start, in ms.
+   * The core's rules count too, because they do the work that those messages leave.
+   */
+  get primaryWorkMs(): number {
+    return this.#primaryWorkMs;
+  }
+
+  /** [STALL-1] Notes processor time that has gone into a peer's message, or into the core's rules. */
+  recordWork(cause: ReplicaId | 'rules', ms: number): void {
+    const { core, self } = this.#parts;
+    if (core.primary !== self && (cause === 'rules' || cause === core.primary)) this.#primaryWorkMs += ms;
+  }
+
+  /** Call this before some work. Returns a function that ends the measurement, and tells the work's cost in ms. */
+  meterWork(cause: ReplicaId | 'rules'): () => number {
     const elapsed = this.#parts.stopwatch();
-    return () => SHARE_PRICES.measured * elapsed();
+    return () => {
+      const ms = elapsed();
+      this.recordWork(cause, ms);
+      return SHARE_PRICES.measured * ms;
+    };
   }
 
   /** Like `meterWork`, for the arrival of a frame. The cost includes the price of the frame's bytes. */
-  meterFrame(bytes: number): () => number {
-    const cost = this.meterWork();
+  meterFrame(from: ReplicaId, bytes: number): () => number {
+    const cost = this.meterWork(from);
     return () => cost() + SHARE_PRICES.frame + SHARE_PRICES.byteIn * bytes;
   }
 

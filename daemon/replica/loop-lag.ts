@@ -5,6 +5,9 @@
 // Two things count as a stall if they exceed a heartbeat: the waiting time of unread frames, and a delay of the event
 // loop. Such delays include garbage collection and pauses of the machine. The core sees by itself if a step is late, so
 // that stall is not reported a second time.
+//
+// Time that has gone into the primary's messages is subtracted from each delay. Otherwise a faulty primary could keep
+// its backups busy, and they would excuse its lateness as their own stall.
 
 import { LoopDelays, RESOLUTION_MS } from '../process/event-loop-delay.ts';
 
@@ -32,9 +35,19 @@ export class LoopLag {
   #knownStallUntil = 0;
   #usualMs = 0;
   #reportedMs = 0;
+  readonly #primaryWorkMs: () => number;
+  /** The total of that work at the last step, at the step before, and before the histogram's oldest delay. */
+  readonly #workAt = { lastStep: 0, stepBefore: 0, histogram: 0 };
 
-  /** `delays`: false in tests that have a clock of their own. */
-  constructor(heartbeatMs: number, { now = () => performance.now(), delays = true } = {}) {
+  /**
+   * `primaryWorkMs` returns the total time that has gone into the primary's messages.
+   * `delays` is false in tests that have a clock of their own.
+   */
+  constructor(
+    heartbeatMs: number,
+    { now = () => performance.now(), primaryWorkMs = (): number => 0, delays = true } = {},
+  ) {
+    this.#primaryWorkMs = primaryWorkMs;
     this.#quietMs = heartbeatMs;
     this.#now = now;
     this.#readAt = now();
@@ -43,22 +56,35 @@ export class LoopLag {
   }
 
   /**
+   * The time that the primary's messages have taken in the last turn and in this one, in whole ms.
+   * A turn reads its frames before `takeStallMs`, so this goes back two calls.
+   */
+  get recentPrimaryWorkMs(): number {
+    return Math.ceil(this.#primaryWorkMs() - this.#workAt.stepBefore);
+  }
+
+  /**
    * Returns the whole milliseconds of stall since the last call. Called for each core step. `lateMs` is the step's
    * delay, which the core sees by itself. `oldestFrameAt` is the arrival time of the oldest unread frame, or null.
    */
   takeStallMs(lateMs: number, oldestFrameAt: number | null): number {
     const now = this.#now();
-    const since = now - this.#reportedAt;
-    this.#reportedAt = now;
+    const workMs = this.#primaryWorkMs();
+    const isStepLate = lateMs - this.recentPrimaryWorkMs > this.#quietMs;
+    const ownMs = now - this.#reportedAt - (workMs - this.#workAt.lastStep);
 
-    if (lateMs > this.#quietMs) {
+    this.#reportedAt = now;
+    this.#workAt.stepBefore = this.#workAt.lastStep;
+    this.#workAt.lastStep = workMs;
+
+    if (isStepLate) {
       // The histogram would report the same stall again.
       this.#knownStallUntil = now + this.#quietMs;
       return 0;
     }
 
-    const behind = oldestFrameAt !== null && now - oldestFrameAt > this.#quietMs;
-    return Math.floor(Math.max(behind ? since : 0, this.#sampleStallMs(now)));
+    const isBehind = oldestFrameAt !== null && now - oldestFrameAt > this.#quietMs;
+    return Math.floor(Math.max(isBehind ? ownMs : 0, this.#sampleStallMs(now)));
   }
 
   /**
@@ -76,11 +102,14 @@ export class LoopLag {
     if (this.#histogram === null || now - this.#readAt < this.#quietMs) return 0;
 
     const ms = this.#histogram.maxMs;
+    const ownMs = ms - (this.#workAt.lastStep - this.#workAt.histogram);
     this.#readAt = now;
     this.#histogram.reset();
+    // The histogram learns of this turn's delay only after the turn.
+    this.#workAt.histogram = this.#workAt.stepBefore;
 
     // Load arrives at once, and a single quiet heartbeat does not end it.
     this.#usualMs += (ms - this.#usualMs) / (ms > this.#usualMs ? RISE_HEARTBEATS : FALL_HEARTBEATS);
-    return ms > this.#quietMs && now > this.#knownStallUntil ? ms : 0;
+    return ownMs > this.#quietMs && now > this.#knownStallUntil ? ownMs : 0;
   }
 }

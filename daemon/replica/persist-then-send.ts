@@ -36,6 +36,8 @@ export interface ReplicaOutputParts {
   readonly guard: Guard;
   readonly meter: Meter;
   readonly logger: Logger;
+  /** [STALL-1] Returns the total time that has gone into the primary's messages, in ms. */
+  readonly primaryWorkMs: () => number;
   /** This replica's pledges, durable and signed: inputs of the next turn. */
   readonly returnToCore: (inputs: readonly Input[]) => void;
   /** Called when a batch is durable in the log. */
@@ -62,7 +64,8 @@ export class ReplicaOutput implements MessageSender {
     const { viewTimeoutMs } = document.parameters;
     this.#persister = new Persister({
       viewTimeoutMs,
-      now: () => performance.now(),
+      // A write seems slow if the event loop is too busy to see its end (STALL-1).
+      now: () => performance.now() - parts.primaryWorkMs(),
       log,
       guard,
       sender: this,

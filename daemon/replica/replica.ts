@@ -144,9 +144,11 @@ export class Replica implements PeerEvents {
     this.document = parts.verify.document;
     this.#head = parts.head;
 
+    const primaryWorkMs = () => this.#shares?.primaryWorkMs ?? 0;
     this.#output = new ReplicaOutput({
       ...parts,
       document: parts.verify.document,
+      primaryWorkMs,
       returnToCore: (inputs) => this.#loop.enqueueFromPersister(inputs),
       onWriteFailed: (error) => this.#stopOnFatalError(error),
     });
@@ -155,7 +157,7 @@ export class Replica implements PeerEvents {
     const faultyMax = quorumsOf(verify.document).f;
     const now = () => performance.now();
     const hasShares = core.primary !== undefined;
-    this.#shares = hasShares ? new PeerShares({ core, faultyMax, now, stopwatch, processorPart }) : undefined;
+    this.#shares = hasShares ? new PeerShares({ core, self, faultyMax, now, stopwatch, processorPart }) : undefined;
     this.#uplinkWatch = new UplinkWatch(core);
 
     this.#inbox = createFrameInbox({
@@ -184,7 +186,7 @@ export class Replica implements PeerEvents {
     });
 
     this.#phaseMeter = new PhaseMeter(meter);
-    this.#loopLag = new LoopLag(verify.document.parameters.heartbeatMs);
+    this.#loopLag = new LoopLag(verify.document.parameters.heartbeatMs, { primaryWorkMs });
     const { sha256 } = parts.crypto;
     this.#fetchServer = new FetchServer({
       log: parts.log,
@@ -296,6 +298,10 @@ export class Replica implements PeerEvents {
 
   /** [STALL-1] [LINK-4] Returns the inputs that tell the core of this process's own stalls, and of its usual delay. */
   #drainStalls(lateMs: number): Input[] {
+    // The core takes a late step for a stall, unless it learns that the primary's messages have caused the delay.
+    const busyMs = lateMs > this.document.parameters.heartbeatMs ? this.#loopLag.recentPrimaryWorkMs : 0;
+    const busy: Input[] = busyMs > 0 ? [{ type: 'primary-work', ms: busyMs }] : [];
+
     const stalls: Stall[] = [
       { type: 'stalled', what: 'loop', ms: this.#loopLag.takeStallMs(lateMs, this.#inbox.oldestAt) },
       { type: 'stalled', what: 'disk', ms: this.#output.takeStallMs() },
@@ -304,7 +310,7 @@ export class Replica implements PeerEvents {
     for (const { what, ms } of reported) this.#parts.meter.count('synod_stalled_seconds_total', { what }, ms / 1_000);
 
     const lagMs = this.#loopLag.takeChangedLagMs();
-    return lagMs === null ? reported : [...reported, { type: 'lag', ms: lagMs }];
+    return lagMs === null ? [...busy, ...reported] : [...busy, ...reported, { type: 'lag', ms: lagMs }];
   }
 
   #onRefused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
@@ -415,7 +421,10 @@ export class Replica implements PeerEvents {
 
   /** Answers a peer's request from the log, and returns the bytes of the answer. */
   async #serveRequest({ to, request, bytesMax }: ServeRequest): Promise<number> {
-    const charge = (ms: number) => this.#shares?.charge(to, 'bulk', ms);
+    const charge = (ms: number, priceMs = 0) => {
+      this.#shares?.recordWork(to, ms);
+      this.#shares?.charge(to, 'bulk', ms + priceMs);
+    };
     try {
       // [SHARE-2] The request may have been queued before its peer got into debt.
       while (!this.#stopped && this.#shares?.checkThrottled(to, 'bulk'))
@@ -426,7 +435,7 @@ export class Replica implements PeerEvents {
       );
       const elapsed = stopwatch();
       const bytes = answer === null || this.#stopped ? 0 : this.#output.signAndSend(to, answer);
-      charge(elapsed() + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes);
+      charge(elapsed(), SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes);
       return bytes;
     } catch (error) {
       // The log has reported its damage, and the peer will ask another member.

@@ -25,3 +25,7 @@ export function stalledMs(inputs: readonly Input[], what: Stall['what']): number
   for (const input of inputs) if (input.type === 'stalled' && input.what === what) ms += input.ms;
   return ms;
 }
+
+/** Returns the reported time that has gone into the primary's messages, in ms. */
+export const primaryWorkMs = (inputs: readonly Input[]): number =>
+  inputs.find((input) => input.type === 'primary-work')?.ms ?? 0;

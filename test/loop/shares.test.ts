@@ -110,7 +110,7 @@ class World {
   }
 
   /** Returns the messages of one turn. If `votes` is set, this replica has just voted. */
-  turn({ votes = true } = {}) {
+  turn({ votes = true, afterDrain = () => {} } = {}) {
     const own = said(this.solo.self, {
       kind: 'commit',
       epoch,
@@ -120,6 +120,7 @@ class World {
     } as const);
     const inputs: Input[] = votes ? [{ type: 'own', signed: own }] : [];
     this.#bill = this.inbox.drainInto(inputs);
+    afterDrain();
     const messages = inputs.filter((input) => input.type === 'message');
     this.solo.all(...messages);
     return messages.map(({ signed }) => signed);
@@ -153,6 +154,19 @@ class World {
 }
 
 const nonce = new Uint8Array(32);
+
+t.test("[STALL-1] a frame's wait is no stall as far as the primary's messages and the rules cause it", async (t) => {
+  for (const [sender, stalledMs] of [
+    [0, 0],
+    [1, 60],
+  ] as const) {
+    const world = new World(3);
+    world.push(sender, world.solo.status());
+    world.coreMs = { message: 60, rules: 40 };
+    world.turn({ afterDrain: () => world.push(2, world.solo.status()) });
+    t.equal(world.now - world.inbox.oldestAt!, stalledMs, `a message of member ${sender}`);
+  }
+});
 
 t.test('[SHARE-1] [SHARE-2] a member that floods gets its share, whatever it sends', async (t) => {
   const floods: Record<string, (world: World) => ReplicaMessage> = {

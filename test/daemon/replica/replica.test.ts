@@ -71,6 +71,9 @@ import { MemoryDisk, type WriteFate } from '../../support/memory-disk.ts';
 // A busy machine is slow, not wrong.
 t.setTimeout(0);
 
+/** The inputs with which the loop reports the real delays of this machine. */
+const TIMING_INPUTS = ['stalled', 'primary-work', 'lag'];
+
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
 /** Long enough for everything that needs no disk and no timer. */
 async function turns(count = 10): Promise<void> {
@@ -282,7 +285,7 @@ class TestCore implements Core {
   get heard(): (number | string)[][] {
     return this.steps.map(({ inputs }) =>
       inputs
-        .filter(({ type }) => type !== 'stalled' && type !== 'lag' && type !== 'wall')
+        .filter(({ type }) => !TIMING_INPUTS.includes(type) && type !== 'wall')
         .map((input) => (input.type === 'message' ? Number(input.signed.sender) : input.type)),
     );
   }
@@ -408,6 +411,7 @@ class Stage {
   speaker(test: { teardown(end: () => unknown): void }) {
     const back: Input[] = [];
     const speaker = new ReplicaOutput({
+      primaryWorkMs: () => 0,
       document: this.verify.document,
       self: asReplicaId(this.self),
       log: this.log,
@@ -1125,10 +1129,7 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
   const called = () =>
     core.steps
       .splice(0)
-      .map(({ inputs, now }) => [
-        now - start,
-        inputs.filter(({ type }) => type !== 'stalled' && type !== 'lag').length,
-      ]);
+      .map(({ inputs, now }) => [now - start, inputs.filter(({ type }) => !TIMING_INPUTS.includes(type)).length]);
   t.strictSame(called(), [[0, 1]], 'at the start, with what the log still serves');
 
   core.isWorthVerifying = () => false;
@@ -1174,6 +1175,30 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
     [270, 0],
     [400, 0],
   ]);
+});
+
+t.test("[STALL-1] the core of a backup learns that its last step went into the primary's messages", async (t) => {
+  for (const isBackup of [true, false]) {
+    const stage = await Stage.open(t);
+    const core = Object.assign(new TestCore(), { primary: asReplicaId(isBackup ? 0 : stage.self) });
+    const time = new Time(t);
+    const start = time.now;
+    core.answer = () => {
+      for (const until = performance.now() + 5; performance.now() < until; );
+      return { wakeAt: asMillis(start + 100) };
+    };
+    const replica = stage.replica(t, core, time.clock);
+    await turns();
+
+    time.now = start + 1_000;
+    replica.onFrame(asReplicaId(1), stage.frame(1, status()));
+    await turns();
+    t.equal(
+      core.steps[1]?.inputs.some(({ type }) => type === 'primary-work'),
+      isBackup,
+    );
+    replica.stop();
+  }
 });
 
 // ---- persist, then send ---------------------------------------------------------------------------------------------

@@ -99,6 +99,29 @@ t.test('STALL-1: a loop reports its lag with frames, except the lag that the cor
   t.equal(lag.takeStallMs(600, 60), 0, 'the core was called late and knows');
 });
 
+t.test("STALL-1: a step that the primary's messages have made late is no stall", async (t) => {
+  for (const [workMs, ms] of [
+    [400, 0],
+    [100, 300],
+  ] as const) {
+    const solo = replica();
+    solo.now = solo.all().wakeAt + 400;
+    solo.all({ type: 'primary-work', ms: workMs });
+    t.equal(solo.core.explain().stalls.loopMs, ms);
+  }
+});
+
+t.test("STALL-1: a loop subtracts the time that has gone into the primary's messages", async (t) => {
+  const clock = { now: 0, workMs: 0 };
+  const lag = new LoopLag(HEARTBEAT, { now: () => clock.now, primaryWorkMs: () => clock.workMs, delays: false });
+  const takeAfter = (ms: number, workMs: number) => {
+    clock.now += ms;
+    clock.workMs += workMs;
+    return lag.takeStallMs(0, 0);
+  };
+  t.strictSame([takeAfter(200, 200), takeAfter(50, 20), takeAfter(50, 0)], [0, 30, 50]);
+});
+
 t.test('STALL-2: only the primary of an active view can give it up', async (t) => {
   const solo = replica();
   solo.all(...asking(1, [1]));
