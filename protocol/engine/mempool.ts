@@ -93,6 +93,8 @@ export class Mempool {
    */
   controlOnly = false;
   readonly #entries = new Map<Hex, MempoolEntry>();
+  /** The entries that hold a control transaction, oldest first. */
+  readonly #controls = new Set<MempoolEntry>();
   /** In round-robin order: a client that was served moves to the end. */
   readonly #clients = new Map<Hex, MempoolClient>();
   /** Admitted since drainNewBundles was last called. */
@@ -123,10 +125,7 @@ export class Mempool {
   /** Takes linear time. */
   explain(chainState: ReadonlyChainState, now: Millis): MempoolExplanation {
     const controls = [];
-    for (const bundle of this.pooledBundles()) {
-      const control = controlIn([bundle]);
-      if (control !== null && controls.push(control) === POOLED_CONTROLS_MAX) break;
-    }
+    for (const { bundle } of this.#controls) if (controls.push(bundle.transactions[0]!) === POOLED_CONTROLS_MAX) break; // its only transaction
 
     const oldest = this.#oldestOrderable(chainState);
     const oldestMs = oldest ? now - Math.max(oldest.arrivedAt, oldest.session.advancedAt ?? 0) : null;
@@ -138,6 +137,11 @@ export class Mempool {
     for (const entry of this.#entries.values())
       if (!entry.isEarly && !this.isPaused(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;
     return undefined;
+  }
+
+  /** [LANE-14] Returns the bundles that hold a control transaction, oldest first. */
+  controlEntries(): Iterable<Pick<MempoolEntry, 'bundle' | 'arrivedAt'>> {
+    return this.#controls;
   }
 
   *pooledBundles(): Generator<SignedBundle> {
@@ -495,6 +499,7 @@ export class Mempool {
 
   load({ entries, clients, fresh, controlOnly }: ReturnType<Mempool['dump']>): void {
     this.#entries.clear();
+    this.#controls.clear();
     this.#clients.clear();
     this.#sources.clear();
     this.#bytes = 0;
@@ -539,11 +544,13 @@ export class Mempool {
     this.#cost += cost;
     this.#bytes += bundle.payload.length;
     this.#entries.set(digestKey(bundle.digest), entry);
+    if (controlIn([bundle]) !== null) this.#controls.add(entry);
   }
 
   #removeEntry(entry: MempoolEntry): void {
     const key = digestKey(entry.bundle.digest);
     this.#entries.delete(key);
+    this.#controls.delete(entry);
 
     const cost = memoryCostOf(entry.bundle);
     this.#bytes -= entry.bundle.payload.length;

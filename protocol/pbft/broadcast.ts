@@ -5,6 +5,10 @@
 // and so slow every lane. Only f lanes can be withheld from an honest peer. So only the f lanes in which a peer wants
 // the most bytes are *binding*: their relays leave first, and only their passes wait.
 //
+// A faulty owner can give a batch to one member long before the others, and that member drops the batch meanwhile. So
+// each fact on which a pass rests expires: a peer's report, and a relay to that peer. A peer that says nothing gets a
+// relay too, because a liar can make an honest member miss a report.
+//
 // A report has only the news since the last one. A frame can be lost, so each heartbeat repeats a few old entries, and
 // a new connection gets all of them.
 
@@ -38,6 +42,7 @@ import {
   isBatchSettled,
   isDelayingChain,
   isOlderThanTimeouts,
+  KEPT_TIMEOUTS,
   laneCreditBytes,
   laneOf,
   laneUsageOf,
@@ -49,17 +54,24 @@ import {
 } from './lanes.ts';
 import type { BatchReports, HeldBatch } from './lanes-state.ts';
 import { AHEAD_BLOCKS, isConnectedToQuorum, type PbftState } from './state.ts';
+import { isNamedByWaitingBlock } from './waiting-blocks.ts';
 
 /**
  * [LANE-2] The own lanes of all members together hold this many windows of blocks. A lane may always hold two blocks.
  */
 const LANE_SIZE = { windowsOfAll: 4, blocksMin: 2 } as const;
-/** [LANE-2] A lane takes wanted batches until it has this many times its share. */
-const WANTED_SHARES = 4;
+/**
+ * [LANE-2] A lane takes a wanted batch until it has this many shares. A passed batch has first had ordinary room at f+1
+ * honest members, which have five shares each. So passed batches add less than ten shares to those five.
+ */
+const LANE_SHARES = { wanted: 4, passed: 15 } as const;
 /** [LANE-3] The most entries that a heartbeat repeats, and the most wants in one report. */
 const REPORTED_MAX = { repeated: 8, wanted: 64 } as const;
-/** [LANE-5] If a peer has let a pass wait in silence, no pass waits for its report for this many T. */
-const SILENT_TIMEOUTS = 20;
+/**
+ * [LANE-3] [LANE-5] In T. A member reports an unsettled batch only in the first half of the time for which it keeps the
+ * batch. So a report promises the batch for the other half, and a pass trusts that promise for a shorter time.
+ */
+const PROMISE_TIMEOUTS = { reported: KEPT_TIMEOUTS.unsettled / 2, trusted: 8 } as const;
 /** [PACE-6] After a pause, this many paced messages may follow the first without a gap. */
 const BURST = 3;
 
@@ -120,28 +132,33 @@ export function broadcastOwnBatches(s: PbftState): void {
 /** [LANE-11] True if the batch has had its turn. Any copy of it then counts as a relay, and nothing confirms it. */
 const isBatchRetired = (s: PbftState, owner: ReplicaId, name: BatchName): boolean => laneOf(s, owner).retired.has(name);
 
-const hasRoomForRequestedBatch = (s: PbftState, owner: ReplicaId): boolean =>
-  laneUsageOf(s, batchesOf(s, owner)).filled < WANTED_SHARES;
-
-/**
- * [LANE-2] True if the lane has room for this copy of a batch. A relay must be wanted.
- * If the batch is already here, only the owner's copy of an unconfirmed relay is of use.
- */
-export function hasRoomForBatch(s: PbftState, owner: ReplicaId, name: BatchName, isRelayed: boolean): boolean {
-  const isRelay = isRelayed || isBatchRetired(s, owner, name);
-  const held = s.lanes.held.get(name);
-  if (held !== undefined && (isRelay || held.confirmedBy !== null)) return false;
-  if (!isRelay && laneUsageOf(s, directBatchesOf(s, owner)).filled < 1) return true;
-
-  const isWanted = held !== undefined || s.lanes.wants.has(name);
-  return isWanted && hasRoomForRequestedBatch(s, owner);
+/** [LANE-2] True if a relay may enter its lane. The backups may time a passed batch, so the primary must have it. */
+function hasLaneRoomForRelay(s: PbftState, owner: ReplicaId, { passers }: BatchReports): boolean {
+  const hasHonestPasser = passers.size > s.quorums.f;
+  return laneUsageOf(s, batchesOf(s, owner)).filled < (hasHonestPasser ? LANE_SHARES.passed : LANE_SHARES.wanted);
 }
 
-/** [SHARE-1] True if an honest member holds this relayed batch, and this replica lacks it and has room for it. */
+/** [LANE-2] True if a copy from the batch's owner takes the owner's room. Otherwise that copy counts as a relay. */
+const hasOwnersRoom = (s: PbftState, owner: ReplicaId, name: BatchName): boolean =>
+  !isBatchRetired(s, owner, name) && laneUsageOf(s, directBatchesOf(s, owner)).filled < 1;
+
+/**
+ * [LANE-2] True if this copy of a batch is to be stored. A wanted batch always is, because its sender counts it as
+ * delivered. If the batch is already here, only the owner's copy of an unconfirmed relay is of use.
+ */
+export function hasRoomForBatch(s: PbftState, owner: ReplicaId, name: BatchName, isRelayed: boolean): boolean {
+  if (s.lanes.wants.has(name)) return true;
+
+  const isConfirmed = (s.lanes.held.get(name)?.confirmedBy ?? null) !== null;
+  return !isConfirmed && !isRelayed && hasOwnersRoom(s, owner, name);
+}
+
+/** [SHARE-1] True if an honest member holds this relayed batch, and this replica wants it and its lane has room. */
 export function isMissingRelay(s: PbftState, { sender: owner, message }: Verified<BundleBatch>): boolean {
   const name = nameOf(s, owner, message);
-  const hasHonestHolder = (s.lanes.missing.get(name)?.holders.size ?? 0) > s.quorums.f;
-  return hasHonestHolder && hasRoomForBatch(s, owner, name, true);
+  const reports = s.lanes.missing.get(name);
+  const hasHonestHolder = reports !== undefined && reports.holders.size > s.quorums.f;
+  return hasHonestHolder && s.lanes.wants.has(name) && hasLaneRoomForRelay(s, owner, reports);
 }
 
 /** [LANE-1] [LANE-11] Stores a peer's batch. Reports it too, unless it is an unconfirmed relay. */
@@ -155,7 +172,7 @@ export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: bo
   if (!hasRoomForBatch(s, owner, name, isRelay)) return;
 
   const batch = s.lanes.held.get(name) ?? storeBatch(s, { name, owner, signed, number, flight: 0, bundles });
-  if (isRelay || isBatchRetired(s, owner, name)) {
+  if (isRelay || !hasOwnersRoom(s, owner, name)) {
     if (!maybeConfirmRelay(s, batch)) bufferUnconfirmedRelay(s, batch);
   } else {
     addBatchToLane(s, batch, 'owner');
@@ -170,7 +187,8 @@ export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: bo
 /** [LANE-11] If f+1 members have lately reported the relay, puts it into its lane, reports it, and returns true. */
 function maybeConfirmRelay(s: PbftState, relay: HeldBatch): boolean {
   const { owner, name } = relay;
-  if (!hasFreshReports(s, relay) || isBatchRetired(s, owner, name) || !hasRoomForRequestedBatch(s, owner)) return false;
+  if (!hasFreshReports(s, relay) || isBatchRetired(s, owner, name) || !hasLaneRoomForRelay(s, owner, relay))
+    return false;
 
   addBatchToLane(s, relay, 'reports');
   addToLaneReport(s, relay);
@@ -199,9 +217,18 @@ export function drainLaneReport({ lanes: { pendingReport } }: PbftState): Report
   };
 }
 
+/** [LANE-3] Returns the batches that may be reported again, because this replica keeps them for long enough. */
+const reportableBatches = (s: PbftState): HeldBatch[] =>
+  allBatches(s).filter(
+    (batch) =>
+      batch.owner === s.self ||
+      isBatchSettled(s, batch) ||
+      !isOlderThanTimeouts(s, batch.at, PROMISE_TIMEOUTS.reported),
+  );
+
 /** [LANE-3] Returns all open entries, for a new connection. */
 export function fullLaneReport(s: PbftState): ReportedNames {
-  const batches = allBatches(s).slice(0, NAMES_MAX);
+  const batches = reportableBatches(s).slice(0, NAMES_MAX);
   const selectNames = (isPassed: boolean) =>
     batches.flatMap(({ name, passers }) => (passers.has(s.self) === isPassed ? name : []));
   return {
@@ -213,7 +240,7 @@ export function fullLaneReport(s: PbftState): ReportedNames {
 
 /** [LANE-3] At each heartbeat: reports a few batches again that have been unsettled or due for a while. */
 export function retransmitLaneReport(s: PbftState): void {
-  const stale = allBatches(s).filter(
+  const stale = reportableBatches(s).filter(
     (batch) => isOlderThanTimeouts(s, batch.announcedAt, 1) && (batch.dueAt !== null || !isBatchSettled(s, batch)),
   );
   stale.sort((a, b) => a.announcedAt - b.announcedAt);
@@ -234,33 +261,40 @@ export function retransmitLaneReport(s: PbftState): void {
 export function onLaneReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: LaneReport): void {
   const { lanes, now } = s;
   const lane = laneOf(s, peer);
+
+  // The passes come first, because a passed batch has more room in its lane (LANE-2).
+  for (const name of passed) trackReportedBatch(s, name, peer).passers.add(peer);
+
   for (const name of [...held, ...passed]) {
     const reports = trackReportedBatch(s, name, peer);
     const isMissing = lanes.missing.has(name);
     if (isMissing) reports.at = now;
     reports.holders.add(peer);
+    reports.reportedAt.set(peer, now);
     lane.wanted.delete(name);
 
     const batch = lanes.held.get(name);
-    if (isMissing || batch?.confirmedBy === null) reports.reportedAt.set(peer, now);
     if (batch?.confirmedBy === null) maybeConfirmRelay(s, batch);
 
     // An honest member holds the batch. It is probably on its way here too, so the request waits a little (LANE-4).
-    const hasHonestHolder = reports.holders.size > s.quorums.f;
-    if (isMissing && hasHonestHolder)
+    if (isMissing && hasFreshReports(s, reports))
       scheduleBatchRequest(s, name, now + s.parameters.viewTimeoutMs / 4 + eventLoopDelayMs(s));
   }
 
-  for (const name of passed) trackReportedBatch(s, name, peer).passers.add(peer);
-
-  for (const name of wanted) {
-    trackReportedBatch(s, name, peer).wanters.add(peer);
-    const batch = lanes.held.get(name);
-    if (batch !== undefined) maybeQueueRelay(s, batch, peer);
-  }
+  for (const name of wanted) recordWant(s, name, peer);
 
   lanes.reviewAt = 0;
   s.mayPropose ||= passed.length > 0;
+}
+
+/** [LANE-4] [LANE-5] Notes that the peer lacks the batch, which cancels its report. Queues a relay if there is one. */
+function recordWant(s: PbftState, name: BatchName, peer: ReplicaId): void {
+  const { wanters, holders } = trackReportedBatch(s, name, peer);
+  const batch = s.lanes.held.get(name);
+  wanters.add(peer);
+  if (peer !== batch?.owner) holders.delete(peer);
+
+  if (batch !== undefined) maybeQueueRelay(s, batch, peer);
 }
 
 /**
@@ -297,8 +331,8 @@ export function scheduleBatchRequest({ lanes }: PbftState, name: BatchName, at: 
   lanes.reviewAt = 0;
 
   const scheduled = lanes.wants.get(name);
-  const isSooner = scheduled === undefined || (scheduled.pauseMs === 0 && at < scheduled.at);
-  if (isSooner) lanes.wants.set(name, { at, pauseMs: 0 });
+  const isSooner = scheduled === undefined || (!scheduled.isRepeat && at < scheduled.at);
+  if (isSooner) lanes.wants.set(name, { at, isRepeat: false });
 }
 
 /** Forgets which batches the peer holds and wants, because it may have restarted. */
@@ -403,31 +437,54 @@ function sendRelay(s: PbftState, peer: ReplicaId, batch: HeldBatch, budgetPart: 
   servedLanes.add(owner);
 }
 
+/** [LANE-5] True if the member has the batch: it is this replica or the owner, or its report can still be trusted. */
+function isFreshHolder(s: PbftState, { owner, holders, reportedAt }: HeldBatch, member: ReplicaId): boolean {
+  if (member === s.self || member === owner) return true;
+  return holders.has(member) && !isOlderThanTimeouts(s, reportedAt.get(member) ?? null, PROMISE_TIMEOUTS.trusted);
+}
+
+/** [LANE-5] True if so many members hold the batch that every honest member has a reason to want it (LANE-4). */
+const isFreshlyHeldByQuorum = (s: PbftState, batch: HeldBatch): boolean =>
+  batch.holders.size >= s.quorums.quorum &&
+  s.members.filter(({ id }) => isFreshHolder(s, batch, id)).length >= s.quorums.quorum;
+
 /**
- * [LANE-5] Returns true if a pass need not wait for this peer any longer.
+ * [LANE-5] Returns true if the pass of a batch that a quorum holds need not wait for this peer any longer.
  * Otherwise schedules a step for the end of the wait, or queues a relay.
  */
 function isPeerServedOrSchedule(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: boolean): boolean {
-  if (batch.holders.has(peer)) return true;
+  if (isFreshHolder(s, batch, peer)) return true;
+  const quorumAt = batch.quorumAt ?? s.now;
 
-  const { viewTimeoutMs } = s.parameters;
-  const lane = laneOf(s, peer);
+  // Before a quorum held the batch, the peer may have dropped a relay as unwanted or unconfirmed.
   const relayedAt = batch.relayedAt.get(peer);
-  if (relayedAt !== undefined) return s.out.isDueOrSchedule(relayedAt, s.now);
+  const isRelayTrusted =
+    relayedAt !== undefined && relayedAt >= quorumAt && !isOlderThanTimeouts(s, relayedAt, PROMISE_TIMEOUTS.trusted);
+  if (isRelayTrusted) return s.out.isDueOrSchedule(relayedAt, s.now);
 
-  // The peer has reported nothing about the batch. Wait for its report, unless it has lately missed such a deadline.
-  if (!batch.wanters.has(peer) && s.now >= lane.silentUntil) {
-    const reportMs = viewTimeoutMs + Math.min(ROUND_TRIP_MS_MAX, pathTo(s, peer).baseMs);
-    if (!s.out.isDueOrSchedule((batch.quorumAt ?? s.now) + reportMs, s.now)) return false;
-    lane.silentUntil = s.now + SILENT_TIMEOUTS * viewTimeoutMs;
+  const hasOpenWant = batch.wanters.has(peer) && !batch.holders.has(peer) && relayedAt === undefined;
+  if (!hasOpenWant) {
+    // A peer that is far behind wants no batches.
+    const { height } = s.peers.get(peer)?.status ?? s.chainState;
+    if (height + AHEAD_BLOCKS < s.chainState.height) return true;
+
+    const reportMs = s.parameters.viewTimeoutMs + Math.min(ROUND_TRIP_MS_MAX, pathTo(s, peer).baseMs);
+    if (!s.out.isDueOrSchedule(quorumAt + reportMs, s.now)) return false;
+
+    // Longer silence counts as a want. The next step knows whether that want makes the lane binding.
+    batch.relayedAt.delete(peer);
+    recordWant(s, batch.name, peer);
+    return s.out.isDueOrSchedule(s.now + 1, s.now);
   }
 
-  // In a binding lane the peer gets a relay even without a request.
-  if (isBinding) maybeQueueRelay(s, batch, peer);
+  if (isBinding) {
+    maybeQueueRelay(s, batch, peer);
+    return false;
+  }
 
   // In any other lane the owner's copy is on its way, and the pass waits as long as the owner's copies take.
-  const copiesMs = batch.wanters.has(peer) ? (batch.bytes * s.peers.size) / minUplinkRate(s) : 0;
-  return !isBinding && s.out.isDueOrSchedule((batch.quorumAt ?? s.now) + copiesMs, s.now);
+  const copiesMs = (batch.bytes * s.peers.size) / minUplinkRate(s);
+  return s.out.isDueOrSchedule(quorumAt + copiesMs, s.now);
 }
 
 /** [LANE-5] Passes the batches of one lane. Returns true if the lane waits for reports. */
@@ -444,7 +501,7 @@ function passReadyBatches(s: PbftState, owner: ReplicaId, peers: readonly LivePe
   let awaitsReports = false;
 
   for (const batch of batchesOf(s, owner)) {
-    if (batch.holders.size >= s.quorums.quorum) batch.quorumAt ??= s.now;
+    if (batch.quorumAt === null && isFreshlyHeldByQuorum(s, batch)) batch.quorumAt = s.now;
 
     if (!batch.passers.has(s.self)) {
       const hasHonestPasser = batch.passers.size > s.quorums.f;
@@ -467,12 +524,14 @@ function markBatchPassed(s: PbftState, batch: HeldBatch): void {
   const lane = laneOf(s, batch.owner);
   lane.pacedAt = nextPacedSendAt(s, lane.pacedAt, batchOverheadBytes(s), 1 / 2);
 
+  // The pass is a report too, so the batch must be kept as long as a new one (LANE-3).
+  batch.at = s.now;
   batch.passers.add(s.self);
   addToLaneReport(s, batch);
   s.mayPropose = true;
 }
 
-/** [LANE-4] Puts the due requests for missing batches into the next report, with exponential backoff. */
+/** [LANE-4] Puts the due requests for missing batches into the next report. A request ends with its reason. */
 function queueDueBatchRequests(s: PbftState): void {
   const { lanes, now } = s;
 
@@ -480,12 +539,18 @@ function queueDueBatchRequests(s: PbftState): void {
   const isNear = lanes.wants.size > 0 && s.catchUp.trustedHeight(s) <= s.chainState.height + AHEAD_BLOCKS;
   if (!isNear) return;
 
-  for (const [name, { at, pauseMs }] of lanes.wants) {
+  for (const [name, { at }] of lanes.wants) {
     if (!s.out.isDueOrSchedule(at, now)) continue;
 
-    const backoffMs = Math.max(s.parameters.viewTimeoutMs, 2 * pauseMs);
-    lanes.wants.set(name, { at: now + backoffMs, pauseMs: backoffMs });
-    lanes.pendingReport.wanted.add(name);
+    const reports = lanes.missing.get(name);
+    const hasReason = isNamedByWaitingBlock(s, name) || (reports !== undefined && hasFreshReports(s, reports));
+    if (hasReason) {
+      lanes.wants.set(name, { at: now + s.parameters.viewTimeoutMs, isRepeat: true });
+      lanes.pendingReport.wanted.add(name);
+    } else {
+      lanes.wants.delete(name);
+      lanes.pendingReport.wanted.delete(name);
+    }
   }
 }
 
@@ -493,6 +558,7 @@ function queueDueBatchRequests(s: PbftState): void {
 export function advanceBatchBroadcast(s: PbftState): boolean {
   const { lanes, now } = s;
   const { pendingReport } = lanes;
+  lanes.reviews += 1;
   queueDueBatchRequests(s);
 
   const peers = livePeers(s).map((peer) => ({ peer, binding: bindingLanesFor(s, peer) }));

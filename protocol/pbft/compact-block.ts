@@ -22,7 +22,12 @@
 // Even an honest primary's own copy can fail to match, because a faulty member can give two batches one name. The
 // backup then fetches the whole block from the primary (LANE-12). A faulty primary can cause that too, so it gets
 // nothing from it: one small request goes to that primary alone, and the answer is limited like any proposal. Beyond
-// the credit, a view has room only for the bundles of one batch, which is all that one collision can hide.
+// the credit, a view has room only for the bundles of one batch, which is all that one collision can hide. A small block
+// that is late for any other reason is fetched in the same way, as a fallback for unknown faults of the lanes.
+//
+// A faulty primary can also leave many blocks waiting for good. If each step tried them all, the backups would have no
+// time left to judge that primary. So a block is tried when its last batch has come, and again only when the chain
+// waits for it (LANE-15). waiting-blocks.ts has the store.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { type Height, hexOf, plus, type ReplicaId } from '../base/types.ts';
@@ -52,7 +57,9 @@ import {
 } from './lanes.ts';
 import type { HeldBatch } from './lanes-state.ts';
 import { AHEAD_BLOCKS, acceptedTip, type PbftState, primaryOf } from './state.ts';
+import type { WaitingCopy } from './view.ts';
 import { rememberBlock } from './voting.ts';
+import { discardWaitingCopy } from './waiting-blocks.ts';
 
 /** [LANE-7] After this many T without the batches, the whole block is fetched. */
 const AWAITED_TIMEOUTS = 2;
@@ -69,26 +76,32 @@ const FETCH_REFILL_TIMEOUTS = 60;
 export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   const rebuilt: Verified<PrePrepare>[] = [];
   const hasHonestPrimaryFailed = s.suspicion.failed > s.quorums.f;
-  for (const [height, { copies, since }] of s.view.compactBlocks) {
-    for (const [from, signed] of copies) {
-      if (signed === null) continue;
-      const batches = heldBatchesOf(s, signed.message);
+  let awaitedHeight = plus.height(acceptedTip(s).height, 1);
+
+  for (const [height, waiting] of s.view.compactBlocks) {
+    while (s.view.proposals.has(awaitedHeight)) awaitedHeight = plus.height(awaitedHeight, 1);
+
+    for (const [from, copy] of waiting.copies) {
+      if (copy === null || !isWorthTrying(s, copy, height === awaitedHeight)) continue;
+      const batches = findNamedBatches(s, copy);
       if (batches === null) continue;
 
       // A relayed copy may be altered, so only the primary's own copy can spend the primary's credit. A later block must
       // not spend it, because the next block would then wait, and all later blocks with it.
+      const { signed } = copy;
       const isCoveredByLanes = areBatchesUsable(s, signed.message, batches);
-      const isOverdue = hasHonestPrimaryFailed && isOlderThanTimeouts(s, since, BEYOND_CREDIT_TIMEOUTS);
+      const isOverdue = hasHonestPrimaryFailed && isOlderThanTimeouts(s, waiting.since, BEYOND_CREDIT_TIMEOUTS);
       const isNext = height === acceptedTip(s).height + 1;
       const mayChargePrimary = isOverdue && isNext && from === signed.sender;
       if (!isCoveredByLanes && !(mayChargePrimary && tryChargeFullBlock(s, signed.message))) continue;
 
-      // Each copy is tried only once, and the first one that matches its header is enough.
-      copies.set(from, null);
+      // Each copy is compared with its header only once, and the first one that matches is enough.
+      discardWaitingCopy(s, waiting, from);
       const proposal = tryRebuildProposal(s, signed, from, batches);
       if (proposal === null) continue;
 
       if (isCoveredByLanes) for (const batch of batches) markBatchProposed(s, batch);
+      if (height === awaitedHeight) awaitedHeight = plus.height(height, 1);
       rebuilt.push(proposal);
       break;
     }
@@ -97,10 +110,32 @@ export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   return rebuilt;
 }
 
-/** [LANE-7] Returns the batches that a compact block names. Null while one is missing. */
-function heldBatchesOf(s: PbftState, message: CompactBlock): HeldBatch[] | null {
-  if (!message.batches.every((name) => s.lanes.held.has(name))) return null;
-  return message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
+/**
+ * [LANE-15] True if the copy was never tried, or has a new chance: a quorum has prepared its height, or the chain waits
+ * for it and the lanes have changed. A block of an earlier view needs no credit, so the chain may always wait for it.
+ */
+function isWorthTrying(s: PbftState, { signed, triedInReview }: WaitingCopy, isAwaited: boolean): boolean {
+  const { view, header } = signed.message;
+  if (triedInReview === null || s.view.votes.quorumHash('prepare', header.height) !== undefined) return true;
+  return (isAwaited || view < s.view.number) && triedInReview !== s.lanes.reviews;
+}
+
+/**
+ * [LANE-7] [LANE-15] Returns the batches that a copy names, or null while one is missing.
+ * The search goes on where it last stopped, and its end counts as a try.
+ */
+function findNamedBatches({ lanes }: PbftState, copy: WaitingCopy): HeldBatch[] | null {
+  const names = copy.signed.message.batches;
+  for (; copy.foundBatches < names.length; copy.foundBatches++)
+    if (!lanes.held.has(names[copy.foundBatches]!)) return null; // an index of the names
+
+  // A batch may have been dropped since it was found.
+  copy.triedInReview = lanes.reviews;
+  const batches = names.map((name) => lanes.held.get(name));
+  if (batches.every((batch) => batch !== undefined)) return batches;
+
+  copy.foundBatches = batches.indexOf(undefined);
+  return null;
 }
 
 /** [LANE-7] True if the batches of a compact block are within the credit of their lanes, or need no credit. */
@@ -143,6 +178,9 @@ function tryRebuildProposal(
 
 /** Returns the bundles that a compact block picks from its batches. Returns none if it names an unused batch. */
 function pickedBundlesOf({ picks }: CompactBlock, batches: readonly HeldBatch[]): SignedBundle[] {
+  // A repeated name is needless too, and thousands of them would make the next list huge.
+  if (new Set(batches).size < batches.length) return [];
+
   const offered = batches.flatMap((batch) => batch.bundles.map((bundle) => ({ batch, bundle })));
   const picked = picks.flatMap((index) => offered[index] ?? []);
 
@@ -158,10 +196,14 @@ function toPrePrepare({ message, sender, signature }: Verified<CompactBlock>, bl
   return asVerified<PrePrepare>({ sender, message: whole, payload: encodePayload(whole), signature });
 }
 
-/** [LANE-12] Asks the primary for the block. A height has one copy from the primary, and so one request. */
+/** [LANE-12] Asks the primary for the block of its own copy, once for each height. */
 function requestFullBlock(s: PbftState, signed: Verified<CompactBlock>): void {
   const { header, hash } = signed.message;
-  s.view.compactBlocks.get(header.height)!.fetching = signed; // the copy came from this entry
+  const waiting = s.view.compactBlocks.get(header.height)!; // the copy came from this entry
+  if (waiting.wasFetched) return;
+
+  waiting.wasFetched = true;
+  waiting.fetching = signed;
   s.out.sendTo(signed.sender, { kind: 'fetch-block', height: header.height, hash });
 }
 
@@ -206,14 +248,18 @@ export function refillFetchQuota(s: PbftState): void {
 export const isProposalBeingWritten = ({ view }: PbftState, height: Height): boolean =>
   view.sentProposals.has(height) && !view.pledged.has(height);
 
-/** [LANE-7] True if each lane stays within twice its credit. A batch that an honest member has passed needs none. */
+/** [LANE-7] True unless an honest member has passed the batch. */
+export const needsCredit = ({ self, quorums }: PbftState, { passers }: HeldBatch): boolean =>
+  !passers.has(self) && passers.size <= quorums.f;
+
+/** [LANE-7] True if each lane stays within twice its credit. */
 function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
-  const needsCredit = ({ passers }: HeldBatch) => !passers.has(s.self) && passers.size <= s.quorums.f;
-  const ownersOnCredit = new Set(named.filter(needsCredit).map(({ owner }) => owner));
+  const namedOnCredit = new Set(named.filter((batch) => needsCredit(s, batch)));
+  const ownersOnCredit = new Set([...namedOnCredit].map(({ owner }) => owner));
 
   return [...ownersOnCredit].every((owner) => {
     const lent = [...batchesOf(s, owner), ...unconfirmedRelaysOf(s, owner)].filter(
-      (batch) => needsCredit(batch) && (batch.isOnCredit || named.includes(batch)),
+      (batch) => namedOnCredit.has(batch) || (batch.isOnCredit && needsCredit(s, batch)),
     );
     return lent.reduce((sum, { bytes }) => sum + bytes, 0) <= 2 * laneCreditBytes(s);
   });
@@ -278,34 +324,59 @@ export function requestMissingProposals(s: PbftState): void {
   view.lackingUntil = now + LACKING_TIMEOUTS * viewTimeoutMs;
 }
 
-/**
- * [LANE-4] At each heartbeat: wants the batches that waiting compact blocks name. Those batches may be unconfirmed at
- * all honest members, and then no report names them. A liar can fill its relayed copy with invented names. So a name
- * counts only if f+1 copies have it, or if the primary's own copy stays away. A name in the primary's own copy counts
- * once the next block is late, because this replica may have dropped that batch since the copy arrived.
- */
-export function requestBatchesOfWaitingBlocks(s: PbftState): void {
+/** [LANE-4] [LANE-12] At each heartbeat: requests what the waiting compact blocks lack. */
+export function requestDataOfWaitingBlocks(s: PbftState): void {
   const primary = primaryOf(s, s.view.number);
-  for (const [height, { since, copies, wantedFrom }] of s.view.compactBlocks) {
-    const isLate = isOlderThanTimeouts(s, since, PRIMARY_COPY_TIMEOUTS);
-    const isWithheld = isLate && !copies.has(primary);
-    // The names of all heights would not fit the list of missing batches, and would evict each other at each heartbeat.
+  for (const [height, waiting] of s.view.compactBlocks) {
+    const isLate = isOlderThanTimeouts(s, waiting.since, PRIMARY_COPY_TIMEOUTS);
     const isHoldingUpChain = isLate && height === acceptedTip(s).height + 1;
-    const copyCounts = new Map<BatchName, number>();
+    const copies = [...waiting.copies].flatMap(([from, copy]) =>
+      copy?.signed.message.view === s.view.number ? { from, signed: copy.signed } : [],
+    );
 
-    for (const [from, signed] of copies) {
-      if (signed?.message.view !== s.view.number) continue;
-      const wantsAll = from === primary ? isHoldingUpChain : isWithheld && !wantedFrom.has(from);
-      if (wantsAll) wantedFrom.add(from);
+    // The batches may be unconfirmed at all honest members, and then no report names them. But a liar can fill its
+    // relayed copy with invented names. So a name counts only if f+1 copies have it, or the primary's copy stays away.
+    if (isHoldingUpChain || waiting.comparedCopies < waiting.copies.size) requestCommonBatches(s, copies);
+    waiting.comparedCopies = waiting.copies.size;
 
-      for (const name of new Set(signed.message.batches.filter((each) => !s.lanes.held.has(each)))) {
-        const copyCount = (copyCounts.get(name) ?? 0) + 1;
-        copyCounts.set(name, copyCount);
-        if (!wantsAll && copyCount <= s.quorums.f) continue;
-        trackReportedBatch(s, name, from);
-        scheduleBatchRequest(s, name, s.now);
+    const isWithheld = isLate && !waiting.copies.has(primary);
+    for (const { from, signed } of copies) {
+      if (isWithheld && !waiting.wantedFrom.has(from)) {
+        waiting.wantedFrom.add(from);
+        requestMissingBatches(s, signed.message.batches, from, s.now);
       }
+
+      // This replica may have dropped a batch since the primary's copy arrived. The names of all heights would not fit
+      // the list of missing batches, and would evict each other at each heartbeat.
+      if (from !== primary || !isHoldingUpChain) continue;
+      requestMissingBatches(s, signed.message.batches, from, s.now);
+
+      // The primary can send a block of this size to all backups in about T.
+      if (signed.message.header.payloadBytes <= laneCreditBytes(s)) requestFullBlock(s, signed);
     }
+  }
+}
+
+/** [LANE-4] Wants the missing batches that more than f of these copies name. */
+function requestCommonBatches(s: PbftState, copies: { from: ReplicaId; signed: Verified<CompactBlock> }[]): void {
+  if (copies.length <= s.quorums.f) return;
+
+  const copyCounts = new Map<BatchName, number>();
+  for (const { from, signed } of copies) {
+    const names = [...new Set(signed.message.batches)];
+    for (const name of names) copyCounts.set(name, (copyCounts.get(name) ?? 0) + 1);
+
+    const common = names.filter((name) => copyCounts.get(name)! > s.quorums.f); // just counted
+    requestMissingBatches(s, common, from, s.now);
+  }
+}
+
+/** [LANE-4] Schedules a request at this time for each missing batch that a peer's compact block names. */
+export function requestMissingBatches(s: PbftState, names: readonly BatchName[], from: ReplicaId, at: number): void {
+  for (const name of names) {
+    if (s.lanes.held.has(name)) continue;
+    trackReportedBatch(s, name, from);
+    scheduleBatchRequest(s, name, at);
   }
 }
 

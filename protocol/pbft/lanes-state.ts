@@ -10,7 +10,7 @@ export interface BatchReports {
   readonly holders: Set<ReplicaId>;
   readonly passers: Set<ReplicaId>;
   readonly wanters: Set<ReplicaId>;
-  /** [LANE-11] When each holder last reported the batch. Kept only until the batch is in its lane. */
+  /** [LANE-5] [LANE-11] When each holder last reported the batch. */
   readonly reportedAt: Map<ReplicaId, number>;
   /** The time of the last activity, from which the entry expires. */
   at: number;
@@ -66,8 +66,6 @@ export interface Lane {
   readonly servedLanes: Set<ReplicaId>;
   /** [LANE-2] The missing batches that the member has named, oldest first. */
   readonly namedMissing: Set<BatchName>;
-  /** [LANE-5] Until then, no pass waits for the member's report. */
-  silentUntil: number;
 }
 
 export class Lanes {
@@ -75,8 +73,8 @@ export class Lanes {
   all: Lane[];
   held = new Map<BatchName, HeldBatch>();
   missing = new Map<BatchName, BatchReports>();
-  /** [LANE-4] When each missing batch is wanted next, and the pause after that. */
-  wants = new Map<BatchName, { readonly at: number; readonly pauseMs: number }>();
+  /** [LANE-4] When each missing batch is wanted next, and whether it has been wanted before. */
+  wants = new Map<BatchName, { readonly at: number; readonly isRepeat: boolean }>();
   /** [LANE-3] The content of the next report, and the bytes of the batches in it. */
   pendingReport = { held: new Set<BatchName>(), passed: new Set<BatchName>(), wanted: new Set<BatchName>(), bytes: 0 };
   /** [LANE-3] The pace of early statuses. */
@@ -87,6 +85,8 @@ export class Lanes {
   parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis; readonly gap: number }>();
   /** When the batches must be looked at again. Any new batch or report sets this to 0. */
   reviewAt = 0;
+  /** [LANE-15] Counts the reviews. A block that lacked credit can have gained some only in a later review. */
+  reviews = 0;
   /** [LOOP-1] True if some batch waited for reports at the last review. */
   awaitsReports = false;
   /** [LANE-8] Since when some batch is due, and the time before which no clock counts. */
@@ -107,7 +107,6 @@ export class Lanes {
       wanted: new Set(),
       servedLanes: new Set(),
       namedMissing: new Set(),
-      silentUntil: 0,
     }));
   }
 }

@@ -13,6 +13,11 @@
 // A member that lacks a batch *wants* it, and each holder then relays it within the budget (engine/budget.ts). So a
 // withheld lane settles no faster than its victims get it. All honest members have a settled batch, or soon will.
 //
+// That needs true passes, or blocks would be ordered faster than a member can get them, and the primary would get the
+// blame. So a member never refuses a relay that it wants, and keeps each batch well beyond its last report. A pass relies
+// only on a fresh report or a fresh relay. If the lanes fail all the same, a signed change still gets through, because
+// the primary proposes it without them (propose.ts). So the operators can always remove a member.
+//
 // Settling takes two more message delays. So each lane has a *credit*: a few bytes that are ordered at once. A light
 // load stays within the credit, and a receipt takes four delays.
 //
@@ -65,7 +70,7 @@ export const STUCK_TIMEOUTS = { expected: 2, proposed: 4, kept: 6 } as const;
 /** [LANE-9] A batch that has been due for this many T counts as stuck, because the other members may have lost it. */
 const DUE_TIMEOUTS_MAX = 60;
 /** [LANE-2] In T: how long a batch is kept when it is decided and settled, when it is only decided, and otherwise. */
-const KEPT_TIMEOUTS = { done: 2, decided: 8, unsettled: 20 } as const;
+export const KEPT_TIMEOUTS = { done: 2, decided: 8, unsettled: 20 } as const;
 /** [LANE-2] All lanes together have at most this many unsettled batches, because each batch costs reports. */
 const UNSETTLED_MAX = 1024;
 /** [LANE-11] The unconfirmed relays of each lane may fill this many shares. */
@@ -229,10 +234,12 @@ export function addBatchToLane(s: PbftState, batch: HeldBatch, confirmedBy: 'own
 
 /**
  * [LANE-11] Keeps a stored relay as unconfirmed. Older ones make room, so that replays cannot keep out the relay that
- * an honest proposal needs. Relays that a block has used go last, because they record the lane's credit.
+ * an honest proposal needs. Relays that a block has used go last, because they record the lane's credit. The relays
+ * that the primary's waiting blocks name go just before those.
  */
 export function bufferUnconfirmedRelay(s: PbftState, batch: HeldBatch): void {
-  const older = unconfirmedRelaysOf(s, batch.owner).sort((a, b) => Number(a.isOnCredit) - Number(b.isOnCredit));
+  const worthOf = ({ name, isOnCredit }: HeldBatch) => (isOnCredit ? 2 : Number(s.view.namedByPrimary.has(name)));
+  const older = unconfirmedRelaysOf(s, batch.owner).sort((a, b) => worthOf(a) - worthOf(b));
   laneOf(s, batch.owner).unconfirmed.add(batch.name);
 
   const used = { bundles: 0, cost: 0 };

@@ -33,14 +33,15 @@ import type { BlockProblem } from '../engine/chain-state.ts';
 import { recordVotingTime } from '../engine/pacing.ts';
 import { eventLoopDelayMs, roundTrips } from '../engine/paths.ts';
 import { blockTimeSkewMs } from '../engine/wall-clock.ts';
+import { controlIn } from '../verify/epoch-chain.ts';
 import type { BlockData, CompactBlock, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { checkVoteAgainstProposal, findCountedVote, reportEquivocation, voteOfProposal } from './accuse.ts';
-import { scheduleBatchRequest, trackReportedBatch } from './broadcast.ts';
 import { acceptBlock } from './chain.ts';
 import {
   isAwaitingBatches,
   isFetchingFrom,
   mayLeadToViewBase,
+  requestMissingBatches,
   tryChargeFetchedBlock,
   tryChargeFullBlock,
 } from './compact-block.ts';
@@ -57,6 +58,7 @@ import {
 import { baseHeightOf } from './view.ts';
 import { startViewChange } from './view-change.ts';
 import { recordCommitCertificate, recordProposal, recordVote } from './voting.ts';
+import { addWaitingCopy, removeWaitingBlock } from './waiting-blocks.ts';
 
 /**
  * Records a proposal of this view's primary, and counts it as that primary's prepare. `acceptProposals` validates the
@@ -83,11 +85,13 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
   }
 
   // A rebuilt block was charged to its lanes. A block that came with its bundles needs the primary's credit (LANE-7).
-  if (!isRebuilt && !tryChargeFullBlock(s, message.block)) return;
+  // A lone change needs none: it ends the epoch, or it is invalid and ends the view (LANE-14).
+  const needsCredit = !isRebuilt && controlIn(message.block.bundles) === null;
+  if (needsCredit && !tryChargeFullBlock(s, message.block)) return;
 
   // If no block was waiting, the wait for a decision begins now.
   if (!isAwaitingDecision(s)) s.progressAt = s.now;
-  s.view.compactBlocks.delete(header.height);
+  removeWaitingBlock(s, header.height);
   recordProposal(s, signed);
   countVote(s, voteOfProposal(signed)); // PBFT-PP-5
 }
@@ -140,37 +144,18 @@ function expectsRelayedProposal({ view }: PbftState, height: Height): boolean {
 function bufferCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: ReplicaId): void {
   const { message, sender } = signed;
   const { height } = message.header;
-  const pending = s.view.compactBlocks.get(height) ?? {
-    hash: message.hash,
-    since: s.now,
-    copies: new Map(),
-    wantedFrom: new Set(),
-    fetching: null,
-  };
-  if (s.view.proposed.has(height) || pending.copies.has(from)) return;
+  if (s.view.proposed.has(height) || s.view.compactBlocks.get(height)?.copies.has(from)) return;
 
   // If no block was waiting, the wait for a decision begins now.
   if (!isAwaitingDecision(s)) s.progressAt = s.now;
-  pending.copies.set(from, signed);
-  s.view.compactBlocks.set(height, pending);
+  addWaitingCopy(s, signed, from);
 
-  // A relayed copy may name invented batches, so `requestBatchesOfWaitingBlocks` handles those copies later.
-  if (from === sender) requestMissingBatches(s, signed);
-}
+  // A relayed copy may name invented batches, so `requestDataOfWaitingBlocks` handles those copies later.
+  if (from !== sender) return;
 
-/** [LANE-4] Schedules a request for each missing batch that the primary's own copy names. */
-function requestMissingBatches(s: PbftState, { message, sender }: Verified<CompactBlock>): void {
-  for (const name of message.batches) {
-    if (s.lanes.held.has(name)) continue;
-    trackReportedBatch(s, name, sender);
-
-    // A batch usually travels beside its proposal, so the request leaves it some time to arrive.
-    scheduleBatchRequest(
-      s,
-      name,
-      s.now + s.parameters.viewTimeoutMs / 8 + eventLoopDelayMs(s) + roundTrips(s).quorumMs / 2,
-    );
-  }
+  // A batch usually travels beside its proposal, so the request leaves it some time to arrive (LANE-4).
+  const waitMs = s.parameters.viewTimeoutMs / 8 + eventLoopDelayMs(s) + roundTrips(s).quorumMs / 2;
+  requestMissingBatches(s, message.batches, sender, s.now + waitMs);
 }
 
 /** [LANE-12] Takes the block as the primary's proposal, if this replica has requested it for a compact block. */

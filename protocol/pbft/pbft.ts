@@ -50,7 +50,7 @@
 //   accuse.ts                      evidence
 //   quarantine.ts                  non-voting recovery after amnesia; own-signatures.ts detects amnesia
 //   lanes.ts, broadcast.ts         how bundles reach all members, and when the primary owes them
-//   compact-block.ts               proposals that only name their bundles
+//   compact-block.ts               proposals that only name their bundles; waiting-blocks.ts stores them
 //   placement.ts, geography.ts     moving the primary near the users
 //   reads.ts                       a member's part in a linearizable read
 //   message-triage.ts, explain.ts  which messages are worth verifying; what the replica waits for

@@ -8,6 +8,10 @@
 // shares of the rest. A lane offers its settled batches, and unsettled ones within its credit. Each bundle is tried
 // against the chain state, so the block is always valid. The proposal travels as a compact block, which only names the
 // bundles (compact-block.ts).
+//
+// A signed change that has waited for a view timeout does not depend on the lanes. The primary takes it from its own
+// mempool, and sends it in a whole block, before any other block (LANE-14). So the operators can remove a member,
+// whatever that member has done to the lanes.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asReplicaId, type Hex, hexOf, plus, type ReplicaId } from '../base/types.ts';
@@ -71,7 +75,7 @@ export function proposeBlocks(s: PbftState): void {
   while (s.mayPropose && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
     const height = plus.height(acceptedTip(s).height, 1);
     const highWaterMark = s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval;
-    if (height > highWaterMark) return;
+    if (height > highWaterMark || tryProposeOverdueChange(s)) return;
 
     const { bundles, share } = selectBundlesForBlock(s);
     const [firstBatch] = bundles.values();
@@ -89,6 +93,28 @@ export function proposeBlocks(s: PbftState): void {
     view.sentProposals.set(height, buildCompactBlock(s, block, bundles));
     trySendProposal(s, block, 'all');
   }
+}
+
+/**
+ * [LANE-14] Proposes the oldest valid change that has waited in the mempool for T, and returns true if there is one.
+ * Anybody can submit copies of a change, so the search runs only once in a heartbeat.
+ */
+function tryProposeOverdueChange(s: PbftState): boolean {
+  const { view } = s;
+  if (s.now < view.changeSearchAt) return false;
+  view.changeSearchAt = s.now + s.parameters.heartbeatMs;
+
+  for (const { bundle, arrivedAt } of s.mempool.controlEntries()) {
+    if (!isOlderThanTimeouts(s, arrivedAt, 1)) break;
+    const isValid = s.chainState.draft(s.chain)(bundle) === null;
+    const block = isValid ? proposeBlock(s, [bundle], blockClock(s)) : null;
+    if (block === null) continue;
+
+    view.sentProposals.set(block.header.height, 'whole');
+    return trySendProposal(s, block, 'all');
+  }
+
+  return false;
 }
 
 /** Returns the content of a block's compact block. [EPO-8] A control transaction may have pushed chosen bundles out. */
@@ -278,9 +304,9 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
   return choice;
 }
 
-/** Sends the compact block of a block, if this replica has proposed the block in this view. Returns true if it has. */
+/** Sends a block's proposal, if this replica has proposed the block in this view. Returns true if it has. */
 export function trySendProposal(s: PbftState, block: Block, to: 'all' | ReplicaId): boolean {
-  const compactBlock = s.view.sentProposals.get(block.header.height);
-  if (compactBlock !== undefined) sendProposal(s, to, block.header.height, compactBlock);
-  return compactBlock !== undefined;
+  const form = s.view.sentProposals.get(block.header.height);
+  if (form !== undefined) sendProposal(s, to, block.header.height, form);
+  return form !== undefined;
 }

@@ -21,7 +21,7 @@ import {
   type ReportedNames,
   retransmitLaneReport,
 } from './broadcast.ts';
-import { refillFetchQuota, requestBatchesOfWaitingBlocks } from './compact-block.ts';
+import { refillFetchQuota, requestDataOfWaitingBlocks } from './compact-block.ts';
 import { sweepLanes } from './lanes.ts';
 import { fetchWithheldBlocks } from './normal-case.ts';
 import { declineLeadership, updatePrimaryPlacement } from './placement.ts';
@@ -108,7 +108,7 @@ function maybeRunHeartbeat(s: PbftState): void {
 
   sweepLanes(s);
   retransmitLaneReport(s);
-  requestBatchesOfWaitingBlocks(s);
+  requestDataOfWaitingBlocks(s);
   refillFetchQuota(s);
 
   s.out.sendTo('all', statusWithLaneReport(s, drainLaneReport(s), choosePeerToAskForNewView(s)));
@@ -215,7 +215,9 @@ function sendPendingResends(s: PbftState, to: ReplicaId, owed: PbftPeer['pending
   const blocksMax = wasUplinkFull(s, 1) ? 1 : Number.POSITIVE_INFINITY;
   for (const { block } of s.chain.slice(0, blocksMax)) {
     const hasVoted = view.votes.voteOf('prepare', block.header.height, to) !== undefined;
-    if (!hasVoted && trySendProposal(s, block, to)) chargeBudget(s, to, 'repeat', SMALL_BYTES + block.bundles.length);
+    const isWhole = view.sentProposals.get(block.header.height) === 'whole';
+    const bytes = SMALL_BYTES + (isWhole ? block.header.payloadBytes : block.bundles.length);
+    if (!hasVoted && trySendProposal(s, block, to)) chargeBudget(s, to, 'repeat', bytes);
   }
 
   const votes = [...view.pledged.values()].slice(0, blocksMax).flat();

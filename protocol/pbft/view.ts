@@ -27,16 +27,31 @@ export interface ViewBase {
   readonly certificate: Certificate;
 }
 
-interface PendingCompactBlock {
+/** [LANE-7] The compact blocks of one height that are not rebuilt yet. waiting-blocks.ts adds and removes them. */
+export interface WaitingBlock {
   readonly hash: Hash;
   readonly since: Millis;
-  /** By the peer that has sent it. Null once that copy was tried. */
-  readonly copies: Map<ReplicaId, Verified<CompactBlock> | null>;
+  /** By the peer that has sent it. Null once that copy was compared with its header. */
+  readonly copies: Map<ReplicaId, WaitingCopy | null>;
   /** [LANE-4] The peers whose relayed copies have had their batches wanted. */
   readonly wantedFrom: Set<ReplicaId>;
-  /** [LANE-12] The primary's copy, while the whole block is requested because that copy did not match. */
+  /** [LANE-4] The number of copies when their names were last compared. */
+  comparedCopies: number;
+  /** [LANE-12] The primary's copy, while the whole block is requested. */
   fetching: Verified<CompactBlock> | null;
+  wasFetched: boolean;
 }
+
+export interface WaitingCopy {
+  readonly signed: Verified<CompactBlock>;
+  /** [LANE-15] So many of the named batches, from the first on, have been found in the store. */
+  foundBatches: number;
+  /** [LANE-15] The lanes' last review when this copy was last tried in vain. Null before the first try. */
+  triedInReview: number | null;
+}
+
+/** The content of a compact block, or 'whole' for a proposal that carries its bundles (LANE-14). */
+export type ProposalForm = Pick<CompactBlock, 'batches' | 'picks'> | 'whole';
 
 /** A rule may read every field in both modes. To write a field of one mode, the rule must first check the mode. */
 export type ViewState = ActiveView | ChangingView;
@@ -62,7 +77,10 @@ interface AnyView {
   readonly proposed: ReadonlyMap<Height, Verified<PrePrepare>>;
 
   /** [LANE-7] Compact blocks that wait for batches, by height. */
-  readonly compactBlocks: Map<Height, PendingCompactBlock>;
+  readonly compactBlocks: Map<Height, WaitingBlock>;
+  /** [LANE-15] How often the waiting copies name each batch: those from this view's primary, and all others. */
+  readonly namedByPrimary: Map<BatchName, number>;
+  readonly namedByOthers: Map<BatchName, number>;
   /** [LANE-10] Messages that came from above the horizon, by height, and then by their kind and peer. */
   readonly aboveHorizon: Map<
     Height,
@@ -81,8 +99,8 @@ interface AnyView {
   /** [PBFT-NV-5] When this replica next asks for a new-view. Null while no peer has one that it lacks. */
   askAt: number | null;
 
-  /** At the primary: the compact blocks of the undecided blocks, and the digests of their bundles. */
-  readonly sentProposals: Map<Height, Pick<CompactBlock, 'batches' | 'picks'>>;
+  /** At the primary: the form in which each undecided block travels, and the digests of their bundles. */
+  readonly sentProposals: Map<Height, ProposalForm>;
   readonly proposedBundles: Set<Hex>;
   /** At the primary: the control transactions that no block could hold since the last heartbeat. */
   readonly refused: Set<Hex>;
@@ -90,6 +108,8 @@ interface AnyView {
   readonly refusedByBatch: Map<BatchName, Set<Hex>>;
   /** Those of them that came before their predecessors, by session and sequence number. */
   readonly refusedEarly: Map<string, { readonly name: BatchName; readonly digest: Hex }>;
+  /** [LANE-14] At the primary: when it next looks for a change that has waited too long. */
+  changeSearchAt: number;
   /** [PACE-6] At the primary: the pace of small blocks. */
   pacedAt: number;
   /** [PACE-3] At the primary: the short rounds, less the others. */
@@ -159,6 +179,8 @@ function emptyView(
     proposals: new Map(),
     proposed: new Map(),
     compactBlocks: new Map(),
+    namedByPrimary: new Map(),
+    namedByOthers: new Map(),
     aboveHorizon: new Map(),
     fullBlocksPaidAt: 0,
     fetchedBlocks: 0,
@@ -171,6 +193,7 @@ function emptyView(
     refused: new Set(),
     refusedByBatch: new Map(),
     refusedEarly: new Map(),
+    changeSearchAt: 0,
     pacedAt: 0,
     nearRounds: 0,
     suspected: null,

@@ -9,6 +9,7 @@ import { isPrimaryMoving } from './placement.ts';
 import { isAwaitingDecision, type PbftState, primaryOf } from './state.ts';
 import { recordViewEnd, reduceTimeoutBackoff } from './suspicion.ts';
 import { baseHeightOf } from './view.ts';
+import { removeWaitingBlock } from './waiting-blocks.ts';
 
 /** [PACE-3] Members count as near after this many rounds of at most this time, less the longer rounds. */
 export const NEAR = { rounds: 64, roundMs: 20 } as const;
@@ -95,6 +96,7 @@ export function beforeVotesAreForgotten(s: PbftState, decidedHeight: Height): vo
   const { phases, compactBlocks, sentProposals } = s.view;
   retainPrimaryPrepares(s, decidedHeight);
 
-  for (const byHeight of [phases, compactBlocks, sentProposals])
+  for (const height of compactBlocks.keys()) if (height <= decidedHeight) removeWaitingBlock(s, height);
+  for (const byHeight of [phases, sentProposals])
     for (const height of byHeight.keys()) if (height <= decidedHeight) byHeight.delete(height);
 }

@@ -43,15 +43,7 @@ import type { QuarantineStart } from '../engine/start.ts';
 import type { EngineState } from '../engine/state.ts';
 import type { Tally, VoteBox } from '../engine/votes.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
-import type {
-  CompactBlock,
-  NewView,
-  PrePrepare,
-  StandingMessage,
-  Verified,
-  ViewChange,
-  Vote,
-} from '../wire/replica-messages.ts';
+import type { NewView, PrePrepare, StandingMessage, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 import { checkCertificateForConflicts } from './accuse.ts';
 import { buildViewChange, encodeHardState, hardStateOf } from './hard-state.ts';
 import { assertOwnViewChangeRemembered, assertOwnVoteRemembered } from './own-signatures.ts';
@@ -66,7 +58,7 @@ import {
   viewChangeSenders,
   votingHorizonOf,
 } from './state.ts';
-import { createActiveView, createChangingView, type ViewState, viewBaseOf } from './view.ts';
+import { createActiveView, createChangingView, type ProposalForm, type ViewState, viewBaseOf } from './view.ts';
 import * as effects from './voting-effects.ts';
 
 // ---- write access -------------------------------------------------------------------------------------------------
@@ -279,18 +271,14 @@ export function removeProposal(state: PbftState, height: Height): void {
 }
 
 /** [PBFT-PP-5] Sends the proposal for an accepted block. Its signature is a prepare, which leaves without a write. */
-export function sendProposal(
-  state: PbftState,
-  to: Audience,
-  height: Height,
-  compactBlock: Pick<CompactBlock, 'batches' | 'picks'>,
-): void {
+export function sendProposal(state: PbftState, to: Audience, height: Height, form: ProposalForm): void {
   const s = writable(state);
   const block = acceptedBlockAt(s, height)?.block;
   assert(s.view.leading && block !== undefined, 'a primary proposes only the blocks of its accepted chain');
   assertMayPrepare(s, height);
 
-  s.out.sendTo(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, compactBlock });
+  const whole = { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block } as const;
+  s.out.sendTo(to, form === 'whole' ? whole : { ...whole, compactBlock: form });
 }
 
 /** Appends a validated block to the chain, and writes the block and its acceptance in this view to the log. */

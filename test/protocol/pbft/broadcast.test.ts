@@ -1,12 +1,15 @@
 // How batches spread: sending, reports, wants, relays and passes. lanes.test.ts has their clocks. T is 500 ms.
 
 import t from 'tap';
+import { asHeight } from '../../../protocol/base/types.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { NAMES_MAX } from '../../../protocol/wire/limits.ts';
 import {
   batch,
   batchesIn,
   CREDIT,
   compactBlock,
+  newSession,
   receive,
   relayed,
   reported,
@@ -16,8 +19,18 @@ import {
   UPLINK,
   unanswered,
 } from '../../support/core/batches.ts';
-import { connected, disconnected, enter, near, replica, wants } from '../../support/core/pbft-kit.ts';
-import { batchName, heard, join, type Out, type Solo, sentKinds, T } from '../../support/core/solo.ts';
+import { connected, disconnected, enter, near, replica, votes, wants } from '../../support/core/pbft-kit.ts';
+import {
+  batchName,
+  heard,
+  history,
+  join,
+  type Out,
+  proposal,
+  type Solo,
+  sentKinds,
+  T,
+} from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -85,6 +98,75 @@ t.test('[LANE-2] a relay that nobody wanted is ignored, and so is a batch of mor
   t.strictSame(held(solo.all(...solo.reports([1, 2], { held: names }), relayed(2, 1, message))), names);
 });
 
+/** Fills the lane of member 1 with so many shares of relays that members 0 and 2 report in this list. */
+function fillWithRelays(solo: Solo, shares: number, list: 'held' | 'passed'): void {
+  // A share has room for 2,048 bundles. No block can hold this one.
+  const bundles = Array<SignedBundle>(64).fill(newSession(solo).bundle([Uint8Array.of(0)], { sequence: 2 }));
+  const relays = Array.from({ length: 32 * shares }, (_, number) => batch(bundles, { number }));
+  solo.all(...solo.reports([0, 2], { [list]: relays.map((each) => batchName(1, each)) }));
+  solo.all(...relays.map((each) => relayed(2, 1, each)));
+  solo.wait(100);
+}
+
+t.test('[LANE-2] a wanted relay is kept although its lane is full, and serves to rebuild a block', async (t) => {
+  const solo = near();
+  fillWithRelays(solo, 4, 'held');
+  const block = solo.block();
+  const late = batch(block.bundles);
+
+  const out = solo.all(heard(0, compactBlock(block, [batchName(1, late)])), relayed(2, 1, late));
+  t.strictSame(solo.prepares(), ['0/1']);
+  t.notOk(reported(join(out, solo.wait(T / 2)), 'held').includes(batchName(1, late)), 'it stays outside the lane');
+});
+
+t.test('[LANE-2] a batch that f + 1 members have passed enters its lane, up to 15 shares', async (t) => {
+  for (const [shares, enters] of [
+    [14, true],
+    [15, false],
+  ] as const) {
+    const solo = near();
+    fillWithRelays(solo, shares, 'passed');
+    const late = batch([sized(solo)]);
+    const names = [batchName(1, late)];
+
+    const isReported = (out: Out) => [...reported(out, 'held'), ...reported(out, 'passed')].includes(names[0]!);
+    t.notOk(isReported(join(solo.all(...solo.reports([0, 2], { held: names }), relayed(2, 1, late)), solo.wait(100))));
+    t.equal(isReported(join(solo.all(...solo.reports([0, 2], { passed: names })), solo.wait(100))), enters);
+  }
+});
+
+t.test("[LANE-2] a proposal cannot fill a lane: beyond the owner's share, the owner's copy is a relay", async (t) => {
+  const solo = near();
+  const bundles = [sized(solo)];
+  solo.all(...Array.from({ length: 256 }, (_, number) => heard(0, batch(bundles, { number }))));
+  solo.wait(100);
+
+  const extra = batch([sized(solo)]);
+  const name = batchName(0, extra);
+  const out = solo.all(heard(0, compactBlock(solo.block(), [name])), heard(0, extra));
+  t.notOk(reported(join(out, solo.wait(T / 2)), 'held').includes(name));
+});
+
+t.test('[LANE-3] an unsettled batch is reported only while it is kept for another 10 T', async (t) => {
+  const solo = near();
+  const name = receive(solo, 1);
+  const isReported = (out: Out) => reported(out, 'held').includes(name);
+  solo.wait(8 * T);
+  t.ok(isReported(solo.wait(2 * T)));
+  t.notOk(isReported(join(solo.wait(9 * T), solo.all(disconnected(0), connected(0)))));
+  t.strictSame(relays(solo.all(...solo.reports([2], { wanted: [name] }))), [name], 'the batch is still here');
+});
+
+t.test('[LANE-3] a late pass keeps the batch for as long as a first report does', async (t) => {
+  const solo = near();
+  const names = [receive(solo, 1)];
+  solo.wait(19.5 * T);
+  t.ok(reported(join(solo.all(...solo.reports([0, 2], { held: names })), solo.wait(100)), 'passed').length > 0);
+
+  solo.wait(10 * T);
+  t.strictSame(relays(solo.all(...solo.reports([2], { wanted: names }))), names);
+});
+
 t.test('[LANE-3] a report waits for the heartbeat, unless the lane is short of credit', async (t) => {
   const solo = near();
   const atOnce = (bytes: number) => reported(solo.hear(1, batch([sized(solo, bytes)])), 'held').length;
@@ -123,7 +205,7 @@ t.test('[PACE-6] small bundles that come in a stream share batches', async (t) =
   t.equal(batches.flatMap(({ bundles }) => bundles).length, 50);
 });
 
-t.test('[LANE-4] a batch is wanted a while after f + 1 hold it, and then ever more rarely', async (t) => {
+t.test('[LANE-4] a batch is wanted a while after f + 1 hold it, and then once in each T', async (t) => {
   const solo = near();
   const message = batch([sized(solo)]);
   const held = [batchName(1, message)];
@@ -131,9 +213,33 @@ t.test('[LANE-4] a batch is wanted a while after f + 1 hold it, and then ever mo
   solo.all(...solo.reports([1], { held }));
   t.equal(asked(T), 0);
   solo.all(...solo.reports([2], { held }));
-  t.strictSame([T / 10, T / 2, 4 * T, 4 * T].map(asked), [0, 1, 2, 1]);
+  t.strictSame([T / 10, T / 2, 4 * T, 4 * T].map(asked), [0, 1, 4, 4]);
   solo.all(relayed(2, 1, message));
   t.equal(asked(10 * T), 0);
+});
+
+t.test('[LANE-4] a want ends when the reports are old, and new reports begin it again', async (t) => {
+  const solo = near();
+  const held = [batchName(1, batch([sized(solo)]))];
+  solo.all(...solo.reports([1, 2], { held }));
+
+  // One member's word keeps the name in memory, and is no reason.
+  const wantsWithin = (timeouts: number) =>
+    reported(join(solo.all(...solo.reports([1], { held })), solo.wait(timeouts * T)), 'wanted').length;
+  t.strictSame([11, 11, 11].map(wantsWithin), [11, 9, 0]);
+
+  solo.all(...solo.reports([0], { held }));
+  t.equal(wantsWithin(1 / 2), 1);
+});
+
+t.test('[LANE-4] a want ends with the view whose proposal has named the batch', async (t) => {
+  const solo = near();
+  const names = ['ff'.repeat(16)];
+  solo.hear(0, compactBlock(solo.block(), names));
+  t.equal(reported(solo.wait(2 * T), 'wanted').length, 2);
+
+  enter(solo, 1);
+  t.strictSame(reported(solo.wait(2 * T), 'wanted'), []);
 });
 
 t.test('[LANE-4] a repeated want gets no second copy while the first may be on its way', async (t) => {
@@ -200,13 +306,95 @@ t.test('[LANE-5] a batch is passed if all live peers hold it, or if f + 1 member
   t.strictSame([isPassed('passed', [1]), isPassed('passed', [0])], [false, true], 'the owner counts once');
 });
 
-t.test('[LANE-5] a peer that reports nothing delays only the first pass', async (t) => {
+/** Returns 'relay' and 'pass' in the order in which the replica first does them for a batch, within 3 T. */
+function actsOn(solo: Solo, name: string, first: Out): string[] {
+  const outs = [first, ...Array.from({ length: 30 }, () => solo.wait(T / 10))];
+  const acts = outs.flatMap((out) => [
+    ...(reported(out, 'passed').includes(name) ? ['pass'] : []),
+    ...(relays(out).includes(name) ? ['relay'] : []),
+  ]);
+  return [...new Set(acts)];
+}
+
+/** Member 0 reports the batch. With its owner and this replica, that is a quorum. */
+const completeQuorum = (solo: Solo, name: string): Out => solo.all(...solo.reports([0], { held: [name] }));
+
+t.test('[LANE-5] a peer that reports nothing gets a relay before each pass', async (t) => {
   const solo = near();
-  const passes = () => {
-    const out = solo.all(...solo.reports([0], { held: [receive(solo, 1)] }));
-    return reported(join(out, solo.wait(T / 2)), 'passed').length;
+  for (const turn of ['first', 'second']) {
+    const name = receive(solo, 1, [sized(solo, LARGE)]);
+    t.strictSame(actsOn(solo, name, completeQuorum(solo, name)), ['relay', 'pass'], turn);
+  }
+});
+
+t.test('[LANE-5] a peer that is more than 256 blocks behind holds up no pass', async (t) => {
+  const solo = near({ parameters: { checkpointInterval: 1_024 } });
+  for (const block of history(solo, 257))
+    solo.all(heard(0, proposal(block)), ...votes('prepare', block), ...votes('commit', block));
+  t.equal(solo.core.explain().height, 257);
+
+  const isPassedAtOnce = (height: number) => {
+    const name = receive(solo, 1);
+    const out = join(solo.hear(2, solo.status({ height: asHeight(height) })), completeQuorum(solo, name));
+    return reported(join(out, solo.wait(T / 4, { alive: [0, 1] })), 'passed').includes(name);
   };
-  t.strictSame([passes(), new Set(reported(solo.wait(T), 'passed')).size, passes()], [0, 1, 1]);
+  t.strictSame([0, 1].map(isPassedAtOnce), [true, false]);
+});
+
+t.test("[LANE-5] a peer's report counts for 8 T, and its want cancels the report", async (t) => {
+  const cases: [string, (solo: Solo, names: string[]) => unknown, string[]][] = [
+    ['fresh', (solo) => solo.wait(7.5 * T), ['pass']],
+    ['old', (solo) => solo.wait(8.5 * T), ['relay', 'pass']],
+    ['cancelled', (solo, wanted) => solo.all(...solo.reports([2], { wanted })), ['relay', 'pass']],
+  ];
+  for (const [title, afterReport, expected] of cases) {
+    const solo = near();
+    const message = batch([sized(solo, LARGE)]);
+    const name = batchName(1, message);
+    solo.all(...solo.reports([2], { held: [name] }));
+    afterReport(solo, [name]);
+
+    const first = join(solo.hear(1, message), completeQuorum(solo, name));
+    t.strictSame(actsOn(solo, name, first), expected, title);
+  }
+});
+
+// With one honest report, the other members would not want the batch, and would refuse its relay.
+t.test('[LANE-5] an old report does not help to make a quorum of holders', async (t) => {
+  const solo = near();
+  const message = batch([sized(solo)]);
+  const name = batchName(1, message);
+  completeQuorum(solo, name);
+  solo.wait(8.5 * T);
+  t.strictSame(actsOn(solo, name, solo.hear(1, message)), []);
+});
+
+t.test('[LANE-5] a relay from before the quorum does not count, because the peer may have dropped it', async (t) => {
+  const solo = near();
+  const name = receive(solo, 1, [sized(solo, LARGE)]);
+  t.strictSame(actsOn(solo, name, solo.all(...solo.reports([2], { wanted: [name] }))), ['relay']);
+  t.strictSame(actsOn(solo, name, completeQuorum(solo, name)), ['relay', 'pass']);
+});
+
+t.test('[LANE-5] a relay counts for 8 T', async (t) => {
+  const solo = unanswered();
+  const message = batch([sized(solo, LARGE)], { number: 1_000 });
+  const name = batchName(1, message);
+
+  // Member 0 wants so many earlier batches of the lane that this pass must wait for more than 8 T.
+  const bundles = [sized(solo, 4 * LARGE)];
+  const backlog = Array.from({ length: 200 }, (_, number) => batch(bundles, { number }));
+  const names = backlog.map((each) => batchName(1, each));
+  solo.all(...[...backlog, message].map((each) => heard(1, each)));
+
+  const repeatReports = () => solo.all(...solo.reports([2], { held: names }), ...solo.reports([0], { held: [name] }));
+  let out = join(
+    repeatReports(),
+    solo.all(...solo.reports([0], { wanted: names }), ...solo.reports([2], { wanted: [name] })),
+  );
+  for (let i = 0; i < 40 && !reported(out, 'passed').includes(name); i++)
+    out = [repeatReports(), solo.wait(T)].reduce(join, out);
+  t.strictSame([relays(out), reported(out, 'passed').includes(name)], [[name, name], true]);
 });
 
 t.test('[LANE-5] [BUDGET-1] a peer that wants everything slows only f lanes, to the rate of its relays', async (t) => {

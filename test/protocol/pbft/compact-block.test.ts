@@ -3,6 +3,8 @@
 import t from 'tap';
 import { asReplicaId } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import type { BatchName } from '../../../protocol/wire/replica-messages.ts';
 import {
   batch,
   CREDIT,
@@ -192,9 +194,9 @@ t.test('[LANE-7] a primary cannot avoid the credit by sending whole blocks', asy
   t.ok(solo.prepares().length <= 2, `${solo.prepares()}`);
 });
 
-t.test('[LANE-4] [LANE-7] a missing batch of a proposal is wanted soon, and the whole block much later', async (t) => {
+t.test('[LANE-4] [LANE-7] a missing batch of a proposal is wanted soon, and a large block much later', async (t) => {
   const solo = near();
-  const block = blockOf(solo, 1);
+  const block = blockOf(solo, CREDIT);
   const outs = [solo.all(heard(0, compactBlock(block, MISSING)), ...votes('prepare', block)), solo.wait(T / 2)];
   t.strictSame(
     outs.map((out) => reported(out, 'wanted')),
@@ -202,6 +204,98 @@ t.test('[LANE-4] [LANE-7] a missing batch of a proposal is wanted soon, and the 
   );
   t.strictSame([...outs, solo.wait(T)].flatMap(fetches), []);
   t.equal(fetches(solo.wait(2 * T))[0], 1);
+});
+
+t.test('[LANE-12] a small block that holds up the chain is fetched from the primary, once', async (t) => {
+  const solo = near();
+  const blocks = [blockOf(solo, CREDIT - 1_000), blockOf(solo, 1)];
+  solo.all(...blocks.map((block) => heard(0, compactBlock(block, MISSING))));
+
+  const requests = (out: Out) =>
+    sentKinds(out, 'fetch-block').map(({ to, message }) => [to, 'height' in message && message.height]);
+  t.strictSame([solo.wait(0.7 * T), solo.wait(0.4 * T), solo.wait(T)].map(requests), [[], [[0, 1]], []]);
+
+  solo.hear(0, { kind: 'block-data', block: blocks[0]! });
+  t.strictSame(solo.prepares(), ['0/1']);
+});
+
+t.test("[LANE-11] the relays that the primary's waiting block names outlast other unconfirmed ones", async (t) => {
+  const solo = near();
+  const block = blockOf(solo, 1, 1);
+  const [early, late] = block.bundles.map((bundle) => batch([bundle]));
+  solo.all(heard(0, compactBlock(block, [batchName(1, early!), batchName(1, late!)])), relayed(2, 1, early!));
+
+  // A later block makes this replica want three shares of junk, and then comes whole.
+  const bundles = Array<SignedBundle>(64).fill(newSession(solo).bundle([Uint8Array.of(0)], { sequence: 2 }));
+  const junk = Array.from({ length: 96 }, (_, number) => batch(bundles, { number }));
+  const later = blockOf(solo, 1);
+  solo.hear(
+    0,
+    compactBlock(
+      later,
+      junk.map((each) => batchName(1, each)),
+    ),
+  );
+  solo.hear(0, proposal(later));
+
+  solo.all(...junk.map((each) => relayed(2, 1, each)), relayed(2, 1, late!));
+  t.strictSame(solo.prepares(), ['0/1', '0/2']);
+});
+
+/** The primary leaves a compact block waiting at each height. Returns a count of the reads of those blocks' names. */
+function leaveBlocksWaiting(solo: Solo, blocks: readonly Block[], names: readonly BatchName[]): { reads: number } {
+  const counter = { reads: 0 };
+  const counted = new Proxy(names, {
+    get(target, key) {
+      if (typeof key === 'string' && /^\d/.test(key)) counter.reads += 1;
+      return Reflect.get(target, key);
+    },
+  });
+
+  solo.all(...blocks.map((block) => heard(0, compactBlock(block, counted))));
+  return counter;
+}
+
+t.test('[LANE-15] A70 the names in waiting blocks are read once, and not in every step', async (t) => {
+  for (const lack of ['credit', 'batch']) {
+    const solo = near();
+    const [, ...far] = history(solo, 20);
+    const names = Array.from({ length: 100 }, () => receive(solo, 0, [sized(solo, CREDIT / 25)]));
+    const counter = leaveBlocksWaiting(solo, far, lack === 'batch' ? [...names, ...MISSING] : names);
+    solo.wait(T / 5);
+
+    // Statuses with news, new batches and heartbeats all cause steps.
+    counter.reads = 0;
+    for (let i = 0; i < 10; i++) {
+      solo.all(...solo.reports([1, 2], { held: [receive(solo, 1)] }));
+      solo.wait(T / 5);
+    }
+    t.ok(counter.reads < (lack === 'batch' ? 100 * far.length : 1), `no ${lack}: ${counter.reads} reads`);
+  }
+});
+
+t.test('[LANE-15] the next block is tried again when the lanes change, and in no other step', async (t) => {
+  const solo = near();
+  const block = oversizedBlockOf(solo);
+  const names = [receive(solo, 0, block.bundles)];
+  const counter = leaveBlocksWaiting(solo, [block], names);
+
+  counter.reads = 0;
+  for (let i = 0; i < 10; i++) solo.hear(1, solo.status());
+  t.equal(counter.reads, 0);
+
+  solo.all(...solo.reports([1], { passed: names }));
+  t.strictSame(solo.prepares(), ['0/1']);
+});
+
+t.test('[LANE-15] later blocks that lacked credit follow the next block in the same step', async (t) => {
+  const solo = near();
+  const blocks = [1, 2, 3].map(() => oversizedBlockOf(solo));
+  const names = blocks.map(({ bundles }) => receive(solo, 0, bundles));
+  solo.all(...blocks.map((block, i) => heard(0, compactBlock(block, [names[i]!]))));
+
+  solo.step(...solo.reports([1], { passed: names }));
+  t.strictSame(solo.prepares(), ['0/1', '0/2', '0/3']);
 });
 
 t.test(

@@ -4,9 +4,10 @@ import t from 'tap';
 import { domainTag } from '../../../protocol/base/layout.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
-import { batch, CREDIT, newSession, settled, several, sized } from '../../support/core/batches.ts';
-import { near, proposed, replica, submit } from '../../support/core/pbft-kit.ts';
-import { batchName, heard, type Out, T, text } from '../../support/core/solo.ts';
+import { batch, CREDIT, newSession, settled, several, sized, submitted } from '../../support/core/batches.ts';
+import { adding, controlFor, genesisWith } from '../../support/core/epoch-world.ts';
+import { connected, near, proposed, replica, submit } from '../../support/core/pbft-kit.ts';
+import { batchName, heard, join, type Out, proposal, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -243,4 +244,44 @@ t.test("[LANE-6] the early bundles that stay in a batch do not use up their lane
 
   const [block] = proposed(solo.all(...lanes));
   t.equal(block?.bundles.filter((bundle) => small.includes(bundle)).length, small.length);
+});
+
+/** Returns a member of a network whose operators a, b and c have signed a change, and a bundle with that change. */
+function withSignedChange(self: number) {
+  const solo = near({ self, genesis: genesisWith(['a', 'b', 'c', 'd']).genesis });
+  const control = controlFor(solo.chainState.document, {
+    changes: [adding('e')],
+    by: ['a', 'b', 'c'],
+    joins: { e: 0 },
+  });
+  return { solo, control, change: newSession(solo).bundle([control]) };
+}
+
+t.test('[LANE-14] a change that has waited for T is proposed whole, without its lane', async (t) => {
+  const { solo, control, change } = withSignedChange(0);
+
+  // No peer takes a batch of the primary, so its lane has no credit left. An older copy of the change is never valid.
+  solo.holders = [];
+  const [blocker] = proposed(solo.all(...submitted(sized(solo, CREDIT - 500))));
+  solo.decide(blocker!);
+  const session = newSession(solo);
+  const early = [session.bundle([new Uint8Array(1_000)]), session.bundle([control])];
+  t.strictSame(sizes(join(solo.all(...submitted(...early, change)), solo.wait(T))), []);
+
+  const forms = ({ send }: Out) =>
+    send.flatMap(({ to, message }) =>
+      message.kind === 'pre-prepare' ? [[to, message.block.bundles, message.compactBlock]] : [],
+    );
+  t.strictSame(forms(solo.wait(T / 4)), [['all', [change], undefined]]);
+  t.strictSame(forms(solo.all(connected(2))), [[2, [change], undefined]], 'and it is retransmitted whole');
+});
+
+t.test("[LANE-14] a backup accepts a whole block with a change, although the primary's credit is spent", async (t) => {
+  const { solo, change } = withSignedChange(3);
+  solo.hear(
+    0,
+    proposal(solo.block({ bundles: [newSession(solo).bundle([1, 2, 3].map(() => new Uint8Array(CREDIT)))] })),
+  );
+  solo.hear(0, proposal(solo.block({ bundles: [change] })));
+  t.strictSame(solo.prepares(), ['0/1', '0/2']);
 });

@@ -322,7 +322,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   CatchUp: ['actions'],
   // The cache of `cachingCrypto` holds only facts about bytes, so it changes no result.
   ChainState: ['crypto', 'cachingCrypto', 'sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
-  Mempool: ['bytes', 'cost', 'sources', 'limits'],
+  Mempool: ['bytes', 'cost', 'sources', 'controls', 'limits'],
   SessionTable: ['sessionsByKey', 'chunks', 'expiring'], // derived from its buckets
 };
 /** Classes that hold no state of a core between steps. `Pbft` is not listed, because keyframes consist of its state. */

@@ -1,0 +1,169 @@
+// Faulty members try to make a pass false, so that an honest primary orders a batch that a needed voter cannot get.
+// The last tests break the lanes of honest members on purpose, and check what must hold even then.
+// Suite: split, background, 10 s.
+
+import t from 'tap';
+import { Operators } from '../../../lab/sim/users/operators.ts';
+import type { Input } from '../../../protocol/core.ts';
+import { faultsOf } from '../../support/core/cluster-world.ts';
+import { type Bait, LaneStage } from '../../support/core/lane-stage.ts';
+import { T } from '../../support/core/solo.ts';
+import { casesOf } from '../../support/suite.ts';
+
+t.setTimeout(0);
+
+/** In T: the length of an attack, and a little more than the time for which a member keeps an unsettled batch. */
+const ATTACK_TIMEOUTS = 40;
+const KEPT_TIMEOUTS = 20.4;
+/** In T: no payment waits longer under these attacks. Bound 1 would allow 20 T. */
+const WAIT_TIMEOUTS_MAX = 3;
+const HEAVY_BYTES = 250_000;
+
+/** The liars are the last members, and have never led. */
+const withFaultyBackups = (n: number) =>
+  new LaneStage(
+    n,
+    Array.from({ length: faultsOf(n) }, (_, i) => n - 1 - i),
+  );
+
+/** The first primary is a liar, and any others are the last members. */
+const withFaultyPrimary = (n: number) =>
+  new LaneStage(
+    n,
+    Array.from({ length: faultsOf(n) }, (_, i) => (n - i) % n),
+  );
+
+/** The first primary keeps its lane full at a member. `makeExtras` returns batches that go before each set of junk. */
+function keepLaneFull(stage: LaneStage, member: number, makeExtras: (set: number) => Bait[] = () => []): void {
+  const sets = Array.from({ length: ATTACK_TIMEOUTS / 20 }, (_, set) => [...makeExtras(set), ...stage.junk(0, 4)]);
+  stage.plantWants(member, sets.flat());
+
+  // The member drops the previous set at about that time, so the next set comes three times.
+  for (const [index, set] of sets.entries())
+    for (const early of index === 0 ? [0] : [0.3, 0.15, 0])
+      stage.cluster.after(Math.round((0.5 + index * 20.3 - early) * T), () => stage.give([member], set));
+}
+
+function resignAfterOneTimeout({ cluster }: LaneStage): void {
+  cluster.run(T);
+  cluster.nodes[0]!.input({ type: 'transfer-leadership' });
+}
+
+/** Each attack returns its stage when the harm begins. */
+const attacks: Record<string, (n: number) => LaneStage> = {
+  'A67 the backups have long wanted a batch in vain, which the primary then orders'(n) {
+    const stage = withFaultyBackups(n);
+    const { cluster, honest, liars } = stage;
+    const session = stage.newSession();
+    const [first, second] = [1, 2].map(() => stage.bundle(2, session));
+    const bait = stage.bait(liars[0]!, [second!]);
+
+    // The primary cannot order the batch yet. It reports the batch, and drops it.
+    stage.give([0], [bait]);
+    cluster.run(23 * T);
+    stage.every(4 * T, () => {
+      for (const liar of liars) stage.report(liar, honest.slice(1), { held: [bait.name] });
+    });
+    cluster.submit(0, first!);
+
+    // If the pauses between the wants doubled, the last want would now be forgotten, and the next one far away.
+    cluster.run(90 * T);
+    stage.give([0], [bait]);
+    return stage;
+  },
+
+  'A68 the others get each batch just after its first holders have dropped it'(n) {
+    const stage = withFaultyBackups(n);
+    const { cluster, honest, liars } = stage;
+    const others = honest.slice(0, -liars.length);
+    const victims = honest.slice(-liars.length);
+
+    stage.every(T / 2, () => {
+      const bait = stage.bait(liars[0]!, [stage.bundle(HEAVY_BYTES)]);
+      stage.give(victims, [bait]);
+      cluster.after(KEPT_TIMEOUTS * T, () => {
+        stage.give(others, [bait]);
+        for (const liar of liars.slice(1)) stage.report(liar, honest, { passed: [bait.name] });
+      });
+    });
+    cluster.run(20 * T);
+    return stage;
+  },
+
+  'A69 a former primary keeps its lane full everywhere, and gives each member a bait of its own'(n) {
+    const stage = withFaultyPrimary(n);
+    const heavy = Array.from({ length: ATTACK_TIMEOUTS / 20 }, () =>
+      [1, 2].map(() => stage.bait(0, [stage.bundle(HEAVY_BYTES)])),
+    );
+    for (const member of stage.honest)
+      keepLaneFull(stage, member, (set) => [stage.bait(0, [stage.bundle(2)], 1 + set), ...heavy[set]!]);
+
+    resignAfterOneTimeout(stage);
+    return stage;
+  },
+
+  'A69 a former primary keeps its lane full at the next one, and the backups time another batch'(n) {
+    const stage = withFaultyPrimary(n);
+    const [next, ...backups] = stage.honest;
+    keepLaneFull(stage, next!);
+    stage.cluster.after(2 * T, () => stage.give(backups, [stage.bait(0, [stage.bundle(2)], 1)]));
+
+    resignAfterOneTimeout(stage);
+    stage.cluster.run(10 * T);
+    return stage;
+  },
+};
+
+for (const n of casesOf([4, 7], [4]))
+  for (const [title, attack] of Object.entries(attacks))
+    t.test(`[LANE-2] [LANE-4] [LANE-5] ${title}: ${n} members`, async (t) => {
+      const stage = attack(n);
+      stage.payInTurns(2 * T);
+      stage.cluster.run(ATTACK_TIMEOUTS * T - 1);
+
+      t.strictSame([...stage.fallenViews], [], 'no honest primary falls');
+      t.ok(stage.longestWait < WAIT_TIMEOUTS_MAX, `a payment waits for ${stage.longestWait} T`);
+      t.equal(stage.accusations, 0);
+    });
+
+// ---- lanes that fail ------------------------------------------------------------------------------------------------
+
+const isBatch = (input: Input): boolean =>
+  input.type === 'message' && input.signed.kind === 'batch' && input.signed.message.bundles.length > 0;
+
+function refuseAllBatches({ cluster }: LaneStage, members: readonly number[]): void {
+  for (const id of members) cluster.nodes[id]!.inputFilter = (inputs) => inputs.filter((input) => !isBatch(input));
+}
+
+const sabotages: Record<string, (stage: LaneStage) => void> = {
+  'refuse every batch': (stage) => refuseAllBatches(stage, stage.honest),
+  'report nothing': ({ cluster }) => {
+    cluster.tamper = (_from, _to, message) => {
+      if (message.kind !== 'status' || message.report === undefined) return message;
+      return { ...message, report: { ...message.report, held: [], passed: [], wanted: [] } };
+    };
+  },
+};
+
+for (const [title, sabotage] of Object.entries(sabotages))
+  t.test(`[LANE-14] a removal is decided within bound 1, although all lanes ${title}`, async (t) => {
+    const stage = new LaneStage(5, []);
+    const { cluster } = stage;
+    sabotage(stage);
+    stage.payInTurns(T, 100_000);
+    cluster.run(10 * T);
+
+    const removal = new Operators(cluster).remove(4);
+    for (const id of stage.honest) cluster.submit(id, removal);
+    t.ok(cluster.until(() => cluster.latestEpoch.epoch > 0, 20 * T));
+  });
+
+t.test('[LANE-12] small blocks survive backups that refuse every batch', async (t) => {
+  const stage = new LaneStage(4, []);
+  refuseAllBatches(stage, [1, 2, 3]);
+  stage.every(T, () => stage.pay(0));
+  stage.cluster.run(ATTACK_TIMEOUTS * T);
+
+  t.strictSame([...stage.fallenViews], []);
+  t.ok(stage.longestWait < 20, `a payment waits for ${stage.longestWait} T`);
+});
