@@ -25,6 +25,8 @@ export interface Explanation {
   /** Blocks accepted and not yet decided. */
   readonly inFlight: number;
   readonly waits: readonly Wait[];
+  /** [WHY-28] Under PBFT: the first batches that have held up a block for half a view timeout. Absent if there are none. */
+  readonly batches?: readonly AwaitedBatch[] | undefined;
   /** View changes begun since the start, except those of a move (PLACE-4). */
   readonly viewChanges: number;
   /** The view timeout with its back-off, and without. */
@@ -160,6 +162,20 @@ export interface Wait {
   readonly missing: readonly ReplicaId[];
   /** Those of `missing` that have voted for another block at this height, in the same view. Absent: none. */
   readonly otherwise?: readonly ReplicaId[];
+  readonly since: Millis;
+}
+
+export const AWAITED_BATCHES_MAX = 8;
+
+/** A batch without which the block at `height` gets too few votes, or is not proposed. */
+export interface AwaitedBatch {
+  /** 16 bytes in hex (LANE-1). */
+  readonly name: string;
+  readonly height: Height;
+  /** The member that has signed the batch. Null if this replica lacks the batch. */
+  readonly owner: ReplicaId | null;
+  /** This replica, or the peers that want the batch. Empty if the batch is here, but has not spread enough (LANE-7). */
+  readonly lacking: readonly ReplicaId[];
   readonly since: Millis;
 }
 

@@ -309,6 +309,7 @@ const causeCodes = [
   'disk-low',
   'clock-off',
   'proposal-misdated',
+  'batch-missing',
   'votes-missing',
   'proposal-missing',
   'checkpoint-missing',

@@ -1,6 +1,6 @@
 // Reports what a PBFT replica waits for, from which peers and since when. `synod why`, /readyz, the dashboard and the
 // metrics use the report, whose types are in protocol/explanation.ts. explain-subject.ts has single heights and
-// bundles.
+// bundles, and explain-batches.ts the batches that hold up a block.
 //
 // The waits are derived from the state on request, and nothing is changed. So asking cannot affect the protocol. A wait
 // is not a fault: a healthy replica waits for votes on each undecided block, and daemon/inspect/why/ judges by the age
@@ -11,6 +11,7 @@ import { asMillis, asView, type Height, type Millis, plus, type ReplicaId } from
 import { explainSharedState, latestTime } from '../engine/explain.ts';
 import { explainClock } from '../engine/wall-clock.ts';
 import type { ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
+import { explainAwaitedBatches } from './explain-batches.ts';
 import { blockTimeErrorMs } from './normal-case.ts';
 import { explainDistance } from './placement.ts';
 import { forgottenVoteHeightMax, type Quarantine } from './quarantine-state.ts';
@@ -21,12 +22,14 @@ import { currentViewTimeoutMs, lateMsMax } from './suspicion.ts';
 const HEARTBEATS_MISSED_MAX = 3;
 
 export function explainReplica(s: PbftState): Explanation {
+  const batches = explainAwaitedBatches(s);
   return {
     ...explainSharedState(s, s.view.number, (peer) => s.turnout.ofMember(peer, s.now, s.parameters.viewTimeoutMs)),
     primary: primaryOf(s, s.view.number),
     phase: phaseOf(s),
     inFlight: s.chain.length,
     waits: describeWaits(s),
+    ...(batches.length > 0 && { batches }),
     viewChanges: s.viewChangeCount,
     timeoutMs: currentViewTimeoutMs(s),
     clock: describeClock(s),

@@ -216,6 +216,30 @@ const sentences: readonly (readonly [Cause, string])[] = [
     'west lacks the certified block 7 for 900 ms; north, south and east signed for it',
   ],
   [{ code: 'block-missing', who: ids(3), from: [], since: null, height: h(7) }, 'west lacks the certified block 7'],
+  [
+    {
+      code: 'batch-missing',
+      stage: 'lacking',
+      who: ids(1, 2),
+      since: ago(900),
+      batch: 'ab'.repeat(16),
+      height: h(7),
+      owner: null,
+    },
+    'block 7 has waited for 900 ms for the batch abababab, which south and east lack; its owner is unknown',
+  ],
+  [
+    {
+      code: 'batch-missing',
+      stage: 'spreading',
+      who: ids(1),
+      since: null,
+      batch: 'ab'.repeat(16),
+      height: h(7),
+      owner: ids(3)[0]!,
+    },
+    'block 7 has waited for the batch abababab, which has reached too few members for a vote of south; its owner is west',
+  ],
   [{ code: 'disk-slow', who: ids(1), since: null, ms: 2_000 }, 'the disk of south is slow: a synced write takes 2.0 s'],
   [
     { code: 'disk-slow', who: ids(1, 2), since: null, ms: 2_000 },
@@ -405,6 +429,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'catching-up': 'wait',
     behind: 'look',
     'block-missing': 'look',
+    'batch-missing': 'look',
     'disk-slow': 'disk',
     'asks-alone': 'look',
     'disk-low': 'free',

@@ -85,6 +85,18 @@ export type ReplicaCause =
   | (CauseBase<'behind'> & CatchUpProgress)
   /** This replica (`who`) lacks a certified block. `from`: the reachable signers. */
   | (CauseBase<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
+  /**
+   * The block at `height` waits for a batch. Lacking: `who` lack that batch. Spreading: `who` have it, but too few
+   * members have passed it. `owner` has signed the batch, and need not be at fault. `ownerClaimedBy`: the only members
+   * that name this owner, if they are too few for a fact.
+   */
+  | (CauseBase<'batch-missing'> & {
+      readonly stage: 'lacking' | 'spreading';
+      readonly batch: string;
+      readonly height: Height;
+      readonly owner: ReplicaId | null;
+      readonly ownerClaimedBy?: readonly ReplicaId[];
+    })
   /** This replica (`who`) cannot send its votes in time, because a synced write takes `ms`. */
   | (CauseBase<'disk-slow'> & { readonly ms: number })
   /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */

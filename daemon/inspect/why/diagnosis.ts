@@ -10,6 +10,7 @@
 import { asMillis, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../../protocol/explanation.ts';
 import { reportedSplitCauses } from './app-states.ts';
+import { missingBatchCause } from './batches.ts';
 import type { Action, ActionCode, Cause, CauseCode, QuorumCount, ReplicaCause } from './causes.ts';
 import { connectionFailureClaims, mergeFailureClaims, type Reason } from './connection-failures.ts';
 import { duplicateProcessCauses } from './duplicates.ts';
@@ -174,12 +175,19 @@ function findConsensusCauses(report: Report): ReplicaCause[] {
   if (misdated !== null)
     causes.push({ code: 'proposal-misdated', who: [explanation.primary], since: null, ...misdated });
 
+  const missingBatch = missingBatchCause(explanation, away);
+  if (missingBatch !== null) causes.push(missingBatch);
+
+  // A member that lacks a batch can neither vote for it nor propose it, and a proposal that waits here is not missing.
+  const isExplainedByBatch = ({ what }: Wait, id: ReplicaId) =>
+    missingBatch !== null && (what === 'pre-prepare' || (what === 'prepare' && missingBatch.who.includes(id)));
+
   const reachablePeersAmong = (who: readonly ReplicaId[]) => who.filter((id) => id !== self && !away.includes(id));
   for (const wait of explanation.phase === 'quarantine' ? [] : waits) {
     const late = at - wait.since > normalWaitMsMax(explanation);
     const { missing, otherwise = [] } = wait;
     // Those that voted for another block are honest, or liars that another cause names.
-    const silent = missing.filter((id) => !otherwise.includes(id));
+    const silent = missing.filter((id) => !otherwise.includes(id) && !isExplainedByBatch(wait, id));
     const cause =
       twoProposalsCause(explanation, wait) ?? causeForWait(explanation, wait, reachablePeersAmong(silent), late);
     // One block in flight represents all, because they wait for the same thing.

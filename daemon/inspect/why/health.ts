@@ -12,6 +12,7 @@
 //
 // The other main files of this folder:
 //   activity.ts   decides between "healthy" and "idle"
+//   batches.ts    the batch that holds up a block
 //   causes.ts     the types of all causes and actions
 //   diagnosis.ts  the causes that one replica's report shows
 //   network.ts    combines those causes, and finds the ones that only several reports show

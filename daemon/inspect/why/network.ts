@@ -11,6 +11,7 @@
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { appStateCauses, isSubsumedBy } from './app-states.ts';
+import { mergeMissingBatches } from './batches.ts';
 import type { Action, Cause, CauseCode, ReplicaCause, ReportedCause } from './causes.ts';
 import { connectionFailureClaims, type Reason } from './connection-failures.ts';
 import type { Diagnosis } from './diagnosis.ts';
@@ -212,13 +213,14 @@ function respondentsOf(asked: readonly PolledReplica[]): Respondent[] {
 }
 
 function shiftTimes(explanation: Explanation, by: number): Explanation {
-  const { at, waits, peers, catchUp, pace, stalls } = explanation;
+  const { at, waits, batches, peers, catchUp, pace, stalls } = explanation;
   const shiftTime = (time: Millis | null) => (time === null ? null : plus.millis(time, by));
   const shiftStall = (stall: typeof stalls.loop) => stall && { ...stall, at: plus.millis(stall.at, by) };
   return {
     ...explanation,
     at: plus.millis(at, by),
     waits: waits.map((wait) => ({ ...wait, since: plus.millis(wait.since, by) })),
+    batches: batches?.map((batch) => ({ ...batch, since: plus.millis(batch.since, by) })),
     peers: peers.map((peer) => ({
       ...peer,
       heardAt: shiftTime(peer.heardAt),
@@ -402,7 +404,8 @@ function mergeReplicaCauses(
     for (const reported of respondent.diagnosis.causes) {
       const cause = isFew ? asLoneViewChange(reported, respondent) : reported;
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
-      if (cause.code === 'app-split' || (cause.code === 'working-set' && isLed)) continue;
+      if (cause.code === 'app-split' || cause.code === 'batch-missing') continue;
+      if (cause.code === 'working-set' && isLed) continue;
       if (isElection(cause) && followsFromOtherCause(cause, respondent, respondents, connections)) continue;
       if (cause.code === 'primary-slow' && countDelayedBackups(cause.who, respondents) > connections.spare) continue;
 
@@ -430,7 +433,10 @@ function mergeReplicaCauses(
       causesByKey.set(key, { cause: joined, by: [...by, respondent.replica], isClaim });
     }
 
-  return [...causesByKey.values()].sort((a, b) => b.by.length - a.by.length);
+  const working = stopped ? [] : respondents.filter(({ replica }) => !unavailable.has(replica));
+  return [...mergeMissingBatches(working, witnesses), ...causesByKey.values()].sort(
+    (a, b) => b.by.length - a.by.length,
+  );
 }
 
 /** A request for a view that the others do not share says something about its sender only. */
@@ -518,14 +524,15 @@ function isExplainedByBlamedReplica(cause: Cause, blamed: ReplicaId, respondents
 
   const { causes } = other.diagnosis;
   const hasCause = (...codes: readonly CauseCode[]) => causes.some(({ code }) => codes.includes(code));
+  const lacksBatch = causes.some(({ code, who }) => code === 'batch-missing' && who.includes(blamed));
   const asksInVain = causes.some((each) => each.code === 'view-change' && each.stage === 'asked');
   switch (cause.code) {
     case 'not-voting':
-      return hasCause(...cannotVoteCodes, 'block-missing', 'view-change');
+      return hasCause(...cannotVoteCodes, 'block-missing', 'view-change') || lacksBatch;
     case 'votes-missing':
       if (respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'two-proposals')))
         return true;
-      if (hasCause(...cannotVoteCodes, 'block-missing', 'proposal-missing', 'view-change')) return true;
+      if (hasCause(...cannotVoteCodes, 'block-missing', 'proposal-missing', 'view-change') || lacksBatch) return true;
       // A replica cannot commit a block before it is prepared.
       return (
         cause.phase === 'commit' && causes.some((each) => each.code === 'votes-missing' && each.phase === 'prepare')

@@ -6,7 +6,7 @@
 
 import { z } from 'zod';
 import { NAME_PATTERN } from '../../../protocol/chain/genesis.ts';
-import { type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
+import { AWAITED_BATCHES_MAX, type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
 import { damagePartNames, damageSchema } from './damage.ts';
 import { HASHES_MAX } from './hash-samples.ts';
 import { serviceSchema } from './service.ts';
@@ -72,6 +72,19 @@ const explanationSchema = z.object({
       }),
     )
     .max(512),
+  batches: z
+    .array(
+      z.object({
+        name: z.string().regex(/^[0-9a-f]{32}$/),
+        height: count,
+        owner: id.nullable().describe('The member that has signed the batch. Null if this replica lacks the batch.'),
+        lacking: ids.describe('This replica, or the peers that ask for the batch.'),
+        since: time,
+      }),
+    )
+    .max(AWAITED_BATCHES_MAX)
+    .optional()
+    .describe('Under PBFT: the first batches that hold up a block.'),
   viewChanges: count,
   timeoutMs: count,
   baseTimeoutMs: count,

@@ -233,6 +233,8 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
       const signed = cause.from.length === 0 ? '' : `; ${joinMemberNames(cause.from, formatter)} signed for it`;
       return `${memberNames()} lacks the certified block ${cause.height}${lasting}${signed}`;
     }
+    case 'batch-missing':
+      return describeMissingBatch(cause, lasting, formatter);
     case 'damaged':
       return describeDamage(cause, memberNames());
     case 'log-pinned':
@@ -326,6 +328,23 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     case 'unreachable':
       return `${memberNames()} cannot be reached`;
   }
+}
+
+/** Names the batch by its first eight digits, with its owner if that is known. */
+function describeMissingBatch(
+  { stage, who, batch, height, owner, ownerClaimedBy }: Extract<Cause, { code: 'batch-missing' }>,
+  lasting: string,
+  formatter: Formatter,
+): string {
+  const members = joinMemberNames(who, formatter);
+  const state =
+    stage === 'lacking'
+      ? `which ${members} ${who.length === 1 ? 'lacks' : 'lack'}`
+      : `which has reached too few members for a vote of ${members}`;
+
+  const source = ownerClaimedBy === undefined ? '' : ` (according to ${joinMemberNames(ownerClaimedBy, formatter)})`;
+  const origin = owner === null ? 'its owner is unknown' : `its owner is ${formatter.nameOf(owner)}${source}`;
+  return `block ${height} has waited${lasting} for the batch ${batch.slice(0, 8)}, ${state}; ${origin}`;
 }
 
 /** Describes what a leader or candidate waits for, in crash-fault mode. */
