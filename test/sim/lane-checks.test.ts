@@ -87,3 +87,25 @@ t.test("LANE-11: an owner's batch for the epoch after the next is a reason when 
 t.test('LANE-11: a member that reports that batch only in a still later epoch is caught', async (t) => {
   t.throws(reportInEpoch(3), /node-2 reports the batch/);
 });
+
+/** Node-2 runs Multi-Paxos in epoch 0, and gets a probe of this epoch. Returns a check of its ack under PBFT. */
+function ackAfterChangeToPbft(probeEpoch: number, ackedFlight: number): () => void {
+  const checks = afterFirstSend();
+  const underPaxos = { id: 2, core: {}, epoch: epochOf(0, 1, 2, 3), inputFilter: null } as never;
+  const message = { ...batch, epoch: probeEpoch, flight: 5, bundles: [] };
+  checks.recordArrival(OWNER, underPaxos, { sender: OWNER, message } as never, true);
+  checks.checkStep(underPaxos, stepThatSends());
+
+  const ack = { ended: null, send: [{ to: OWNER, message: { kind: 'ack', flight: ackedFlight } }] } as never;
+  return () => checks.checkStep(replicaAt(2, [0, 1, 2, 3], 0, 1), ack);
+}
+
+// Seeds 7310010 (Multi-Paxos) and 7310106 (Cheap Paxos) had such a frame.
+t.test('LANE-11: a flight that arrives just before a change to PBFT may be acknowledged', async (t) => {
+  t.doesNotThrow(ackAfterChangeToPbft(1, 5));
+});
+
+t.test('LANE-11: after that change, an ack for another flight, or for one of the old epoch, is caught', async (t) => {
+  t.throws(ackAfterChangeToPbft(1, 6), /node-2 acknowledges flight 6/);
+  t.throws(ackAfterChangeToPbft(0, 5), /node-2 acknowledges flight 5/);
+});

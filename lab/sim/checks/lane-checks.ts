@@ -107,11 +107,14 @@ export class LaneChecks {
     const isOfLanes = message.kind === 'batch' || (message.kind === 'status' && message.report !== undefined);
     const s = pbftStateOf(to.core);
     const origin = epochs.contextOf(originOf(signed) ?? to.epoch.epoch)?.document;
-    if (!isOfLanes || s === null || origin === undefined || byzantine.has(to.id)) return;
+    if (!isOfLanes || origin === undefined || byzantine.has(to.id)) return;
+
+    // [EPO-22] A frame can arrive under another protocol, and wait for an epoch with lanes.
+    if (s === null && !isForLaterEpoch(message, to.epoch.epoch)) return;
 
     const member = this.#historyOf(to.id);
     const signer = nodeOf(origin, sender);
-    const isHonestCopy = isIntact && signer === from && !byzantine.has(from) && origin.epoch === s.epoch;
+    const isHonestCopy = isIntact && signer === from && !byzantine.has(from) && origin.epoch === s?.epoch;
     const isOwed = isHonestCopy && message.kind === 'batch' && this.#isOwedRoom(s, member, { from, sender, message });
     member.arrivals.push({ from, message, signer, owedBy: isOwed ? to.core : null });
   }
@@ -137,15 +140,14 @@ export class LaneChecks {
   /** Checks a replica after a step. */
   checkStep(replica: Replica, ready: Ready): void {
     const s = pbftStateOf(replica.core);
-    if (s === null || this.#network.byzantine.has(replica.id)) return;
+    if (this.#network.byzantine.has(replica.id)) return;
     const member = this.#historyOf(replica.id);
 
-    // [EPO-22] A frame of the next epoch waits for that epoch. The inbox may open a frame only after the current epoch
-    // has ended, so a frame of the epoch after the next can wait too.
-    const awaitedEpochs: readonly (number | null)[] = [s.epoch + 1, s.epoch + 2];
-    const isEarly = ({ message }: Arrival) => awaitedEpochs.includes(epochOfMessage(message)) || ready.ended !== null;
+    const epoch = s?.epoch ?? replica.epoch.epoch;
     const taken = member.arrivals;
-    member.arrivals = taken.filter(isEarly);
+    member.arrivals = taken.filter(({ message }) => isForLaterEpoch(message, epoch) || ready.ended !== null);
+    if (s === null) return;
+
     if (replica.inputFilter !== null) this.#filtered.add(s.lanes);
     if (this.#filtered.has(s.lanes)) return;
 
@@ -250,6 +252,13 @@ export class LaneChecks {
     return known.name;
   }
 }
+
+/**
+ * [EPO-22] True if a frame waits for a later epoch than this one. The inbox may open a frame only after the current
+ * epoch has ended, so a frame of the epoch after the next can wait too.
+ */
+const isForLaterEpoch = (message: ReplicaMessage, epoch: number): boolean =>
+  [epoch + 1, epoch + 2].includes(epochOfMessage(message) ?? Number.NaN);
 
 const isSettled = (s: PbftState, { passers }: HeldBatch): boolean => passers.size >= s.quorums.quorum;
 
