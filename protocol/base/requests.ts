@@ -10,7 +10,7 @@
 // On a thin link of its own, a replica may have no answer to measure yet. So misses also double the deadline, as
 // TCP's backoff does. catch-up.ts keeps that factor, because blocks and chunks share the link.
 
-import { SendWindow, transferMs } from './send-window.ts';
+import { QUEUE_MS, SendWindow, transferMs } from './send-window.ts';
 import type { Millis, ReplicaId } from './types.ts';
 
 /** Open requests to one peer. A peer drops those beyond 32 (engine/budget.ts). */
@@ -75,6 +75,14 @@ export class OpenRequests {
         answerMs === null || window.flights.size > 0 ? [] : { peer, answerMs },
       )
       .sort((a, b) => a.answerMs - b.answerMs);
+  }
+
+  /** [PBFT-CU-10] Moves the peers to the end whose last answer was slow, compared with the fastest of these peers. */
+  withSlowPeersLast(peers: readonly ReplicaId[]): ReplicaId[] {
+    const answerMsOf = (peer: ReplicaId) => this.#sources.get(peer)?.answerMs ?? null;
+    const fastestMs = Math.min(...peers.flatMap((peer) => answerMsOf(peer) ?? []));
+    const isSlow = (peer: ReplicaId) => (answerMsOf(peer) ?? 0) > SLOW_FACTOR * fastestMs + QUEUE_MS;
+    return peers.toSorted((a, b) => Number(isSlow(a)) - Number(isSlow(b)));
   }
 
   /** @param bytes the expected size of the answer */

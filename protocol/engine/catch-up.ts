@@ -41,6 +41,7 @@ import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
+import { isByzantine } from '../base/modes.ts';
 import type { Quorums } from '../base/quorum.ts';
 import { OpenRequests, RAISE_FACTOR_MAX, SLOW_FACTOR } from '../base/requests.ts';
 import { transferMs } from '../base/send-window.ts';
@@ -540,7 +541,10 @@ export class CatchUp {
       const awaitsFirst = this.#blockBytes === null && (hasDoubled || [...this.#ranges.values()].some(isRecent));
       if (from > next && (awaitsFirst || this.#ranges.size >= RANGES_MAX)) break;
 
-      const candidates = this.#rankPeersAfterMiss(rotated(this.#peersServing(host, from), this.#rotation));
+      // Only trusted peers are ranked by speed: a near liar could attract all requests, and answer each with one block.
+      const inTurn = this.#rankPeersAfterMiss(rotated(this.#peersServing(host, from), this.#rotation));
+      const arePeersTrusted = !isByzantine(host.chainState.document.protocol);
+      const candidates = arePeersTrusted ? this.#blockRequests.withSlowPeersLast(inTurn) : inTurn; // PBFT-CU-10
       const source = this.#blockRequests.firstPeerWithRoom(candidates);
       if (source === undefined) break;
 
