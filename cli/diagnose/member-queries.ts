@@ -15,6 +15,7 @@ import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
 import { resolveMemberUrl } from '../shared/clients.ts';
@@ -37,7 +38,7 @@ export async function queryMembers<Detail>(
   const answerSchema = z.object({ topic: z.literal(topic), detail: schema });
 
   const answers = members.map(async (member): Promise<[string, Detail][]> => {
-    const url = resolveMemberUrl(member, replicas, epochs) ?? member.address;
+    const url = resolveMemberUrl(member, replicas, epochs) ?? usableAddress(member.address);
     const json =
       url === undefined ? null : await fetchSignedAnswer({ ...request, url, expected: member.publicKey }, topic);
     try {

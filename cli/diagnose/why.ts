@@ -163,7 +163,7 @@ export function formatHealthStatus({ level, headline, causes, action, source }: 
 function formatWarning({ code, words }: Finding): string[] {
   if (code === 'healed') return [`  earlier: ${words}`];
 
-  const isOfLoneOperator = code === 'proofs-swell' || code === 'own-changes-limit';
+  const isOfLoneOperator = ['proofs-swell', 'own-changes-limit', 'address-invalid'].includes(code);
   return isOfLoneOperator ? [paletteFor(process.stdout).yellow(`  warning: ${words} [${code}]`)] : [];
 }
 

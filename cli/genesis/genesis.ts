@@ -59,6 +59,7 @@ import type { Party } from '../../keys/party.ts';
 import { mainMembers, membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
 import { applySetting, configSettingOption, validateConfigDocument } from '../shared/config-edits.ts';
 import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
@@ -103,7 +104,6 @@ import { describeGenesis } from './describe-genesis.ts';
 import { parseParameters } from './init.ts';
 import {
   checkNameAndAddress,
-  isAddress,
   readParty,
   requireOwnPartyUnchanged,
   signPartyFile,
@@ -295,6 +295,9 @@ async function acceptGenesis(file: string, options: OptionsOf<typeof defineAccep
   const { chainId } = genesis;
   const { party: directory } = options;
   const party = requireOwnPartyUnchanged(genesis, directory);
+  // Every party file has a valid address, so the assembler has changed such an entry.
+  const altered = genesis.initial.members.find(({ address }) => usableAddress(address) === undefined);
+  if (altered) throw usageError(`${altered.name} has no usable address`, 'Have the document assembled again.');
 
   dropRootToOwnerOf([join(directory, REPLICA_KEY_FILE)]);
   const config = encodePartyConfig(genesis, party, options);
@@ -380,11 +383,8 @@ function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'addr
   if (http.port > 65_535) throw usageError(`there is no port ${http.port} for the HTTP API`, 'Give --http HOST:PORT.');
 
   const peers = members
-    .filter(({ name }) => name !== own.name)
-    .map(({ name, address = '' }) => {
-      if (!isAddress(address)) throw usageError(`${name} has no usable address`, 'Have the document assembled again.');
-      return [name, address];
-    });
+    .filter(({ name, address }) => name !== own.name && usableAddress(address) !== undefined)
+    .map(({ name, address }) => [name, address]);
 
   const isAuxiliary = members.slice(mainMembers(initial).length).some(({ name }) => name === own.name);
   const config: NodeConfigDocument = {

@@ -20,7 +20,8 @@ import { createUnboundSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Party, partySigningBytes, signParty } from '../../keys/party.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import { ADDRESS_PATTERN, type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically, writeFileAtomically } from '../../storage/files.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
@@ -37,8 +38,6 @@ import { printNotice } from '../shared/output.ts';
 const PARTY_FILE = 'party.json';
 const fileBytesMax = 4096;
 
-export const isAddress = (text: string): boolean => ADDRESS_PATTERN.test(text) && URL.canParse(text);
-
 const key = z.string().regex(/^[0-9a-f]{64}$/);
 const signature = z.string().regex(/^[0-9a-f]{128}$/);
 const schema = z.strictObject({
@@ -47,7 +46,7 @@ const schema = z.strictObject({
     name: z.string().regex(NAME_PATTERN),
     publicKey: key,
     operatorKey: key,
-    address: z.string().refine(isAddress),
+    address: z.string().refine(isValidAddress),
   }),
   signatures: z.strictObject({ publicKey: signature, operatorKey: signature.optional() }),
 });
@@ -57,7 +56,7 @@ export const signStatePathIn = (directory: string): string => dataPaths(join(dir
 /** @throws CommandError if no member may have this name or this address */
 export function checkNameAndAddress(name: string, address: string): void {
   if (!NAME_PATTERN.test(name)) throw usageError(`${name}: not a name`, 'Use 1 to 32 of a-z, 0-9 and -.');
-  if (!isAddress(address))
+  if (!isValidAddress(address))
     throw usageError(`--address ${address}: not an address`, 'Give a URL with its port, such as ws://10.0.0.1:7000.');
 }
 

@@ -7,6 +7,7 @@
 import { Command } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { loadGenesis } from '../../daemon/config.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { READER_KEY_HELP } from '../shared/clients.ts';
 import { testSwitchableDriverSettings } from '../shared/driver-trial.ts';
@@ -78,7 +79,7 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
   const epochs = loadEpochs(genesis, ownEpochsFile(config));
   const { isRunning, peers, overview } = await surveyMembers(config, key, timeout);
   const { parameters, members } = epochs.last;
-  const address = members.find(({ name }) => name === config.member)?.address;
+  const address = usableAddress(members.find(({ name }) => name === config.member)?.address);
 
   const checks = [
     await runCheck('service', () => checkService(overview, isRunning)),

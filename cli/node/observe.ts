@@ -29,6 +29,7 @@ import {
 } from '../../daemon/config.ts';
 import { loadKeyPair } from '../../daemon/http/certificate.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
 import { isLoopback } from '../shared/addresses.ts';
 import {
@@ -237,7 +238,7 @@ async function createObserver(folder: string, { genesis, document }: LoadedGenes
   const config = await buildObserverConfig(join(folder, files.CONFIG_FILE), secret, options);
 
   const hasGivenAddress = Object.keys({ ...config.peers, ...config.sources }).length > 0;
-  if (!hasGivenAddress && genesis.initial.members.every(({ address }) => address === undefined))
+  if (!hasGivenAddress && genesis.initial.members.every(({ address }) => usableAddress(address) === undefined))
     throw usageError('the genesis document has no addresses', "Give a node's address with --source.");
 
   // The backups of a service leave its host, and hold the key.

@@ -32,6 +32,7 @@ import { Authority } from '../../keys/authority.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { patchStartHeight } from '../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../protocol/epoch/successor.ts';
 import type { Change, Control, EpochDocument } from '../../protocol/verify/verify.ts';
@@ -238,6 +239,7 @@ const defineSign = () =>
 
 async function signChange(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
   const control = readControlFile(file);
+  requireValidAddresses(control);
   announceDefaultTarget(options);
   const survey = await surveyEpochForChange(file, control, options);
   const { epoch } = survey;
@@ -277,6 +279,16 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   await writeLine(
     `signed for ${member.name}: ${signatures.length} of ${plan.soleSigner === member.name ? signatures.length : plan.signatures.need} signatures in ${options.out ?? file}`,
   );
+}
+
+/** [EPO-40] Throws if the change gives a member an invalid address. The replicas would accept that change. */
+export function requireValidAddresses({ body }: Control): void {
+  for (const change of body.changes)
+    if ('address' in change && change.address !== null && !isValidAddress(change.address))
+      throw usageError(
+        `the new address of ${change.name}, ${change.address}, is not a valid URL`,
+        'Nothing was signed. Have the change drafted again, with a correct host and a port up to 65535.',
+      );
 }
 
 /**

@@ -18,7 +18,8 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../protocol/chain/genesis.ts';
+import { ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../protocol/chain/genesis.ts';
+import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { isRulesStatementValid } from '../../protocol/epoch/control.ts';
 import { type EpochDocument, lastAgreedEpoch } from '../../protocol/epoch/document.ts';
 import { type Change, encodeControlBody } from '../../protocol/verify/verify.ts';
@@ -37,6 +38,7 @@ import {
   changeRefusedError,
   checkAppSwitch,
   epochCommand,
+  requireValidAddresses,
   showPlan,
   surveyCurrentEpoch,
 } from './control.ts';
@@ -387,6 +389,7 @@ async function signWithNewReplicaKey(
   { key, at, passphraseFile }: OptionsOf<typeof definePromote>,
 ): Promise<void> {
   const control = readControlFile(file);
+  requireValidAddresses(control);
   const secret = await openKeyFile(key, passphraseFile);
   const { publicKey } = secret;
 
@@ -414,8 +417,11 @@ export function parseName(name: string): string {
 }
 
 export function parseMemberAddress(url: string): string {
-  if (ADDRESS_PATTERN.test(url)) return url;
-  throw usageError(`--address ${JSON.stringify(url)}: such as ws://10.0.0.5:7000 or wss://host:7000`);
+  if (isValidAddress(url)) return url;
+  throw usageError(
+    `the address ${JSON.stringify(url)} is not valid`,
+    'Give a valid URL with a port up to 65535, such as ws://10.0.0.5:7000 or wss://host:7000.',
+  );
 }
 
 function parseParameterChange(text: string): Change {

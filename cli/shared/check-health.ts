@@ -18,6 +18,7 @@ import type { ReportPoller } from '../../daemon/telemetry/poller.ts';
 import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fetchLatestEpochs, loadReaderKey, type ReaderOptions, resolveMemberUrl } from './clients.ts';
 import { inspectKeyFile } from './key-files.ts';
 import { readLastError } from './last-error.ts';
@@ -48,7 +49,7 @@ export const createNetworkWatch = (
     timeoutMs,
     // A console outlasts a rotation of its node's key, and then needs the new pass.
     key: () => ('passes' in key && config && readOwnReaderKey(config)) || key,
-    urlOf: (member) => resolveMemberUrl(member, replicas, epochs) ?? member.address,
+    urlOf: (member) => resolveMemberUrl(member, replicas, epochs) ?? usableAddress(member.address),
   });
 
 /** Returns undefined if the key file is missing or unreadable. A diagnosis must work in that case too. */

@@ -20,7 +20,8 @@ import { SecretKey } from '../../keys/keypair.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
-import { ADDRESS_PATTERN, type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
+import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
+import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { fillFolderAtomically, finishPendingMoves, listFolderContent } from '../../storage/files.ts';
 import { CommandError, usageError } from './errors.ts';
@@ -107,6 +108,9 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
   await requireEmptyDirectory(directory);
   if (plan.replicas.some(({ name }) => name === OPERATORS_DIRECTORY))
     throw usageError(`no replica can be named ${OPERATORS_DIRECTORY}: that directory is for the operators' keys`);
+  const invalid = plan.replicas.find(({ url }) => !URL.canParse(url));
+  if (invalid !== undefined)
+    throw usageError(`the address of ${invalid.name}, ${invalid.url}, is not a valid URL`, 'Correct its host or port.');
 
   const secrets = plan.replicas.map(() => SecretKey.generate());
   const operators = plan.replicas.map(() => SecretKey.generate());
@@ -115,7 +119,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
     name: replica.name,
     publicKey: toHex(secrets[index]!.publicKey),
     operatorKey: toHex(operators[index]!.publicKey),
-    ...(ADDRESS_PATTERN.test(replica.url) ? { address: replica.url } : {}),
+    ...(isValidAddress(replica.url) ? { address: replica.url } : {}),
   }));
   const { genesis, document } = newGenesis({ name, protocol, members, parameters, issuers, app }, (field) =>
     field.startsWith('parameters.')

@@ -14,6 +14,7 @@ import { detectUnknownRecovery } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { native } from '../../crypto/native.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import { openClient } from './clients.ts';
 import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
 import { CommandError } from './errors.ts';
@@ -51,7 +52,7 @@ export async function findQuorumLossError(files: NodeFiles): Promise<CommandErro
   if (others.length - lost.length < quorum) return tooFewVotesError(member, lost, quorum);
 
   // After a recovery, this host cannot verify the answers of members with new keys. So check for a recovery.
-  const urls = [...files.config.peers.values(), ...last.members.flatMap(({ address }) => address ?? [])];
+  const urls = [...files.config.peers.values(), ...last.members.flatMap(({ address }) => usableAddress(address) ?? [])];
   const queryOptions = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: FIRST_ANSWER_MS };
   return (await detectUnknownRecovery([...new Set(urls)], queryOptions))
     ? unknownRecoveryError(files)

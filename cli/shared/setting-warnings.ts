@@ -5,6 +5,7 @@
 // replicas do not enforce them.
 
 import type { EpochSettings, Parameters } from '../../protocol/chain/genesis.ts';
+import { isValidAddress } from '../../protocol/epoch/address.ts';
 
 interface Range {
   /** A limit, and the harm of a value beyond it. */
@@ -53,7 +54,7 @@ const ranges: Record<keyof Parameters, Range> = {
   },
 };
 
-/** Returns one sentence for each harmful parameter, and for each address that two members share. */
+/** Returns one sentence for each harmful parameter, and for each address that is invalid or shared. */
 export function settingWarnings({ parameters, members }: Pick<EpochSettings, 'parameters' | 'members'>): string[] {
   const warnings: string[] = [];
   for (const [name, { min, max }] of Object.entries(ranges)) {
@@ -63,6 +64,9 @@ export function settingWarnings({ parameters, members }: Pick<EpochSettings, 'pa
   }
 
   for (const { name, address } of members) {
+    if (address !== undefined && !isValidAddress(address))
+      warnings.push(`the address of ${name}, ${address}, is not a valid URL: it counts as no address`);
+
     const first = members.find((other) => other.address?.toLowerCase() === address?.toLowerCase())?.name;
     if (address !== undefined && first !== name)
       warnings.push(`${first} and ${name} have the same address: only one of them can be reached there`);

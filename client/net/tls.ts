@@ -9,9 +9,10 @@ import type { Bytes } from '../../crypto/bytes.ts';
 
 /**
  * [NET-1] True if the address is that of a TLS proxy, whose certificate is checked.
- * Otherwise the node itself ends the TLS connection.
+ * Otherwise the node itself ends the TLS connection. Never throws.
  */
-export const isProxied = (url: string): boolean => ['wss:', 'https:'].includes(new URL(url).protocol);
+export const isProxied = (url: string): boolean =>
+  URL.canParse(url) && ['wss:', 'https:'].includes(new URL(url).protocol);
 
 /** A node's own certificate proves nothing. With one small key share, a key hint fits into the first packet. */
 export const directTls = { rejectUnauthorized: false, minVersion: 'TLSv1.3', ecdhCurve: 'X25519' } as const;

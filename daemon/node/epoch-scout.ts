@@ -22,6 +22,7 @@ import type { EpochSyncResult } from '../../client/net/epochs.ts';
 import { native } from '../../crypto/native.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
@@ -202,7 +203,9 @@ export async function fetchEpochsBeforeStart(config: NodeConfig, genesis: Genesi
  */
 export function knownAddresses(epochs: EpochChain, peers: Iterable<string>): string[] {
   const addresses = new Map<string, string>();
-  for (const { members } of epochs.documents)
-    for (const { name, address } of members) if (address !== undefined) addresses.set(name, address);
+  for (const { name, address } of epochs.documents.flatMap(({ members }) => members)) {
+    const url = usableAddress(address);
+    if (url !== undefined) addresses.set(name, url);
+  }
   return [...new Set([...peers, ...addresses.values()])];
 }

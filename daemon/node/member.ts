@@ -534,7 +534,8 @@ function peerAddressesOf(
   for (const { id, name, address } of members) {
     const url = chooseDialAddress(address, configuredAddress(epochs, name, peers.get(name)));
     if (url !== undefined) addresses.set(id, url);
-    else if (id !== self) logger.warn({ peer: name }, 'this member has no address: it must dial this replica');
+    else if (id !== self)
+      logger.warn({ peer: name, address }, 'this member has no valid address: it must dial this replica');
   }
   addresses.delete(self);
   return addresses;

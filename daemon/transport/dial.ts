@@ -12,6 +12,8 @@ import { WebSocket } from 'ws';
 import { dialOptions } from '../../client/net/dial-options.ts';
 import { directTls, isProxied, tlsUrl } from '../../client/net/tls.ts';
 import { printable } from '../../protocol/base/printable.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
+import type { Channel } from '../ports.ts';
 import { closeCode } from './connection.ts';
 import type { TransportOptions } from './options.ts';
 
@@ -36,12 +38,16 @@ export interface PendingDial {
   abort(): void;
 }
 
-export interface DialOptions {
-  /** ws:// or wss://, with the channel's path. Both are dialled with TLS. */
+interface DialTarget {
+  /** The peer's address, ws:// or wss://. Both are dialled with TLS. */
   readonly url: string;
+  readonly channel: Channel;
   readonly keyHint: string;
   readonly tls: DialTls;
   readonly options: TransportOptions;
+}
+
+export interface DialOptions extends DialTarget {
   readonly onOpen: (dialled: DialledSocket) => void;
   /** Called at most once, with a readable reason. No callback follows. */
   readonly onFailure: (why: string) => void;
@@ -50,33 +56,26 @@ export interface DialOptions {
 /** A member that dials through a proxy sends its key hint in this header. */
 export const PROXY_HEADER = 'synod-proxied';
 
-export function dial({ url, keyHint, tls, options, onOpen, onFailure }: DialOptions): PendingDial {
+/** [EPO-40] Begins to dial. Never throws: every failure, also of a bad address, goes to `onFailure` after the call. */
+export function dial({ onOpen, onFailure, ...target }: DialOptions): PendingDial {
   let settled = false;
-  const limits = {
-    perMessageDeflate: false,
-    followRedirects: false,
-    ...dialOptions(),
-    handshakeTimeout: options.handshakeMsMax,
-    maxPayload: options.messageBytesMax,
-    maxFragments: options.messageFragmentsMax,
-    maxBufferedChunks: options.messageChunksMax,
-    maxHeaderSize: options.headerBytesMax,
-    closeTimeout: options.closeMsMax,
-    // RFC 6455 requires unpredictable masks, so that browsers cannot attack proxies with chosen bytes. Between replicas
-    // a zero mask is enough, and saves a copy of a broadcast frame for each peer.
-    generateMask: (mask: Buffer) => mask.fill(0),
-  };
-
-  const routeOptions = isProxied(url)
-    ? { ...tls, headers: { [PROXY_HEADER]: keyHint } }
-    : { ...directTls, ALPNProtocols: ['http/1.1', keyHint] };
-  const ws = new WebSocket(tlsUrl(url), { ...limits, ...routeOptions });
-
   const failDial = (why: string): void => {
     if (settled) return;
     settled = true;
     onFailure(why);
   };
+
+  let ws: WebSocket;
+  try {
+    ws = createWebSocket(target);
+  } catch (error) {
+    queueMicrotask(() => failDial(printable(errorMessageOf(error))));
+    return {
+      abort(): void {
+        settled = true;
+      },
+    };
+  }
 
   let socket: DialledSocket['socket'] | undefined;
   ws.once('upgrade', (response) => {
@@ -105,6 +104,35 @@ export function dial({ url, keyHint, tls, options, onOpen, onFailure }: DialOpti
   };
 }
 
+/** @throws if the URL parser, the library or Node refuses the address */
+function createWebSocket({ url, channel, keyHint, tls, options }: DialTarget): WebSocket {
+  const limits = {
+    perMessageDeflate: false,
+    followRedirects: false,
+    ...dialOptions(),
+    handshakeTimeout: options.handshakeMsMax,
+    maxPayload: options.messageBytesMax,
+    maxFragments: options.messageFragmentsMax,
+    maxBufferedChunks: options.messageChunksMax,
+    maxHeaderSize: options.headerBytesMax,
+    closeTimeout: options.closeMsMax,
+    // RFC 6455 requires unpredictable masks, so that browsers cannot attack proxies with chosen bytes. Between replicas
+    // a zero mask is enough, and saves a copy of a broadcast frame for each peer.
+    generateMask: (mask: Buffer) => mask.fill(0),
+  };
+
+  const routeOptions = isProxied(url)
+    ? { ...tls, headers: { [PROXY_HEADER]: keyHint } }
+    : { ...directTls, ALPNProtocols: ['http/1.1', keyHint] };
+  return new WebSocket(tlsUrl(channelUrl(url, channel)), { ...limits, ...routeOptions });
+}
+
+function channelUrl(base: string, channel: Channel): string {
+  const url = new URL(base);
+  url.pathname = `${url.pathname.replace(/\/$/, '')}/peer/${channel}`;
+  return url.href;
+}
+
 /** With their pongs, these fill whole packets in both directions. Each has the largest payload of a control frame. */
 const TEST_PINGS = 32;
 const TEST_PAYLOAD = Buffer.alloc(125);
@@ -113,7 +141,7 @@ const TEST_PAYLOAD = Buffer.alloc(125);
  * True if a new connection opens, and then loses a burst of 4 KiB. No backlog waits in front of this burst,
  * and a slow opening extends its time. So a full or thin uplink passes the test.
  */
-export function probeLargePacketLoss(target: Omit<DialOptions, 'onOpen' | 'onFailure'>): Promise<boolean> {
+export function probeLargePacketLoss(target: DialTarget): Promise<boolean> {
   const began = performance.now();
   return new Promise((resolve) => {
     const onOpen = ({ ws, socket }: DialledSocket): void => {

@@ -52,7 +52,7 @@ export interface PeerConnectionParts {
   /** The peer's name, for the log. */
   readonly name: string;
   readonly channel: Channel;
-  /** With the channel's path. Absent: only the peer dials. */
+  /** The peer's address. Absent: only the peer dials. */
   readonly url: string | undefined;
   readonly tls: DialTls;
   readonly credentials: () => Credentials;
@@ -141,11 +141,10 @@ export class PeerConnection {
 
   /** Tests the path on a separate connection. False if only the peer dials. */
   async probeLargePacketLoss(): Promise<boolean> {
-    const { url, tls, credentials } = this.#parts;
+    const { url, channel, tls, credentials } = this.#parts;
     const { options } = this.#context;
-    return (
-      url !== undefined && probeLargePacketLoss({ url, tls, options, keyHint: keyHintFor(this.#key, credentials()) })
-    );
+    if (url === undefined) return false;
+    return probeLargePacketLoss({ url, channel, tls, options, keyHint: keyHintFor(this.#key, credentials()) });
   }
 
   /** The time that the last ping spent in queues, in ms. Undefined if the peer is silent. */
@@ -352,6 +351,7 @@ export class PeerConnection {
 
     const dialling = dial({
       url,
+      channel,
       keyHint: keyHintFor(this.#key, credentials),
       tls,
       options: context.options,

@@ -152,10 +152,7 @@ export class Transport implements PeerTransport {
   #sweepTimer: NodeJS.Timeout | undefined;
   #closed = false;
 
-  /**
-   * Listens and begins to dial. Rejects if the port is unavailable or an address is invalid;
-   * the operator must fix both.
-   */
+  /** Listens and begins to dial. Rejects if the port is unavailable. */
   static async open(config: TransportConfig): Promise<Transport> {
     const transport = new Transport(config);
     await transport.#listenAndDial();
@@ -349,6 +346,7 @@ export class Transport implements PeerTransport {
       name,
       recordPeerProcess: (connection: Connection) => peer.processes.recordSighting(connection, this.#context.now()),
       key,
+      url,
       tls,
       credentials: () => this.#credentials,
       banRemainingMs: () => peer.penalty.remainingMs(this.#context.now()),
@@ -359,7 +357,6 @@ export class Transport implements PeerTransport {
     const vote = new PeerConnection({
       ...common,
       channel: 'vote',
-      url: url === undefined ? undefined : channelUrl(url, 'vote'),
       shouldQueueWhileDown: () => false,
       onDialFailed: (problem) => failure.recordDialResult(problem),
       onConnected: () => {
@@ -384,7 +381,6 @@ export class Transport implements PeerTransport {
     const bulk = new PeerConnection({
       ...common,
       channel: 'bulk',
-      url: url === undefined ? undefined : channelUrl(url, 'bulk'),
       // The peer is connected, so this channel should follow soon.
       shouldQueueWhileDown: () => vote.isUp,
       onDialFailed: (problem) => vote.isUp && failure.recordDialResult(problem),
@@ -466,12 +462,3 @@ export class Transport implements PeerTransport {
 }
 
 const systemRandom = (): number => randomBytes(6).readUIntBE(0, 6) / 2 ** 48;
-
-/** @throws TypeError if `base` is not a WebSocket URL */
-function channelUrl(base: string, channel: Channel): string {
-  const url = new URL(base);
-  if (url.protocol !== 'ws:' && url.protocol !== 'wss:')
-    throw new TypeError(`a peer's address begins with ws:// or wss://`);
-  url.pathname = `${url.pathname.replace(/\/$/, '')}/peer/${channel}`;
-  return url.href;
-}

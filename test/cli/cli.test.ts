@@ -148,6 +148,7 @@ tap.test('init: what it refuses, it refuses before it writes', async (t) => {
     [['--hosts', 'a:1,b:2,c:3'], /at least 4/],
     [['--hosts', 'a:1,a=b:2,a=c:3,d:4'], /members.2.name: a appears twice/],
     [['--hosts', 'North=a:1,b:2,c:3,d:4'], /"North=a:1" is not/],
+    [['--hosts', 'a:1,10.0.0.256:2,c:3,d:4'], /node-1, ws:..10.0.0.256:2, is not a valid URL/],
     [['--hosts', 'a:1,b,c:3,d:4'], /"b" is not/],
   ];
   for (const [args, sentence] of cases)

@@ -246,6 +246,17 @@ t.test('a later node keeps all blocks unless its operator sets a limit', async (
   t.equal(unwrapOrThrow(loadConfig(at('new-archive/config.json'))).retainBlocks, 'all');
 });
 
+t.test('[EPO-40] an invalid address in the genesis document stops a founding, but no later node', async (t) => {
+  const file = withOwn({ address: 'ws://north:70000' });
+  t.match(describeGenesis(load(file), 0).join('\n'), 'ws://north:70000, is not a valid URL');
+  await t.rejects(run('accept', file, '--party', at('east'), '--chain', toHex(load(file).chainId)), {
+    message: /north has no usable address/,
+  });
+
+  await joinAs('late', file);
+  t.strictSame([...unwrapOrThrow(loadConfig(at('new-late/config.json'))).peers.keys()], ['south', 'east', 'west']);
+});
+
 t.test('a later node gets all its files, or none', async (t) => {
   await t.rejects(joinAs('fifth', honest, '--chain', thiefKey), { code: 'genesis-differs' });
   await t.rejects(joinAs('fifth', honest, '--address', 'host'), { message: /not an address/ });

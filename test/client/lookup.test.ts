@@ -72,9 +72,16 @@ t.test('the last good address serves until a lookup finds another', async (t) =>
 
 t.test('a member that keeps moving has one address among those that are asked for epochs', async (t) => {
   const documents = Array.from({ length: 100 }, (_, i) => ({
-    members: [{ name: 'mover', address: `dead-${i}` }, ...(i === 0 ? [{ name: 'former', address: 'former' }] : [])],
+    members: [
+      { name: 'mover', address: `ws://dead-${i}:1` },
+      ...(i === 0 ? [{ name: 'former', address: 'ws://former:1' }] : []),
+    ],
   }));
-  t.same(knownAddresses({ documents } as unknown as EpochChain, ['given']), ['given', 'dead-99', 'former']);
+  t.same(knownAddresses({ documents } as unknown as EpochChain, ['given']), [
+    'given',
+    'ws://dead-99:1',
+    'ws://former:1',
+  ]);
 });
 
 t.test('a request follows no redirect, and closes its connection when its time is over', async (t) => {

@@ -139,7 +139,9 @@ export const networkOverviewSchema = z.object({
   head: z.object({ height: int, hash: text }),
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the mempool.'),
   accusations: findings.describe('Codes: proven-faulty, accused, false-report, disputed-report, fork.'),
-  warnings: findings.describe('Early warnings. Codes: disk, clock, versions, keys, proofs-swell, own-changes-limit.'),
+  warnings: findings.describe(
+    'Early warnings. Codes: disk, clock, versions, keys, proofs-swell, own-changes-limit, address-invalid.',
+  ),
   changes: z.array(change),
 });
 

@@ -13,6 +13,7 @@ import { SeenSignatures, verifyCached } from '../../../protocol/base/signature-c
 import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import type { BlockHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
+import { isValidAddress } from '../../../protocol/epoch/address.ts';
 import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../../protocol/epoch/successor.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
@@ -232,6 +233,14 @@ function* listWarnings(statuses: readonly MemberStatus[], { reports, document }:
         who: [name],
         words: `the clock of ${name} is ${formatDuration(off)} off, and the limit is ${formatDuration(allowed)}`,
       };
+  }
+
+  // [EPO-40] This warning follows from the epoch, so no report can cause or hide it.
+  for (const { name, address } of document.members) {
+    if (address === undefined || isValidAddress(address)) continue;
+    const problem = `the address of ${name}, ${address}, is not a valid URL, and counts as no address`;
+    const remedy = `its operator can correct it with \`synod change member address ${name} URL\``;
+    yield { code: 'address-invalid', who: [name], words: `${problem}: ${remedy}` };
   }
 
   const versions = new Set(statuses.flatMap(({ version }) => version ?? []));

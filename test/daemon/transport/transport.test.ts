@@ -727,15 +727,29 @@ function tests(): void {
     await node.close();
   });
 
-  t.test('an address in use, and an invalid address', async (t) => {
+  t.test('an address in use', async (t) => {
     const holder = createServer();
     await new Promise<void>((resolve) => holder.listen(0, '127.0.0.1', resolve));
     const address = holder.address();
     const port = typeof address === 'object' && address !== null ? address.port : 0;
     await t.rejects(Node.open(zero, [], { port }), { code: 'EADDRINUSE' });
     holder.close();
-    const wrong = Node.open(zero, [[one, Number.NaN]]);
-    await t.rejects(wrong, TypeError);
+  });
+
+  t.test('[EPO-40] an address that the URL parser or the library refuses fails only its own dials', async (t) => {
+    for (const [port, problem] of [
+      [70_000, 'Invalid URL'],
+      ['1/#fragment', 'fragment identifier'],
+    ] as const) {
+      const node = await Node.open(zero, [[one, port]], { ca: '' });
+      t.teardown(() => node.close());
+      await eventually('the log has the reason', () => node.logs.some((line) => line.includes(problem)));
+
+      const peer = await Node.open(one, [[zero, node.port]]);
+      t.teardown(() => peer.close());
+      await eventually('the peer has dialled', () => node.events.includes(`connected ${one}`));
+      t.doesNotThrow(() => node.transport.banPeer(one, 'frame-malformed', false));
+    }
   });
 
   t.test('the parts: queue, meter, penalties, addresses, texts', (t) => {

@@ -9,7 +9,7 @@ import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { blockHash, encodeHeader, memberSetHash } from '../../../protocol/chain/block.ts';
 import { isWithinLimits } from '../../../protocol/chain/bundle.ts';
-import { parameterNames, parseGenesis } from '../../../protocol/chain/genesis.ts';
+import { ADDRESS_PATTERN, parameterNames, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { survivesEpochChange } from '../../../protocol/engine/begin-epoch.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
@@ -305,6 +305,16 @@ t.test('[EPO-25] an address from a config counts until an epoch moves that membe
   t.equal(chooseDialAddress(undefined, given), 'ws://tunnel:1');
   t.equal(chooseDialAddress('ws://moved:1', given), 'ws://moved:1');
   t.equal(chooseDialAddress(first, configuredAddress(epochs, 'b', undefined)), first);
+});
+
+t.test('[EPO-40] an address that the rules accept, but that is not a URL, counts as no address', async (t) => {
+  const given = configuredAddress(chainOf(link1), 'b', 'ws://tunnel:1');
+  for (const address of ['ws://host:65536', 'wss://256.0.0.1:1', 'ws://host.1:1', 'ws://[:::]:1/path']) {
+    t.match(address, ADDRESS_PATTERN);
+    t.equal(chooseDialAddress(address, given), 'ws://tunnel:1');
+    t.equal(chooseDialAddress(address, undefined), undefined);
+  }
+  t.equal(chooseDialAddress('ws://nowhere.invalid:65535', given), 'ws://nowhere.invalid:65535');
 });
 
 t.test('[CFT-W-2] waiting bundles are checked again only when crash-fault mode ends', async (t) => {

@@ -40,7 +40,7 @@ const dialAsClient = () =>
 const dialAsMember = () =>
   new Promise<boolean>((resolve) => {
     const events = { onOpen: () => resolve(true), onFailure: () => resolve(false) };
-    dial({ url, keyHint: 'keyHint', tls: {}, options: defaultOptions, ...events });
+    dial({ url, channel: 'vote', keyHint: 'keyHint', tls: {}, options: defaultOptions, ...events });
   });
 
 await Promise.all([

@@ -57,6 +57,7 @@ const get = (name: string) => fetchJsonOrProblem(`http://${name}:7000/`, 60_000)
 const dialPeer = (name: string) =>
   new Promise((failed) =>
     dial({
+      channel: 'vote',
       url: `ws://${name}:7000`,
       keyHint: 'keyHint',
       tls: {},

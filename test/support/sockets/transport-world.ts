@@ -71,7 +71,7 @@ export class Node {
 
   static async open(
     self: ReplicaId,
-    peers: readonly (readonly [ReplicaId, number])[] = [],
+    peers: readonly (readonly [ReplicaId, port: number | string])[] = [],
     more: {
       readonly options?: Partial<TransportOptions>;
       readonly port?: number;
