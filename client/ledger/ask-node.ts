@@ -138,7 +138,7 @@ export async function fetchCertifiedAnswer(
 /** Adds the epochs that this node can prove. @throws NodeUnavailable, ClientError */
 export async function fetchEpochProofs(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
   if (isWebSocketAddress(node))
-    return throwIfEpochsRefused((await learnEpochs(queryOptionsFor(node, epochs, signal))).code);
+    return throwIfEpochsRefused((await tryEachExpectedKey(node, epochs, signal, learnEpochs)).code);
   const text = await callHttp(node, '/v1/statements/latest', signal);
   if (text === TOO_LARGE) return await fetchEpochsFile(node, epochs, signal);
   addEpochProofsOrThrow(
@@ -240,21 +240,34 @@ export async function throwRootCause(
   throw new ClientError('genesis-mismatch', { url: node.url, yours: toHex(chainId) });
 }
 
-/** The caller's signal is the deadline. A shorter timeout of the connection would cut off every slow answer. */
-function queryOptionsFor({ url, key }: NodeAddress, epochs: EpochChain, signal: AbortSignal): QueryConnectionOptions {
+/**
+ * [EPO-41] Calls `dial` with the key of each member that has this address, until the node is that member.
+ * If no member has the address, any key may answer. Returns the last result.
+ */
+async function tryEachExpectedKey<Result extends { readonly code: string | null }>(
+  { url, key }: NodeAddress,
+  epochs: EpochChain,
+  signal: AbortSignal,
+  dial: (options: QueryConnectionOptions) => Promise<Result>,
+): Promise<Result> {
   const { chainId, members } = epochs.last;
   const signer = key && clientSigner(key instanceof SecretKey ? key : SecretKey.fromSeed(key), chainId);
-  const expected = members.find(({ address }) => address === url)?.publicKey;
-  return {
+  // The caller's signal is the deadline. A shorter timeout of the connection would cut off every slow answer.
+  const options = {
     url,
     epochs,
     crypto: native,
     signer,
-    expected,
     openSocket: openWebSocket,
     timeoutMs: DOWNLOAD_MS_MAX,
     signal,
   };
+
+  const keys = members.filter(({ address }) => address === url).map(({ publicKey }) => publicKey);
+  for (;;) {
+    const result = await dial({ ...options, expected: keys.shift() });
+    if (result.code !== 'handshake-unexpected-peer' || keys.length === 0) return result;
+  }
 }
 
 /** Returns the text of a member's answer, over its WebSocket address. */
@@ -263,7 +276,12 @@ async function queryOverWebSocket(node: NodeAddress, question: Question, epochs:
   const path = new TextEncoder().encode(question.path);
   const query = { kind: 'query-proof', path, data, height: asHeight(question.height), challenge } as const;
 
-  const connection = new QueryConnection(queryOptionsFor(node, epochs, signal));
+  const connection = await tryEachExpectedKey(node, epochs, signal, async (options) => {
+    const dialled = new QueryConnection(options);
+    await dialled.ready;
+    return dialled;
+  });
+
   // A member waits for a height, and has no answer if that height does not come.
   const held =
     question.seen === undefined

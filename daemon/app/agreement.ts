@@ -191,8 +191,8 @@ export class StateAgreement {
         .find(({ length }) => length >= quorum);
     };
     const quorumReached = deferred<void>();
-    const answers = peers.urls.map(async (url) => {
-      const answer = await peers.fetchVerifiedStatement(url, height, document);
+    const answers = peers.nodeIds.map(async (nodeId) => {
+      const answer = await peers.fetchVerifiedStatement(nodeId, height, document);
       if (answer?.blockHash !== blockHash || answer.replica === self) return;
       if (own !== undefined && answer.time !== own.time) return;
 

@@ -493,7 +493,7 @@ export class AppService implements AppGate {
   /** Returns a quorum's statements about the state, or null. Only the caller that starts a collection pays for it. */
   #collectStatements(state: StateAtHeight, account?: TimeAccount): Promise<StateStatement[] | null> {
     return this.#certifier.certify(state, this.#parts.replica.document, () => {
-      account?.charge(this.#peers.urls.length * 2 * account.prices.frame);
+      account?.charge(this.#peers.nodeIds.length * 2 * account.prices.frame);
       return this.signedStatementAt(state.height, account);
     });
   }
@@ -698,7 +698,7 @@ export class AppService implements AppGate {
     const { document } = replica;
     const answers = await Promise.all([
       this.signedStatementAt(offer.height, account),
-      ...this.#peers.urls.map((url) => this.#peers.fetchVerifiedStatement(url, offer.height, document)),
+      ...this.#peers.nodeIds.map((nodeId) => this.#peers.fetchVerifiedStatement(nodeId, offer.height, document)),
     ]);
 
     // The application gets its blocks from memory, before the log has them. A backup needs them in the log.

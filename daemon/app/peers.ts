@@ -42,9 +42,9 @@ export class AppPeers {
     this.nodes = nodes;
   }
 
-  /** The addresses of the other members and of the sources. */
-  get urls(): string[] {
-    return this.nodes.all.map(({ url }) => url);
+  /** The `nodeIdOf` of each other member and of each source. */
+  get nodeIds(): string[] {
+    return this.nodes.ids;
   }
 
   /**
@@ -72,8 +72,8 @@ export class AppPeers {
       height: asHeight(0),
       challenge: null,
     };
-    for (const url of this.urls)
-      void this.nodes.connectionTo(url)?.query({ kind: 'query-proof', ...question }, 'app-here');
+    for (const nodeId of this.nodeIds)
+      void this.nodes.connectionTo(nodeId)?.query({ kind: 'query-proof', ...question }, 'app-here');
   }
 
   /** Subscribes to the statements of all nodes, from this height on. */
@@ -82,25 +82,22 @@ export class AppPeers {
   }
 
   /**
-   * Returns the statement that the node at this address pushes, unverified.
+   * Returns the statement that the given node pushes, unverified.
    * Null if the height is not subscribed, or the connection ends. May never resolve.
    */
-  async awaitPushedStatement(url: string, height: number): Promise<StateStatement | null> {
-    return (
-      (await this.nodes.connections.find(({ request }) => request.url === url)?.pushedStatements.get(height)
-        ?.promise) ?? null
-    );
+  async awaitPushedStatement(nodeId: string, height: number): Promise<StateStatement | null> {
+    return (await this.nodes.existingConnectionTo(nodeId)?.pushedStatements.get(height)?.promise) ?? null;
   }
 
   /**
    * Asks for a statement, and returns it unverified. Returns null at once if `openMax` questions to that node are open.
    */
   async requestStatement(
-    url: string,
+    nodeId: string,
     height: number,
     openMax = Number.POSITIVE_INFINITY,
   ): Promise<StateStatement | null> {
-    const line = this.nodes.connectionTo(url);
+    const line = this.nodes.connectionTo(nodeId);
     if (line === undefined || line.pendingQueries.length >= openMax) return null;
 
     const statement = decodeJsonAs(statementSchema, await line.askApp('statement', height));
@@ -112,14 +109,14 @@ export class AppPeers {
     return isFromThatNode ? statement : null;
   }
 
-  /** Returns the confirmation of a root by the node at this address, unverified. May never resolve. */
-  async challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> {
-    return (await this.nodes.connectionTo(url)?.sendChallenge(root)) ?? null;
+  /** Returns the confirmation of a root by the given node, unverified. May never resolve. */
+  async challenge(nodeId: string, root: Bytes): Promise<SignedConfirmation | null> {
+    return (await this.nodes.connectionTo(nodeId)?.sendChallenge(root)) ?? null;
   }
 
-  /** Returns the verified statement of the member at this address. */
-  async fetchVerifiedStatement(url: string, height: number, document: EpochDocument) {
-    const statement = await this.requestStatement(url, height);
+  /** Returns the verified statement of the given member. */
+  async fetchVerifiedStatement(nodeId: string, height: number, document: EpochDocument) {
+    const statement = await this.requestStatement(nodeId, height);
     const member = document.members.find(({ publicKey }) => toHex(publicKey) === statement?.key);
     if (statement === null || member === undefined) return null;
 
@@ -143,11 +140,11 @@ type Collection = Promise<StateStatement[] | null>;
  * All askers of a height share the work.
  */
 export class Certifier {
-  readonly #peers: Pick<AppPeers, 'urls' | 'awaitPushedStatement' | 'requestStatement'>;
+  readonly #peers: Pick<AppPeers, 'nodeIds' | 'awaitPushedStatement' | 'requestStatement'>;
   readonly #pushMsMax: number;
   readonly #collections = new Map<string, Collection>();
 
-  constructor(peers: Pick<AppPeers, 'urls' | 'awaitPushedStatement' | 'requestStatement'>, pushMsMax = PUSH_MS_MAX) {
+  constructor(peers: Pick<AppPeers, 'nodeIds' | 'awaitPushedStatement' | 'requestStatement'>, pushMsMax = PUSH_MS_MAX) {
     this.#peers = peers;
     this.#pushMsMax = pushMsMax;
   }
@@ -198,12 +195,12 @@ export class Certifier {
     // Wait for each member's push, and ask the member only if its push is missing, late or wrong.
     const pushTimeout = deferred<boolean>();
     const timer = setTimeout(() => pushTimeout.resolve(statementsByKey.size === quorum), this.#pushMsMax).unref();
-    const answers = this.#peers.urls.map(async (url) => {
+    const answers = this.#peers.nodeIds.map(async (nodeId) => {
       const isDone = await Promise.race([
-        this.#peers.awaitPushedStatement(url, state.height).then(tryAddStatement),
+        this.#peers.awaitPushedStatement(nodeId, state.height).then(tryAddStatement),
         pushTimeout.promise,
       ]);
-      if (!isDone) tryAddStatement(await this.#peers.requestStatement(url, state.height, QUESTIONS_MAX));
+      if (!isDone) tryAddStatement(await this.#peers.requestStatement(nodeId, state.height, QUESTIONS_MAX));
     });
 
     // The collection has failed if all members have answered, and there is still no quorum.

@@ -25,7 +25,7 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { type Extent, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import type { AppTrouble } from '../inspect/why/schema.ts';
-import type { KnownNode } from '../remote/node-connection.ts';
+import { type KnownNode, nodeIdOf } from '../remote/node-connection.ts';
 import type { SourceTurn } from '../remote/transfer.ts';
 import type { AppParts } from './app-parts.ts';
 import type { AppProcess } from './app-process.ts';
@@ -98,7 +98,7 @@ type Parts = Pick<AppParts, 'host' | 'config' | 'replica' | 'peers' | 'epochs' |
 
 export class StateSync {
   readonly #parts: Parts;
-  /** By address. */
+  /** By `nodeIdOf`. */
   readonly #sources = new Map<string, SnapshotSource>();
   #downloads: SnapshotDownload[];
   /** Whether the application verifies single chunks. Undefined until it has run. */
@@ -219,7 +219,7 @@ export class StateSync {
     { node, connection, recordProgress, isTurnOver }: SourceTurn,
     verifier: ChunkVerifier | null,
   ): Promise<SnapshotDownload | undefined> {
-    const source = this.#sources.get(node.url);
+    const source = this.#sources.get(nodeIdOf(node));
     if (source?.download === undefined || !this.#sourcesWithOffers().includes(source)) return undefined;
 
     const { download } = source;
@@ -268,7 +268,7 @@ export class StateSync {
     const { oneHonest } = quorumsOf(epochs.last);
     const { all } = peers.nodes;
     const honestSizeAmong = (nodes: KnownNode[]) =>
-      nodes.flatMap(({ url }) => this.#sources.get(url)?.chunks ?? []).sort((a, b) => b - a)[oneHonest - 1];
+      nodes.flatMap((node) => this.#sources.get(nodeIdOf(node))?.chunks ?? []).sort((a, b) => b - a)[oneHonest - 1];
     // An honest member offers at least this size. An observer may know the members only as its `sources`.
     const size =
       honestSizeAmong(all.filter(({ name }) => epochs.last.members.some((each) => each.name === name))) ??
@@ -288,11 +288,12 @@ export class StateSync {
   /** Renews the offers that are due. Never rejects. */
   async #refreshDueOffers(): Promise<void> {
     const { all } = this.#parts.peers.nodes;
-    for (const url of this.#sources.keys()) if (!all.some((node) => node.url === url)) this.#sources.delete(url);
+    const ids = all.map(nodeIdOf);
+    for (const id of this.#sources.keys()) if (!ids.includes(id)) this.#sources.delete(id);
 
     const asked = all.map(async (node) => {
-      const source = this.#sources.get(node.url) ?? new SnapshotSource();
-      this.#sources.set(node.url, source);
+      const source = this.#sources.get(nodeIdOf(node)) ?? new SnapshotSource();
+      this.#sources.set(nodeIdOf(node), source);
       // After a restart, each source continues its own download. The largest of all may be a liar's.
       if (source.answeredAt === undefined)
         source.download = largestDownload(this.#downloads.filter((each) => each.hasSource(node.name)));

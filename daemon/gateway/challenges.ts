@@ -55,7 +55,10 @@ export interface ChallengeParts {
   readonly replica: Pick<ReplicaPort, 'document' | 'readHeight'>;
   readonly epochs: Pick<EpochChain, 'last'>;
   /** `challenge` returns a node's unverified answer. It may never resolve. */
-  readonly peers: { readonly urls: string[]; challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> };
+  readonly peers: {
+    readonly nodeIds: string[];
+    challenge(nodeId: string, root: Bytes): Promise<SignedConfirmation | null>;
+  };
   /** Resolves when the application has reached the height, or when `late` resolves. */
   waitForHeight(height: number, late: Promise<unknown>): Promise<void>;
   readonly time: Pick<ChainTime, 'maybeAdvance'>;
@@ -85,7 +88,7 @@ export class FreshnessProver {
 
     const { promise, resolve } = deferred<Freshness | null>();
     // The first reader pays for the round. The node's own read has no time account.
-    if (this.#waitingReaders.length === 0) account?.charge(this.#parts.peers.urls.length * 2 * account.prices.frame);
+    if (this.#waitingReaders.length === 0) account?.charge(this.#parts.peers.nodeIds.length * 2 * account.prices.frame);
     this.#waitingReaders.push({ leaf: leafHash(native.sha256, challenge), resolve });
 
     this.#isUrgent ||= isUrgent;
@@ -122,31 +125,31 @@ export class FreshnessProver {
     const result = deferred<SignedConfirmation[] | null>();
     let isOver = false;
 
-    /** By address. This node has the empty one. */
-    const confirmationsByUrl = new Map<string, SignedConfirmation>();
-    const countConfirmation = async (url: string, confirmation: SignedConfirmation | null) => {
+    /** By `nodeIdOf`. This node has the empty id. */
+    const confirmationsByNode = new Map<string, SignedConfirmation>();
+    const countConfirmation = async (nodeId: string, confirmation: SignedConfirmation | null) => {
       if (confirmation === null || isOver) return;
-      const isAuthentic = url === '' || isValidConfirmation(epochs.last, root, confirmation);
+      const isAuthentic = nodeId === '' || isValidConfirmation(epochs.last, root, confirmation);
       if (!isAuthentic) return;
 
       await waitForHeight(confirmation.height, result.promise);
-      confirmationsByUrl.set(url, confirmation);
+      confirmationsByNode.set(nodeId, confirmation);
 
-      const current = [...confirmationsByUrl.values()].filter(({ epoch }) => epoch === epochs.last.epoch);
+      const current = [...confirmationsByNode.values()].filter(({ epoch }) => epoch === epochs.last.epoch);
       const byMember = new Map(current.map((each) => [each.key, each]));
       if (byMember.size >= confirmationsNeeded(epochs.last)) result.resolve([...byMember.values()]);
     };
 
-    const lacksConfirmation = (url: string) => confirmationsByUrl.get(url)?.epoch !== epochs.last.epoch;
+    const lacksConfirmation = (nodeId: string) => confirmationsByNode.get(nodeId)?.epoch !== epochs.last.epoch;
     const sendChallenges = async (attempt: number) => {
       const own = lacksConfirmation('') ? this.#signOwnConfirmation(root) : Promise.resolve(null);
       own.then((answer) => countConfirmation('', answer)).catch(onError);
       // In crash-fault mode a member's own confirmation is enough.
       if (attempt === 0 && confirmationsNeeded(epochs.last) === 1 && (await own) !== null) return;
-      for (const url of peers.urls.filter(lacksConfirmation))
+      for (const nodeId of peers.nodeIds.filter(lacksConfirmation))
         peers
-          .challenge(url, root)
-          .then((answer) => countConfirmation(url, answer))
+          .challenge(nodeId, root)
+          .then((answer) => countConfirmation(nodeId, answer))
           .catch(onError);
     };
 

@@ -32,6 +32,13 @@ export interface KnownNode {
   readonly expected?: Bytes | undefined;
 }
 
+/**
+ * [EPO-41] Returns the text under which a node is kept in a map. The address alone is not enough, because an operator
+ * can give its own member the address of another node.
+ */
+export const nodeIdOf = ({ url, expected }: Omit<KnownNode, 'name'>): string =>
+  expected === undefined ? url : `${url} ${toHex(expected)}`;
+
 /** Returns null if the node has no answer. */
 export type AskApp = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
 

@@ -27,7 +27,7 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
-import { type KnownNode, NodeConnection } from './node-connection.ts';
+import { type KnownNode, NodeConnection, nodeIdOf } from './node-connection.ts';
 import { type TimeoutHistory, Transfer, type TransferOptions, type TransferSources } from './transfer.ts';
 
 /**
@@ -79,7 +79,7 @@ export class RemoteNodes implements TransferSources {
   readonly epochs: EpochChain;
   readonly signal: AbortSignal | undefined;
   readonly #parts: RemoteNodesParts;
-  /** By address. */
+  /** By `nodeIdOf`. */
   readonly #connections = new Map<string, LastingConnection>();
   /** [NET-8] By the name of the work, of which the code has a few. */
   readonly #lateness = new Map<string, TimeoutHistory>();
@@ -118,10 +118,28 @@ export class RemoteNodes implements TransferSources {
     });
   }
 
-  /** Each address counts once. */
+  /** [EPO-41] An address counts once for each key that is expected there. */
   get all(): KnownNode[] {
-    const all = this.#parts.list?.() ?? [];
-    return all.filter((node, index) => all.findIndex(({ url }) => url === node.url) === index);
+    return [...this.#nodesById().values()];
+  }
+
+  /** The `nodeIdOf` of each node in `all`. */
+  get ids(): string[] {
+    return [...this.#nodesById().keys()];
+  }
+
+  #nodesById(): Map<string, KnownNode> {
+    const nodes = new Map<string, KnownNode>();
+    for (const node of this.#parts.list?.() ?? []) {
+      const id = nodeIdOf(node);
+      if (!nodes.has(id)) nodes.set(id, node);
+    }
+    return nodes;
+  }
+
+  /** Returns the lasting connection to the given node, which may have ended. Never dials. */
+  existingConnectionTo(id: string): NodeConnection | undefined {
+    return this.#connections.get(id)?.connection;
   }
 
   /** The lasting connections, of which some may have ended. */
@@ -130,36 +148,35 @@ export class RemoteNodes implements TransferSources {
   }
 
   /**
-   * Returns the lasting connection to this address. Dials if that has ended, and the last dial was at least
-   * `redialDelayMs` ago. Undefined if the address is no longer listed.
+   * Returns the lasting connection to the given node. Dials if that has ended, and the last dial was at least
+   * `redialDelayMs` ago. Undefined if the node is no longer listed.
    */
-  connectionTo(url: string, redialDelayMs = REDIAL_BACKOFF.firstMs): NodeConnection | undefined {
-    const last = this.#connections.get(url);
+  connectionTo(id: string, redialDelayMs = REDIAL_BACKOFF.firstMs): NodeConnection | undefined {
+    const last = this.#connections.get(id);
     const { epoch } = this.epochs.last;
     const now = performance.now();
     if (last?.epoch === epoch && (last.connection.isOpen || now < last.at + redialDelayMs)) return last.connection;
 
     // A new epoch may change the key of either end.
     last?.connection.close();
-    const node = this.all.find((each) => each.url === url);
+    const node = this.#nodesById().get(id);
     if (node === undefined || this.signal?.aborted) return undefined;
 
     const line = this.#dial(node, { isRedial: last !== undefined });
     const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_BACKOFF.maxMs;
-    this.#connections.set(url, { connection: line, epoch, at: now, failures: isFailing ? last.failures + 1 : 0 });
+    this.#connections.set(id, { connection: line, epoch, at: now, failures: isFailing ? last.failures + 1 : 0 });
     return line;
   }
 
-  /** Dials the nodes that have no connection, and closes those to former addresses. Call this every second. */
+  /** Dials the nodes that have no connection, and closes those to former nodes. Call this every second. */
   maintainConnections(): void {
-    const urls = this.all.map(({ url }) => url);
-    for (const url of urls)
-      this.connectionTo(url, backoffMs(REDIAL_BACKOFF, this.#connections.get(url)?.failures ?? 0));
+    const { ids } = this;
+    for (const id of ids) this.connectionTo(id, backoffMs(REDIAL_BACKOFF, this.#connections.get(id)?.failures ?? 0));
 
-    for (const [url, { connection }] of this.#connections) {
-      if (urls.includes(url)) continue;
+    for (const [id, { connection }] of this.#connections) {
+      if (ids.includes(id)) continue;
       connection.close();
-      this.#connections.delete(url);
+      this.#connections.delete(id);
     }
   }
 

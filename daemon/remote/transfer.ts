@@ -25,7 +25,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../client/net/backoff.ts';
 import { AdaptiveDeadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
 import type { Logger } from '../ports.ts';
-import type { KnownNode, NodeConnection } from './node-connection.ts';
+import { type KnownNode, type NodeConnection, nodeIdOf } from './node-connection.ts';
 
 const TURN_MS = 10_000;
 const ANSWER_MS = 10_000;
@@ -81,8 +81,8 @@ export type Attempt = (turn: SourceTurn) => Promise<boolean>;
 export interface TimeoutHistory {
   /** The time for each answer. */
   readonly deadline: AdaptiveDeadline;
-  /** The addresses of the nodes whose last turn has ended with a miss. */
-  readonly lateUrls: Set<string>;
+  /** The `nodeIdOf` of each node whose last turn has ended with a miss. */
+  readonly lateNodes: Set<string>;
 }
 
 export class Transfer {
@@ -93,7 +93,7 @@ export class Transfer {
   readonly timeoutHistory: TimeoutHistory;
   readonly #nodes: TransferSources;
   readonly #options: TransferOptions;
-  /** By address: the gain for each millisecond of the node's last turn. */
+  /** By `nodeIdOf`: the gain for each millisecond of the node's last turn. */
   readonly #speeds = new Map<string, number>();
   #endedAt = 0;
 
@@ -101,7 +101,7 @@ export class Transfer {
     this.#nodes = nodes;
     this.timeoutHistory = lateness ?? {
       deadline: new AdaptiveDeadline(options.answerMs ?? ANSWER_MS),
-      lateUrls: new Set(),
+      lateNodes: new Set(),
     };
     this.turnMs = options.turnMs ?? TURN_MS;
     this.#options = { ...options, signal: options.signal ?? nodes.signal };
@@ -130,17 +130,18 @@ export class Transfer {
   /** Gives each node one turn, the fastest first. Returns true as soon as the work is done. Never rejects. */
   async tryEachSource(attempt: Attempt): Promise<boolean> {
     const { what, logger } = this.#options;
-    const { deadline, lateUrls } = this.timeoutHistory;
+    const { deadline, lateNodes } = this.timeoutHistory;
 
     const sources = [...this.#nodes.all];
-    for (const known of [this.#speeds, lateUrls])
-      for (const url of known.keys()) if (!sources.some((node) => node.url === url)) known.delete(url);
+    const ids = new Set(sources.map(nodeIdOf));
+    for (const known of [this.#speeds, lateNodes]) for (const id of known.keys()) if (!ids.has(id)) known.delete(id);
     this.futileRounds += 1;
 
     // Nodes that were not tried, or were fast, are likely to finish the work.
-    const speedOf = ({ url }: KnownNode) => this.#speeds.get(url) ?? Number.MAX_VALUE;
+    const speedOf = (node: KnownNode) => this.#speeds.get(nodeIdOf(node)) ?? Number.MAX_VALUE;
+    const latenessOf = (node: KnownNode) => Number(lateNodes.has(nodeIdOf(node)));
     sources.push(...sources.splice(0, randomInt(sources.length || 1)));
-    sources.sort((a, b) => Number(lateUrls.has(a.url)) - Number(lateUrls.has(b.url)) || speedOf(b) - speedOf(a));
+    sources.sort((a, b) => latenessOf(a) - latenessOf(b) || speedOf(b) - speedOf(a));
 
     for (const node of sources) {
       if (this.#isStopped) break;
@@ -169,10 +170,11 @@ export class Transfer {
 
   async #runSourceTurn(node: KnownNode, connection: NodeConnection, attempt: Attempt): Promise<boolean> {
     const { what, logger, progress, signal } = this.#options;
-    const { deadline, lateUrls } = this.timeoutHistory;
+    const { deadline, lateNodes } = this.timeoutHistory;
     const turnMs = this.turnMs * deadline.factor;
-    this.#speeds.delete(node.url);
-    lateUrls.delete(node.url);
+    const id = nodeIdOf(node);
+    this.#speeds.delete(id);
+    lateNodes.delete(id);
 
     const fastest = Math.max(0, ...this.#speeds.values());
     const startedAt = performance.now();
@@ -197,14 +199,14 @@ export class Transfer {
     } finally {
       clearTimeout(timer);
       signal?.removeEventListener('abort', closeConnection);
-      this.#speeds.set(node.url, gain / elapsedMs());
+      this.#speeds.set(id, gain / elapsedMs());
       if (gain > 0) {
         this.futileRounds = 0;
         logger.info({ what, name: node.name, ...progress?.() }, 'fetching from other nodes');
       }
 
       if (connection.code === 'silent') {
-        lateUrls.add(node.url);
+        lateNodes.add(id);
         deadline.recordMiss(this.#nodes.all.length);
         logger.warn({ what, name: node.name, nextDeadlineMs: deadline.ms }, LATE_MESSAGE);
       } else if (gain > 0) deadline.recordSuccess(longestWaitMs);

@@ -26,9 +26,9 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} }), isL
   const ending = new AbortController();
   const states = new HeightCache<object>(100);
   const errors: object[] = [];
-  const statement = async (url: string, height: number) => {
-    const hash = await others[Number(url)]!(height);
-    return hash && { replica: Number(url) + 1, blockHash: 'block', hash };
+  const statement = async (nodeId: string, height: number) => {
+    const hash = await others[Number(nodeId)]!(height);
+    return hash && { replica: Number(nodeId) + 1, blockHash: 'block', hash };
   };
   const document = {
     epoch: 0,
@@ -44,7 +44,7 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} }), isL
     pauses: {},
     statements: { sign: (state: object) => state },
     replica: { self: 0, document },
-    peers: { urls: Object.keys(others), fetchVerifiedStatement: statement },
+    peers: { nodeIds: Object.keys(others), fetchVerifiedStatement: statement },
     executor: { height: 40, states },
     logger: { info: () => {}, warn: t.fail, error: (fields: object) => errors.push(fields) },
     signal: ending.signal,

@@ -13,6 +13,7 @@ import { AppPeers, Certifier } from '../../daemon/app/peers.ts';
 import type { AppGate } from '../../daemon/gateway/app-gate.ts';
 import { Gateway } from '../../daemon/gateway/gateway.ts';
 import { StatementStream } from '../../daemon/gateway/statement-stream.ts';
+import { nodeIdOf } from '../../daemon/remote/node-connection.ts';
 import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import type { ClientSocket } from '../../daemon/transport/client.ts';
 import { Transport } from '../../daemon/transport/peers.ts';
@@ -102,6 +103,10 @@ class Member implements AppGate {
     return this;
   }
 
+  get nodeId(): string {
+    return nodeIdOf({ url: this.url, expected: fx.replicas[this.id]!.publicKey });
+  }
+
   execute(height: number): void {
     this.height = height;
     for (const wake of this.watchers) wake();
@@ -163,7 +168,7 @@ t.test('pushes end with the subscription, and are checked only for a proof', asy
   const { members, one, peers, certify, counts } = await start(t);
   const checks = t.capture(native, 'verify', native.verify);
   for (const member of members) member.execute(100);
-  await Promise.all(members.map(({ url }) => peers.awaitPushedStatement(url, 80)));
+  await Promise.all(members.map(({ nodeId }) => peers.awaitPushedStatement(nodeId, 80)));
   t.equal(one.pushed.length, 80);
   t.equal(checks().length, 0);
   t.equal((await certify(50))?.length, 3);
@@ -182,9 +187,9 @@ t.test('pushes end with the subscription, and are checked only for a proof', asy
 t.test('a line forgets old pushes', async (t) => {
   const { one, peers } = await start(t);
   one.execute(1);
-  t.ok(await peers.awaitPushedStatement(one.url, 1));
+  t.ok(await peers.awaitPushedStatement(one.nodeId, 1));
   for (let height = 100; height <= 400; height += 100) peers.subscribeToStatements(height);
-  t.equal(await peers.awaitPushedStatement(one.url, 1), null);
+  t.equal(await peers.awaitPushedStatement(one.nodeId, 1), null);
 });
 
 for (const [name, lie] of Object.entries({
@@ -197,7 +202,7 @@ for (const [name, lie] of Object.entries({
     const { one, two, peers, certify, counts } = await start(t);
     one.push = (height) => ({ ...statementOf(1, height), ...lie });
     one.execute(1);
-    await peers.awaitPushedStatement(one.url, 1);
+    await peers.awaitPushedStatement(one.nodeId, 1);
     const proof = certify(1);
     two.execute(1);
     t.same([await proof, counts(({ questions }) => questions)], [[0, 1, 2], '1 0 0']);
@@ -215,8 +220,8 @@ t.test('CON-18: a member that floods loses its line, and is dialled again', asyn
   const payload = statementPayload(statementOf(1, 1_000));
   const frame = encodeFrame({ kind: 'app-statement', payload, sender: fx.filled(1), signature: fx.filled(1, 64) });
   for (let i = 0; i < 129; i++) one.sockets[0]!.send(frame);
-  t.equal(await peers.awaitPushedStatement(one.url, 1), null);
-  t.equal(await peers.awaitPushedStatement(one.url, 1_000), null);
+  t.equal(await peers.awaitPushedStatement(one.nodeId, 1), null);
+  t.equal(await peers.awaitPushedStatement(one.nodeId, 1_000), null);
   await eventually('the subscription has ended', () => one.watchers.size === 0);
   for (const member of [two, three]) member.execute(1);
   t.same(await certify(1), [0, 2, 3]);
@@ -233,7 +238,7 @@ t.test('the rest between dials doubles up to eight seconds', async (t) => {
   const seconds: number[] = [];
   for (let second = 0; second < 25; second++, now += 1_001) {
     peers.subscribeToStatements(100 * (second + 1));
-    await peers.awaitPushedStatement(one.url, 100 * (second + 1));
+    await peers.awaitPushedStatement(one.nodeId, 100 * (second + 1));
     if (second > 0) peers.nodes.maintainConnections();
     if (dials().length > 0) seconds.push(second);
   }
@@ -253,14 +258,14 @@ t.test('lines follow addresses and epochs, and end with the node', async (t) => 
   await eventually('a new line has subscribed', () => two.sockets.length === 2 && two.subscriptions === 2);
   ending.abort();
   await eventually('all subscriptions have ended', () => members.every(({ watchers }) => watchers.size === 0));
-  t.equal(await peers.requestStatement(two.url, 0), null);
+  t.equal(await peers.requestStatement(two.nodeId, 0), null);
 });
 
 t.test('AUTH-5: a revoked reader gets no further statement', async (t) => {
   const { one, peers } = await start(t);
   one.mayRead = false;
   one.execute(1);
-  t.equal(await peers.awaitPushedStatement(one.url, 1), null);
+  t.equal(await peers.awaitPushedStatement(one.nodeId, 1), null);
 });
 
 t.test('a member owes a bounded range, and a subscriber in debt waits', async (t) => {

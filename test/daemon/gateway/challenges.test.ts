@@ -32,9 +32,9 @@ function node(heights: (number | null)[], document: EpochDocument = fx.document)
     signed.set(`${id} ${toHex(payload)}`, id);
     return fx.replicas[id]!.sign(frameSigningBytes(fx.chainId, 'confirmation', payload));
   };
-  const challenge = async (url: string, root: Bytes): Promise<SignedConfirmation | null> => {
+  const challenge = async (nodeId: string, root: Bytes): Promise<SignedConfirmation | null> => {
     await turn();
-    const id = Number(url);
+    const id = Number(nodeId);
     const height = heights[id] ?? null;
     if (height === null) return null;
     const signature = toHex(sign(id, confirmationPayload(root, { epoch: 0, height })));
@@ -45,7 +45,7 @@ function node(heights: (number | null)[], document: EpochDocument = fx.document)
   const challenges = new FreshnessProver({
     replica: { document, ...(own !== null && { readHeight: async () => ({ height: asHeight(own) }) }) },
     epochs: { last: document },
-    peers: { urls: ['1', '2', '3'], challenge },
+    peers: { nodeIds: ['1', '2', '3'], challenge },
     waitForHeight: async (height, late) => void (height <= 7 || (await late)),
     time: { maybeAdvance: async () => ++asked.blocks },
     publicKey: () => fx.replicas[0]!.publicKey,

@@ -20,6 +20,7 @@ import { HighWaterMarks } from '../../../daemon/app/certified.ts';
 import { AppPeers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
+import { nodeIdOf } from '../../../daemon/remote/node-connection.ts';
 import { RemoteNodes } from '../../../daemon/remote/remote-nodes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { noOpTransaction } from '../../../protocol/engine/no-op.ts';
@@ -153,7 +154,7 @@ t.test('outcomes', async (t) => {
     const config = unwrapOrThrow(loadConfig(at('net/node-2/config.json')));
     const { epochs } = findNetwork({ network: at('net') });
     const peers = new AppPeers(RemoteNodes.fromConfig(config, epochs, SecretKey.generate, ending.signal));
-    const member = config.peers.get('node-0')!;
+    const member = nodeIdOf(peers.nodes.all.find(({ name }) => name === 'node-0')!);
     await eventually(
       'node-0 answers over a connection',
       async () => (await peers.requestStatement(member, height)) !== null,
