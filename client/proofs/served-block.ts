@@ -76,14 +76,13 @@ export function headerToJson(header: BlockHeader, hash: Hash) {
 /** Returns the header if it is decided, or a refusal of `verifyDecided`. */
 export function verifyServedHeader(form: z.output<typeof servedHeaderSchema>, context: ServedContext) {
   const { genesis, epochs } = context;
-  const streamed = {
+  const served = {
     headerBytes: hexToBytes(form.headerBytes),
     links: form.links.map(hexToBytes),
     certificate: certificateFromJson(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
     inclusion: form.inclusion === undefined ? null : inclusionFromJson(form.inclusion),
   };
-  const decided = verifyDecided(streamed, { ...context, crypto });
-  return 'refused' in decided ? decided : { streamed, ...decided };
+  return verifyDecided(served, { ...context, crypto });
 }
 
 /** Returns the header and the bundles if the block is decided. Otherwise returns a refusal. */

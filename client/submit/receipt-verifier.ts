@@ -1,37 +1,31 @@
 // Verifies the receipts that replicas send for bundles, for the pipeline. A receipt is valid if a certificate proves
 // its block, and a Merkle proof leads from the bundle's transactions to that block's header. The block must be later
 // than the bundle's signing, or a replica could show an older transaction with the same bytes.
-// A block's certificate is checked once, even if the block holds many bundles of this client.
+//
+// A block's certificate is checked once, even if the block holds many bundles of this client. So the proof of the block
+// in a later receipt is never checked, and must never reach the caller (PRF-6). All receipts of a block get the proof
+// that was checked. Comparing the two proofs would not do, because honest members may have different certificates.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { leafHash, verifyRange } from '../../crypto/merkle.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Epoch, Hash } from '../../protocol/base/types.ts';
-import { type BlockHeader, blockHash } from '../../protocol/chain/block.ts';
+import { blockHash } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { type EpochChain, type VerifyCode, verifyDecided } from '../../protocol/verify/verify.ts';
+import type { VerifiedHeader } from '../../protocol/verify/verify-receipt.ts';
 import type { WireReceipt } from '../../protocol/wire/client-messages.ts';
 import type { ChainView } from '../net/chain-view.ts';
 import { digestKey } from './digest-key.ts';
-
-/** A decided block, proved by a commit certificate for it or for a descendant. */
-export interface CertifiedHeader {
-  readonly header: BlockHeader;
-  readonly headerBytes: Bytes;
-  readonly hash: Hash;
-  /** The headers above the block, up to the certified one. */
-  readonly links: readonly Bytes[];
-  readonly certificate: Certificate;
-}
 
 /** A bundle in a decided block, with its proof. The receipts of its transactions share this object. */
 export interface CommittedBundle {
   readonly genesis: Genesis;
   readonly crypto: Crypto;
   readonly epochs: EpochChain;
-  readonly block: CertifiedHeader;
+  readonly block: VerifiedHeader;
+  /** Has only verified fields. */
   readonly receipt: WireReceipt;
   readonly transactions: readonly Bytes[];
 }
@@ -62,8 +56,8 @@ export class ReceiptVerifier {
   readonly #crypto: Crypto;
   readonly #chain: ChainView;
   readonly #epochs: EpochChain;
-  #verifiedBlocks = new BoundedCache<CertifiedHeader>(blocksMax);
-  #lastBlock: CertifiedHeader | null = null;
+  #verifiedBlocks = new BoundedCache<VerifiedHeader>(blocksMax);
+  #lastBlock: VerifiedHeader | null = null;
   /** The last epoch that was known when these blocks were proven. */
   #epoch: Epoch;
 
@@ -87,7 +81,9 @@ export class ReceiptVerifier {
     // The proof covers only the transactions' bytes, which an earlier bundle may have had too.
     if (block.header.height <= signedAt) return { refused: 'receipt-other-bundle' };
 
-    const common = { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs, block, receipt };
+    const { firstTransaction, transactionCount, proof } = receipt;
+    const checked = { ...block.checked, digest, firstTransaction, transactionCount, proof };
+    const common = { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs, block, receipt: checked };
     if (this.#provesInclusion(receipt, block, transactions)) return { ...common, transactions };
 
     // The caller may have changed its bytes since the submission, which is no fault of the replica.
@@ -99,7 +95,7 @@ export class ReceiptVerifier {
 
   #provesInclusion(
     { firstTransaction, proof }: WireReceipt,
-    { header }: CertifiedHeader,
+    { header }: VerifiedHeader,
     transactions: readonly Bytes[],
   ): boolean {
     const { sha256 } = this.#crypto;
@@ -109,30 +105,28 @@ export class ReceiptVerifier {
   }
 
   /** Returns the receipt's block if a certificate proves it. A newly proved block may raise the client's head. */
-  #verifyBlock(receipt: WireReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
+  #verifyBlock(receipt: WireReceipt): VerifiedHeader | { readonly refused: ReceiptRefusal } {
     const { headerBytes, links, certificate, inclusion } = receipt;
     this.#clearCacheIfEpochChanged();
 
     // The receipts of one block arrive together, so most of them do not even need the header's hash.
-    if (this.#lastBlock !== null && equalBytes(this.#lastBlock.headerBytes, headerBytes)) return this.#lastBlock;
+    if (this.#lastBlock !== null && equalBytes(this.#lastBlock.checked.headerBytes, headerBytes))
+      return this.#lastBlock;
 
-    const hash = blockHash(this.#crypto.sha256, headerBytes);
-    const key = digestKey(hash);
+    const key = digestKey(blockHash(this.#crypto.sha256, headerBytes));
     const cached = this.#verifiedBlocks.get(key);
     if (cached !== undefined) {
       this.#lastBlock = cached;
       return cached;
     }
 
-    const decided = verifyDecided(
+    const block = verifyDecided(
       { headerBytes, links, certificate, inclusion },
       { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs },
     );
-    if ('refused' in decided) return { refused: decided.refused };
+    if ('refused' in block) return { refused: block.refused };
 
-    const { header } = decided;
     this.#chain.recordCertificate(certificate);
-    const block: CertifiedHeader = { header, headerBytes, hash, links, certificate };
     this.#verifiedBlocks.set(key, block);
     this.#lastBlock = block;
     return block;

@@ -39,3 +39,14 @@ export function isIncluded(
   const claim = { leaf: leafHash(sha256, inclusion.nextLeaf), index: height, size: end.height };
   return verifyInclusion({ sha256, ...claim, proof: inclusion.path, root: end.logRoot });
 }
+
+/** [PRF-6] Returns the inclusion proof if it puts the block below a known end of its epoch. Otherwise returns null. */
+export function checkedInclusion(
+  sha256: Sha256,
+  block: { readonly height: Height; readonly hash: Hash },
+  inclusion: EpochInclusion | null | undefined,
+  end: EndBlock | null | undefined,
+): EpochInclusion | null {
+  if (!inclusion || !end || block.height >= end.height) return null;
+  return isIncluded(sha256, block, inclusion, end) ? inclusion : null;
+}

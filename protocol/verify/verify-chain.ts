@@ -16,7 +16,7 @@
 //
 // Invariants: the returned blocks form one chain, without a gap, from the trusted head on. At most `pendingMax` blocks
 // wait, so a source cannot fill the memory. A refused block is not kept, so the follower can ask another replica for
-// it.
+// it. A returned block has only verified fields: a false or uncheckable inclusion proof is left out (PRF-6).
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -32,6 +32,7 @@ import { decodeBlockParts } from '../wire/encode-block.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type { CertifiedBlock } from '../wire/replica-messages.ts';
 import { controlIn, type EpochChain } from './epoch-chain.ts';
+import { checkedInclusion } from './inclusion.ts';
 import {
   type EpochHeaderFields,
   expectedHeaderFields,
@@ -61,7 +62,7 @@ export interface ProvenBlock {
   readonly bundles: readonly SignedBundle[] | null;
   /** The block's own certificate. Null if a later block's certificate covers it. */
   readonly certificate: Certificate | null;
-  /** The proof that the block belongs to an ended epoch, if one was sent. Checked only if the end was known. */
+  /** The proof that the block belongs to an ended epoch. Null unless one was sent, and was verified. */
   readonly inclusion: EpochInclusion | null;
 }
 
@@ -154,8 +155,10 @@ export class ChainVerifier {
     if (header === undefined) return verificationRefusal('payload-malformed', 'chain', 'header');
     this.#maybeEnterEpochOf(header);
 
-    const hash = 'block' in block ? block.block.hash : blockHash(this.#options.crypto.sha256, headerBytes);
-    const inclusion = ('inclusion' in block ? block.inclusion : null) ?? null;
+    const { sha256 } = this.#options.crypto;
+    const hash = 'block' in block ? block.block.hash : blockHash(sha256, headerBytes);
+    const sent = 'inclusion' in block ? block.inclusion : null;
+    const inclusion = checkedInclusion(sha256, { height: header.height, hash }, sent, this.#signers.span.end);
     const head: Head = { header, headerBytes, hash, certificate: block.certificate, inclusion };
 
     const mismatch = this.#verifyPosition(head);

@@ -56,7 +56,7 @@ import { MEMBERS_MAX } from '../wire/fields.ts';
 import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/limits.ts';
 import type { EpochChain } from './epoch-chain.ts';
 import { isCertificateStillValid } from './in-force.ts';
-import { isIncluded } from './inclusion.ts';
+import { checkedInclusion } from './inclusion.ts';
 import { isProofTooLarge } from './proof-size.ts';
 import {
   type EpochHeaderFields,
@@ -125,10 +125,19 @@ export interface DecidedHeader {
   readonly inclusion?: EpochInclusion | null | undefined;
 }
 
+/** A header that `verifyDecided` has accepted. */
+export interface VerifiedHeader {
+  readonly header: BlockHeader;
+  readonly hash: Hash;
+  /** The latest epoch whose members the proof relies on. */
+  readonly restsOn: Epoch;
+  /** [PRF-6] The parts that were verified. Pass on these, and never the given ones. */
+  readonly checked: DecidedHeader;
+}
+
 /**
  * [WIRE-25] [EPO-28] Returns the header if a quorum of its epoch decided the block or a descendant. If the epoch's end
- * is known, the block must also be proven to be the end or its ancestor. `restsOn` is the latest epoch whose
- * members the proof relies on.
+ * is known, the block must also be proven to be the end or its ancestor.
  *
  * Never throws. The codes of a refusal:
  * - the headers: `receipt-malformed`, `chain-mismatch`, `chain-broken`, `certificate-epoch`
@@ -137,10 +146,7 @@ export interface DecidedHeader {
  *   `certificate-signature`
  * - the epoch's end: `inclusion-unproven`, `epoch-fork`
  */
-export function verifyDecided(
-  decided: DecidedHeader,
-  context: ReceiptContext,
-): { readonly header: BlockHeader; readonly hash: Hash; readonly restsOn: Epoch } | VerifyRefusal {
+export function verifyDecided(decided: DecidedHeader, context: ReceiptContext): VerifiedHeader | VerifyRefusal {
   const { headerBytes, links, certificate, inclusion } = decided;
   const { crypto, epochs, isSaved } = context;
   const header = decodeHeader(headerBytes);
@@ -180,7 +186,10 @@ export function verifyDecided(
   // The signatures come last, because they cost the most.
   const problem = verifyVotes(certificate, signers);
   if (problem !== null) return { ...problem, kind: 'receipt' };
-  return { header, hash, restsOn: areKeysInForce && !isInEpoch ? epochs.last.epoch : header.epoch };
+
+  const restsOn = areKeysInForce && !isInEpoch ? epochs.last.epoch : header.epoch;
+  const checked = { headerBytes, links, certificate, inclusion: hasInclusion ? inclusion : null };
+  return { header, hash, restsOn, checked };
 }
 
 type BlockPosition = Pick<Certificate, 'height' | 'hash'>;
@@ -213,7 +222,7 @@ function provesInclusion({ headerBytes, links, certificate, inclusion }: Decided
 
   const { sha256 } = context.crypto;
   const block = { height: asHeight(certificate.height - links.length), hash: blockHash(sha256, headerBytes) };
-  return [block, certificate].some((each) => each.height < end.height && isIncluded(sha256, each, inclusion, end));
+  return [block, certificate].some((each) => checkedInclusion(sha256, each, inclusion, end) !== null);
 }
 
 /** [CFT-PR-1] Returns the trust in the members that this epoch's decisions require. */

@@ -26,6 +26,7 @@ import {
   quick,
   type Replica,
   range,
+  seed,
   take,
   textOf,
 } from '../support/sockets/fake-replicas.ts';
@@ -60,6 +61,40 @@ t.test('connects, submits, and returns a self-contained receipt', async (t) => {
   for (const status of client.status()) t.match(status, { state: 'open', suspected: false, claimedView: 0 });
   t.ok(client.status().every(({ roundTripMs }) => roundTripMs !== null && roundTripMs >= 0));
   t.equal(replicas[1]!.submitted.length, 0, 'only the primary got it');
+});
+
+t.test('[PRF-6] all receipts of a block have its first certificate, and no other one is checked', async (t) => {
+  const { log, replicas } = await cluster(t);
+  log.automatic = false;
+  // Honest members may have different certificates for one block.
+  const certificateFor = (view: number) => certificate(log.blocks[0]!, 'commit', view);
+  for (const replica of replicas)
+    replica.changesReceipt = (receipt) => ({ ...receipt, certificate: certificateFor(receipt.firstTransaction) });
+
+  const checked = new Set<string>();
+  const verify: typeof native.verify = (publicKey, message, signature) => {
+    checked.add(toHex(signature));
+    return native.verify(publicKey, message, signature);
+  };
+  const addresses = replicas.map(({ name, url }) => ({ name, url }));
+  const client = await connect({
+    genesis,
+    replicas: addresses,
+    key: seed,
+    crypto: { ...native, verify },
+    options: quick,
+  });
+  t.teardown(() => client.close());
+
+  const pending = ['a', 'b', 'c'].map((each) => client.submitBundle([text(each)]));
+  await eventually('the bundles are in the mempool', () => log.mempool.length === 3);
+  log.order();
+  const views = (await Promise.all(pending)).map((bundle) => bundle.receipt(0).toJSON().certificate.view);
+  t.strictSame(views, [0, 0, 0]);
+  const wasChecked = (view: number) =>
+    certificateFor(view).signatures.some((each) => checked.has(toHex(each.signature)));
+  t.strictSame([0, 1, 2].map(wasChecked), [true, false, false]);
+  t.notOk(client.status().some(({ suspected }) => suspected));
 });
 
 t.test('a replica that cannot prove its key is refused, and the others are enough', async (t) => {

@@ -12,7 +12,11 @@ import { LedgerClient } from '../../../client/ledger/ledger-client.ts';
 import { hexToBytes } from '../../../client/ledger/state-statement.ts';
 import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../../client/proofs/chain-records.ts';
 import { decodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
-import { readEvidenceFile } from '../../../client/proofs/evidence-file.ts';
+import {
+  decodeEvidenceFile,
+  encodeProvenEvidenceFile,
+  readEvidenceFile,
+} from '../../../client/proofs/evidence-file.ts';
 import {
   blockSchema,
   servedHeaderSchema,
@@ -28,6 +32,7 @@ import { type Genesis, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { transactionTree } from '../../../protocol/chain/transaction-tree.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { epochNeeded, receiptBase, receiptSchema } from '../../../protocol/verify/verify-receipt.ts';
+import { LINKS_MAX } from '../../../protocol/wire/limits.ts';
 import { currentToken, fetchOrThrow } from '../console/source.ts';
 
 export const ANSWER_MS = 8_000;
@@ -131,29 +136,38 @@ export class ExploredChain {
     return { ...decided, form, bundles, transactions, document: this.epochs.at(header.epoch)! };
   }
 
-  /** Returns a file for `synod verify`. It reaches up to the block that has the certificate. */
+  /** Returns a file for `synod verify`. It reaches up to the next block that comes with its own certificate. */
   async buildChainFile(first: ProvedBlock): Promise<Bytes> {
-    const above = first.form.links.map((_, index) => this.fetchVerifiedBlock(first.header.height + 1 + index));
-    const records = [first, ...(await Promise.all(above))].map(({ streamed, bundles }) =>
-      encodeChainBlockRecord({
-        ...streamed,
-        bundles,
-        certificate: streamed.links.length === 0 ? streamed.certificate : null,
-      }),
-    );
-    const proofs = this.epochs.proofs.slice(0, epochNeeded(first.form.certificate));
+    // The links of the first block do not say where the file ends, because another node may answer for the next one.
+    const records: Bytes[] = [];
+    let last = first;
+    while (last.checked.links.length > 0) {
+      if (records.length === LINKS_MAX) throw new NotProved('chain-uncertified');
+      const { checked, bundles, header } = last;
+      records.push(encodeChainBlockRecord({ headerBytes: checked.headerBytes, bundles, certificate: null }));
+      last = await this.fetchVerifiedBlock(header.height + 1);
+    }
+    records.push(encodeChainBlockRecord({ ...last.checked, bundles: last.bundles }));
+
+    const proofs = this.epochs.proofs.slice(0, epochNeeded(last.checked.certificate));
     return concat(CHAIN_TAG, this.genesis.chainId, ...proofs.map(encodeProofRecord), ...records);
   }
 
   /** Returns a file for `synod verify`. */
-  buildReceipt({ streamed, bundles, transactions }: ProvedBlock, index: number): string {
-    const shared = receiptBase(streamed, { crypto, epochs: this.epochs });
+  buildReceipt({ checked, bundles, transactions }: ProvedBlock, index: number): string {
+    const shared = receiptBase(checked, { crypto, epochs: this.epochs });
     const proof = transactionTree(crypto.sha256, bundles).inclusionProof(index).map(toHex);
     return JSON.stringify({ ...shared, index, proof, transaction: toBase64(transactions[index]!.bytes) });
   }
 
+  /** Returns the evidence, and a file for `synod verify`. */
   async fetchVerifiedEvidence(id: string) {
-    const file = await fetchBytes(`v1/evidence/${encodeURIComponent(id)}`);
-    return { file, ...throwIfRefused(readEvidenceFile(file, this.genesis, crypto, this.epochs)) };
+    const { genesis, epochs } = this;
+    const served = await fetchBytes(`v1/evidence/${encodeURIComponent(id)}`);
+    const evidence = throwIfRefused(readEvidenceFile(served, genesis, crypto, epochs));
+
+    // The served file may lack epoch proofs that this page knows, and that a later reader needs [PRF-6].
+    const records = throwIfRefused(decodeEvidenceFile(served, genesis.chainId));
+    return { ...evidence, file: encodeProvenEvidenceFile(genesis, records, { epochs, crypto }) };
   }
 }
