@@ -14,7 +14,8 @@
 // connect.ts creates a client. The folder ledger/ is independent of this class: it proves an application's state.
 //
 // Invariants:
-//   - A height or a receipt reaches the caller only after its certificate was verified.
+//   - A height or a receipt reaches the caller only after its certificate was verified, and with that very
+//     certificate.
 //   - `#connections` has only members of the epoch that the client has entered. The pipeline and the streams share
 //     that array, so an epoch change edits it in place, and then tells them.
 //   - One timer calls `tick` on all parts, which check their deadlines there.
@@ -30,11 +31,11 @@ import { type ClientSigner, clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, View } from '../protocol/base/types.ts';
-import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
+import { decodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { chooseDialAddress, type GivenAddress } from '../protocol/epoch/address.ts';
 import { type EpochChain, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
-import { receiptBase } from '../protocol/verify/verify-receipt.ts';
+import { receiptBase, verifyTransactionReceipt } from '../protocol/verify/verify-receipt.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { ReplicaAddress, SourceAddress } from './addresses.ts';
@@ -477,38 +478,54 @@ export class Client {
   }
 
   /**
-   * [WIRE-42] Returns the receipt with the proof that its block leads to the end of its epoch. A receipt lacks that
-   * proof if it was made before the epoch ended. If the epoch has not ended, returns the receipt unchanged.
+   * [WIRE-42] Returns a valid receipt of the same transaction, with a new proof of its block if the receipt needs one.
+   * A receipt needs one if its epoch has ended, or if its certificate is spoiled. Otherwise it is returned unchanged.
+   * After the end of an epoch, the new proof shows that the block leads to that end.
    *
-   * @throws {@link ClientError} `receipt-invalid` if the header is malformed, `history-fork` if the block is not in the
-   *   chain, or a code of {@link Client.follow}.
+   * @throws {@link ClientError} `receipt-invalid` if the header is malformed or above the known head, or if the block
+   *   does not hold the transaction.
+   * @throws {@link ClientError} `history-fork` if the block is not in the chain, or a code of {@link Client.follow}.
    */
   async complete(receipt: TransactionReceipt): Promise<TransactionReceipt> {
-    // The stream verifies each header against the known end of the epoch, so the serving node needs no trust.
     const headerBytes = fromHex(receipt.header);
     const header = headerBytes === undefined ? undefined : decodeHeader(headerBytes);
     if (headerBytes === undefined || header === undefined || header.height < 1)
       throw new ClientError('receipt-invalid');
 
+    const context = { genesis: this.genesis, crypto: this.#crypto, epochs: this.epochs };
+    const verify = (file: TransactionReceipt) => verifyTransactionReceipt(JSON.stringify(file), context);
     const { epoch, height } = header;
     const end = this.epochs.endBlockOf(epoch);
-    if (end === undefined || height === end.height) return receipt;
-    if (height > end.height) throw new ClientError('history-fork', { height });
+    if (end !== undefined && height > end.height) throw new ClientError('history-fork', { height });
+
+    if (end === undefined || height === end.height) {
+      const proven = verify(receipt);
+      if (!('refused' in proven)) return receipt;
+      // A stream would wait for such a block, perhaps for ever.
+      if (height > this.#chain.height) throw new ClientError('receipt-invalid', { reason: proven.refused });
+    }
 
     const { index, proof, transaction } = receipt;
+    const completed = { ...(await this.#fetchBlockProof(headerBytes, height, end?.height)), index, proof, transaction };
+    const proven = verify(completed);
+    if ('refused' in proven) throw new ClientError('receipt-invalid', { reason: proven.refused });
+    return completed;
+  }
+
+  /** Returns the fields of a receipt that prove this block. `endHeight` is the end of its epoch, if that is known. */
+  async #fetchBlockProof(headerBytes: Bytes, height: Height, endHeight: Height | undefined) {
     const context = { crypto: this.#crypto, epochs: this.epochs };
     const links: Bytes[] = [];
-    const last = Math.min(end.height, height + LINKS_MAX);
+    const to = Math.min(endHeight ?? Number.POSITIVE_INFINITY, height + LINKS_MAX);
 
-    for await (const block of this.follow({ from: height, to: last, headersOnly: true })) {
+    // The stream verifies each header, so the serving node needs no trust.
+    for await (const block of this.follow({ from: height, to, headersOnly: true })) {
       const { certificate, inclusion } = block;
       if (block.header.height > height) links.push(block.headerBytes);
-      else if (!equalBytes(block.hash, blockHash(this.#crypto.sha256, headerBytes)))
-        throw new ClientError('history-fork', { height });
+      else if (!equalBytes(block.headerBytes, headerBytes)) throw new ClientError('history-fork', { height });
 
-      if (certificate === null) continue;
-      const shared = receiptBase({ headerBytes, links, certificate, inclusion }, context);
-      if (shared.inclusion || block.header.height === end.height) return { ...shared, index, proof, transaction };
+      const isEnough = endHeight === undefined || inclusion !== null || block.header.height === endHeight;
+      if (certificate !== null && isEnough) return receiptBase({ headerBytes, links, certificate, inclusion }, context);
     }
     throw new ClientError('pruned', { height });
   }

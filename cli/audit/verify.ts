@@ -50,8 +50,9 @@ const define = () =>
     .option('--extract <file>', "verify only the proof inside a node's answer, and save that proof to this new file")
     .option(
       '--renew',
-      'use this if a proof is refused as outdated, because keys were replaced or blocks were patched after it; the ' +
-        'command then goes online, fetches a proof of the same fact that counts now, and replaces the file with it',
+      'use this if a proof is refused as outdated, because keys were replaced or blocks were patched after it, or ' +
+        'if the certificate of a receipt is spoiled; the command then goes online, fetches a proof of the same fact ' +
+        'that counts now, and replaces the file with it',
     )
     .option(
       '--recovery <hash>',

@@ -2,6 +2,7 @@
 //
 //   certified answer  The file repeats its question, so any node with the answer proves it again, in the present epoch.
 //   receipt           Any node with the block adds the inclusion proof, which never becomes outdated (WIRE-42).
+//                     A spoiled certificate is replaced in the same way.
 //   submission        Each of its parts is renewed.
 //
 // A renewed file must prove the same fact as the old one. An outcome changes only by a patch or a recovery. But a
@@ -38,7 +39,8 @@ export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
 
 /**
  * Returns a proof of the same fact whose signatures count in the present epoch, as JSON text. Use it after the error
- * `proof-outdated`. It takes receipts, submissions, and certified answers of every kind.
+ * `proof-outdated`, or for a receipt whose certificate is spoiled.
+ * It takes receipts, submissions, and certified answers of every kind.
  *
  * @throws {@link ClientError} `proof-changed` if the network now proves another outcome, value or list.
  * @throws {@link ClientError} `option-invalid` for a file of another kind, or if `urls` or `client` is missing.

@@ -693,6 +693,41 @@ t.test(
   },
 );
 
+t.test('[PRF-6] [WIRE-41] `synod audit export` does not end its file at a false inclusion proof', async (t) => {
+  const world = worldWith(6, growing);
+  const directory = testdir(t);
+  const at = (name: string) => join(directory, name);
+  writeFileSync(at('genesis.json'), world.document);
+  writeFileSync(at('net.epochs'), encodeEpochsFile(world.genesis.chainId, world.links));
+
+  // Every node is the liar, because the command may read from any of them.
+  const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);
+  for (const node of nodes) node.inclusionAt = (height) => world.inclusionAt(height === 2 ? 1 : height);
+  const replicas = nodes.flatMap(({ url }, i) => ['--replica', `${'abcd'[i]}=${url}`]);
+  const known = ['--network', at('genesis.json'), '--epochs', at('net.epochs')];
+
+  t.match(await synod('audit', 'export', '--to', '2', '--out', at('net.chain'), ...known, ...replicas), { code: 0 });
+  t.match(await synod('verify', at('net.chain'), ...known), { code: 0, said: /^proved: blocks 1 to 3/ });
+});
+
+t.test('[PRF-6] [WIRE-42] a client completes a receipt only if the result verifies', async (t) => {
+  const world = new EpochWorld().idle(4);
+  const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);
+  const client = await clientOf(t, nodes, world);
+  const file = fileOf(world, world.blocks[1]!);
+  const spoiled = { ...file, certificate: { ...file.certificate, view: 1 } };
+  t.strictSame(await client.complete(spoiled), file);
+
+  const otherTransaction = { ...spoiled, transaction: 'AAAA' };
+  await t.rejects(client.complete(otherTransaction), { code: 'receipt-invalid', details: { reason: 'receipt-range' } });
+  const header = toHex(encodeHeader({ ...world.blocks[1]!.block.header, height: asHeight(1_000) }));
+  await t.rejects(client.complete({ ...file, header }), { code: 'receipt-invalid' }, 'it does not wait for that block');
+
+  for (const node of nodes) node.lowest = () => 3;
+  await t.rejects(client.complete(spoiled), { code: 'pruned' });
+  t.strictSame(await client.complete(file), file, 'a valid receipt needs no block');
+});
+
 t.test(
   '[EPO-30] a client that begins with the first members learns of the next epoch before it trusts them',
   async (t) => {
