@@ -6,14 +6,12 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { fetchOutcomeProof, LedgerClient, type Signer } from '../../client/index.ts';
-import { confirmationPayload, type FreshAnswer } from '../../client/ledger/freshness.ts';
+import type { FreshAnswer } from '../../client/ledger/freshness.ts';
 import { NodeList } from '../../client/ledger/node-list.ts';
 import { hexToBytes } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { leafHash } from '../../crypto/merkle.ts';
-import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { History, user } from '../references/proof-vectors.ts';
-import { replicaKey, sha256, start } from '../support/core/epoch-world.ts';
+import { start } from '../support/core/epoch-world.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/hosts/epoch-net.ts';
 
@@ -24,17 +22,6 @@ const QUIET_MS = 48 * 3_600_000;
 history.world.pausedMs = QUIET_MS;
 history.decide('noise');
 
-/** Returns the proof that these members have confirmed the challenge at this height. */
-function confirmed(challenge: string, height: number, by = ['a', 'b', 'c']) {
-  const root = leafHash(sha256, hexToBytes(challenge));
-  const at = { epoch: 0, height };
-  const signed = frameSigningBytes(history.world.genesis.chainId, 'confirmation', confirmationPayload(root, at));
-  const confirmations = by
-    .map(replicaKey)
-    .map((key) => ({ ...at, key: toHex(key.publicKey), signature: toHex(key.sign(signed)) }));
-  return { root: toHex(root), index: 0, size: 1, siblings: [], confirmations };
-}
-
 /** Starts a node that answers at height 1, and passes each honest answer through `lie`. */
 async function nodeThat(t: Test, lie: (honest: FreshAnswer, challenge: string) => object | Promise<object>) {
   const server = createServer(async (request, response) => {
@@ -43,7 +30,7 @@ async function nodeThat(t: Test, lie: (honest: FreshAnswer, challenge: string) =
     const challenge = searchParams.get('challenge') ?? '';
     const data = hexToBytes(searchParams.get('data')!);
     const answer = await history.answer(pathname.replace('/v1/proofs/', ''), data, { height: 1 });
-    return response.end(JSON.stringify(await lie({ ...answer, fresh: confirmed(challenge, 1) }, challenge)));
+    return response.end(JSON.stringify(await lie({ ...answer, fresh: history.confirm(challenge, 1) }, challenge)));
   }).listen(0, '127.0.0.1');
   t.teardown(() => server.close().closeAllConnections());
   await once(server, 'listening');
@@ -57,10 +44,10 @@ const replays: Record<string, Freshen> = {
   'no confirmations': () => undefined,
   'its first confirmations under the new root': (challenge, first) => ({
     ...first.fresh!,
-    root: confirmed(challenge, 1).root,
+    root: history.confirm(challenge, 1).root,
   }),
-  'the confirmation of one colluding member': (challenge) => confirmed(challenge, 1, ['a', 'a', 'a']),
-  'true confirmations of a later block': (challenge) => confirmed(challenge, 2),
+  'the confirmation of one colluding member': (challenge) => history.confirm(challenge, 1, ['a', 'a', 'a']),
+  'true confirmations of a later block': (challenge) => history.confirm(challenge, 2),
 };
 
 for (const [name, freshen] of Object.entries(replays))
@@ -131,7 +118,7 @@ t.test('[PRF-3] a node cannot give a proof that passes today, and fails after an
 
 /** Returns the same question's true and fresh answer at block 4. */
 async function afterQuietDays({ path, data }: FreshAnswer, challenge: string): Promise<FreshAnswer> {
-  return { ...(await history.answer(path, hexToBytes(data), { height: 4 })), fresh: confirmed(challenge, 4) };
+  return { ...(await history.answer(path, hexToBytes(data), { height: 4 })), fresh: history.confirm(challenge, 4) };
 }
 
 /** Returns the envelope that `send` asks the user to sign, or the error that comes before that. Sends nothing. */

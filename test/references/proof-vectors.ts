@@ -11,11 +11,13 @@ import { Ledger } from '../../apps/ledger/ledger.ts';
 import { NO_CLAIM, questionFields } from '../../client/ledger/answer-forms.ts';
 import { chainOf } from '../../client/ledger/certified-state.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
+import { confirmationPayload } from '../../client/ledger/freshness.ts';
 import { verifyOutcomes } from '../../client/ledger/outcome-log.ts';
 import { hexToBytes, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { leafHash } from '../../crypto/merkle.ts';
 import { blockToJson } from '../../daemon/http/to-json.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
@@ -179,6 +181,17 @@ export class History {
       statements,
       epochs: [] as string[],
     };
+  }
+
+  /** Returns the proof that these members have confirmed the challenge at this height. */
+  confirm(challenge: string, height: number, by = abc, epoch = 0) {
+    const root = leafHash(sha256, hexToBytes(challenge));
+    const at = { epoch, height };
+    const signed = frameSigningBytes(this.world.genesis.chainId, 'confirmation', confirmationPayload(root, at));
+    const confirmations = by
+      .map(replicaKey)
+      .map((key) => ({ ...at, key: toHex(key.publicKey), signature: toHex(key.sign(signed)) }));
+    return { root: toHex(root), index: 0, size: 1, siblings: [], confirmations };
   }
 
   value = (options?: Parameters<History['answer']>[2]) => this.answer('state', utf8('note/Müller'), options);

@@ -7,12 +7,20 @@ import type { WebSocket, WebSocketServer } from 'ws';
 import { tlsChannelBinding } from '../../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { ReceiptMaker } from '../../../daemon/gateway/receipt-maker.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { asEpoch, asHash, asHeight, asView } from '../../../protocol/base/types.ts';
 import type { EpochInclusion } from '../../../protocol/chain/block.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
 import type * as api from '../../../protocol/wire/client-messages.ts';
-import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
+import {
+  decodeFrame,
+  decodeMessage,
+  encodeFrame,
+  encodePayload,
+  isGatewayKind,
+  isRefusal,
+} from '../../../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage, type RemoteEnd } from '../../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../../protocol/wire/rekey.ts';
 import { type EpochWorld, sha256 } from '../core/epoch-world.ts';
@@ -30,12 +38,14 @@ export class EpochNode {
   inclusions = true;
   /** Replaces a chunk of the state. */
   changesChunk: (answer: api.StateHere) => api.StateHere | null = (same) => same;
+  /** Replaces any message after the handshake. The node signs the result. */
+  changesMessage: (message: api.GatewayMessage) => api.GatewayMessage = (same) => same;
   /** Returns the lowest block at each `follow`. */
   lowest = (): number => 1;
   /** Makes the node a liar that tells only the truth, on its later connections. */
   shape: Shape | null = null;
   app: (query: api.QueryApp) => Bytes | null = () => null;
-  /** The heights whose blocks the node streams without a certificate. */
+  /** The heights whose blocks the node serves without their own certificate. */
   uncertified: readonly number[] = [];
   readonly heard: string[] = [];
   readonly submitted: Bytes[] = [];
@@ -111,6 +121,22 @@ export class EpochNode {
 
   inclusionAt(height: number): EpochInclusion | null {
     return this.inclusions ? this.world.inclusionAt(height, this.known) : null;
+  }
+
+  /** Returns null unless the node has the bundle's block. */
+  receiptOf(digest: Bytes): api.WireReceipt | null {
+    const { blocks } = this.world;
+    const first = blocks.findIndex(({ block }) => block.bundles.some((each) => equalBytes(each.digest, digest)));
+    const last = blocks.findIndex((_, index) => index >= first && !this.uncertified.includes(index + 1));
+    if (first < 0 || last < 0 || blocks[last]!.epoch.epoch > this.known) return null;
+
+    const chain = {
+      block: blocks[first]!.block,
+      links: blocks.slice(first + 1, last + 1).map(({ block }) => block.headerBytes),
+      certificate: blocks[last]!.certificate,
+      inclusion: this.inclusionAt(first + 1),
+    };
+    return new ReceiptMaker(sha256, chain).findReceipt(asHash(digest))!.receipt;
   }
 
   sound({ from }: api.QueryEpochs): api.Epochs {
@@ -225,6 +251,7 @@ class Api {
       case 'query-bundle':
         if (!world.blocks.some(({ block }) => block.bundles.some((each) => equalBytes(each.digest, message.digest))))
           return this.#deny(message);
+        this.#waiting.add(message.digest);
         return this.pump();
       case 'follow': {
         const lowest = asHeight(this.#node.lowest());
@@ -261,28 +288,13 @@ class Api {
 
   pump(): void {
     const { world, known } = this.#node;
-    for (const digest of this.#waiting) {
-      const found = world.blocks.find(({ block }) => block.bundles.some((each) => equalBytes(each.digest, digest)));
-      if (found === undefined || found.epoch.epoch > known) continue;
-      this.#waiting.delete(digest);
-      const { block, certificate } = found;
-      const transactionCount = block.header.transactionCount;
-      const { headerBytes } = block;
-      const receipt = { digest: block.bundles[0]!.digest, headerBytes, links: [], certificate };
-      this.send({
-        kind: 'receipts',
-        answer: null,
-        receipts: [
-          {
-            ...receipt,
-            firstTransaction: 0,
-            transactionCount,
-            proof: [],
-            inclusion: this.#node.inclusionAt(block.header.height),
-          },
-        ],
-      });
-    }
+    const receipts = [...this.#waiting].flatMap((digest) => {
+      const receipt = this.#node.receiptOf(digest);
+      if (receipt !== null) this.#waiting.delete(digest);
+      return receipt ?? [];
+    });
+    if (receipts.length > 0) this.send({ kind: 'receipts', answer: null, receipts });
+
     for (let stream = this.#stream; stream !== null && stream.credit > 0; stream.credit--) {
       const found = world.blocks[stream.next - 1];
       const { uncertified } = this.#node;
@@ -303,7 +315,8 @@ class Api {
     }
   }
 
-  send(message: api.GatewayMessage | HandshakeMessage): void {
+  send(given: api.GatewayMessage | HandshakeMessage): void {
+    const message = isGatewayKind(given.kind) ? this.#node.changesMessage(given as api.GatewayMessage) : given;
     this.#sendPayload(message.kind, encodePayload(message), message);
   }
 
