@@ -39,13 +39,12 @@ reconfigured.end({ changes: [set('blockBytesMax', 262_144)], by: names });
 const newEpochs = () => new EpochChain({ genesis, crypto: native });
 
 /** Returns sockets on which the first message of this kind takes `SLOW_MS`. Later messages wait behind that one. */
-function slowSockets(kind: string, isSlow = (_url: string) => true): OpenSocket {
+function slowSockets(kind: string): OpenSocket {
   return (url, events) => {
     let arrival: Promise<unknown> | undefined;
     const message = (bytes: Uint8Array) => {
       const frame = decodeFrame(bytes);
-      if (!isRefusal(frame) && frame.kind === kind && isSlow(url))
-        arrival ??= new Promise((resolve) => setTimeout(resolve, SLOW_MS));
+      if (!isRefusal(frame) && frame.kind === kind) arrival ??= new Promise((resolve) => setTimeout(resolve, SLOW_MS));
       if (arrival === undefined) events.message(bytes);
       else void arrival.then(() => events.message(bytes));
     };
@@ -106,9 +105,20 @@ t.test('[NET-8] a liar that is just in time cannot keep a follower from a source
   const { nodes, addresses } = await serve(t, world, ['a', 'b']);
   const [honest, liar] = nodes as [EpochNode, EpochNode];
   liar.shape = 'slow';
-  const openSocket = slowSockets('follow-blocks', (url) => url === honest.url);
+
+  // The blocks of the first turn are lost. If they were only slow, a busy machine could let them arrive in time.
+  const countTurns = () => honest.heard.filter((kind) => kind === 'follow').length;
+  const openSocket: OpenSocket = (url, events) => {
+    const message = (bytes: Uint8Array) => {
+      const frame = decodeFrame(bytes);
+      const isLost = url === honest.url && countTurns() === 1 && !isRefusal(frame) && frame.kind === 'follow-blocks';
+      if (!isLost) events.message(bytes);
+    };
+    return openWebSocket(url, { ...events, message });
+  };
+
   await followAll(t, addresses, { withholdMs: 3 * FIRST_MS, suspicionMs: 3_600_000, openSocket });
-  t.ok(honest.heard.filter((kind) => kind === 'follow').length > 1, 'the late source gets another turn');
+  t.ok(countTurns() > 1, 'the late source gets another turn');
 });
 
 /** Runs a transfer over nodes that each need so long for a piece, without real time. Returns each node's deadlines. */
