@@ -53,7 +53,7 @@ t.test('[WHY-28] the batch, the members that lack it and its owner are named, an
     /^block 1 has waited for \d+ ms for the batch [0-9a-f]{8}, which node-1 and node-2 lack; its owner is node-3$/,
   );
 
-  t.match(own(cluster, 1).words, [/which node-1 lacks; its owner is unknown$/]);
+  t.match(own(cluster, 1).words, [/which node-1 lacks; its owner is unknown, and the primary node-0 has named it$/]);
   t.match(own(cluster, 0).words, [/which node-1 and node-2 lack; its owner is node-3$/]);
   t.strictSame(
     [0, 1].map((id) => own(cluster, id).causes.length),
@@ -67,7 +67,10 @@ t.test('[WHY-28] an owner that one member names is its claim, and contradicting 
   t.match(causesOf(cluster, silence)[0], { isClaim: false, words: /its owner is node-3 \(according to node-0\)$/ });
 
   const slander: Lie = (id, batches) => batches?.map((each) => (id === 3 ? { ...each, owner: asReplicaId(0) } : each));
-  t.match(causesOf(cluster, slander)[0], { isClaim: false, words: /its owner is unknown$/ });
+  t.match(causesOf(cluster, slander)[0], {
+    isClaim: false,
+    words: /its owner is unknown, and the primary node-0 has named it$/,
+  });
 });
 
 t.test("[WHY-28] an invented batch is its inventor's claim, and the advice is to look at the inventor", async (t) => {
@@ -83,6 +86,27 @@ t.test("[WHY-28] an invented batch is its inventor's claim, and the advice is to
     const causes = causesOf(cluster, (id) => (id === 3 ? [invented] : undefined));
     t.match(causes, [{ isClaim: true, words: /^node-3 claims that /, action: { code: 'look', who: ['node-3'] } }]);
   }
+});
+
+t.test("[WHY-28] a liar's height and age do not become facts beside one honest report", async (t) => {
+  const stage = new LaneStage(4, [0]);
+  const bait = stage.bait(0, [stage.bundle(2)]);
+  stage.plantWants(1, [bait]);
+  stage.cluster.run(1.5 * T);
+
+  const wordsWith = (height: number) => {
+    const lie = {
+      name: bait.name,
+      height: asHeight(height),
+      owner: null,
+      lacking: [asReplicaId(1)],
+      since: asMillis(0),
+    };
+    const causes = causesOf(stage.cluster, (id, batches) => (id === 0 ? [lie] : batches));
+    return causes.flatMap(({ code, isClaim, words }) => (code === 'batch-missing' && !isClaim ? words : []));
+  };
+  t.strictSame(wordsWith(999), []);
+  t.match(wordsWith(1), [/^block 1 has waited for \d+ ms /]);
 });
 
 t.test('[WHY-28] a due batch that the primary lacks holds up the next block', async (t) => {

@@ -223,10 +223,11 @@ const sentences: readonly (readonly [Cause, string])[] = [
       who: ids(1, 2),
       since: ago(900),
       batch: 'ab'.repeat(16),
+      primary: ids(0)[0]!,
       height: h(7),
       owner: null,
     },
-    'block 7 has waited for 900 ms for the batch abababab, which south and east lack; its owner is unknown',
+    'block 7 has waited for 900 ms for the batch abababab, which south and east lack; its owner is unknown, and the primary north has named it',
   ],
   [
     {
@@ -235,6 +236,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       who: ids(1),
       since: null,
       batch: 'ab'.repeat(16),
+      primary: ids(0)[0]!,
       height: h(7),
       owner: ids(3)[0]!,
     },

@@ -19,7 +19,7 @@ interface Respondent {
 
 /** Returns a cause for the first batch that holds up a block. Another cause names the members that are `away`. */
 export function missingBatchCause(
-  { self, batches = [] }: Explanation,
+  { self, primary, batches = [] }: Explanation,
   away: readonly ReplicaId[],
 ): MissingBatchCause | null {
   for (const { name, height, owner, lacking, since } of batches) {
@@ -34,6 +34,7 @@ export function missingBatchCause(
       stage,
       batch: name,
       height,
+      primary,
       owner,
     };
   }
@@ -46,10 +47,14 @@ export function mergeMissingBatches(respondents: readonly Respondent[], witnesse
     diagnosis.causes.filter((each) => each.code === 'batch-missing'),
   );
 
-  return [...new Set(causes.map(({ batch }) => batch))].map((name) => {
-    const named = causes.filter(({ batch }) => batch === name);
+  // A liar's height, stage or primary makes a cause of its own.
+  const keyOf = ({ batch, height, stage, primary }: MissingBatchCause) => `${batch} ${height} ${stage} ${primary}`;
+
+  return [...new Map(causes.map((cause) => [keyOf(cause), cause])).values()].map((typical) => {
+    const named = causes.filter((cause) => keyOf(cause) === keyOf(typical));
     const reports = respondents.flatMap(({ replica, explanation }) => {
-      const batch = explanation.batches?.find((each) => each.name === name);
+      if (explanation.primary !== typical.primary) return [];
+      const batch = explanation.batches?.find((each) => each.name === typical.batch && each.height === typical.height);
       return batch === undefined ? [] : { ...batch, replica };
     });
 
@@ -63,9 +68,10 @@ export function mergeMissingBatches(respondents: readonly Respondent[], witnesse
     });
     const isClaim = reports.length < witnesses || confirmed.length === 0;
 
-    // The middle of the heights is one that an honest member reports, or lies between two of those.
-    const typical = named.toSorted((a, b) => a.height - b.height)[named.length >> 1]!; // a cause has given the name
-    const cause = { ...typical, who: isClaim ? alleged : confirmed, ...findOwner(reports, isClaim ? 1 : witnesses) };
+    // So many members have waited since then that one of them is honest.
+    const since = reports.map((each) => each.since).sort((a, b) => a - b)[witnesses - 1] ?? typical.since;
+    const who = isClaim ? alleged : confirmed;
+    const cause = { ...typical, who, since, ...findOwner(reports, isClaim ? 1 : witnesses) };
     return { cause, by: reports.map(({ replica }) => replica), isClaim };
   });
 }

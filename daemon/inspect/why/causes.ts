@@ -94,6 +94,7 @@ export type ReplicaCause =
       readonly stage: 'lacking' | 'spreading';
       readonly batch: string;
       readonly height: Height;
+      readonly primary: ReplicaId;
       readonly owner: ReplicaId | null;
       readonly ownerClaimedBy?: readonly ReplicaId[];
     })

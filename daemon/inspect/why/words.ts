@@ -332,7 +332,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
 
 /** Names the batch by its first eight digits, with its owner if that is known. */
 function describeMissingBatch(
-  { stage, who, batch, height, owner, ownerClaimedBy }: Extract<Cause, { code: 'batch-missing' }>,
+  { stage, who, batch, height, primary, owner, ownerClaimedBy }: Extract<Cause, { code: 'batch-missing' }>,
   lasting: string,
   formatter: Formatter,
 ): string {
@@ -343,7 +343,10 @@ function describeMissingBatch(
       : `which has reached too few members for a vote of ${members}`;
 
   const source = ownerClaimedBy === undefined ? '' : ` (according to ${joinMemberNames(ownerClaimedBy, formatter)})`;
-  const origin = owner === null ? 'its owner is unknown' : `its owner is ${formatter.nameOf(owner)}${source}`;
+  const origin =
+    owner === null
+      ? `its owner is unknown, and the primary ${formatter.nameOf(primary)} has named it`
+      : `its owner is ${formatter.nameOf(owner)}${source}`;
   return `block ${height} has waited${lasting} for the batch ${batch.slice(0, 8)}, ${state}; ${origin}`;
 }
 
