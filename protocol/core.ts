@@ -221,8 +221,8 @@ export type Input =
   | { readonly type: 'lag'; readonly ms: number }
   /** This replica has stalled. Report a stall while it lasts, and count each millisecond only once. */
   | Stall
-  /** [STALL-1] Since the last step began, the primary's messages have taken `ms`. That time is not a stall. */
-  | { readonly type: 'primary-work'; readonly ms: number }
+  /** [STALL-1] The primary, and peers beyond their share, have lately caused `ms` of work. That is not a stall. */
+  | { readonly type: 'imposed-work'; readonly ms: number }
   /**
    * The wall clock minus `now`, in ms; initially 0. Report every change.
    * `now` drives the timers and never jumps. The wall clock dates blocks, and jumps when it is set.

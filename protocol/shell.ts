@@ -36,7 +36,7 @@ import { CoreOutput } from './engine/output.ts';
 import { maybeResumeProposing } from './engine/pacing.ts';
 import { ackAndExpireFlights, onAck, resetPath } from './engine/paths.ts';
 import { uplinkLoad } from './engine/send-queue.ts';
-import { primaryWorkMs, stalledMs, withStall } from './engine/stalls.ts';
+import { imposedWorkMs, stalledMs, withStall } from './engine/stalls.ts';
 import type { EngineState, SharedPeer } from './engine/state.ts';
 import { quorumClockOffset } from './engine/wall-clock.ts';
 import type { MempoolExplanation, UplinkLoad } from './explanation.ts';
@@ -49,7 +49,7 @@ import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wi
 export type ProtocolInput = Exclude<
   Input,
   {
-    type: 'message' | 'answered' | 'own' | 'bundle' | 'disk' | 'retained' | 'lag' | 'stalled' | 'primary-work' | 'wall';
+    type: 'message' | 'answered' | 'own' | 'bundle' | 'disk' | 'retained' | 'lag' | 'stalled' | 'imposed-work' | 'wall';
   }
 >;
 
@@ -154,7 +154,7 @@ export abstract class Shell {
     repayBudgetDebts(s);
 
     // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/explain/adversary.md, A32).
-    const lateMs = now - this.#wakeAt - primaryWorkMs(inputs);
+    const lateMs = now - this.#wakeAt - imposedWorkMs(inputs);
     const loopMs = stalledMs(inputs, 'loop');
     this.#recordStall('loop', lateMs > s.parameters.heartbeatMs ? Math.max(lateMs, loopMs) : loopMs);
     this.#recordStall('disk', stalledMs(inputs, 'disk'));
@@ -244,7 +244,7 @@ export abstract class Shell {
         s.paths.lagMs = input.ms;
         return;
       case 'stalled':
-      case 'primary-work': // both are handled at the start of the step
+      case 'imposed-work': // both are handled at the start of the step
         return;
       case 'wall': // STALL-3
         s.wallAheadMs = input.aheadMs;

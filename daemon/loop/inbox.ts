@@ -86,7 +86,7 @@ const NO_VOTERS: ReadonlySet<ReplicaId> = new Set();
 const PRIORITY = { usual: 0, afterVotes: 1, inDebt: 2 } as const;
 
 interface QueuedFrame<Frame> extends ReceivedFrame<Frame> {
-  /** [STALL-1] The time of arrival, less all time that had gone into the primary's messages until then. */
+  /** [STALL-1] The time of arrival, less all imposed work until then (shares.ts). */
   readonly at: number;
   /** Counts the frames of all peers. */
   readonly number: number;
@@ -152,13 +152,13 @@ export class PeerInbox<Frame> {
   }
   /**
    * [STALL-1] When the oldest waiting frame arrived, or null. Waits that are not this replica's own stall do not count:
-   * the backlog of a peer in debt, and the time that has since gone into the primary's messages.
+   * the backlog of a peer in debt, and the work that others have imposed since.
    */
   get oldestAt(): number | null {
     const times = [...this.#nonEmptyQueues].flatMap((queue) =>
       this.#isSenderInDebt(queue) ? [] : queue.frames[0]!.at,
     ); // not empty
-    return times.length === 0 ? null : Math.min(...times) + (this.#parts.shares?.primaryWorkMs ?? 0);
+    return times.length === 0 ? null : Math.min(...times) + (this.#parts.shares?.imposedWorkMs ?? 0);
   }
 
   /**
@@ -202,7 +202,7 @@ export class PeerInbox<Frame> {
 
     const signed = preview === 'undecoded' ? null : preview;
     const costMs = readCostMs?.() ?? 0;
-    const at = now() - (shares?.primaryWorkMs ?? 0);
+    const at = now() - (shares?.imposedWorkMs ?? 0);
     queue.frames.push({ from, frame, key, at, number: this.#pushed++, signed, costMs });
     queue.bytes += decoder.sizeOf(frame);
     this.#nonEmptyQueues.add(queue);

@@ -153,7 +153,7 @@ export class PeerShares {
   readonly #throttled = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
   #contendedAt = Number.NEGATIVE_INFINITY;
   #primary: ReplicaId | undefined;
-  #primaryWorkMs = 0;
+  #imposedWorkMs = 0;
 
   constructor(parts: SharesParts) {
     this.#parts = parts;
@@ -163,17 +163,22 @@ export class PeerShares {
   }
 
   /**
-   * [STALL-1] The processor time that this backup has spent on its primaries' messages since the start, in ms.
-   * The core's rules count too, because they do the work that those messages leave.
+   * [STALL-1] The processor time that others have imposed on this backup since the start, in ms. It has gone into the
+   * primary's messages, into the core's rules, which do the work that those messages leave, and into the messages of
+   * peers in debt, which may be the primary's accomplices.
    */
-  get primaryWorkMs(): number {
-    return this.#primaryWorkMs;
+  get imposedWorkMs(): number {
+    return this.#imposedWorkMs;
   }
 
   /** [STALL-1] Notes processor time that has gone into a peer's message, or into the core's rules. */
   recordWork(cause: ReplicaId | 'rules', ms: number): void {
     const { core, self } = this.#parts;
-    if (core.primary !== self && (cause === 'rules' || cause === core.primary)) this.#primaryWorkMs += ms;
+    if (core.primary === self) return;
+
+    const isImposed =
+      cause === 'rules' || cause === core.primary || this.isInDebt(cause, 'vote') || this.isInDebt(cause, 'bulk');
+    if (isImposed) this.#imposedWorkMs += ms;
   }
 
   /** Call this before some work. Returns a function that ends the measurement, and tells the work's cost in ms. */

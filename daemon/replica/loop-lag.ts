@@ -6,8 +6,9 @@
 // loop. Such delays include garbage collection and pauses of the machine. The core sees by itself if a step is late, so
 // that stall is not reported a second time.
 //
-// Time that has gone into the primary's messages is subtracted from each delay. Otherwise a faulty primary could keep
-// its backups busy, and they would excuse its lateness as their own stall.
+// *Imposed work* is subtracted from each delay: the time for the primary's messages, and for those of peers that exceed
+// their share (loop/shares.ts). Otherwise a faulty primary or its accomplice could keep the backups busy, and they would
+// excuse the primary's lateness as their own stall.
 
 import { LoopDelays, RESOLUTION_MS } from '../process/event-loop-delay.ts';
 
@@ -35,19 +36,19 @@ export class LoopLag {
   #knownStallUntil = 0;
   #usualMs = 0;
   #reportedMs = 0;
-  readonly #primaryWorkMs: () => number;
+  readonly #imposedWorkMs: () => number;
   /** The total of that work at the last step, at the step before, and before the histogram's oldest delay. */
   readonly #workAt = { lastStep: 0, stepBefore: 0, histogram: 0 };
 
   /**
-   * `primaryWorkMs` returns the total time that has gone into the primary's messages.
+   * `imposedWorkMs` returns the total of the imposed work.
    * `delays` is false in tests that have a clock of their own.
    */
   constructor(
     heartbeatMs: number,
-    { now = () => performance.now(), primaryWorkMs = (): number => 0, delays = true } = {},
+    { now = () => performance.now(), imposedWorkMs = (): number => 0, delays = true } = {},
   ) {
-    this.#primaryWorkMs = primaryWorkMs;
+    this.#imposedWorkMs = imposedWorkMs;
     this.#quietMs = heartbeatMs;
     this.#now = now;
     this.#readAt = now();
@@ -56,11 +57,11 @@ export class LoopLag {
   }
 
   /**
-   * The time that the primary's messages have taken in the last turn and in this one, in whole ms.
+   * The imposed work of the last turn and of this one, in whole ms.
    * A turn reads its frames before `takeStallMs`, so this goes back two calls.
    */
-  get recentPrimaryWorkMs(): number {
-    return Math.ceil(this.#primaryWorkMs() - this.#workAt.stepBefore);
+  get recentImposedWorkMs(): number {
+    return Math.ceil(this.#imposedWorkMs() - this.#workAt.stepBefore);
   }
 
   /**
@@ -69,8 +70,8 @@ export class LoopLag {
    */
   takeStallMs(lateMs: number, oldestFrameAt: number | null): number {
     const now = this.#now();
-    const workMs = this.#primaryWorkMs();
-    const isStepLate = lateMs - this.recentPrimaryWorkMs > this.#quietMs;
+    const workMs = this.#imposedWorkMs();
+    const isStepLate = lateMs - this.recentImposedWorkMs > this.#quietMs;
     const ownMs = now - this.#reportedAt - (workMs - this.#workAt.lastStep);
 
     this.#reportedAt = now;

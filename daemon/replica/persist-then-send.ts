@@ -36,8 +36,8 @@ export interface ReplicaOutputParts {
   readonly guard: Guard;
   readonly meter: Meter;
   readonly logger: Logger;
-  /** [STALL-1] Returns the total time that has gone into the primary's messages, in ms. */
-  readonly primaryWorkMs: () => number;
+  /** [STALL-1] Returns the total of the work that others have imposed, in ms (loop-lag.ts). */
+  readonly imposedWorkMs: () => number;
   /** This replica's pledges, durable and signed: inputs of the next turn. */
   readonly returnToCore: (inputs: readonly Input[]) => void;
   /** Called when a batch is durable in the log. */
@@ -65,7 +65,7 @@ export class ReplicaOutput implements MessageSender {
     this.#persister = new Persister({
       viewTimeoutMs,
       // A write seems slow if the event loop is too busy to see its end (STALL-1).
-      now: () => performance.now() - parts.primaryWorkMs(),
+      now: () => performance.now() - parts.imposedWorkMs(),
       log,
       guard,
       sender: this,

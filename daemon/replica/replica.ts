@@ -144,11 +144,11 @@ export class Replica implements PeerEvents {
     this.document = parts.verify.document;
     this.#head = parts.head;
 
-    const primaryWorkMs = () => this.#shares?.primaryWorkMs ?? 0;
+    const imposedWorkMs = () => this.#shares?.imposedWorkMs ?? 0;
     this.#output = new ReplicaOutput({
       ...parts,
       document: parts.verify.document,
-      primaryWorkMs,
+      imposedWorkMs,
       returnToCore: (inputs) => this.#loop.enqueueFromPersister(inputs),
       onWriteFailed: (error) => this.#stopOnFatalError(error),
     });
@@ -186,7 +186,7 @@ export class Replica implements PeerEvents {
     });
 
     this.#phaseMeter = new PhaseMeter(meter);
-    this.#loopLag = new LoopLag(verify.document.parameters.heartbeatMs, { primaryWorkMs });
+    this.#loopLag = new LoopLag(verify.document.parameters.heartbeatMs, { imposedWorkMs });
     const { sha256 } = parts.crypto;
     this.#fetchServer = new FetchServer({
       log: parts.log,
@@ -298,9 +298,9 @@ export class Replica implements PeerEvents {
 
   /** [STALL-1] [LINK-4] Returns the inputs that tell the core of this process's own stalls, and of its usual delay. */
   #drainStalls(lateMs: number): Input[] {
-    // The core takes a late step for a stall, unless it learns that the primary's messages have caused the delay.
-    const busyMs = lateMs > this.document.parameters.heartbeatMs ? this.#loopLag.recentPrimaryWorkMs : 0;
-    const busy: Input[] = busyMs > 0 ? [{ type: 'primary-work', ms: busyMs }] : [];
+    // The core takes a late step for a stall, unless it learns that imposed work has caused the delay.
+    const busyMs = lateMs > this.document.parameters.heartbeatMs ? this.#loopLag.recentImposedWorkMs : 0;
+    const busy: Input[] = busyMs > 0 ? [{ type: 'imposed-work', ms: busyMs }] : [];
 
     const stalls: Stall[] = [
       { type: 'stalled', what: 'loop', ms: this.#loopLag.takeStallMs(lateMs, this.#inbox.oldestAt) },

@@ -26,6 +26,6 @@ export function stalledMs(inputs: readonly Input[], what: Stall['what']): number
   return ms;
 }
 
-/** Returns the reported time that has gone into the primary's messages, in ms. */
-export const primaryWorkMs = (inputs: readonly Input[]): number =>
-  inputs.find((input) => input.type === 'primary-work')?.ms ?? 0;
+/** Returns the reported work that the primary and peers beyond their share have caused, in ms. */
+export const imposedWorkMs = (inputs: readonly Input[]): number =>
+  inputs.find((input) => input.type === 'imposed-work')?.ms ?? 0;

@@ -168,6 +168,26 @@ t.test("[STALL-1] a frame's wait is no stall as far as the primary's messages an
   }
 });
 
+t.test(
+  "[STALL-1] a backup's flood is no stall, even while this replica does not vote and throttles nobody",
+  async (t) => {
+    const world = new World(3);
+    world.coreMs = { message: 150, rules: 0 };
+    const stallsMs = [1, 2, 3].map(() => {
+      world.push(1, world.solo.status());
+      world.turn({ votes: false, afterDrain: () => world.push(2, world.solo.status()) });
+      const stalledMs = world.now - world.inbox.oldestAt!;
+
+      world.coreMs.message = 0;
+      world.turn({ votes: false });
+      world.coreMs.message = 150;
+      return stalledMs;
+    });
+    t.equal(stallsMs[0], 150);
+    t.equal(stallsMs[2], 0, 'once the peer is in debt');
+  },
+);
+
 t.test('[SHARE-1] [SHARE-2] a member that floods gets its share, whatever it sends', async (t) => {
   const floods: Record<string, (world: World) => ReplicaMessage> = {
     'proposals for a later view': ({ solo }) => proposal(solo.block(), 5),

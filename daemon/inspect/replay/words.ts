@@ -61,8 +61,8 @@ export function describeInput(input: Input, nameOf: NameOf): Description {
       return { what, ms: input.ms, words: `its event loop is usually ${input.ms} ms late` };
     case 'stalled':
       return { what, by: input.what, ms: input.ms, words: `held up by its own ${input.what} for ${input.ms} ms` };
-    case 'primary-work':
-      return { what, ms: input.ms, words: `the primary's messages have taken ${input.ms} ms` };
+    case 'imposed-work':
+      return { what, ms: input.ms, words: `the primary and peers in debt have caused ${input.ms} ms of work` };
     case 'wall':
       return {
         what,

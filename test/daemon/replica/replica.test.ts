@@ -72,7 +72,7 @@ import { MemoryDisk, type WriteFate } from '../../support/memory-disk.ts';
 t.setTimeout(0);
 
 /** The inputs with which the loop reports the real delays of this machine. */
-const TIMING_INPUTS = ['stalled', 'primary-work', 'lag'];
+const TIMING_INPUTS = ['stalled', 'imposed-work', 'lag'];
 
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
 /** Long enough for everything that needs no disk and no timer. */
@@ -411,7 +411,7 @@ class Stage {
   speaker(test: { teardown(end: () => unknown): void }) {
     const back: Input[] = [];
     const speaker = new ReplicaOutput({
-      primaryWorkMs: () => 0,
+      imposedWorkMs: () => 0,
       document: this.verify.document,
       self: asReplicaId(this.self),
       log: this.log,
@@ -1194,7 +1194,7 @@ t.test("[STALL-1] the core of a backup learns that its last step went into the p
     replica.onFrame(asReplicaId(1), stage.frame(1, status()));
     await turns();
     t.equal(
-      core.steps[1]?.inputs.some(({ type }) => type === 'primary-work'),
+      core.steps[1]?.inputs.some(({ type }) => type === 'imposed-work'),
       isBackup,
     );
     replica.stop();

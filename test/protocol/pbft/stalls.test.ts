@@ -106,14 +106,14 @@ t.test("STALL-1: a step that the primary's messages have made late is no stall",
   ] as const) {
     const solo = replica();
     solo.now = solo.all().wakeAt + 400;
-    solo.all({ type: 'primary-work', ms: workMs });
+    solo.all({ type: 'imposed-work', ms: workMs });
     t.equal(solo.core.explain().stalls.loopMs, ms);
   }
 });
 
 t.test("STALL-1: a loop subtracts the time that has gone into the primary's messages", async (t) => {
   const clock = { now: 0, workMs: 0 };
-  const lag = new LoopLag(HEARTBEAT, { now: () => clock.now, primaryWorkMs: () => clock.workMs, delays: false });
+  const lag = new LoopLag(HEARTBEAT, { now: () => clock.now, imposedWorkMs: () => clock.workMs, delays: false });
   const takeAfter = (ms: number, workMs: number) => {
     clock.now += ms;
     clock.workMs += workMs;
