@@ -12,7 +12,7 @@
 // A report has only the news since the last one. A frame can be lost, so each heartbeat repeats a few old entries, and
 // a new connection gets all of them.
 
-import type { ReplicaId } from '../base/types.ts';
+import type { Epoch, ReplicaId } from '../base/types.ts';
 import { chargeBudget, hasBudgetOrSchedule, maybeYieldUplink } from '../engine/budget.ts';
 import {
   baseQuorumRoundTripMs,
@@ -257,19 +257,22 @@ export function retransmitLaneReport(s: PbftState): void {
   }
 }
 
-/** [LANE-3] Notes which batches a peer holds, has passed, and wants. */
-export function onLaneReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: LaneReport): void {
+/** [LANE-3] Notes which batches a peer holds, has passed, and wants. `epoch` is the peer's. */
+export function onLaneReport(s: PbftState, peer: ReplicaId, epoch: Epoch, { held, passed, wanted }: LaneReport): void {
   const { lanes, now } = s;
   const lane = laneOf(s, peer);
 
+  // A peer in an earlier epoch may still drop the batch, unless the batch has outlasted that epoch here (LANE-5).
+  const isReliable = (name: BatchName) => epoch >= (lanes.held.get(name)?.storedInEpoch ?? s.epoch);
+
   // The passes come first, because a passed batch has more room in its lane (LANE-2).
-  for (const name of passed) trackReportedBatch(s, name, peer).passers.add(peer);
+  for (const name of passed) if (isReliable(name)) trackReportedBatch(s, name, peer).passers.add(peer);
 
   for (const name of [...held, ...passed]) {
     const reports = trackReportedBatch(s, name, peer);
     const isMissing = lanes.missing.has(name);
     if (isMissing) reports.at = now;
-    reports.holders.add(peer);
+    if (isReliable(name)) reports.holders.add(peer);
     reports.reportedAt.set(peer, now);
     lane.wanted.delete(name);
 
@@ -338,8 +341,10 @@ export function scheduleBatchRequest({ lanes }: PbftState, name: BatchName, at: 
 /** Forgets which batches the peer holds and wants, because it may have restarted. */
 export function forgetPeerReports(s: PbftState, peer: ReplicaId): void {
   laneOf(s, peer).wanted.clear();
-  for (const { holders, passers, owner } of allBatches(s))
+  for (const { holders, passers, servedPeers, owner } of allBatches(s)) {
+    servedPeers.delete(peer);
     if (owner !== peer && holders.delete(peer)) passers.delete(peer);
+  }
 }
 
 // ---- passes and relays ----------------------------------------------------------------------------------------------
@@ -487,11 +492,24 @@ function isPeerServedOrSchedule(s: PbftState, batch: HeldBatch, peer: ReplicaId,
   return s.out.isDueOrSchedule(quorumAt + copiesMs, s.now);
 }
 
+/**
+ * [LANE-5] True if each live peer has been served since the batch was next in its lane.
+ * A pass waits for each peer only once. Otherwise two liars could take turns at wanting the batch, for ever.
+ */
+function areAllPeersServedOrSchedule(s: PbftState, batch: HeldBatch, peers: readonly LivePeer[]): boolean {
+  const { servedPeers, owner } = batch;
+  for (const { peer, binding } of peers)
+    if (!servedPeers.has(peer) && isPeerServedOrSchedule(s, batch, peer, binding.includes(owner)))
+      servedPeers.add(peer);
+
+  return peers.every(({ peer }) => servedPeers.has(peer));
+}
+
 /** [LANE-5] Passes the batches of one lane. Returns true if the lane waits for reports. */
 function passReadyBatches(s: PbftState, owner: ReplicaId, peers: readonly LivePeer[], slowMs: number): boolean {
   const lane = laneOf(s, owner);
   const isPassDueOrSchedule = (batch: HeldBatch) =>
-    peers.every(({ peer, binding }) => isPeerServedOrSchedule(s, batch, peer, binding.includes(owner))) &&
+    areAllPeersServedOrSchedule(s, batch, peers) &&
     // Many tiny batches would fill the uplinks with reports, so their passes are paced (PACE-6).
     (batch.bytes >= WORTHWHILE_BYTES || !isAnyUplinkSaturated(s) || s.out.isDueOrSchedule(lane.pacedAt, s.now));
 

@@ -1,7 +1,7 @@
 // The state of the lanes: the batches that this replica holds or lacks, and what each member has reported about them.
 // lanes.ts explains the design and its words. This state is in memory only, and agreement does not depend on it.
 
-import type { Hex, Millis, ReplicaId } from '../base/types.ts';
+import type { Epoch, Hex, Millis, ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
 
@@ -35,6 +35,9 @@ export interface HeldBatch extends BatchReports, Pick<BundleBatch, 'number' | 'f
   owedBundles: Hex[] | null;
   /** By peer: when this replica's relay has had the time to arrive. */
   readonly relayedAt: Map<ReplicaId, number>;
+  /** [LANE-5] The peers for which the pass waits no more. */
+  readonly servedPeers: Set<ReplicaId>;
+  readonly storedInEpoch: Epoch;
   /** When the batch arrived, or was last reported again. */
   announcedAt: number;
   /** Since when a quorum holds the batch, an undecided block names it, it is due, and it is stuck. */

@@ -194,6 +194,8 @@ export function storeBatch(s: PbftState, fields: BatchFields): HeldBatch {
     openBundles: new Map(bundles.map(({ digest }, index) => [hexOf(digest), index])),
     owedBundles: null,
     relayedAt: new Map(),
+    servedPeers: new Set(),
+    storedInEpoch: s.epoch,
     announcedAt: now,
     quorumAt: null,
     orderedAt: null,
@@ -219,7 +221,10 @@ export function addBatchToLane(s: PbftState, batch: HeldBatch, confirmedBy: 'own
     if (isOlderThanTimeouts(s, at, FRESH_TIMEOUTS.settles)) batch.passers.delete(peer);
   batch.holders.add(owner).add(s.self);
   batch.passers.add(owner);
+
+  // A report follows, so even an old relay must be kept as long as a new batch (LANE-3).
   batch.announcedAt = s.now;
+  if (!batch.isOnCredit) batch.at = s.now;
 
   const isLater = (other: HeldBatch) => other.number > number || (other.number === number && other.name > name);
   const later = batchesOf(s, owner).filter(isLater);
@@ -477,11 +482,11 @@ function isBatchInTransit(s: PbftState, batch: HeldBatch): boolean {
   const isInOwnProposal = s.view.leading && batch.orderedAt !== null && openBundles.size > 0;
   if (isInOwnProposal || s.paths.missingAcks.has(flight)) return true;
 
-  const awaitsOwnPass = batch.quorumAt !== null && !batch.passers.has(s.self);
-  if (awaitsOwnPass) return true;
+  // Liars must not keep a lane's credit here, by a want or by a late pass, while the primary gets that credit back.
+  if (batch.isOnCredit) return false;
 
-  // A liar's want must not keep a lane's credit here, while the primary gets that credit back.
-  return !batch.isOnCredit && s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
+  const awaitsOwnPass = batch.quorumAt !== null && !batch.passers.has(s.self);
+  return awaitsOwnPass || s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
 }
 
 /** [LANE-9] Ends the batch's clock for good. Its owner parks the bundles, to send them again later. */
@@ -514,6 +519,12 @@ export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void
     // An own change keeps the members and their numbers.
     const hasNewKey = !equalBytes(document.members[batch.owner]!.publicKey, previous.members[batch.owner]!.publicKey);
     if (hasNewKey || batch.bundles.some(needsCheck)) evictBatch(s, batch);
+  }
+
+  // The peers drop such batches too, and report their other batches again in this epoch (LANE-5).
+  for (const { holders, passers } of s.lanes.missing.values()) {
+    holders.clear();
+    passers.clear();
   }
 }
 

@@ -85,8 +85,7 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
   }
 
   // A rebuilt block was charged to its lanes. A block that came with its bundles needs the primary's credit (LANE-7).
-  // A lone change needs none: it ends the epoch, or it is invalid and ends the view (LANE-14).
-  const needsCredit = !isRebuilt && controlIn(message.block.bundles) === null;
+  const needsCredit = !isRebuilt && !isFirstChangeOfView(s, message.block);
   if (needsCredit && !tryChargeFullBlock(s, message.block)) return;
 
   // If no block was waiting, the wait for a decision begins now.
@@ -94,6 +93,12 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
   removeWaitingBlock(s, header.height);
   recordProposal(s, signed);
   countVote(s, voteOfProposal(signed)); // PBFT-PP-5
+}
+
+/** [LANE-14] True for the first proposal of a view that is a lone change. An honest primary makes no second one. */
+function isFirstChangeOfView({ view }: PbftState, block: Block): boolean {
+  const isChange = ({ bundles }: Block) => controlIn(bundles) !== null;
+  return isChange(block) && ![...view.proposed.values()].some(({ message }) => isChange(message.block));
 }
 
 /**

@@ -215,7 +215,7 @@ export class Pbft extends Shell implements Core {
   protected override receiveMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
     // [EPO-13] Lanes outlast an own change, so a report counts in any epoch.
     if (signed.kind === 'status' && signed.message.report !== undefined && signed.sender !== this.s.self)
-      onLaneReport(this.s, signed.sender, signed.message.report);
+      onLaneReport(this.s, signed.sender, signed.message.epoch, signed.message.report);
     if (signed.kind === 'block-data') onFetchedProposal(this.s, signed);
 
     super.receiveMessage(signed, via);

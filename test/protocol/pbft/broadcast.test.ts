@@ -167,6 +167,18 @@ t.test('[LANE-3] a late pass keeps the batch for as long as a first report does'
   t.strictSame(relays(solo.all(...solo.reports([2], { wanted: names }))), names);
 });
 
+t.test('[LANE-3] a relay that is confirmed late is kept for as long as a new batch', async (t) => {
+  const solo = near();
+  const message = batch([sized(solo)]);
+  const names = [batchName(1, message)];
+  solo.all(heard(0, compactBlock(solo.block(), [...names, 'ff'.repeat(16)])), relayed(0, 1, message));
+  solo.wait(19.5 * T);
+  t.ok(reported(join(solo.hear(1, message), solo.wait(100)), 'held').length > 0);
+
+  solo.wait(10 * T);
+  t.strictSame(relays(solo.all(...solo.reports([2], { wanted: names }))), names);
+});
+
 t.test('[LANE-3] a report waits for the heartbeat, unless the lane is short of credit', async (t) => {
   const solo = near();
   const atOnce = (bytes: number) => reported(solo.hear(1, batch([sized(solo, bytes)])), 'held').length;
@@ -395,6 +407,21 @@ t.test('[LANE-5] a relay counts for 8 T', async (t) => {
   for (let i = 0; i < 40 && !reported(out, 'passed').includes(name); i++)
     out = [repeatReports(), solo.wait(T)].reduce(join, out);
   t.strictSame([relays(out), reported(out, 'passed').includes(name)], [[name, name], true]);
+});
+
+t.test('[LANE-5] two peers that take turns at wanting a batch cannot delay its pass', async (t) => {
+  const solo = unanswered(3, 7);
+  const ballast = [receive(solo, 6, [sized(solo, 4 * LARGE)])];
+  const names = [receive(solo, 1, [sized(solo, LARGE)])];
+
+  // The two liars have used up their budgets, so no relay of the batch leaves.
+  solo.all(...solo.reports([5, 6], { wanted: ballast }));
+  const takeTurn = (wanter: number, other: number) =>
+    join(
+      solo.all(...solo.reports([wanter], { wanted: names }), ...solo.reports([0, 2, 4, other], { held: names })),
+      solo.wait(100),
+    );
+  t.ok(reported(join(takeTurn(5, 6), takeTurn(6, 5)), 'passed').includes(names[0]!));
 });
 
 t.test('[LANE-5] [BUDGET-1] a peer that wants everything slows only f lanes, to the rate of its relays', async (t) => {

@@ -115,6 +115,29 @@ t.test('[LANE-7] beyond twice the credit, a vote waits for an honest pass or for
   }
 });
 
+t.test('[LANE-2] [LANE-7] a pass that liars delay keeps no credit here that the primary has regained', async (t) => {
+  const solo = unanswered(3, 7);
+  const credit = CREDIT / 4;
+  const early = newSession(solo).bundle([Uint8Array.of(0)], { sequence: 2 });
+  let lowNumber = 0;
+
+  for (let height = 1; height <= 3; height++) {
+    const block = blockOf(solo, credit - 1_000);
+    const message = batch([...block.bundles, early], { number: 1_000 + height });
+    const name = batchName(6, message);
+    solo.all(heard(6, message), heard(0, compactBlock(block, [name])));
+    t.ok(solo.prepares().includes(`0/${height}`), `block ${height}`);
+    solo.decide(block);
+
+    // Earlier batches of the lane keep coming, and each waits for the report of the silent member 5.
+    for (let i = 0; i < 42; i++) {
+      const blocker = batch([early], { number: ++lowNumber });
+      solo.all(heard(6, blocker), ...solo.reports([0, 1, 2, 4], { held: [name, batchName(6, blocker)] }));
+      solo.wait(T / 2);
+    }
+  }
+});
+
 /** Returns a backup in view 4, whose primary is member 0 again, after one or two failed views. */
 function afterFailedViews(count: 1 | 2): Solo {
   const solo = near();

@@ -4,6 +4,7 @@
 
 import t from 'tap';
 import { Operators } from '../../../lab/sim/users/operators.ts';
+import { asEpoch } from '../../../protocol/base/types.ts';
 import type { Input } from '../../../protocol/core.ts';
 import { faultsOf } from '../../support/core/cluster-world.ts';
 import { type Bait, LaneStage } from '../../support/core/lane-stage.ts';
@@ -87,6 +88,24 @@ const attacks: Record<string, (n: number) => LaneStage> = {
       });
     });
     cluster.run(20 * T);
+    return stage;
+  },
+
+  'A68 the first holders drop the batches when their owner replaces its key, and the others get them then'(n) {
+    const stage = withFaultyBackups(n);
+    const { cluster, honest, liars } = stage;
+    const owner = liars[0]!;
+    const baits = Array.from({ length: 40 }, () => stage.bait(owner, [stage.bundle(HEAVY_BYTES)]));
+    stage.give(honest.slice(-liars.length), baits);
+    cluster.run(T);
+
+    cluster.submit(0, new Operators(cluster).rekey(owner, [owner]));
+    cluster.until(() => honest.every((id) => cluster.nodes[id]!.epoch.epoch === 1), 10 * T);
+    cluster.run(2 * T);
+
+    const signedAgain = baits.map((bait) => ({ ...bait, message: { ...bait.message, epoch: asEpoch(1) } }));
+    stage.give(honest.slice(0, -liars.length), signedAgain);
+    for (const liar of liars.slice(1)) stage.report(liar, honest, { passed: baits.map(({ name }) => name) });
     return stage;
   },
 

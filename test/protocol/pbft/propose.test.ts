@@ -2,12 +2,13 @@
 
 import t from 'tap';
 import { domainTag } from '../../../protocol/base/layout.ts';
+import { asHeight } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { batch, CREDIT, newSession, settled, several, sized, submitted } from '../../support/core/batches.ts';
 import { adding, controlFor, genesisWith } from '../../support/core/epoch-world.ts';
-import { connected, near, proposed, replica, submit } from '../../support/core/pbft-kit.ts';
-import { batchName, heard, join, type Out, proposal, T, text } from '../../support/core/solo.ts';
+import { candidates, connected, near, proposed, replica, submit } from '../../support/core/pbft-kit.ts';
+import { altered, batchName, heard, join, type Out, proposal, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -284,4 +285,17 @@ t.test("[LANE-14] a backup accepts a whole block with a change, although the pri
   );
   solo.hear(0, proposal(solo.block({ bundles: [change] })));
   t.strictSame(solo.prepares(), ['0/1', '0/2']);
+});
+
+t.test('[LANE-14] only one change in a view is free of the credit', async (t) => {
+  const { solo, change } = withSignedChange(3);
+  const blocks = [solo.block({ bundles: [newSession(solo).bundle([1, 2, 3].map(() => new Uint8Array(CREDIT)))] })];
+  const first = solo.block({ bundles: [change] });
+  blocks.push(...[3, 4].map((height) => altered(first, { height: asHeight(height) })));
+
+  solo.all(...blocks.map((block) => heard(0, proposal(block))));
+  t.strictSame(
+    [3, 4].map((height) => candidates(solo, height).length),
+    [1, 0],
+  );
 });
