@@ -51,6 +51,7 @@
 //   port.ts                        the interface that this file implements
 //   batch.ts                       collects one write batch and its journal items
 //   reader.ts, log-tree.ts         verified reads of blocks, and proofs that a block is in the log
+//   bundle-lists.ts                shows that the blocks in the engine lack a bundle
 //   recent.ts, retention-pins.ts   blocks in memory, and retention pins for checkpoints that peers are fetching
 //   segments/                      moves old blocks out of the engine, and reads them
 //   damage/                        the scrubber's checks, and the rescue of records from damaged files
@@ -70,6 +71,7 @@ import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } fr
 import { CERTIFIED_RUN_MAX } from '../protocol/chain/provable.ts';
 import { type AppliedBatch, addFilledBlocks, applyRecords, selectProvableBlocks } from './apply.ts';
 import { Batch } from './batch.ts';
+import { BundleLists } from './bundle-lists.ts';
 import { checkBlocks } from './damage/check-records.ts';
 import { blockColumns, DamageTracker } from './damage/damage-tracker.ts';
 import { isDamage, StorageError } from './errors.ts';
@@ -84,11 +86,14 @@ import {
   type DecidedRange,
   type DecidedRangeQuery,
   findBundle,
+  limitSearch,
+  type OnListsRead,
   type ReaderContext,
   readBlock,
   readBundleDigests,
   readDecided,
   readDecidedRange,
+  type SearchLimits,
 } from './reader.ts';
 import { RecentBlocks } from './recent.ts';
 import { loadLogState, recoverLog } from './recover.ts';
@@ -169,6 +174,7 @@ class Log implements LogStore {
   };
   /** Cached subtree roots of the log tree. */
   readonly #subtreeRoots: Roots = new BoundedCache(rootsMax);
+  readonly #bundleLists = new BundleLists();
   #position: LogPosition;
   #floor: number;
   #retainMin = 0;
@@ -620,12 +626,13 @@ class Log implements LogStore {
   findBundle(
     digest: Hash,
     heights: HeightRange = { from: 1, to: Number.POSITIVE_INFINITY },
+    onListsRead?: OnListsRead,
   ): Promise<Height | undefined> {
-    return this.#runRead((reader) => findBundle(reader, digest, heights));
+    return this.#runRead((reader) => findBundle(reader, { digest, heights, lists: this.#bundleLists, onListsRead }));
   }
 
-  limitToSegments(heights: HeightRange, segmentsMax: number): HeightRange & { readonly segments: number } {
-    return this.#catalog?.limitToFiles(heights, segmentsMax) ?? { ...heights, segments: 0 };
+  limitSearch(heights: HeightRange, limits: SearchLimits): HeightRange & { readonly segments: number } {
+    return limitSearch(this.#readerContext(), heights, limits);
   }
 
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined> {

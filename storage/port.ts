@@ -19,7 +19,7 @@ import type {
 } from '../protocol/chain/log-records.ts';
 import type { StorageError } from './errors.ts';
 import type { Tile, TileRead } from './log-tree.ts';
-import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
+import type { DecidedRange, DecidedRangeQuery, OnListsRead, SearchLimits } from './reader.ts';
 import type { PinOwner } from './retention-pins.ts';
 import type { HeightRange } from './segments/names.ts';
 
@@ -147,11 +147,11 @@ export interface LogStore {
   readTile(tile: Tile): Promise<TileRead>;
   /**
    * [SEG-4] Returns the height of the block with this bundle. Undefined if no stored block of `heights` holds it.
-   * Reads each segment among those heights; by default, all.
+   * Unless the index has the bundle, the cost grows with `heights`, which are all by default.
    */
-  findBundle(digest: Hash, heights?: HeightRange): Promise<Height | undefined>;
-  /** Returns the highest part of `heights` that has at most this many segments, and their number. */
-  limitToSegments(heights: HeightRange, segmentsMax: number): HeightRange & { readonly segments: number };
+  findBundle(digest: Hash, heights?: HeightRange, onListsRead?: OnListsRead): Promise<Height | undefined>;
+  /** Returns the highest part of `heights` that is within these limits, and the number of its segments. */
+  limitSearch(heights: HeightRange, limits: SearchLimits): HeightRange & { readonly segments: number };
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;
   /**

@@ -15,6 +15,7 @@ import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import { type Extent, gapAt, gapsWithout, isBlockMissing } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX, unprovableBlocks } from '../protocol/chain/provable.ts';
+import type { BundleLists } from './bundle-lists.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
   bodyHashIn,
@@ -60,6 +61,23 @@ export interface DecidedRange {
    * the following headers, up to the first certified one.
    */
   readonly proof: readonly StoredHeader[];
+}
+
+/** Both limits are at least 1. */
+export interface SearchLimits {
+  readonly segmentsMax: number;
+  /** Limits the blocks that are not sealed. */
+  readonly engineBlocksMax: number;
+}
+
+/** Called with the lists of digests that a search has had to read from the engine. */
+export type OnListsRead = (lists: readonly Bytes[]) => void;
+
+interface BundleQuery {
+  readonly digest: Hash;
+  readonly heights: HeightRange;
+  readonly lists: BundleLists;
+  readonly onListsRead: OnListsRead | undefined;
 }
 
 /** Headers looked up at once: few at first, since a few large blocks fill an answer, then twice as many each time. */
@@ -163,35 +181,83 @@ export async function readBundleDigests(context: ReaderContext, blocks: readonly
       continue;
     }
 
-    const part = blocks.slice(from - first, to - first + 1);
-    const values = await context.kv.getMany(part.map(({ height }) => keys.bundles(height)));
-    for (const [i, { height, bytes }] of part.entries()) {
-      const list = values[i] === undefined ? noBody : verifyChecksum(keys.bundles(height), values[i]);
-      const isShort = list.length < DIGEST_BYTES * decodeHeader(bytes.header)!.bundleCount; // a checked header
-      if (isShort && height >= context.view.lowest) throw damageError(keys.bundles(height), 'missing');
+    for (const [i, list] of (await readStoredLists(context, { from, to })).entries()) {
+      checkListLength(context, blocks[from - first + i]!.bytes.header, list); // one block for each height
       lists.push(list);
     }
   }
   return lists;
 }
 
-/** [SEG-4] Returns the height of a bundle. Searches the engine, and then the segments that have any of `heights`. */
-export async function findBundle(
-  context: ReaderContext,
-  digest: Hash,
-  heights: HeightRange,
-): Promise<Height | undefined> {
-  const { catalog, view } = context;
-  // A block that is not sealed now stays in the engine until this read has ended.
-  const sealed = intersect(view.sealed, { ...heights, from: Math.max(heights.from, view.lowest) });
-  const readable = view.gaps.reduce(gapsWithout, sealed);
+/** Returns the engine's list of digests for each of these heights. A missing list is empty. */
+async function readStoredLists({ kv }: ReaderContext, { from, to }: HeightRange): Promise<Bytes[]> {
+  const values = await kv.getMany(Array.from({ length: to - from + 1 }, (_, i) => keys.bundles(from + i)));
+  return values.map((value, i) => (value === undefined ? noBody : verifyChecksum(keys.bundles(from + i), value)));
+}
 
-  let height = await findBundleInEngine(context, digest);
-  for (const range of readable.toReversed()) height ??= await catalog?.findBundle(digest, range);
+/** Throws `storage-damaged` if the list lacks a bundle that the checked header counts, unless the block is pruned. */
+function checkListLength({ view }: ReaderContext, header: Bytes, list: Bytes): void {
+  const { height, bundleCount } = decodeHeader(header)!;
+  const isShort = list.length < DIGEST_BYTES * bundleCount;
+  if (isShort && height >= view.lowest) throw damageError(keys.bundles(height), 'missing');
+}
+
+/** Like `readStoredLists`, but a lost list is damage. A block without bundles has no list, so its header is read. */
+async function readCheckedLists(context: ReaderContext, heights: HeightRange): Promise<Bytes[]> {
+  const lists = await readStoredLists(context, heights);
+  for (const [i, list] of lists.entries()) {
+    if (list.length > 0) continue;
+    const [entry] = await readEngineEntries(context, { from: heights.from + i, to: heights.from + i });
+    if (entry !== undefined) checkListLength(context, entry.header, list);
+  }
+  return lists;
+}
+
+/** Returns the ranges of decided blocks that readers take from the engine, rising. */
+const rangesInEngine = ({ lowest, head, gaps, sealed }: ReaderContext['view']): readonly HeightRange[] =>
+  lowest > head ? [] : [...gaps, ...sealed].reduce(gapsWithout, [{ from: lowest, to: head }]);
+
+/** Returns the highest part of `heights` that is within these limits, and the number of its segments. */
+export function limitSearch({ view, catalog }: ReaderContext, heights: HeightRange, limits: SearchLimits) {
+  let { from } = heights;
+  let blocksLeft = limits.engineBlocksMax;
+  for (const range of intersect(rangesInEngine(view), heights).reverse()) {
+    blocksLeft -= range.to - range.from + 1;
+    if (blocksLeft >= 0) continue;
+    from = range.from - blocksLeft;
+    break;
+  }
+
+  const part = { from, to: heights.to };
+  return catalog?.limitToFiles(part, limits.segmentsMax) ?? { ...part, segments: 0 };
+}
+
+/**
+ * [SEG-4] Returns the height of a bundle. Asks the engine's index first. Without an entry there, searches the lists
+ * and the segments that have any of `heights`.
+ */
+export async function findBundle(context: ReaderContext, search: BundleQuery): Promise<Height | undefined> {
+  const { catalog, view } = context;
+  const { digest, heights, lists, onListsRead } = search;
+  // A block that is not sealed now stays in the engine until this read has ended.
+  const inEngine = rangesInEngine(view);
+  const stored = intersect([{ from: view.lowest, to: view.head }], heights);
+  const inSegments = view.gaps.reduce(gapsWithout, stored).flatMap((range) => intersect(view.sealed, range));
+
+  const readLists = async (span: HeightRange) => {
+    const read = await readCheckedLists(context, span);
+    onListsRead?.(read);
+    return read;
+  };
+
+  let height = await findBundleInIndex(context, digest);
+  for (const range of inEngine.toReversed()) height ??= await lists.findBundle(digest, range, heights, readLists);
+  for (const range of inSegments.toReversed()) height ??= await catalog?.findBundle(digest, range);
 
   // The caller takes every block outside the log's gaps as searched, also one that was healed during this read.
-  const healed = [...readable, ...view.gaps].reduce(gapsWithout, sealed);
-  if (height === undefined && healed.length > 0) return findBundle(context, digest, heights);
+  const pruned = { from: 0, to: view.lowest - 1 };
+  const healed = [pruned, ...inEngine, ...inSegments, ...view.gaps].reduce(gapsWithout, stored);
+  if (height === undefined && healed.length > 0) return findBundle(context, search);
 
   return height === undefined || isBlockMissing(view, height) || height > view.head ? undefined : height;
 }
@@ -200,7 +266,7 @@ export async function findBundle(
  * Returns the height in the engine's index, if that block's list of bundles confirms it. No other check reads an entry
  * for a sealed bundle, so a forged backup could have a false one.
  */
-async function findBundleInEngine({ kv, view }: ReaderContext, digest: Hash): Promise<Height | undefined> {
+async function findBundleInIndex({ kv, view }: ReaderContext, digest: Hash): Promise<Height | undefined> {
   const viewBefore = { ...view };
   const entry = await kv.get(keys.bundle(digest));
   if (entry === undefined) return undefined;

@@ -359,8 +359,8 @@ export class ReceiptTracker {
     const isRefused = code !== 'known';
     if (!isRefused) this.#notifyWaiters(entry, 'known', false);
 
-    // A bundle that was in a mempool a moment ago is not in an old segment.
-    const heights = isRefused ? this.#possibleHeights(entry.validUntil) : this.#search.newestHeights(1);
+    // A bundle that was in a mempool a moment ago is not in an old block.
+    const heights = isRefused ? this.#possibleHeights(entry.validUntil) : this.#search.recentHeights;
     let result = await this.#tryFindReceipt(entry, heights);
 
     // A refusal may come just before the delivery of the block that caused it, so search again in the next turn.

@@ -44,3 +44,15 @@ export const intersect = (ranges: readonly HeightRange[], bounds: HeightRange): 
 
 export const overlaps = (ranges: readonly HeightRange[], other: HeightRange): boolean =>
   ranges.some(({ from, to }) => from <= other.to && to >= other.from);
+
+/** The engine's blocks are read and summed up in spans of this many heights. */
+export const SPAN_HEIGHTS = 128;
+
+/** Cuts a range at each multiple of SPAN_HEIGHTS. Returns the spans that have any of the `wanted` heights, rising. */
+export function splitIntoSpans(range: HeightRange, wanted = range): HeightRange[] {
+  const spans: HeightRange[] = [];
+  for (const { from, to } of intersect([range], wanted))
+    for (let start = from - (from % SPAN_HEIGHTS); start <= to; start += SPAN_HEIGHTS)
+      spans.push({ from: Math.max(range.from, start), to: Math.min(range.to, start + SPAN_HEIGHTS - 1) });
+  return spans;
+}

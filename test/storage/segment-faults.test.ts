@@ -319,6 +319,24 @@ t.test("[SEG-4] a forged entry in the engine's index hides no sealed bundle", as
   await t.rejects(findWithEntry(HEAD), { code: 'storage-damaged' });
 });
 
+t.test('[SEG-4] a lost index entry hides no bundle, before, during or after a migration', async (t) => {
+  const volume = await createOldVolume();
+  const log = await openLog(volume.open());
+  for (let height = 1; height <= HEAD; height++) volume.engine.set(keys.bundle(digestsOf(height)[1]!), undefined);
+  const search = new BundleSearch(log);
+  const findHidden = async () => {
+    const hidden: number[] = [];
+    for (let height = 1; height <= HEAD; height++)
+      if ((await search.findHeight(digestsOf(height)[1]!, { from: 1, to: HEAD })).height !== height)
+        hidden.push(height);
+    return hidden;
+  };
+
+  t.same([await findHidden(), log.sealed], [[], []]);
+  const [hidden] = await Promise.all([findHidden(), log.seal()]);
+  t.same([hidden, await findHidden(), log.sealed.length], [[], [], 1]);
+});
+
 t.test('[SEG-2] a forged record cannot make the sealer delete blocks that no file has', async (t) => {
   const heights = [{ from: 1, to: parseFileNames(sealed.segmentNames).at(-1)!.to }];
   for (const record of [

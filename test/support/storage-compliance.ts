@@ -485,7 +485,8 @@ async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promi
   // Once with everything in memory, once with nothing.
   for (const recentBytesMax of [32 << 20, 0]) {
     await t.test(`ranges, ${recentBytesMax === 0 ? 'from disk' : 'from memory'}`, async (t) => {
-      const { log } = await openLogStore(await (await fresh(t))(), options({ recentBytesMax }));
+      const kv = await (await fresh(t))();
+      const { log } = await openLogStore(kv, options({ recentBytesMax }));
       const blocks = chain(150, { bytes: 1000 });
       await log.write(blocks.flatMap((b) => [b, decided(b, b.height % 50 === 0 ? ascii('certificate') : null)]));
       const read = async (from: number, to: number, bytesMax: number, more = {}) => {
@@ -525,6 +526,8 @@ async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promi
       t.ok(equalBytes((await log.readDecided(asHeight(77)))!.bytes.body, blocks[76]!.bytes.body));
       for (const height of [1, 77, 150]) t.equal(await log.findBundle(digestsOf(height)[2]!), height);
       t.equal(await log.findBundle(digestsOf(151)[0]!), undefined);
+      await kv.write([{ type: 'del', key: keys.bundle(digestsOf(77)[1]!) }]);
+      t.equal(await log.findBundle(digestsOf(77)[1]!), 77, '[SEG-4] also without its index entry');
       await log.close();
     });
   }

@@ -89,6 +89,8 @@ export class FakeReplica implements ReplicaPort {
   readonly self = asReplicaId(1);
   readonly crypto = native;
   readonly log: LogStore;
+  /** The disk of `log`. */
+  readonly disk: MemoryDisk;
   readonly submitted: SignedBundle[] = [];
   readonly blocks: Decided[] = [];
   /** The result of submit, and the verdict; undefined: no verdict comes. */
@@ -104,12 +106,14 @@ export class FakeReplica implements ReplicaPort {
 
   static async open(changes: Partial<Parameters> = {}): Promise<FakeReplica> {
     const options = { sha256, chainId, floor: null, retainBlocks: 'all', recentBytesMax: 1 << 20 } as const;
-    const { log } = await openLogStore(new MemoryDisk().open(), options);
-    return new FakeReplica(log, changes);
+    const disk = new MemoryDisk();
+    const { log } = await openLogStore(disk.open(), options);
+    return new FakeReplica(log, disk, changes);
   }
 
-  private constructor(log: LogStore, changes: Partial<Parameters>) {
+  private constructor(log: LogStore, disk: MemoryDisk, changes: Partial<Parameters>) {
     this.log = log;
+    this.disk = disk;
     this.genesis = { ...genesis, initial: { ...genesis.initial, parameters: { ...parameters, ...changes } } };
     this.document = genesisEpoch(sha256, this.genesis);
     this.#head = { ...this.document.start, certificate: null };
