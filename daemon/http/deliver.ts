@@ -37,15 +37,9 @@ import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
 import { type Exchange, isProblem, type Reply } from './exchange.ts';
+import type { HeightWaits } from './height-waits.ts';
 import { parameters, parseInteger } from './parameters.ts';
-import {
-  httpProblem,
-  missingBlockProblem,
-  type Problem,
-  type ProblemCode,
-  standardProblem,
-  undecidedBlockProblem,
-} from './problem.ts';
+import { httpProblem, missingBlockProblem, type Problem, type ProblemCode, standardProblem } from './problem.ts';
 import type { delivery } from './schemas.ts';
 
 const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
@@ -74,6 +68,7 @@ export interface DeliverRouteParts {
   readonly recent: Pick<FrameCache, 'getRange'>;
   readonly epochs: EpochChain;
   readonly finality: RefusalFinality | undefined;
+  readonly heightWaits: HeightWaits;
   /** True if /readyz answers 200. */
   readonly isReady: () => boolean;
 }
@@ -128,8 +123,9 @@ export class DeliverRoute {
   }
 
   /** Returns the position just before the block that the parameter `from` names. */
-  async #resolveStartPosition({ query, account }: Exchange): Promise<string | Problem> {
-    const { replica, reader, recent } = this.#parts;
+  async #resolveStartPosition(exchange: Exchange): Promise<string | Problem> {
+    const { query, account } = exchange;
+    const { replica, reader, recent, heightWaits } = this.#parts;
     const from = query.get('from') ?? '';
     if (query.has('after') || !parameters.firstBlock.pattern.test(from))
       return httpProblem('query-invalid', 'give `oldest`, `newest` or a height from 1, and no `after`', {
@@ -140,10 +136,11 @@ export class DeliverRoute {
     const height = this.#resolveStartHeight(from);
     if (isProblem(height)) return height;
     if (height === 1) return START;
-    const head = replica.head().height;
-    if (height > head + 1) return undecidedBlockProblem(head, 'from');
+    const notYet = await heightWaits.awaitHeight(height - 1, 'from', exchange);
+    if (notYet !== null) return notYet;
 
     // The next block does not exist yet, but it begins at the end of the head.
+    const head = replica.head().height;
     const known = asHeight(Math.min(height, head));
     const range = { ...PAGE, from: known, to: known, headersOnly: true };
     const readHeader = async () => {

@@ -57,6 +57,7 @@ import type { CertificateWatcher } from './certificate.ts';
 import { DeliverRoute } from './deliver.ts';
 import { EventStreams } from './events.ts';
 import { bodySizeOf, type Exchange, isProblem, problemReply, type Reply, type Route, writeReply } from './exchange.ts';
+import { HeightWaits } from './height-waits.ts';
 import { createHttpsServer } from './https-server.ts';
 import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { OriginPolicy, preflightReply } from './origin-policy.ts';
@@ -139,6 +140,7 @@ export class HttpApi {
   readonly #allRoutes: readonly Route[];
   readonly #events: EventStreams;
   readonly #deliveries: DeliverRoute;
+  readonly #heightWaits: HeightWaits;
   readonly #servers: ReadonlyMap<HttpListener, Server>;
   readonly #acceptors = new Acceptors();
   /** Each function writes one answer to a submission or a waiting reader. Oldest first. */
@@ -205,11 +207,14 @@ export class HttpApi {
     this.#requestQuota = new AddressQuota(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new EventStreams(options.feed, (error) => options.onError?.(error, '/v1/events'));
     const isReady = () => findNotReadyReason(report(), replica.document) === null;
+    const heightWaits = new HeightWaits({ replica, finality: gateway.finality, limits });
+    this.#heightWaits = heightWaits;
     this.#deliveries = new DeliverRoute({
       replica,
       reader,
       recent: gateway.recentBlocks,
       finality: gateway.finality,
+      heightWaits,
       epochs,
       isReady,
     });
@@ -220,7 +225,7 @@ export class HttpApi {
       app,
       replica,
       tracker,
-      reads: new BlockRoutes({ replica, reader, tracker, epochs, time: options.time }),
+      reads: new BlockRoutes({ replica, reader, tracker, epochs, heightWaits, time: options.time }),
       why: new DiagnosisRoutes({ replica, tracker, refusals, report, app }),
       transactions: new TransactionsRoute({
         app,
@@ -299,6 +304,7 @@ export class HttpApi {
     this.#draining = true;
     this.#submitters.drain();
     this.#deliveries.drain();
+    this.#heightWaits.drain();
   }
 
   /** Gives open requests a moment to finish, then closes. */

@@ -40,6 +40,10 @@ export interface HttpLimits {
    * Fewer would make smaller bundles, which cost more.
    */
   readonly answersPerTurnMax: number;
+  /** Requests that wait for a height above the head. A further one gets its 503 at once. */
+  readonly heightWaitsMax: number;
+  /** Longer than a block travels between two nodes. */
+  readonly heightWaitMsMax: number;
   /** How long open requests may take when the API closes. */
   readonly closeMsMax: number;
 }
@@ -68,5 +72,7 @@ export const defaultHttpLimits: HttpLimits = {
   queuedBytesMax: 64 << 20,
   answersBytesMax: 64 << 20,
   answersPerTurnMax: 256,
+  heightWaitsMax: 1024,
+  heightWaitMsMax: 1_000,
   closeMsMax: 2_000,
 };

@@ -57,7 +57,7 @@ export const parameters = {
     name: 'from',
     pattern: /^(oldest|newest|[1-9][0-9]{0,14})$/,
     about:
-      "For a reader's first request, instead of `after`: begin with this node's `oldest` or `newest` block, or with the block at a height.",
+      "For a reader's first request, instead of `after`: begin with this node's `oldest` or `newest` block, or with the block at a height. If the block before that height has not arrived, the node waits for up to a second, and then answers 503.",
   },
   position: { name: 'position', about: "A transaction's position, from its submission or its delivery." },
   transactions: {

@@ -17,6 +17,7 @@ export const problems = {
   'role-not-served': [403, 'the role is off, or has another port; see `http.roles`'],
   'not-found': [404, 'see /v1/openapi.json for what is here'],
   'block-not-found': [404, 'the block is not decided yet'],
+  'block-pending': [503, 'the block is not decided at this node yet; ask again'],
   'block-pruned': [410, 'this node no longer has the block; ask one that keeps more'],
   'position-invalid': [400, 'give `start`, or a position exactly as it was delivered; to begin at a block, use `from`'],
   'position-foreign': [
@@ -143,10 +144,6 @@ export const standardProblem = (code: ProblemCode, more: Details): Problem => ht
 /** Returns the problem for a block that the log lacks. */
 export const missingBlockProblem = (code: ProblemCode, extent: Extent, height: number, field: string): Problem =>
   httpProblem(code, describeMissingBlock(extent, height), { field, basis: { from: height, to: height } });
-
-/** Returns the problem for a block above this node's head. */
-export const undecidedBlockProblem = (head: number, field: string): Problem =>
-  httpProblem('block-not-found', `the last decided block is ${head}`, { field, basis: 'chain' });
 
 /** True if the same request can succeed later or at another node, without any change. */
 export const isRetryable = ({ status, code }: Problem): boolean =>

@@ -25,8 +25,9 @@ import type { ReplicaPort } from '../ports.ts';
 import { committedToJson, doReceiptsFitInAnswer, transactionReceipts } from './committed.ts';
 import { foreignPositionProblem, isAuxiliary, NO_LOG } from './deliver.ts';
 import { type Exchange, isProblem, jsonReply, type Reply } from './exchange.ts';
+import type { HeightWaits } from './height-waits.ts';
 import { parameters, parseChoice, parseInteger } from './parameters.ts';
-import { httpProblem, missingBlockProblem, type Problem, standardProblem, undecidedBlockProblem } from './problem.ts';
+import { httpProblem, missingBlockProblem, type Problem, standardProblem } from './problem.ts';
 import { blockToJson } from './to-json.ts';
 
 const headersBytesMax = 4 << 20;
@@ -38,6 +39,7 @@ export class BlockRoutes {
   readonly #reader: LogReader;
   readonly #tracker: ReceiptTracker;
   readonly #epochs: EpochChain;
+  readonly #heightWaits: HeightWaits;
   readonly #time: ChainTime | undefined;
   #blockReads = 0;
 
@@ -46,6 +48,7 @@ export class BlockRoutes {
     readonly reader: LogReader;
     readonly tracker: ReceiptTracker;
     readonly epochs: EpochChain;
+    readonly heightWaits: HeightWaits;
     readonly time?: ChainTime | undefined;
   }) {
     this.#time = options.time;
@@ -53,6 +56,7 @@ export class BlockRoutes {
     this.#reader = options.reader;
     this.#tracker = options.tracker;
     this.#epochs = options.epochs;
+    this.#heightWaits = options.heightWaits;
   }
 
   serveBlock({ path, query, account }: Exchange) {
@@ -70,12 +74,14 @@ export class BlockRoutes {
         const inclusion = await this.#reader.inclusions.readProof(chain.block.header);
         return jsonReply(200, { ...blockToJson(chain, encoding), ...inclusionField(inclusion) });
       }
-      return undecidedBlockProblem(this.#replica.head().height, 'height');
+      const message = `the last decided block is ${this.#replica.head().height}`;
+      return httpProblem('block-not-found', message, { field: 'height', basis: 'chain' });
     });
   }
 
   /** Answers with the receipt of the transaction at a position. */
-  async serveReceipt({ path, query, account }: Exchange) {
+  async serveReceipt(exchange: Exchange) {
+    const { path, query, account } = exchange;
     const field = 'position';
     const known = parseInteger(query.get('epoch'), parameters.epoch);
     if (isProblem(known)) return known;
@@ -86,8 +92,9 @@ export class BlockRoutes {
       return httpProblem('position-invalid', "give a transaction's position exactly as you got it", { field });
     if (isAuxiliary(this.#replica)) return NO_LOG;
 
-    const head = this.#replica.head().height;
-    if (position.height > head) return undecidedBlockProblem(head, field);
+    const notYet = await this.#heightWaits.awaitHeight(position.height, field, exchange);
+    if (notYet !== null) return notYet;
+
     const maker = await this.#tracker.receiptMaker(position.height, account);
     if (maker === undefined) return missingBlockProblem('position-pruned', this.#reader.extent, position.height, field);
     if (!isPositionInBlock(position, maker.chain.block)) return foreignPositionProblem(position, this.#replica, field);

@@ -96,6 +96,16 @@ export const epochsReply = ({ last, proofs }: EpochChain) => ({
   body: encodeEpochsFile(last.chainId, proofs),
 });
 
+const positionProblems = [
+  'position-invalid',
+  'position-foreign',
+  'position-pruned',
+  // Nodes of release 0.5.0 give this code instead of `block-pending`.
+  'block-not-found',
+  'block-pending',
+  'draining',
+] as const;
+
 const transactions = [
   defineRoute('postTransactions', 'submit', '/v1/transactions', {
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
@@ -140,15 +150,16 @@ const transactions = [
     description: 'The answer has no proof, so ask a node that you run yourself, such as that of `synod observe`.',
     parameters: [parameters.after, parameters.firstBlock, parameters.transactions, parameters.patience],
     answer: schemas.delivery,
-    problems: ['position-invalid', 'position-foreign', 'position-pruned', 'block-not-found', 'draining'],
+    problems: positionProblems,
     isFeed: true,
     handle: ({ deliveries }, exchange) => deliveries.servePage(exchange),
   }),
   defineRoute('getReceipt', 'read', '/v1/receipts/{position}', {
     summary: 'The receipt of the transaction at a position, as a file for `synod verify`.',
+    description: 'If the node does not have the block yet, it waits for up to a second, and then answers 503.',
     parameters: [parameters.position, parameters.epoch],
     answer: schemas.transactionReceipt,
-    problems: ['position-invalid', 'position-foreign', 'position-pruned', 'block-not-found'],
+    problems: positionProblems,
     handle: ({ reads }, exchange) => reads.serveReceipt(exchange),
   }),
   defineRoute('getBundle', 'read', '/v1/bundles/{digest}', {

@@ -93,6 +93,8 @@ const PAST_MAX = 600;
 export interface OpenRequest {
   /** Takes `SERVED`, `WITHDRAWN`, or the code of a failure. Only the first call counts. */
   end(result: string): void;
+  /** After `end`, counts the request anew, as if it had just arrived. The next `end` then counts too. */
+  reopen(): void;
   /** Begins the wait for a further answer to the same request. Its time counts from the same arrival. */
   beginFollowUp(kind: RequestKind): OpenRequest;
 }
@@ -270,8 +272,12 @@ export class ServiceMeter {
     if (user.open++ === 0) user.waitsFrom = this.#now();
 
     let isOpen = true;
+    let reopened: OpenRequest | undefined;
+    const reopen = () => {
+      reopened ??= this.beginRequest(name, kind);
+    };
     const end = (given: string) => {
-      if (!isOpen) return;
+      if (!isOpen) return reopened?.end(given);
       isOpen = false;
       user.open -= 1;
 
@@ -300,7 +306,7 @@ export class ServiceMeter {
       this.#meter.observe('synod_user_request_ms', now - arrivedAt, { kind });
       tally.recordLatency(kind, Math.round(now - arrivedAt), now);
     };
-    return { end, beginFollowUp: (kind) => this.beginRequest(name, kind, arrivedAt) };
+    return { end, reopen, beginFollowUp: (kind) => this.beginRequest(name, kind, arrivedAt) };
   }
 
   /** `waitingMs`: the age of the oldest bundle in the mempool. `writingMs`: the age of the synced write in progress. */

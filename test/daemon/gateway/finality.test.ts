@@ -68,8 +68,7 @@ for (const cause of [null, 'observer-cut-off', 'catching-up'])
     t.has(await otherBlock(0), { code: 'position-foreign' });
     t.has(await otherBlock(1), { code: cause ?? 'position-foreign' }, 'a recovery may have replaced the block');
 
-    for (const route of ['blocks/9', 'deliver?from=9', `receipts/${chain}-0-9-1-${'f'.repeat(64)}`])
-      t.has(await errorAt(`${url}/v1/${route}`), { code: cause ?? 'block-not-found' }, route);
+    t.has(await errorAt(`${url}/v1/blocks/9`), { code: cause ?? 'block-not-found' });
   });
 
 t.test('a token is unknown only after a restored node has its tokens', async (t) => {

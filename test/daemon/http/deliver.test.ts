@@ -57,7 +57,7 @@ for (const [source, recentBlocksMax] of Object.entries({ memory: 256, 'the log':
 
     const receiptAt = async (text: string) => (await described(`${url}/v1/receipts/${text}`)).body;
     t.strictSame(await Promise.all(positions.map(receiptAt)), proof.receipts);
-    const refusals = { '-1-0-': 'position-invalid', '-1-4-': 'position-foreign', '-2-1-': 'block-not-found' };
+    const refusals = { '-1-0-': 'position-invalid', '-1-4-': 'position-foreign', '-2-1-': 'block-pending' };
     for (const [place, code] of Object.entries(refusals))
       t.has(await receiptAt(position.replace('-1-3-', place)), { error: { code } });
   });
@@ -81,7 +81,7 @@ for (const [source, recentBlocksMax] of Object.entries({ memory: 256, 'the log':
       '65&after=start': 'query-invalid',
       1: 'position-pruned',
       64: 'position-pruned',
-      69: 'block-not-found',
+      69: 'block-pending',
     };
     for (const [from, code] of Object.entries(refusals)) t.has(await begin(from), { error: { code, field: 'from' } });
     t.equal(await codeAt(url, 'start'), 'position-pruned');

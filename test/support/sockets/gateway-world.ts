@@ -376,6 +376,7 @@ export class GatewayClient {
 export interface World {
   readonly replica: FakeReplica;
   readonly metrics: Metrics;
+  readonly feed: Reporter;
   readonly gateway: Gateway;
   readonly transport: Transport;
   readonly http: HttpApi;
@@ -508,6 +509,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   return {
     replica,
     metrics,
+    feed,
     gateway,
     transport,
     http,
