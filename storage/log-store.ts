@@ -78,7 +78,7 @@ import { isDamage, StorageError } from './errors.ts';
 import { toReadError } from './files.ts';
 import { encodeJournalEntry, journalEntryHash, updatePromiseItems } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
-import { addChecksum, damageError, decodeCheckpoint, keys, verifyChecksum } from './layout.ts';
+import { addChecksum, damageError, decodeCheckpoint, FORMAT_VERSION, keys, verifyChecksum } from './layout.ts';
 import { computeFrontiersAfterFill, readInclusionProof, readTile, type Tile, type TileRead } from './log-tree.ts';
 import { MEMORY_BUDGET } from './memory-budget.ts';
 import type { CheckpointRead, FilledBlock, FillResult, LogOptions, LogStore } from './port.ts';
@@ -104,6 +104,7 @@ import {
   lowestSequenceToKeep,
   type Purge,
   planPurge,
+  purgeHeightsMax,
 } from './retention.ts';
 import { type PinOwner, RetentionPins } from './retention-pins.ts';
 import { SegmentCatalog } from './segments/catalog.ts';
@@ -121,6 +122,10 @@ const rootsMax = 4096;
 const PURGES_PER_WRITE_MAX = 16;
 /** A volume holds at least this many segments, so that sealing and pruning need only a small part of it. */
 const SEGMENTS_PER_VOLUME_MIN = 32;
+/** A long deletion is interrupted by a compaction after this many bytes. */
+const UNRECLAIMED_BYTES_MAX = 256 << 20;
+/** The columns that are ordered by height, and lose records when a block is pruned. */
+const PURGED_COLUMNS = ['body', 'decided', 'header', 'bundles'] as const;
 
 /**
  * Opens the log and checks it (LOG-2 to LOG-5). Throws StorageError: `storage-damaged`, `storage-lost-writes`,
@@ -504,7 +509,7 @@ class Log implements LogStore {
     // Pruning sealed blocks leaves nothing in the engine, and a needless compaction could fill the volume.
     const mayHaveGarbage = this.#unreclaimed.bytes > 0 || this.#readView.sealed.length === 0;
     if (mayHaveGarbage && this.#unreclaimed.from < this.#state.bounds.purged)
-      await this.#compactColumns(['body', 'decided', 'header', 'bundles']);
+      await this.#compactColumns(PURGED_COLUMNS);
   }
 
   /** Runs the write batch after the earlier ones, and at once if there are none. */
@@ -737,7 +742,7 @@ class Log implements LogStore {
     this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to, gaps };
     this.#damageTracker.blocks = gapsWithout(this.#damageTracker.blocks, { from: 0, to: purge.to - 1 });
     batch.putBounds(this.#state.bounds);
-    this.#unreclaimed.bytes += purge.bodyBytes;
+    this.#unreclaimed.bytes += purge.freedBytes;
   }
 
   #addChunkDeletes(batch: Batch): void {
@@ -788,11 +793,15 @@ class Log implements LogStore {
     if (this.#housekeeping !== undefined || this.#closing !== undefined) return;
 
     const isPurgeDue = this.#purge === undefined && this.#state.bounds.purged < this.#retainedFrom;
-    const isReclaimDue = this.#unreclaimed.bytes >= this.#options.segmentBytes;
+    // A compaction needs room for a copy of the blocks that stay in its tables, so it waits for a long deletion.
+    const isDeletionLong = this.#retainedFrom - this.#state.bounds.purged > purgeHeightsMax;
+    const isReclaimDue =
+      this.#unreclaimed.bytes >= (isDeletionLong ? UNRECLAIMED_BYTES_MAX : this.#options.segmentBytes);
     if (!isPurgeDue && !isReclaimDue) return;
 
     const runHousekeeping = async (): Promise<void> => {
-      if (isReclaimDue) await this.#compactColumns(['body']);
+      // The sealer compacts the small records, but not before the log has had room for its migration.
+      if (isReclaimDue) await this.#compactColumns(this.#state.format < FORMAT_VERSION ? PURGED_COLUMNS : ['body']);
       if (isPurgeDue) await this.#planPurge();
     };
     this.#housekeeping = runHousekeeping()

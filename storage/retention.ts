@@ -27,6 +27,8 @@ export const purgeDeletesMax = 8192;
 export const chunkDeletesMax = 256;
 export const journalDeletesMax = 64;
 const checkpointsMax = 512;
+/** A block's header, certificate and keys, roughly. This only decides when a compaction is due. */
+const SMALL_RECORDS_BYTES = 768;
 
 /**
  * [LOG-3] The journal always keeps the minimum.
@@ -55,7 +57,8 @@ export interface Purge {
   /** Heights below this one are gone once the deletions are durable. */
   readonly to: number;
   readonly deletes: readonly Bytes[];
-  readonly bodyBytes: number;
+  /** About as much as a compaction will free. */
+  readonly freedBytes: number;
 }
 
 /**
@@ -68,11 +71,11 @@ export async function planPurge(kv: KeyValueStore, state: LogState, target: numb
   // A gap or a sealed range has nothing to delete, however long it is.
   const keyless = [...bounds.gaps, ...sealed.undeleted.reduce(gapsWithout, sealed.heights)];
   const from = Math.min(target, (gapAt(keyless, bounds.purged)?.to ?? bounds.purged - 1) + 1);
-  const { to, deletes, bodyBytes } = await findBlockKeys(kv, from, Math.min(target, from + purgeHeightsMax));
+  const { to, deletes, freedBytes } = await findBlockKeys(kv, from, Math.min(target, from + purgeHeightsMax));
 
   deletes.push(...(await findObsoleteTreeKeys(kv, firstNeededHeader(bounds.purged), firstNeededHeader(to))));
   deletes.push(...(await findOutdatedCheckpoints(kv, state, to, [])));
-  return { to, deletes, bodyBytes };
+  return { to, deletes, freedBytes };
 }
 
 /**
@@ -82,9 +85,9 @@ export async function planPurge(kv: KeyValueStore, state: LogState, target: numb
 export async function findBlockKeys(kv: KeyValueStore, from: number, limit: number) {
   const headers: Bytes[] = [];
   const deletes: Bytes[] = [];
-  let bodyBytes = 0;
+  let freedBytes = 0;
   let to = from;
-  if (from >= limit) return { to, deletes, headers, bodyBytes };
+  if (from >= limit) return { to, deletes, headers, freedBytes };
 
   const lists = await kv.getMany(heightsBetween(from, limit).map((height) => keys.bundles(height)));
   for (; to < limit && (to === from || deletes.length < purgeDeletesMax); to++) {
@@ -105,9 +108,9 @@ export async function findBlockKeys(kv: KeyValueStore, from: number, limit: numb
     const record = ignoreDamage(() => decodeHeaderRecord(key, value));
     if (record !== undefined) deletes.push(keys.body(parsed.number, bodyHashIn(record.header)));
     else deletes.push(...(await findBodyKeys(kv, parsed.number)));
-    bodyBytes += record?.bodyBytes ?? 0;
+    freedBytes += SMALL_RECORDS_BYTES + (record?.bodyBytes ?? 0);
   }
-  return { to, deletes, headers, bodyBytes };
+  return { to, deletes, headers, freedBytes };
 }
 
 /** Returns the keys of some checkpoints below a height whose state the log no longer keeps. */

@@ -321,6 +321,19 @@ t.test('a reclaim covers the deletions of an earlier process, once', async (t) =
   );
 });
 
+t.test(
+  'a compaction waits for the end of a long deletion, so that it copies no block that is about to go',
+  async (t) => {
+    const { log, kv } = await open(new MemoryDisk(), { segmentBytes: 1_000 });
+    await log.write([...decide(1, 330), checkpoint(330)]);
+    const lowestAtCompaction: number[] = [];
+    kv.reclaim = async () => void lowestAtCompaction.push(log.lowest);
+    log.retainAtMost(30);
+    await log.prune();
+    t.same(lowestAtCompaction, [257, 300]);
+  },
+);
+
 t.test('LOG-3: the journal is trimmed up to the floor, and keeps its minimum', async (t) => {
   const disk = new MemoryDisk();
   const { log, kv } = await open(disk);
