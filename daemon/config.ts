@@ -284,8 +284,9 @@ const configSchema = z.strictObject({
   retainMiB: intBetween(64, 2 ** 32)
     .optional()
     .describe(
-      "The log deletes its oldest blocks when it grows beyond this many MiB, but keeps at least the chain's " +
-        '`retainBlocksMin`. Set it well below the size of the volume. By default the size has no limit.',
+      'The log deletes its oldest blocks when all blocks together take more than this many MiB, but keeps at ' +
+        "least the chain's `retainBlocksMin`. Set it well below the size of the volume. By default the size has no " +
+        'limit.',
     ),
   pruneWithoutSnapshots: z
     .boolean()

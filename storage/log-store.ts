@@ -52,6 +52,7 @@
 //   batch.ts                       collects one write batch and its journal items
 //   reader.ts, log-tree.ts         verified reads of blocks, and proofs that a block is in the log
 //   bundle-lists.ts                shows that the blocks in the engine lack a bundle
+//   size-limit.ts                  finds the blocks that do not fit into `retainMiB`
 //   recent.ts, retention-pins.ts   blocks in memory, and retention pins for checkpoints that peers are fetching
 //   segments/                      moves old blocks out of the engine, and reads them
 //   damage/                        the scrubber's checks, and the rescue of records from damaged files
@@ -111,6 +112,7 @@ import { SegmentCatalog } from './segments/catalog.ts';
 import { SEGMENT_BYTES } from './segments/format.ts';
 import { type HeightRange, intersect, overlaps } from './segments/names.ts';
 import { Sealer } from './segments/sealer.ts';
+import { LogSizeLimit } from './size-limit.ts';
 import { keepsStateAt, type LogState, newestCheckpoint } from './state.ts';
 
 export type { CheckpointRead, LogOptions, LogStore, RetainBlocks } from './port.ts';
@@ -163,6 +165,7 @@ class Log implements LogStore {
   readonly #catalog: SegmentCatalog | undefined;
   readonly #sealer: Sealer | undefined;
   readonly #damageTracker: DamageTracker;
+  readonly #sizeLimit: LogSizeLimit;
   /** The reads that run now. */
   readonly #reads = new Set<Promise<unknown>>();
   /**
@@ -184,7 +187,7 @@ class Log implements LogStore {
   #floor: number;
   #retainMin = 0;
   #retainFrom: number | undefined;
-  #retainMax = Number.POSITIVE_INFINITY;
+  #pruneBelow = { height: 0, overridesPins: false };
   #isCatchingUp = false;
   #isWriting = false;
   /**
@@ -238,6 +241,7 @@ class Log implements LogStore {
       read: (read) => this.#runRead(read),
       wakeSealer: () => this.#sealer?.wake(),
     });
+    this.#sizeLimit = new LogSizeLimit({ view: this.#readView, catalog }, (read) => this.#runRead(read));
     this.#sealer = catalog === undefined || options.keepsSegments ? undefined : this.#createSealer(catalog);
     this.#maybeStartHousekeeping();
   }
@@ -545,8 +549,14 @@ class Log implements LogStore {
     this.#retainMin = blocks;
   }
 
-  retainAtMost(blocks: number): void {
-    this.#retainMax = blocks;
+  async findLowestWithin(bytesMax: number): Promise<number> {
+    // This saves a log below its limit from reading any header.
+    if ((await this.sizeBytes()) <= bytesMax) return 0;
+    return this.#sizeLimit.findLowestWithin(bytesMax, { canSeal: this.sealingProblem === null });
+  }
+
+  pruneBelow(height: number, { overridesPins } = { overridesPins: false }): void {
+    this.#pruneBelow = { height, overridesPins };
   }
 
   retainFrom(height: number): void {
@@ -565,14 +575,19 @@ class Log implements LogStore {
     return lowestHeightToKeep(this.#state, this.#retainByLimits, !this.#isCatchingUp);
   }
 
-  get #retainByLimits(): number {
+  /** The number of blocks below the head that `retainBlocks` and `pruneBelow` both keep. */
+  get #retainByConfig(): number {
     const { retainBlocks } = this.#options;
+    const fittingBlocks = this.#state.head - this.#pruneBelow.height;
+    return retainBlocks === 'all' ? fittingBlocks : Math.min(retainBlocks, fittingBlocks);
+  }
+
+  get #retainByLimits(): number {
     const { head } = this.#state;
-    const pinnedBlocks = head - Math.min(...this.#pins.expireAndListHeights(head));
-    return Math.max(
-      this.#retainMin,
-      retainBlocks === 'all' ? this.#retainMax : Math.min(Math.max(retainBlocks, pinnedBlocks), this.#retainMax),
-    );
+    const { height, overridesPins } = this.#pruneBelow;
+    const lowestPin = Math.min(...this.#pins.expireAndListHeights(head));
+    const pinnedFrom = overridesPins ? Math.max(lowestPin, height) : lowestPin;
+    return Math.max(this.#retainMin, this.#retainByConfig, head - pinnedFrom);
   }
 
   get #retainedFrom(): number {
@@ -607,8 +622,7 @@ class Log implements LogStore {
   }
 
   readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange> {
-    const { retainBlocks } = this.#options;
-    if (retainBlocks !== 'all' && query.from <= this.#readView.head - retainBlocks) this.#pins.renewBelow(query.from);
+    if (query.from <= this.#readView.head - this.#retainByConfig) this.#pins.renewBelow(query.from);
     return this.#runRead((reader) => readDecidedRange(reader, query));
   }
 

@@ -89,8 +89,16 @@ export interface LogStore {
   moveFloor(floor: LogPosition): void;
   /** Keeps at least this many decided blocks, regardless of `retainBlocks`. The current epoch sets this minimum. */
   retainAtLeast(blocks: number): void;
-  /** Keeps no more decided blocks than these, unless `retainAtLeast` wants more. */
-  retainAtMost(blocks: number): void;
+  /**
+   * [LOG-23] Returns the lowest height from which the blocks take at most this many bytes, or 0 if all blocks fit.
+   * Reads the headers of the unsealed blocks that no earlier call has measured.
+   */
+  findLowestWithin(bytesMax: number): Promise<number>;
+  /**
+   * Lets the retention delete the blocks below this height, whatever `retainBlocks` says. `retainAtLeast` and
+   * `retainFrom` come first. So do the pins, unless `overridesPins` is set.
+   */
+  pruneBelow(height: number, options?: { readonly overridesPins: boolean }): void;
   /** Keeps the blocks from this height on, regardless of all limits. */
   retainFrom(height: number): void;
   /**
@@ -100,10 +108,7 @@ export interface LogStore {
   setCatchingUp(isCatchingUp: boolean): void;
   /** Without `retainFrom`, the log would keep the blocks from this height on. */
   readonly wantedFrom: number;
-  /**
-   * [LOG-20] Keeps the state of this stable checkpoint, and the blocks above it,
-   * while `owner` fetches them. `retainAtMost` still binds.
-   */
+  /** [LOG-20] Keeps the state of this stable checkpoint, and the blocks above it, while `owner` fetches them. */
   pin(owner: PinOwner, height: Height): void;
   /**
    * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Continue beyond the gap up to

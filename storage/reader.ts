@@ -30,7 +30,7 @@ import {
 } from './layout.ts';
 import type { RecentBlocks } from './recent.ts';
 import type { SegmentCatalog } from './segments/catalog.ts';
-import { DIGEST_BYTES, hasDigest } from './segments/format.ts';
+import { DIGEST_BYTES, hasDigest, sealedBytesOf } from './segments/format.ts';
 import { type HeightRange, intersect } from './segments/names.ts';
 import { type SealedHead, segmentDamageError } from './segments/segment-file.ts';
 
@@ -61,6 +61,13 @@ export interface DecidedRange {
    * the following headers, up to the first certified one.
    */
   readonly proof: readonly StoredHeader[];
+}
+
+export interface BlockSize {
+  readonly height: number;
+  /** The bytes that the block takes in a segment. */
+  readonly bytes: number;
+  readonly bundles: number;
 }
 
 /** Both limits are at least 1. */
@@ -144,6 +151,16 @@ export async function readDecidedRange(context: ReaderContext, query: DecidedRan
   // If a block was pruned during the read, the answer ends before it.
   const isTruncated = blocks.length < entries.length;
   return { blocks, proof: isTruncated ? [] : proof.map(toStoredHeader) };
+}
+
+/** Returns the size of each of these decided blocks, or none if one is missing. Reads no body. */
+export async function readBlockSizes(context: ReaderContext, { from, to }: HeightRange): Promise<BlockSize[]> {
+  return (await readEntries(context, from, to)).map((entry) => {
+    const bundles = decodeHeader(entry.header)!.bundleCount; // a checked header
+    const certificateBytes = entry.certificate?.length ?? 0;
+    const bytes = sealedBytesOf({ certificateBytes, bundles, bodyBytes: bodyBytesOf(entry) });
+    return { height: entry.height, bytes, bundles };
+  });
 }
 
 /** A block's bytes by height and hash, decided or not. */

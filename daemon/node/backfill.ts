@@ -59,7 +59,7 @@ export interface BackfillParts {
   readonly log: Pick<LogStore, 'gaps' | 'fill'>;
   readonly genesis: Genesis;
   readonly nodes: RemoteNodes;
-  readonly disk: { readonly isShort: boolean; onGapFilled(headers: readonly BlockHeader[]): void };
+  readonly disk: { readonly isShort: boolean };
   readonly damage?: Pick<DamageRecord, 'recordDamage'>;
   readonly logger: Pick<Logger, 'info' | 'warn' | 'debug'>;
 }
@@ -195,7 +195,7 @@ export class Backfill {
   }
 
   async #storeBlocks(turn: SourceTurn, blocks: readonly FollowedBlock[]): Promise<void> {
-    const { log, disk, logger, unavailableBlocks } = this.#parts;
+    const { log, logger, unavailableBlocks } = this.#parts;
     if (blocks.length === 0) return;
 
     const { gaps } = log;
@@ -214,7 +214,6 @@ export class Backfill {
 
     const isNew = ({ height }: BlockHeader) => gapAt(gaps, height) && !gapAt(log.gaps, height);
     const filled = blocks.map(({ header }) => header).filter(isNew);
-    disk.onGapFilled(filled);
     turn.recordProgress(filled.length);
     if (filled.length > 0 && unavailableBlocks) unavailableBlocks.gaps = [];
     if (result === 'unprovable') throw new SourceFault(result);

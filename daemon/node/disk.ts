@@ -9,21 +9,20 @@
 //     and grant transactions are ordered (DISK-2). The state ends when 1.5 times the reserve is free, so that it does
 //     not flap.
 //
-// `BlockBudget` turns `retainMiB` into a number of blocks, which is the unit of the log's retention. It keeps a few
-// hundred marks of "so many bytes up to this height", and interpolates between them. The result is only an upper limit:
-// the chain's `retainBlocksMin` and the application's retention pins come first.
+// `DiskWatch` also applies `retainMiB`: it has the log measure its blocks (storage/size-limit.ts), and lets the log
+// prune those that do not fit. The chain's `retainBlocksMin` and the application's retention pins come first. So does
+// another node's state transfer, but only until space is short, because a faulty reader must not fill the disk.
 //
 // Example: another program fills the volume. At 256 MiB free, the recordings go. At 128 MiB, `synod why` reports
 // `disk-low` for this member, which still votes. The report ends at 192 MiB.
 
 import { statfs } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
-import type { Extent } from '../../protocol/chain/gaps.ts';
 import { directoryBytes } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { MEMORY_BUDGET } from '../../storage/memory-budget.ts';
 import { SEGMENTS_FOLDER, segmentFolderOf } from '../../storage/segments/folder.ts';
-import { SEGMENT_BYTES } from '../../storage/segments/format.ts';
 import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Meter } from '../ports.ts';
@@ -43,11 +42,10 @@ const SHORT_RESERVES = 2;
 const RECOVERED_RESERVES = 1.5;
 /** The flight recorder pauses for this long after each check that finds space short. */
 const RECORDER_REST_MS = 60_000;
-/** Bytes that the log keeps beside the payloads: header, certificate, signatures and index. */
-const BLOCK_BYTES = 1_024;
-const BUNDLE_BYTES = 160;
-/** The byte budget is accurate to 1/MARKS. */
-const MARKS = 256;
+/** An engine needs this much free space to open, and to begin its compactions. */
+export const ENGINE_START_BYTES = 4 * MEMORY_BUDGET.writeBuffer;
+/** New blocks can come faster than the polls. So the log is also measured whenever they add this part of its limit. */
+const MEASUREMENTS_PER_RETENTION = 32;
 const SEGMENTS_PER_RETENTION = 8;
 
 type DiskConfig = Pick<NodeConfig, 'dataDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
@@ -74,88 +72,35 @@ export async function deleteRecordingsIfShort(config: DiskConfig, logger: Pick<L
 export const segmentBytesMaxOf = ({ retainMiB }: Pick<NodeConfig, 'retainMiB'>): number =>
   ((retainMiB ?? Number.POSITIVE_INFINITY) * MIB) / SEGMENTS_PER_RETENTION;
 
-/** [SEG-6] Applies `retainMiB` to a log that no process has open. Returns true if that has freed space. */
+/**
+ * [SEG-6] Applies `retainMiB` to a log that no process has open. Returns true if that has freed space.
+ *
+ * Only the open log knows how much of the engine a compaction will free. So the engine's files count only as far as
+ * the node cannot go on otherwise.
+ * @param missingBytes the free space that the node lacks for its next step
+ */
 export async function pruneClosedLog(
   { logDir, retainMiB }: Pick<NodeConfig, 'logDir' | 'retainMiB'>,
+  missingBytes: number,
   logger: Pick<Log, 'warn'>,
 ): Promise<boolean> {
   if (retainMiB === undefined) return false;
 
   const engineBytes = await directoryBytes(logDir, SEGMENTS_FOLDER);
-  const segments = await pruneOffline(segmentFolderOf(logDir), retainMiB * MIB - engineBytes);
+  const segmentBytes = await directoryBytes(join(logDir, SEGMENTS_FOLDER)).catch(() => 0);
+  const roomBesideEngine = retainMiB * MIB - engineBytes;
+  const bytesMax = Math.min(retainMiB * MIB, Math.max(roomBesideEngine, segmentBytes - missingBytes));
+
+  const segments = await pruneOffline(segmentFolderOf(logDir), bytesMax);
   if (segments > 0) logger.warn({ segments, retainMiB }, 'disk space is short: the oldest segments were deleted');
   return segments > 0;
-}
-
-type Sized = Pick<BlockHeader, 'height' | 'payloadBytes' | 'bundleCount'>;
-
-const storedBytesOf = ({ payloadBytes, bundleCount }: Sized): number =>
-  BLOCK_BYTES + payloadBytes + bundleCount * BUNDLE_BYTES;
-
-/**
- * Computes how many of the newest blocks fit into a byte limit.
- * Counts written bytes, since files shrink long after a deletion.
- */
-export class BlockBudget {
-  readonly #bytesMax: number;
-  /** Bytes of all blocks up to a height, rising. */
-  #marks: { readonly height: number; readonly bytes: number }[];
-  #head: { readonly height: number; readonly bytes: number };
-
-  /** `initial` is the log at the start. Its blocks are assumed to have equal sizes. */
-  constructor(bytesMax: number, initial: Extent & { readonly head: number; readonly bytes: number }) {
-    const { lowest, head, bytes } = initial;
-    const gaps = initial.gaps.filter(({ from }) => from > lowest);
-    const countBlocksUpTo = (height: number) =>
-      gaps.reduce((sum, { from, to }) => (to <= height ? sum - (to - from + 1) : sum), height - lowest + 1);
-    const edges = gaps.flatMap(({ from, to }) => [from - 1, to]);
-
-    this.#bytesMax = bytesMax;
-    this.#head = { height: head, bytes };
-    this.#marks = [
-      { height: lowest - 1, bytes: 0 },
-      ...edges.map((height) => ({ height, bytes: (bytes * countBlocksUpTo(height)) / countBlocksUpTo(head) })),
-      this.#head,
-    ];
-  }
-
-  countNewBlock(header: Sized): void {
-    // The heights that a checkpoint has skipped take no space.
-    if (header.height > this.#head.height + 1)
-      this.#marks.push(this.#head, { ...this.#head, height: header.height - 1 });
-
-    this.#head = { height: header.height, bytes: this.#head.bytes + storedBytesOf(header) };
-    if (this.#head.bytes - this.#marks.at(-1)!.bytes >= this.#bytesMax / MARKS) this.#marks.push(this.#head);
-  }
-
-  /** Counts consecutive blocks that have filled a gap. */
-  countBackfilledBlocks(headers: readonly Sized[]): void {
-    const bytes = headers.reduce((sum, header) => sum + storedBytesOf(header), 0);
-    const from = headers[0]?.height ?? 0;
-    if (from <= this.#marks[0]!.height) this.#marks.unshift({ ...this.#marks[0]!, height: from - 1 });
-
-    this.#marks = this.#marks.map((mark) => (mark.height < from ? mark : { ...mark, bytes: mark.bytes + bytes }));
-    this.#head = { height: Math.max(this.#head.height, from), bytes: this.#head.bytes + bytes };
-    if (this.#marks.at(-1)!.height < from) this.#marks.push(this.#head);
-  }
-
-  get blocksMax(): number {
-    const excess = this.#head.bytes - this.#bytesMax;
-    if (excess <= 0) return Number.POSITIVE_INFINITY;
-
-    while (this.#marks[1]!.bytes < excess) this.#marks.shift(); // the last mark is within the budget
-    const below = this.#marks[0]!;
-    const above = this.#marks[1]!;
-    const part = (excess - below.bytes) / (above.bytes - below.bytes);
-    return Math.floor(this.#head.height - below.height - part * (above.height - below.height));
-  }
 }
 
 interface DiskParts {
   readonly config: DiskConfig;
   readonly log: Pick<
     LogStore,
-    'lowest' | 'gaps' | 'head' | 'sizeBytes' | 'retainAtMost' | 'setCatchingUp' | 'prune' | 'reclaim' | 'sealingProblem'
+    'head' | 'sizeBytes' | 'findLowestWithin' | 'pruneBelow' | 'setCatchingUp' | 'prune' | 'reclaim' | 'sealingProblem'
   >;
   readonly recorder: Pick<Recorder, 'pauseAndCloseFile'> | null;
   readonly meter: Pick<Meter, 'gauge'>;
@@ -172,57 +117,37 @@ export class DiskWatch {
   /** [LOG-8] Gives the value for `LogStore.setCatchingUp`. The node's role sets this. */
   isCatchingUp = (): boolean => false;
   readonly #parts: DiskParts;
-  readonly #blockBudget: BlockBudget | null;
   /** Free bytes, once a minute. */
   #trend: number[] = [];
   #polls = 0;
   #timer: NodeJS.Timeout | undefined;
   #polling: Promise<void>;
   #pruning: Promise<void> | null = null;
+  #measuring: Promise<void> | null = null;
+  /** The payloads that were decided since the last measurement began. */
+  #unmeasuredBytes = 0;
   /** The log's head at the last check. */
   #head = -1;
   #sealingProblem: string | undefined;
 
   static async open(parts: DiskParts): Promise<DiskWatch> {
-    const { log, config } = parts;
-    const bytesMax = (config.retainMiB ?? Number.POSITIVE_INFINITY) * MIB;
-    let blocks: BlockBudget | null = null;
-    if (config.retainMiB !== undefined) {
-      // Blocks that are deleted already must not count against the others.
-      if ((await log.sizeBytes()) > bytesMax) await log.reclaim();
-      const { lowest, gaps, head } = log;
-
-      // Beside its blocks, the log holds a write-ahead log, and the pruned part of its oldest segment.
-      const overhead = Math.min(bytesMax / 4, MEMORY_BUDGET.writeBuffer + SEGMENT_BYTES);
-      const bytes = (await log.sizeBytes()) * (1 - overhead / bytesMax);
-      blocks = new BlockBudget(bytesMax - overhead, { lowest, gaps, head, bytes });
-      log.retainAtMost(blocks.blocksMax);
-    }
-
-    const watch = new DiskWatch(parts, blocks);
+    const watch = new DiskWatch(parts);
     await watch.#polling;
     return watch;
   }
 
-  private constructor(parts: DiskParts, blocks: BlockBudget | null) {
+  private constructor(parts: DiskParts) {
     this.#parts = parts;
-    this.#blockBudget = blocks;
     this.#polling = this.#pollAndReschedule();
   }
 
   onBlocksDecided(blocks: readonly { readonly block: { readonly header: BlockHeader } }[]): void {
-    if (this.#blockBudget === null) return;
-    for (const { block } of blocks) this.#blockBudget.countNewBlock(block.header);
-    this.#parts.log.retainAtMost(this.#blockBudget.blocksMax);
+    const { retainMiB = Number.POSITIVE_INFINITY } = this.#parts.config;
+    for (const { block } of blocks) this.#unmeasuredBytes += block.header.payloadBytes;
+    if (this.#unmeasuredBytes >= (retainMiB * MIB) / MEASUREMENTS_PER_RETENTION) this.#maybeStartMeasurement();
   }
 
-  onGapFilled(headers: readonly BlockHeader[]): void {
-    if (this.#blockBudget === null) return;
-    this.#blockBudget.countBackfilledBlocks(headers);
-    this.#parts.log.retainAtMost(this.#blockBudget.blocksMax);
-  }
-
-  /** Does not wait for pruning, which ends when the log closes. */
+  /** Does not wait for a measurement or for pruning, which end when the log closes. */
   async close(): Promise<void> {
     await this.#polling;
     clearTimeout(this.#timer);
@@ -239,8 +164,24 @@ export class DiskWatch {
   /** Applies the retention without waiting for new blocks, whose writes usually carry the deletions. */
   async #pruneLog(): Promise<void> {
     const { log } = this.#parts;
+    await this.#measuring;
     await log.prune();
     if (this.isShort) await log.reclaim();
+  }
+
+  /** [LOG-23] Tells the log which blocks exceed `retainMiB`. The first measurement of a log of 0.4 takes long. */
+  #maybeStartMeasurement(): void {
+    const { config, log } = this.#parts;
+    if (config.retainMiB === undefined || this.#measuring !== null) return;
+
+    this.#unmeasuredBytes = 0;
+    this.#measuring = log
+      .findLowestWithin(config.retainMiB * MIB)
+      .then((height) => log.pruneBelow(height, { overridesPins: this.isShort }))
+      .catch(() => undefined) // as in #pollAndReschedule
+      .finally(() => {
+        this.#measuring = null;
+      });
   }
 
   #reportSealingProblem(): void {
@@ -262,6 +203,7 @@ export class DiskWatch {
     this.isShort = isShort;
     log.setCatchingUp(this.isCatchingUp());
     this.#reportSealingProblem();
+    this.#maybeStartMeasurement();
 
     if (isShort || log.head === this.#head)
       this.#pruning ??= this.#pruneLog()

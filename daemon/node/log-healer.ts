@@ -203,7 +203,8 @@ export class LogHealer {
   }
 
   async #setLogAsideOrThrow(): Promise<void> {
-    if ((await this.#findRepairObstacle()) !== null) await pruneClosedLog(this.#config, this.#logger);
+    const missingBytes = await this.#measureRoom().then(({ needed, free }) => needed - free);
+    if (missingBytes > 0) await pruneClosedLog(this.#config, missingBytes, this.#logger);
     const obstacle = await this.#findRepairObstacle();
     if (obstacle !== null) throw obstacle;
     await setLogAside(this.#config.logDir);
@@ -211,12 +212,18 @@ export class LogHealer {
 
   /** Returns the reason why the damaged engine must not be replaced now, or null. */
   async #findRepairObstacle(): Promise<StorageError | null> {
-    const { logDir } = this.#config;
-    if (listDamagedCopies(logDir).length >= ASIDES_MAX) return this.#cause;
+    if (listDamagedCopies(this.#config.logDir).length >= ASIDES_MAX) return this.#cause;
 
+    const { needed, free } = await this.#measureRoom();
+    return free >= needed ? null : noSpaceError('repairing the damaged engine', needed, free);
+  }
+
+  /** Returns the free bytes that a repair needs, and those that the volume has. */
+  async #measureRoom(): Promise<{ readonly needed: number; readonly free: number }> {
+    const { logDir } = this.#config;
     const { free, reserve } = await readDiskSpace({ ...this.#config, ...(existsSync(logDir) && { dataDir: logDir }) });
     const needed = reserve + bytesNeededForRepair(await directoryBytes(logDir, SEGMENTS_FOLDER).catch(() => 0));
-    return free >= needed ? null : noSpaceError('repairing the damaged engine', needed, free);
+    return { needed, free };
   }
 
   async #rebuildLog(genesis: Genesis, files: readonly OpenSignState[]): Promise<void> {

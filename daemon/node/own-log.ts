@@ -22,7 +22,7 @@ import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { acceptedBlocksUpTo } from './accepted-chain.ts';
-import { pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
+import { ENGINE_START_BYTES, pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
 import { historyForkError, unknownRulesError } from './history-error.ts';
 import { readLastWrite } from './last-write.ts';
@@ -58,8 +58,8 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
  */
 async function openStoreAndMakeRoom(config: NodeConfig, logger: Logger): Promise<KeyValueStore> {
   const pruneIfDiskShort = async () => {
-    const { isShort } = await readDiskSpace({ ...config, dataDir: config.logDir });
-    return isShort && pruneClosedLog(config, logger);
+    const { isShort, free } = await readDiskSpace({ ...config, dataDir: config.logDir });
+    return isShort && pruneClosedLog(config, ENGINE_START_BYTES - free, logger);
   };
 
   try {
@@ -68,7 +68,7 @@ async function openStoreAndMakeRoom(config: NodeConfig, logger: Logger): Promise
     await pruneIfDiskShort().catch(() => false);
     return kv;
   } catch (error) {
-    if (!isVolumeFull(error) || !(await pruneClosedLog(config, logger))) throw error;
+    if (!isVolumeFull(error) || !(await pruneClosedLog(config, ENGINE_START_BYTES, logger))) throw error;
     return openStore(config.logDir);
   }
 }

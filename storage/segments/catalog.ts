@@ -186,13 +186,16 @@ export class SegmentCatalog {
     await this.folder.sync();
   }
 
+  /** Returns the size of a file in bytes, or 0 if it is missing. */
+  async sizeOf(file: HeightRange): Promise<number> {
+    const bytes = this.#sizes.get(file) ?? (await this.folder.sizeOf(fileNameOf(file)));
+    this.#sizes.set(file, bytes);
+    return bytes;
+  }
+
   async sizeBytes(): Promise<number> {
     let total = 0;
-    for (const file of [...this.#files]) {
-      const bytes = this.#sizes.get(file) ?? (await this.folder.sizeOf(fileNameOf(file)));
-      this.#sizes.set(file, bytes);
-      total += bytes;
-    }
+    for (const file of [...this.#files]) total += this.#sizes.get(file) ?? (await this.sizeOf(file));
     return total;
   }
 

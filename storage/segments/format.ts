@@ -75,6 +75,16 @@ export function hasDigest(digests: Bytes, digest: Bytes): boolean {
   return false;
 }
 
+/** Returns the bytes that a block takes in a segment, without a frontier. */
+export const sealedBytesOf = (block: { certificateBytes: number; bundles: number; bodyBytes: number }): number =>
+  PREFIX_BYTES +
+  HEADER_BYTES +
+  4 +
+  OFFSET_ENTRY_BYTES +
+  block.certificateBytes +
+  block.bundles * (DIGEST_BYTES + INDEX_ENTRY_BYTES) +
+  block.bodyBytes;
+
 /** Writes the checksum of the other bytes into the last four. */
 function fillChecksum(bytes: Bytes): Bytes {
   asBuffer(bytes).writeUInt32BE(crc32(bytes.subarray(0, -4)), bytes.length - 4);

@@ -4,6 +4,7 @@
 // the chain and the application still need. So the open log keeps the note `prunable` up to date (names.ts), and this
 // file deletes nothing above that note. The note `pruned` then tells the next start that no file was lost.
 
+import { findNewestExcess } from '../size-limit.ts';
 import { createMarkerFile } from './catalog.ts';
 import type { SegmentFolder } from './folder.ts';
 import { DRAFT_NAME, fileNameOf, parseFileNames } from './names.ts';
@@ -18,14 +19,8 @@ export async function pruneOffline(folder: SegmentFolder, bytesMax: number): Pro
   const prunableTo = parseFileNames(names, 'prunable')[0]?.to ?? 0;
   await folder.remove(DRAFT_NAME);
 
-  let keptBytes = 0;
-  while (files.length > 0) {
-    const newest = files.at(-1)!; // not empty
-    keptBytes += await folder.sizeOf(fileNameOf(newest));
-    if (keptBytes > bytesMax && newest.to <= prunableTo) break;
-    files.pop();
-  }
-  const last = files.at(-1);
+  const excess = await findNewestExcess(files, bytesMax, (file) => folder.sizeOf(fileNameOf(file)));
+  const last = files.findLast(({ to }) => to <= Math.min(excess?.part.to ?? 0, prunableTo));
 
   // A rename needs no free space.
   if (last !== undefined) await folder.rename(fileNameOf(last), fileNameOf(last, 'pruned'));

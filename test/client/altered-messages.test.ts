@@ -281,7 +281,7 @@ if (runsIn('release')) {
     await log.write(new Observer({ crypto: native, genesis }, null).install(state));
     const list = twice(node);
     const nodes = new RemoteNodes({ epochs: epochsUpTo(1, skipped), list: () => list });
-    const backfill = new Backfill({ log, genesis, nodes, disk: { isShort: false, onGapFilled() {} }, logger });
+    const backfill = new Backfill({ log, genesis, nodes, disk: { isShort: false }, logger });
     cleanups.push(() => backfill.close());
 
     await eventually('the gap is filled', () => log.gaps.length === 0);

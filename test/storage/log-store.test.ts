@@ -229,7 +229,7 @@ t.test(
 
 t.test('LOG-12 LOG-18: a fill, a deletion and a write run one after another', async (t) => {
   const { disk, log } = await withGaps();
-  log.retainAtMost(300);
+  log.pruneBelow(40);
   const writes = async () => {
     for (let height = 331; height <= 340; height++) await log.write(decide(height, height));
   };
@@ -241,7 +241,7 @@ t.test('LOG-12 LOG-18: a fill, a deletion and a write run one after another', as
 t.test('LOG-8: the retention drops old ranges and gaps without a new block, and no block more', async (t) => {
   const { disk, log, kv } = await withGaps();
   const keeping = async (count: number) => {
-    log.retainAtMost(count);
+    log.pruneBelow(log.head - count);
     await log.prune();
     return [await stored(log), log.lowest, log.gaps[0]?.from, await keysIn(kv, 'body')];
   };
@@ -267,7 +267,7 @@ t.test('the lowest block keeps its inclusion proof, whatever the retention has d
   const { log } = await open(new MemoryDisk());
   await log.write([...decide(1, 200), checkpoint(200)]);
   for (const lowest of [63, 64, 130]) {
-    log.retainAtMost(200 - lowest);
+    log.pruneBelow(lowest);
     await log.prune();
     t.same(await included(log, lowest - 1, lowest), [lowest]);
   }
@@ -298,9 +298,9 @@ t.test('LOG-8: a deletion that was planned is dropped if the retention has grown
 t.test('LOG-8 LOG-18: a deletion that was planned before a fill leaves nothing behind', async (t) => {
   const { disk } = await withGaps();
   const { log, kv } = await open(disk);
-  log.retainAtMost(260);
+  log.pruneBelow(70);
   await log.prune();
-  log.retainAtMost(200);
+  log.pruneBelow(130);
   await Promise.all([log.write([hardState('x')]), fill(log, 71, 140), log.prune()]);
   await log.prune();
   t.same([await stored(log), await keysIn(kv, 'body')], ['130-140 201-210 301-330', 51]);
@@ -308,7 +308,7 @@ t.test('LOG-8 LOG-18: a deletion that was planned before a fill leaves nothing b
 
 t.test('a reclaim covers the deletions of an earlier process, once', async (t) => {
   const { disk, log: first } = await withGaps();
-  first.retainAtMost(300);
+  first.pruneBelow(30);
   await first.prune();
   const { log, kv } = await open(disk);
   const calls = t.capture(kv, 'reclaim', async () => {});
@@ -328,7 +328,7 @@ t.test(
     await log.write([...decide(1, 330), checkpoint(330)]);
     const lowestAtCompaction: number[] = [];
     kv.reclaim = async () => void lowestAtCompaction.push(log.lowest);
-    log.retainAtMost(30);
+    log.pruneBelow(300);
     await log.prune();
     t.same(lowestAtCompaction, [257, 300]);
   },
@@ -360,7 +360,7 @@ t.test('LOG-8: a block whose header is damaged is deleted with its body, and no 
   const { log, kv } = await open(disk);
   await log.write([...decide(1, 10), checkpoint(10)]);
   await kv.write([{ type: 'put', key: keys.header(4, at(4).hash), value: ascii('damaged') }]);
-  log.retainAtMost(5);
+  log.pruneBelow(5);
   await log.prune();
   t.same([await stored(log), await keysIn(kv, 'body')], ['5-10', 6]);
 });
@@ -399,10 +399,27 @@ t.test('LOG-20: a held checkpoint keeps its state and the blocks above it, while
     return log.lowest;
   };
   t.same([await readAfter(9_000, 31), await readAfter(9_000, 50)], [30, 30]);
-  log.retainAtMost(65);
-  t.equal(await readAfter(9_000, 100), 45, 'the limit of the disk binds');
+  log.pruneBelow(45, { overridesPins: true });
+  t.equal(await readAfter(9_000, 100), 45, 'the limit of a disk that is nearly full binds');
   t.equal(await readAfter(2_000, 110), 115, 'a reader at the head needs no pin');
   t.equal(await keysIn(kv, 'chunk'), 2);
+});
+
+t.test('LOG-20: a read of a block beyond the limit of the size renews a pin', async (t) => {
+  let now = 0;
+  const { log } = await open(new MemoryDisk(), { now: () => now });
+  await log.write([...decide(1, 10), checkpoint(10)]);
+  log.pin(1, asHeight(10));
+  await log.write([...decide(11, 50), checkpoint(50)]);
+  log.pruneBelow(40);
+
+  now = 9_000;
+  await log.readDecidedRange({ from: asHeight(11), to: asHeight(11), bytesMax: 1 });
+  const lowestAt = (ms: number) => {
+    now = ms;
+    return log.prune().then(() => log.lowest);
+  };
+  t.same([await lowestAt(18_000), await lowestAt(20_000)], [10, 40]);
 });
 
 t.test('LOG-20: holds are bounded in number and length', async (t) => {

@@ -72,7 +72,7 @@ const chores: Record<string, Chore> = {
     before: sealed,
     prunedMax: 99,
     run(log) {
-      log.retainAtMost(HEAD - 100);
+      log.pruneBelow(100);
       return log.prune();
     },
   },

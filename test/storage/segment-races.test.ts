@@ -171,7 +171,7 @@ class Run {
 
   async #prune(log: LogStore): Promise<void> {
     log.setCatchingUp(this.#random.chance(0.5));
-    log.retainAtMost(this.#random.between(20, 150));
+    log.pruneBelow(log.head - this.#random.between(20, 150));
     if (this.#random.chance(0.5)) await log.prune();
   }
 

@@ -89,7 +89,7 @@ t.test('[LOG-8] pruning unlinks whole files, and the lowest block keeps its proo
   const volume = sealed.afterCrash();
   const log = await openLog(volume.open());
   for (const lowest of [files[1]!.from, files[2]!.from + 3, sealedTo + 1]) {
-    log.retainAtMost(HEAD - lowest);
+    log.pruneBelow(lowest);
     await log.prune();
     t.equal(log.lowest, lowest);
     t.same(

@@ -479,7 +479,7 @@ for (const backend of backends)
         }
         const first = await start();
         const before = await first.sizeBytes();
-        first.retainAtMost(10);
+        first.pruneBelow(90);
         await first.prune();
         await first.close();
         const log = await start();

@@ -22,14 +22,16 @@ const zero = asHash(new Uint8Array(32));
 export type Record_<T extends LogRecord['type']> = Extract<LogRecord, { type: T }>;
 export type BlockRecord = Record_<'block'>;
 
+type BlockShape = Partial<Record<'bytes' | 'salt' | 'bodySalt' | 'bundleCount', number>>;
+
 /** Returns a synthetic block. `salt` makes blocks of one height differ, and `bodySalt` their bodies. */
 export function block(
   height: number,
   parent: Hash,
-  { bytes = 100, salt = 0, bodySalt }: { bytes?: number; salt?: number; bodySalt?: number } = {},
+  { bytes = 100, salt = 0, bodySalt = salt, bundleCount = 0 }: BlockShape = {},
 ): BlockRecord {
   const body = new Uint8Array(bytes);
-  for (let i = 0; i < bytes; i++) body[i] = (i * 31 + height * 7 + (bodySalt ?? salt)) & 0xff;
+  for (let i = 0; i < bytes; i++) body[i] = (i * 31 + height * 7 + bodySalt) & 0xff;
   const header = encodeHeader({
     chainId,
     epoch: asEpoch(0),
@@ -43,7 +45,7 @@ export function block(
     memberSetHash: zero,
     handoverHash: zero,
     bodyHash: asHash(sha256(body)),
-    bundleCount: 0,
+    bundleCount,
     transactionCount: 0,
     payloadBytes: bytes,
   });

@@ -54,8 +54,8 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
   forged.decide(forged.bundle('forged'));
   const liar = await serve(t, forged.idle(70));
   const nodes = [{ name: 'liar', url: liar.url }];
+  const { gaps } = log;
   let looks = 0;
-  let counted = 0;
   let isShort = true;
   const backfill = new Backfill({
     log,
@@ -66,9 +66,6 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
         looks += 1;
         return isShort;
       },
-      onGapFilled: (headers) => {
-        counted += headers.length;
-      },
     },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
@@ -77,10 +74,9 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
   t.same(liar.heard, [], 'nothing is fetched while space is short');
   isShort = false;
   await eventually('the liar is asked again', () => liar.heard.filter((kind) => kind === 'follow').length > 1);
-  t.equal(counted, 0);
+  t.same(log.gaps, gaps, 'the liar has filled nothing');
   nodes.push({ name: 'archive', url: (await serve(t, world)).url });
-  await eventually('all gaps are filled', () => log.gaps.length === 0 && counted > 0);
-  t.equal(counted, 77);
+  await eventually('all gaps are filled', () => log.gaps.length === 0);
   const { blocks } = await log.readDecidedRange({ from: asHeight(1), to: log.head, bytesMax: 1 << 30 });
   t.same(
     blocks.map(({ hash }) => hash),
@@ -104,7 +100,7 @@ t.test('LOG-18: a node that prunes while each request travels still gives its bl
     log,
     genesis,
     nodes: new RemoteNodes({ epochs, list: () => [{ name: 'pruning', url: node.url }] }),
-    disk: { isShort: false, onGapFilled: () => {} },
+    disk: { isShort: false },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
@@ -123,7 +119,7 @@ t.test('LOG-22: if the last block of a gap has no certificate, the blocks up to 
     log,
     genesis,
     nodes: new RemoteNodes({ epochs, list: () => [{ name: 'sparse', url: node.url }] }),
-    disk: { isShort: false, onGapFilled: () => {} },
+    disk: { isShort: false },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
@@ -148,7 +144,7 @@ t.test('LOG-22: a certified run that takes longer than a turn still arrives', as
   };
   nodes.createTransfer = (options) => new Transfer(patient, { ...options, turnMs: 600, answerMs: 100 });
   const logger = { info() {}, warn() {}, debug() {} };
-  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, onGapFilled() {} } });
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false } });
   t.teardown(() => backfill.close());
   await eventually('the gap is filled', () => log.gaps.length === 0);
   t.equal(log.lowest, 1);
@@ -175,7 +171,7 @@ t.test('LOG-18: a turn that ends during a frame keeps all blocks of that frame',
   };
   const nodes = { epochs, createTransfer: () => ({ tryEachSource: round, pauseMs: 0 }) } as never;
   const logger = { info() {}, warn() {}, debug() {} };
-  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, onGapFilled() {} } });
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false } });
   t.teardown(() => backfill.close());
   await eventually('the turn has ended', () => hasEnded);
   t.same(log.gaps, [{ from: 10, to: 80 }]);
@@ -195,7 +191,7 @@ t.test('[FINAL-1] a gap is unavailable only while all nodes deny it', async (t) 
     genesis,
     unavailableBlocks,
     nodes: new RemoteNodes({ epochs, list: () => nodes }),
-    disk: { isShort: false, onGapFilled: () => {} },
+    disk: { isShort: false },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
@@ -225,7 +221,7 @@ t.test('[FINAL-1] one member cannot make a gap unavailable while the others are 
     nodes.createTransfer = () => transfer;
 
     const unavailableBlocks = { gaps: [] };
-    const disk = { isShort: false, onGapFilled() {} };
+    const disk = { isShort: false };
     const backfill = new Backfill({ log, genesis, unavailableBlocks, nodes, disk, logger });
     t.teardown(() => backfill.close());
     return { transfer, unavailableBlocks };

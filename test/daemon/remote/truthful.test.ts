@@ -83,7 +83,7 @@ everyShape('[LOG-18] a gap is filled with blocks that can be proved', async (t, 
   const take = (at: number) => observer.take(world.blocks[at]!.block, world.blocks[at]!.certificate);
   await log.write([...take(0), ...observer.install(state), ...take(150), ...take(151)]);
   const { honest, nodes } = await liarFirst(t, shape, 'follow');
-  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, onGapFilled() {} } });
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false } });
   t.teardown(() => backfill.close());
   await eventually(`${shape}: the gap is filled`, () => log.gaps.length === 0);
   const { blocks } = await log.readDecidedRange({ from: asHeight(1), to: log.head, bytesMax: 1 << 30 });

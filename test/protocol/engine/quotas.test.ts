@@ -7,7 +7,7 @@ import t from 'tap';
 import { compareBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { createFormatter, describeAction, replicaHeadline } from '../../../daemon/inspect/why/words.ts';
-import { BlockBudget, DiskWatch } from '../../../daemon/node/disk.ts';
+import { DiskWatch } from '../../../daemon/node/disk.ts';
 import { Random } from '../../../lab/sim/random.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Operators } from '../../../lab/sim/users/operators.ts';
@@ -196,30 +196,6 @@ t.test('one low disk is a warning, and f+1 are why nothing is ordered', async (t
   }
 });
 
-t.test('the budget in bytes follows the sizes of blocks', async (t) => {
-  t.equal(new BlockBudget(1e6, { lowest: 101, gaps: [], head: 500, bytes: 4e6 }).blocksMax, 100);
-  const budget = new BlockBudget(1e6, { lowest: 1, gaps: [], head: 0, bytes: 0 });
-  let height = 0;
-  const after = (count: number, bytes: number) => {
-    for (let i = 0; i < count; i++)
-      budget.countNewBlock({ height: asHeight(++height), payloadBytes: bytes - 1_024, bundleCount: 0 });
-    return budget.blocksMax;
-  };
-  t.same(
-    [after(10, 2_000), after(1_000, 2_000), after(5, 100_000), after(20, 100_000)],
-    [Number.POSITIVE_INFINITY, 500, 255, 10],
-  );
-});
-
-t.test('a gap takes no space until it is filled', async (t) => {
-  const gaps = [{ from: 101, to: 9_900 }];
-  t.equal(new BlockBudget(1.5e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 }).blocksMax, 9_950);
-  const budget = new BlockBudget(2e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 });
-  t.equal(budget.blocksMax, Number.POSITIVE_INFINITY);
-  budget.countBackfilledBlocks([{ height: asHeight(101), payloadBytes: 2e5 - 1_024, bundleCount: 0 }]);
-  t.equal(budget.blocksMax, 9_980);
-});
-
 t.test('a log that is too large shrinks after a start, although no block is decided', async (t) => {
   const dataDir = testdir(t);
   const kv = new MemoryDisk().open();
@@ -273,7 +249,7 @@ t.test('the log drops blocks beyond the budget, unless the chain wants them kept
     const options = { sha256, chainId: cluster.genesis.chainId, floor: null, retainBlocks: 'all' } as const;
     const { log } = await openLogStore(new MemoryDisk().open(), options);
     log.retainAtLeast(least);
-    log.retainAtMost(4);
+    log.pruneBelow(36);
     log.retainFrom(from);
     for (const [records] of batches) {
       await log.write(records);
