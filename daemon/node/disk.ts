@@ -48,7 +48,7 @@ export const ENGINE_START_BYTES = 4 * MEMORY_BUDGET.writeBuffer;
 const MEASUREMENTS_PER_RETENTION = 32;
 const SEGMENTS_PER_RETENTION = 8;
 
-type DiskConfig = Pick<NodeConfig, 'dataDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
+type DiskConfig = Pick<NodeConfig, 'dataDir' | 'logDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
 
 export async function readDiskSpace({ dataDir, diskReserveMiB }: DiskConfig) {
   const { bavail, blocks, bsize } = await statfs(dataDir);
@@ -56,6 +56,13 @@ export async function readDiskSpace({ dataDir, diskReserveMiB }: DiskConfig) {
   const free = bavail * bsize;
   return { free, reserve, isShort: free < SHORT_RESERVES * reserve };
 }
+
+/**
+ * [LOG-20] True if the volume of the log is short of space, by the default reserve. The log may be a link to another
+ * volume, and `diskReserveMiB` may be 0. Neither must let a reader's pin fill the disk.
+ */
+const isLogShort = async (config: DiskConfig): Promise<boolean> =>
+  (await readDiskSpace({ ...config, dataDir: config.logDir, diskReserveMiB: undefined })).isShort;
 
 /** Deletes flight recordings, the oldest first, until twice the reserve is free. */
 export async function deleteRecordingsIfShort(config: DiskConfig, logger: Pick<Log, 'warn'>): Promise<void> {
@@ -177,7 +184,7 @@ export class DiskWatch {
     this.#unmeasuredBytes = 0;
     this.#measuring = log
       .findLowestWithin(config.retainMiB * MIB)
-      .then((height) => log.pruneBelow(height, { overridesPins: this.isShort }))
+      .then(async (height) => log.pruneBelow(height, { overridesPins: this.isShort || (await isLogShort(config)) }))
       .catch(() => undefined) // as in #pollAndReschedule
       .finally(() => {
         this.#measuring = null;

@@ -1,6 +1,8 @@
 // [LOG-23] `retainMiB` on real files, with both engines: the oldest blocks go, by their true sizes.
 // Suite: long, 15 s.
 
+import fs from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { DiskWatch, pruneClosedLog, segmentBytesMaxOf } from '../../../daemon/node/disk.ts';
@@ -151,3 +153,24 @@ t.test(
     await log.close();
   },
 );
+
+t.test('a transfer gives way if the volume of the log is nearly full, whatever the reserve of the node', async (t) => {
+  const { config, open, applyLimit } = createNode(t, backends[0]!);
+  const { log } = await open({ now: () => 0 });
+  await appendBlocks(log, LARGE);
+  log.pin('a faulty reader', asHeight(60));
+  await appendBlocks(log, LARGE, LARGE, LARGE);
+  await log.seal();
+
+  // The folder of the log is a link to another volume. A real one would need root rights.
+  const { statfs } = fs;
+  const measure = async (path: string) => ({ ...(await statfs(path)), ...(path === config.logDir && { bavail: 1 }) });
+  const { restore } = t.capture(fs, 'statfs', measure);
+  syncBuiltinESMExports();
+  await applyLimit(log);
+  restore();
+  syncBuiltinESMExports();
+
+  t.ok(log.lowest > 150, `the lowest block is ${log.lowest}`);
+  await log.close();
+});

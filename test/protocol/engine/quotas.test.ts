@@ -204,7 +204,7 @@ t.test('a log that is too large shrinks after a start, although no block is deci
   await log.write([...blocks, ...blocks.map((each) => decided(each)), checkpoint(100)]);
   const reclaims = t.capture(kv, 'reclaim', async () => {});
   const watch = await DiskWatch.open({
-    config: { dataDir, recorderDir: join(dataDir, 'recorder'), retainMiB: 1, diskReserveMiB: 2 ** 32 },
+    config: { dataDir, logDir: dataDir, recorderDir: join(dataDir, 'recorder'), retainMiB: 1, diskReserveMiB: 2 ** 32 },
     log,
     recorder: null,
     meter: { gauge: () => {} },
@@ -221,7 +221,7 @@ t.test('when space is short, only recordings are deleted', async (t) => {
   const lookWith = async (diskReserveMiB: number) => {
     let rests = 0;
     const watch = await DiskWatch.open({
-      config: { dataDir, recorderDir, diskReserveMiB },
+      config: { dataDir, logDir: dataDir, recorderDir, diskReserveMiB },
       log: (await openLogStore(new MemoryDisk().open(), options())).log,
       recorder: { pauseAndCloseFile: async () => void rests++ },
       meter: { gauge: () => {} },
