@@ -241,7 +241,8 @@ export async function throwRootCause(
 }
 
 /**
- * [EPO-41] Calls `dial` with the key of each member that has this address, until the node is that member.
+ * [EPO-41] Calls `dial` with the key of each member that has this address, until the node is that member. Then tries
+ * the keys of the other members, because an operator may have taken the address of a tunnel or a proxy.
  * If no member has the address, any key may answer. Returns the last result.
  */
 async function tryEachExpectedKey<Result extends { readonly code: string | null }>(
@@ -263,7 +264,9 @@ async function tryEachExpectedKey<Result extends { readonly code: string | null 
     signal,
   };
 
-  const keys = members.filter(({ address }) => address === url).map(({ publicKey }) => publicKey);
+  const named = members.filter(({ address }) => address === url);
+  const others = named.length === 0 ? [] : members.filter(({ address }) => address !== url);
+  const keys = [...named, ...others].map(({ publicKey }) => publicKey);
   for (;;) {
     const result = await dial({ ...options, expected: keys.shift() });
     if (result.code !== 'handshake-unexpected-peer' || keys.length === 0) return result;

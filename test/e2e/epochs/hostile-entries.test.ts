@@ -80,6 +80,11 @@ async function startNetwork(t: Test, protocol: Protocol, app: readonly string[] 
   t.teardown(() => client.close());
   const order = (bytes: Uint8Array) => eventually('the client has a receipt', () => client.submit(bytes));
 
+  const expectProvedValue = async (url: string) => {
+    const ledger = new LedgerClient({ genesis, url, epochs: client.epochs.proofs, timeoutMs: 180_000 });
+    t.has(await ledger.value('seat/100'), { value: 'free' }, `${url} proves a value`);
+  };
+
   /** Waits for a receipt, and for values whose proofs need every member that can be dialled. */
   const expectService = async (what: string) => {
     const { height } = await order(Buffer.from(what));
@@ -87,10 +92,7 @@ async function startNetwork(t: Test, protocol: Protocol, app: readonly string[] 
     t.pass(`a transaction is ordered with ${what}`);
 
     const urls = app.length > 0 ? [net.api('observer'), net.api(HONEST[1]), listenAddressOf(net, HONEST[0])] : [];
-    for (const url of urls) {
-      const ledger = new LedgerClient({ genesis, url, epochs: client.epochs.proofs, timeoutMs: 180_000 });
-      t.has(await ledger.value('seat/100'), { value: 'free' }, `${url} proves a value`);
-    }
+    for (const url of urls) await expectProvedValue(url);
   };
 
   const enterEpochWith = async (entry: Entry) => {
@@ -101,14 +103,20 @@ async function startNetwork(t: Test, protocol: Protocol, app: readonly string[] 
     await net.inEpoch(epoch, protocol === 'cheap-paxos' ? HONEST.slice(0, -1) : HONEST);
     await expectService(`${entry.address}${entry.key ? ' and a new key' : ''}`);
   };
-  return { net, client, restartAll, expectService, enterEpochWith };
+  return { net, client, restartAll, expectProvedValue, expectService, enterEpochWith };
 }
 
 if (runsIn('long'))
   t.test('EPO-40 EPO-41: a hostile entry harms only its own member', async (t) => {
     const app = ['--app', modulePath('test/support/ledgers/echo.ts')];
-    const { net, client, restartAll, expectService, enterEpochWith } = await startNetwork(t, 'pbft', app);
+    const network = await startNetwork(t, 'pbft', app);
+    const { net, client, restartAll, expectProvedValue, expectService, enterEpochWith } = network;
     const victim = listenAddressOf(net, HONEST[0]);
+
+    step(t, 'the operator takes an address at which users reach a member, and which no epoch had');
+    const alias = `${victim}/`;
+    await enterEpochWith({ address: alias });
+    await expectProvedValue(alias);
 
     step(t, 'the operator tries the addresses of other nodes, odd addresses, none, and invalid ones');
     const others = [victim, listenAddressOf(net, 'observer'), net.api(HONEST[0]).replace('http', 'ws')];
