@@ -6,9 +6,12 @@
 import { asMillis, plus, type ReplicaId } from '../base/types.ts';
 import { AWAITED_BATCHES_MAX, type AwaitedBatch } from '../explanation.ts';
 import { needsCredit } from './compact-block.ts';
-import { allBatches, isOlderThanTimeouts, unconfirmedRelaysOf } from './lanes.ts';
+import { allBatches, batchesOf, isOlderThanTimeouts, unconfirmedRelaysOf } from './lanes.ts';
 import type { HeldBatch } from './lanes-state.ts';
 import { acceptedTip, type PbftState, primaryOf } from './state.ts';
+
+/** In T: an own batch that has left so long ago should have been reported. */
+const UNREPORTED_TIMEOUTS = 2;
 
 /** A shorter wait is normal. The APIs ask often, and need not search the lanes for it. */
 const isLongWait = (s: PbftState, since: number | null): boolean => isOlderThanTimeouts(s, since, 1 / 2);
@@ -17,7 +20,7 @@ const isLongWait = (s: PbftState, since: number | null): boolean => isOlderThanT
 export function explainAwaitedBatches(s: PbftState): AwaitedBatch[] {
   if (s.view.mode !== 'active' || s.view.base !== null) return [];
 
-  const finders = [batchesThatVotersLack, batchesOfWaitingBlock, batchesThatPrimaryLacks];
+  const finders = [batchesThatVotersLack, batchesOfWaitingBlock, batchesThatPrimaryLacks, ownBatchesThatPeersLack];
   const found = finders.map((find) => find(s)).find(({ length }) => length > 0) ?? [];
   return found.slice(0, AWAITED_BATCHES_MAX);
 }
@@ -81,5 +84,18 @@ function batchesThatPrimaryLacks(s: PbftState): AwaitedBatch[] {
     const isOverdue = dueAt !== null && orderedAt === null && isLongWait(s, dueAt);
     if (!isOverdue || !peersLacking(batch).includes(primary)) return [];
     return { name, height, owner, lacking: [primary], since: asMillis(Math.round(dueAt)) };
+  });
+}
+
+/** Returns the own batches that too few members have reported. No other member may know of such a batch. */
+function ownBatchesThatPeersLack(s: PbftState): AwaitedBatch[] {
+  const height = plus.height(acceptedTip(s).height, 1);
+
+  return batchesOf(s, s.self).flatMap(({ name, owner, holders, openBundles, at }) => {
+    const hasFewHolders = openBundles.size > 0 && holders.size < s.quorums.quorum;
+    if (!hasFewHolders || !isOlderThanTimeouts(s, at, UNREPORTED_TIMEOUTS)) return [];
+
+    const lacking = s.members.flatMap(({ id }) => (holders.has(id) ? [] : id));
+    return { name, height, owner, lacking, since: asMillis(at) };
   });
 }

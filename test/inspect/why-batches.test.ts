@@ -120,6 +120,16 @@ t.test('[WHY-28] a due batch that the primary lacks holds up the next block', as
   t.match(causes[0], { code: 'batch-missing', isClaim: false, words: /which node-0 lacks; its owner is node-3$/ });
 });
 
+t.test('[WHY-28] a batch that reaches too few members is the claim of its owner', async (t) => {
+  const stage = new LaneStage(4, []);
+  starve(stage, [0, 1, 2]);
+  stage.pay(3);
+  stage.cluster.run(3 * T);
+
+  const words = /^node-3 claims that .* which node-0, node-1 and node-2 lack; its owner is node-3/;
+  t.match(causesOf(stage.cluster), [{ code: 'batch-missing', isClaim: true, words }]);
+});
+
 t.test('[WHY-28] a batch beyond the credit holds up its block, although it is here', async (t) => {
   const stage = new LaneStage(4, [0]);
   const bait = stage.bait(0, [stage.bundle(3 * CREDIT)]);
