@@ -9,7 +9,8 @@
 // weights of the uses. So no peer starves another, and a large answer does not hold up a vote.
 //
 // A quarter of U would make catch-up slow on fast links. So the rate rises while it is used up and no queue shows, and
-// falls back as soon as one does.
+// falls back as soon as one does. But bytes can also wait in one socket, and then only that peer shows a queue. A paid
+// relay counts as delivered (LANE-5), so the relays to each peer have a second rate, which follows that peer's queue.
 //
 // Example: U is 5 Mbit/s, so the rate is 156 kB/s. A liar asks for blocks without end, and an honest peer wants relays.
 // Each gets 78 kB/s. If the honest peer also asks for blocks, its relays get 69 kB/s, and its blocks 9 kB/s.
@@ -17,7 +18,7 @@
 import { QUEUE_MS } from '../base/send-window.ts';
 import type { ReplicaId } from '../base/types.ts';
 import type { FetchRequest, ReplicaMessage, Verified } from '../wire/replica-messages.ts';
-import { FRAME_BYTES, isUplinkQueueLong, minUplinkRate, wasUplinkFull } from './paths.ts';
+import { FRAME_BYTES, isPathClear, isUplinkQueueLong, minUplinkRate, pathTo, wasUplinkFull } from './paths.ts';
 import type { SharedState } from './state.ts';
 import type { BudgetUse } from './traffic-state.ts';
 
@@ -40,9 +41,17 @@ const ADAPTATION = { rise: 1.5, fall: 1 / 2, calmTimeouts: 4 } as const;
 
 const budgetRate = (s: SharedState): number => Math.max(minUplinkRate(s) / 4, s.budget.bytesPerMs);
 
-/** Returns the rate at which a peer's debts are paid now, for each unit of their weights. */
-const repaymentRatePerWeight = (s: SharedState, debts: ReadonlyMap<BudgetUse, number>): number =>
-  budgetRate(s) / s.budget.debts.size / [...debts.keys()].reduce((sum, use) => sum + WEIGHTS[use], 0);
+const isRelay = (use: BudgetUse): boolean => use === 'relay' || use === 'urgent';
+
+/** [BUDGET-2] Returns the budget's rate for this use of the peer. For relays, the peer's own rate may be lower. */
+function budgetRateFor(s: SharedState, peer: ReplicaId, use: BudgetUse): number {
+  if (!isRelay(use)) return budgetRate(s);
+  return Math.min(budgetRate(s), Math.max(minUplinkRate(s) / 4, pathTo(s, peer).relayBytesPerMs));
+}
+
+/** Returns the part of the rate that pays a peer's debts now, for each unit of their weights. */
+const sharePerWeight = (s: SharedState, debts: ReadonlyMap<BudgetUse, number>): number =>
+  1 / s.budget.debts.size / [...debts.keys()].reduce((sum, use) => sum + WEIGHTS[use], 0);
 
 /** [BUDGET-1] Pays the debts with the time since the last step. */
 export function repayBudgetDebts(s: SharedState): void {
@@ -50,10 +59,10 @@ export function repayBudgetDebts(s: SharedState): void {
   const elapsedMs = now - budget.paidAt;
 
   if (elapsedMs > 0) {
-    for (const debts of budget.debts.values()) {
-      const paidPerWeight = elapsedMs * repaymentRatePerWeight(s, debts);
+    for (const [peer, debts] of budget.debts) {
+      const msPerWeight = elapsedMs * sharePerWeight(s, debts);
       for (const [use, bytes] of debts) {
-        const paid = paidPerWeight * WEIGHTS[use];
+        const paid = msPerWeight * WEIGHTS[use] * budgetRateFor(s, peer, use);
         if (bytes > paid) debts.set(use, bytes - paid);
         else debts.delete(use);
       }
@@ -71,7 +80,7 @@ export function hasBudgetOrSchedule(
   s: SharedState,
   peer: ReplicaId,
   use: BudgetUse,
-  debtMax = BURST_MS * budgetRate(s),
+  debtMax = BURST_MS * budgetRateFor(s, peer, use),
 ): boolean {
   const debts = s.budget.debts.get(peer);
   const excess = (debts?.get(use) ?? 0) - debtMax;
@@ -82,9 +91,11 @@ export function hasBudgetOrSchedule(
     return s.out.isDueOrSchedule(isLarge ? s.budget.freeAt - BURST_MS : 0, s.now);
   }
 
-  // The message waits until the excess is paid. Retransmissions alone never raise the rate.
-  s.budget.wasExhausted ||= use !== 'repeat';
-  return s.out.isDueOrSchedule(s.now + excess / repaymentRatePerWeight(s, debts) / WEIGHTS[use], s.now);
+  // The message waits until the excess is paid. Only the rate that holds it up may rise, and not for retransmissions.
+  const rate = budgetRateFor(s, peer, use);
+  s.budget.wasExhausted ||= use !== 'repeat' && rate === budgetRate(s);
+  if (isRelay(use)) pathTo(s, peer).wasExhausted = true;
+  return s.out.isDueOrSchedule(s.now + excess / (rate * sharePerWeight(s, debts) * WEIGHTS[use]), s.now);
 }
 
 /** [BUDGET-1] Charges a message that leaves now. Returns when it will have left behind the send window, and be paid. */
@@ -104,7 +115,7 @@ export function chargeBudget(s: SharedState, peer: ReplicaId, use: BudgetUse, by
   else s.budget.yieldsUntil = Math.max(s.budget.yieldsUntil, s.now - QUEUE_MS) + ms;
 
   const windowMs = s.uplink.bytes / budgetRate(s) / 3;
-  const repaymentMs = debt / repaymentRatePerWeight(s, debts) / WEIGHTS[use];
+  const repaymentMs = debt / (budgetRateFor(s, peer, use) * sharePerWeight(s, debts) * WEIGHTS[use]);
   return s.now + windowMs + repaymentMs;
 }
 
@@ -135,7 +146,7 @@ export function resendAndCharge(
 }
 
 /**
- * [BUDGET-2] Adapts the rate to the queue that the last probe has shown.
+ * [BUDGET-2] Adapts the rates to the queues that the last probe has shown.
  * Returns true if the rate is in use beyond what is known to be safe, so that another probe must follow.
  */
 export function adaptBudgetRate(s: SharedState): boolean {
@@ -151,6 +162,15 @@ export function adaptBudgetRate(s: SharedState): boolean {
   budget.bytesPerMs = Math.max(safeRate, rate);
   budget.isUsed = false;
   budget.wasExhausted = false;
+
+  for (const path of s.paths.byPeer.values()) {
+    if (!isPathClear(s, path)) path.relayBytesPerMs *= ADAPTATION.fall;
+    else if (path.wasExhausted) path.relayBytesPerMs *= ADAPTATION.rise;
+
+    path.relayBytesPerMs = Math.min(budget.bytesPerMs, Math.max(safeRate, path.relayBytesPerMs));
+    path.wasExhausted = false;
+  }
+
   return rate > safeRate && isUsed;
 }
 

@@ -38,7 +38,14 @@ export function pathTo({ paths }: SharedState, peer: ReplicaId): PeerPath {
   const known = paths.byPeer.get(peer);
   if (known !== undefined) return known;
 
-  const path = { unacknowledged: [], delays: [], baseMs: Number.POSITIVE_INFINITY, ackAt: 0 };
+  const path = {
+    unacknowledged: [],
+    delays: [],
+    baseMs: Number.POSITIVE_INFINITY,
+    ackAt: 0,
+    relayBytesPerMs: 0,
+    wasExhausted: false,
+  };
   paths.byPeer.set(peer, path);
   return path;
 }
@@ -216,17 +223,22 @@ function recordRoundTrip(s: SharedState, path: PeerPath, ms: number): void {
 /** True if the queue on the uplink is longer than the send window aims at. */
 export const isUplinkQueueLong = (s: SharedState): boolean => uplinkQueueMs(s) > QUEUE_MS + s.uplink.slackMs;
 
+/** [BUDGET-2] True if the path is measured, and its own queue is no longer than the send window aims at. */
+export const isPathClear = (s: SharedState, path: PeerPath): boolean =>
+  path.delays.length > 0 && pathQueueMs(s, path) <= QUEUE_MS + s.uplink.slackMs;
+
+/** Returns the queue that a measured path shows, in ms. */
+function pathQueueMs({ now }: SharedState, { delays, baseMs, unacknowledged }: PeerPath): number {
+  const waitingMs = now - (unacknowledged[0]?.sentAt ?? now);
+  return Math.max(delays.at(-1)!, waitingMs) - baseMs; // a measured path has a delay
+}
+
 /**
  * [LINK-1] Returns the queue on the uplink, in ms.
  * Each peer shows one, and f peers can make the (f+1)th shortest neither short nor long.
  */
 function uplinkQueueMs(s: SharedState): number {
   const measured = [...s.paths.byPeer.values()].filter(({ delays }) => delays.length > 0);
-  const queueMsOf = ({ delays, baseMs, unacknowledged }: PeerPath) => {
-    const waitingMs = s.now - (unacknowledged[0]?.sentAt ?? s.now);
-    return Math.max(delays.at(-1)!, waitingMs) - baseMs; // a measured peer has a delay
-  };
-
-  const queues = measured.map(queueMsOf).sort((a, b) => a - b);
+  const queues = measured.map((path) => pathQueueMs(s, path)).sort((a, b) => a - b);
   return queues[s.quorums.oneHonest - 1] ?? 0;
 }

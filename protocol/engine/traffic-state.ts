@@ -34,6 +34,10 @@ export interface PeerPath {
   baseMs: number;
   /** The earliest time of the next acknowledgement to the peer. */
   ackAt: number;
+  /** [BUDGET-2] The rate of relays that this connection has shown to have room for, in bytes per ms. */
+  relayBytesPerMs: number;
+  /** True if a relay has had to wait since that rate was last adapted. */
+  wasExhausted: boolean;
 }
 
 export class Paths {

@@ -10,8 +10,6 @@
 
 import type { EventQueue } from './timeline.ts';
 
-/** The length of the bottleneck's queue, in ms. */
-const BOTTLENECK_MS = 100;
 /** The payload of a TCP segment, and the headers of TCP, IP and Ethernet. */
 const SEGMENT_BYTES = 1448;
 const SEGMENT_HEADER_BYTES = 66;
@@ -40,6 +38,8 @@ export interface Parcel {
 export class Uplink {
   /** Infinity: no limit. A change applies to the bytes that still wait in sockets. */
   bytesPerMs = Number.POSITIVE_INFINITY;
+  /** The length of the bottleneck's queue. A kernel that paces its connections keeps that queue much shorter. */
+  bottleneckMs = 100;
   readonly #timeline: EventQueue;
   /** The connections that have something to send, in the order in which they are served. */
   readonly #flows = new Map<object, Parcel[]>();
@@ -100,7 +100,7 @@ export class Uplink {
     this.#freeAt = Math.max(this.#freeAt, now);
     // A connection that is set again moves to the end, where this loop meets it again.
     for (const [flow, parcels] of this.#flows) {
-      if (this.#freeAt >= now + BOTTLENECK_MS) break;
+      if (this.#freeAt >= now + this.bottleneckMs) break;
       for (let quantum = Math.max(SEGMENT_BYTES, this.bytesPerMs); quantum > 0 && parcels.length > 0; ) {
         const parcel = parcels[0]!;
         const bytes = Math.min(quantum, parcel.bytes);
@@ -114,6 +114,7 @@ export class Uplink {
       if (parcels.length > 0) this.#flows.set(flow, parcels);
     }
     this.#isPumping = this.#flows.size > 0;
-    if (this.#isPumping) this.#timeline.after(Math.floor(this.#freeAt - now - BOTTLENECK_MS) + 1, () => this.#pump());
+    if (this.#isPumping)
+      this.#timeline.after(Math.floor(this.#freeAt - now - this.bottleneckMs) + 1, () => this.#pump());
   }
 }
