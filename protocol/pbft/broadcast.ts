@@ -341,10 +341,8 @@ export function scheduleBatchRequest({ lanes }: PbftState, name: BatchName, at: 
 /** Forgets which batches the peer holds and wants, because it may have restarted. */
 export function forgetPeerReports(s: PbftState, peer: ReplicaId): void {
   laneOf(s, peer).wanted.clear();
-  for (const { holders, passers, servedPeers, owner } of allBatches(s)) {
-    servedPeers.delete(peer);
+  for (const { holders, passers, owner } of allBatches(s))
     if (owner !== peer && holders.delete(peer)) passers.delete(peer);
-  }
 }
 
 // ---- passes and relays ----------------------------------------------------------------------------------------------
@@ -494,7 +492,8 @@ function isPeerServedOrSchedule(s: PbftState, batch: HeldBatch, peer: ReplicaId,
 
 /**
  * [LANE-5] True if each live peer has been served since the batch was next in its lane.
- * A pass waits for each peer only once. Otherwise two liars could take turns at wanting the batch, for ever.
+ * A pass waits for each peer only once, even if it reconnects. Otherwise two liars could take turns at wanting the
+ * batch, for ever.
  */
 function areAllPeersServedOrSchedule(s: PbftState, batch: HeldBatch, peers: readonly LivePeer[]): boolean {
   const { servedPeers, owner } = batch;

@@ -482,11 +482,22 @@ function isBatchInTransit(s: PbftState, batch: HeldBatch): boolean {
   const isInOwnProposal = s.view.leading && batch.orderedAt !== null && openBundles.size > 0;
   if (isInOwnProposal || s.paths.missingAcks.has(flight)) return true;
 
+  // Liars can delay the others' passes for long, and those passes rely on this one. A passed batch needs no credit.
+  if (batch.passers.has(s.self) && openBundles.size > 0 && isAwaitingHonestPass(s, batch)) return true;
+
   // Liars must not keep a lane's credit here, by a want or by a late pass, while the primary gets that credit back.
   if (batch.isOnCredit) return false;
 
   const awaitsOwnPass = batch.quorumAt !== null && !batch.passers.has(s.self);
   return awaitsOwnPass || s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
+}
+
+/** [LANE-2] True if an honest member has lately reported the batch, and has not passed it yet. */
+function isAwaitingHonestPass(s: PbftState, { reportedAt, passers }: HeldBatch): boolean {
+  const waiting = [...reportedAt].filter(
+    ([peer, at]) => !passers.has(peer) && !isOlderThanTimeouts(s, at, FRESH_TIMEOUTS.confirms),
+  );
+  return waiting.length > s.quorums.f;
 }
 
 /** [LANE-9] Ends the batch's clock for good. Its owner parks the bundles, to send them again later. */

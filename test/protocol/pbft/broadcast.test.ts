@@ -395,7 +395,9 @@ t.test('[LANE-5] a relay counts for 8 T', async (t) => {
 
   // Member 0 wants so many earlier batches of the lane that this pass must wait for more than 8 T.
   const bundles = [sized(solo, 4 * LARGE)];
-  const backlog = Array.from({ length: 200 }, (_, number) => batch(bundles, { number }));
+  const backlog = Array.from({ length: Math.ceil((10 * T * UPLINK) / 4 / (4 * LARGE)) }, (_, number) =>
+    batch(bundles, { number }),
+  );
   const names = backlog.map((each) => batchName(1, each));
   solo.all(...[...backlog, message].map((each) => heard(1, each)));
 
@@ -410,18 +412,24 @@ t.test('[LANE-5] a relay counts for 8 T', async (t) => {
 });
 
 t.test('[LANE-5] two peers that take turns at wanting a batch cannot delay its pass', async (t) => {
-  const solo = unanswered(3, 7);
-  const ballast = [receive(solo, 6, [sized(solo, 4 * LARGE)])];
-  const names = [receive(solo, 1, [sized(solo, LARGE)])];
+  for (const isDialingAgain of [false, true]) {
+    const solo = unanswered(3, 7);
+    const ballast = [receive(solo, 6, [sized(solo, 4 * LARGE)])];
+    const names = [receive(solo, 1, [sized(solo, LARGE)])];
 
-  // The two liars have used up their budgets, so no relay of the batch leaves.
-  solo.all(...solo.reports([5, 6], { wanted: ballast }));
-  const takeTurn = (wanter: number, other: number) =>
-    join(
-      solo.all(...solo.reports([wanter], { wanted: names }), ...solo.reports([0, 2, 4, other], { held: names })),
-      solo.wait(100),
-    );
-  t.ok(reported(join(takeTurn(5, 6), takeTurn(6, 5)), 'passed').includes(names[0]!));
+    // The two liars have used up their budgets, so no relay of the batch leaves.
+    solo.all(...solo.reports([5, 6], { wanted: ballast }));
+    const takeTurn = (wanter: number, other: number) =>
+      join(
+        solo.all(
+          ...(isDialingAgain ? [connected(wanter)] : []),
+          ...solo.reports([wanter], { wanted: names }),
+          ...solo.reports([0, 2, 4, other], { held: names }),
+        ),
+        solo.wait(100),
+      );
+    t.ok(reported(join(takeTurn(5, 6), takeTurn(6, 5)), 'passed').includes(names[0]!));
+  }
 });
 
 t.test('[LANE-5] [BUDGET-1] a peer that wants everything slows only f lanes, to the rate of its relays', async (t) => {

@@ -1,8 +1,8 @@
 // Faulty members try to make a pass false, so that an honest primary orders a batch that a needed voter cannot get.
 // The last tests break the lanes of honest members on purpose, and check what must hold even then.
-// Suite: split, background, 10 s.
+// Suite: split, background, 14 s.
 
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { Operators } from '../../../lab/sim/users/operators.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import type { Input } from '../../../protocol/core.ts';
@@ -50,6 +50,24 @@ function resignAfterOneTimeout({ cluster }: LaneStage): void {
   cluster.nodes[0]!.input({ type: 'transfer-leadership' });
 }
 
+/** The last honest members get each batch first, and the others get it when the first have dropped it. */
+function giveToStaleHolders(stage: LaneStage): LaneStage {
+  const { cluster, honest, liars } = stage;
+  const others = honest.slice(0, -liars.length);
+  const victims = honest.slice(-liars.length);
+
+  stage.every(T / 2, () => {
+    const bait = stage.bait(liars[0]!, [stage.bundle(HEAVY_BYTES)]);
+    stage.give(victims, [bait]);
+    cluster.after(KEPT_TIMEOUTS * T, () => {
+      stage.give(others, [bait]);
+      for (const liar of liars.slice(1)) stage.report(liar, honest, { passed: [bait.name] });
+    });
+  });
+  cluster.run(20 * T);
+  return stage;
+}
+
 /** Each attack returns its stage when the harm begins. */
 const attacks: Record<string, (n: number) => LaneStage> = {
   'A67 the backups have long wanted a batch in vain, which the primary then orders'(n) {
@@ -74,21 +92,13 @@ const attacks: Record<string, (n: number) => LaneStage> = {
   },
 
   'A68 the others get each batch just after its first holders have dropped it'(n) {
-    const stage = withFaultyBackups(n);
-    const { cluster, honest, liars } = stage;
-    const others = honest.slice(0, -liars.length);
-    const victims = honest.slice(-liars.length);
+    return giveToStaleHolders(withFaultyBackups(n));
+  },
 
-    stage.every(T / 2, () => {
-      const bait = stage.bait(liars[0]!, [stage.bundle(HEAVY_BYTES)]);
-      stage.give(victims, [bait]);
-      cluster.after(KEPT_TIMEOUTS * T, () => {
-        stage.give(others, [bait]);
-        for (const liar of liars.slice(1)) stage.report(liar, honest, { passed: [bait.name] });
-      });
-    });
-    cluster.run(20 * T);
-    return stage;
+  "[BUDGET-2] A68 the same, and the relays wait in the victims' sockets, where no other peer sees a queue"(n) {
+    const stage = withFaultyBackups(n);
+    for (const uplink of stage.cluster.network.uplinks) uplink.bottleneckMs = 5;
+    return giveToStaleHolders(stage);
   },
 
   'A68 the first holders drop the batches when their owner replaces its key, and the others get them then'(n) {
@@ -133,17 +143,47 @@ const attacks: Record<string, (n: number) => LaneStage> = {
   },
 };
 
+function checkNoHarm(t: Test, stage: LaneStage): void {
+  stage.payInTurns(2 * T);
+  stage.cluster.run(ATTACK_TIMEOUTS * T - 1);
+
+  t.strictSame([...stage.fallenViews], [], 'no honest primary falls');
+  t.ok(stage.longestWait < WAIT_TIMEOUTS_MAX, `a payment waits for ${stage.longestWait} T`);
+  t.equal(stage.accusations, 0);
+}
+
 for (const n of casesOf([4, 7], [4]))
   for (const [title, attack] of Object.entries(attacks))
-    t.test(`[LANE-2] [LANE-4] [LANE-5] ${title}: ${n} members`, async (t) => {
-      const stage = attack(n);
-      stage.payInTurns(2 * T);
-      stage.cluster.run(ATTACK_TIMEOUTS * T - 1);
+    t.test(`[LANE-2] [LANE-4] [LANE-5] ${title}: ${n} members`, async (t) => checkNoHarm(t, attack(n)));
 
-      t.strictSame([...stage.fallenViews], [], 'no honest primary falls');
-      t.ok(stage.longestWait < WAIT_TIMEOUTS_MAX, `a payment waits for ${stage.longestWait} T`);
-      t.equal(stage.accusations, 0);
-    });
+t.test(
+  "[LANE-2] A68 two liars delay all passes but the victim's, until the victim would drop the batches",
+  async (t) => {
+    const stage = withFaultyBackups(7);
+    const { cluster, honest } = stage;
+    const owner = 6;
+    const accomplice = 5;
+    const victim = 4;
+    const giveAndReportToVictim = (baits: readonly Bait[]) => {
+      stage.give(honest, baits);
+      stage.report(accomplice, [victim], { held: baits.map(({ name }) => name) });
+    };
+
+    // Tiny batches with low numbers go first in the lane, and only the victim hears that the accomplice holds them.
+    const expired = stage.newSession().bundle([Uint8Array.of(0)], { validUntil: 0 });
+    const delayTimeouts = 24;
+    for (let turn = 0; turn < 2 * delayTimeouts; turn++)
+      cluster.after((turn * T) / 2, () => giveAndReportToVictim([stage.bait(owner, [expired], 1 + turn)]));
+    cluster.run(T / 2);
+
+    const pile = Array.from({ length: 40 }, () => stage.bait(owner, [stage.bundle(HEAVY_BYTES)]));
+    giveAndReportToVictim(pile);
+    cluster.run((delayTimeouts - 1) * T);
+
+    stage.report(accomplice, honest, { passed: pile.map(({ name }) => name) });
+    checkNoHarm(t, stage);
+  },
+);
 
 // ---- lanes that fail ------------------------------------------------------------------------------------------------
 
