@@ -219,7 +219,13 @@ export class RemoteNodes implements TransferSources {
       return answer;
     };
 
-    for (let unasked = this.all; unasked.length > 0; unasked = this.all.filter(({ url }) => !answers.has(url)))
+    // The request uses no key, so nodes that share an address need only one.
+    const listUnasked = () => {
+      const byAddress = new Map(this.all.map((node) => [node.url, node]));
+      return [...byAddress.values()].filter(({ url }) => !answers.has(url));
+    };
+
+    for (let unasked = listUnasked(); unasked.length > 0; unasked = listUnasked())
       await queryAllWithRetry(unasked, this.#newDeadline(), fetchEpochs, isLate);
     return answers;
   }
