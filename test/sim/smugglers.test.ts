@@ -28,9 +28,18 @@ for (const how of ['primary-only', 'backups-only', 'late', 'twice', 'no-vote', '
   );
 
 t.test('PBFT-VC-1: a primary that proposes batches and withholds them is replaced within 6 T', async (t) => {
-  const { cluster, rate } = withLiar(0, 'withholds', 2_000);
+  const prepare = (cluster: Cluster) => {
+    cluster.tamper = (from, _to, message) => (from === 0 && message.kind === 'block-data' ? null : message);
+    smuggle(cluster, 0, 'withholds');
+  };
+  const { cluster, rate } = overload({ ...network, warmMs: 1_000, ms: 2_000, prepare });
   t.not(cluster.primary, 0);
   t.ok(rate > 0);
+});
+
+t.test('LANE-12: if that primary hands out the whole blocks, the other users are served', async (t) => {
+  const { ofLeader } = withLiar(0, 'withholds', 2_000);
+  t.ok(ofLeader >= 0.8, `${ofLeader}`);
 });
 
 // In seed 951343168, the primary got a signature that only a cluster with stand-ins accepts.

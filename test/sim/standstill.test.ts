@@ -69,9 +69,10 @@ t.test('PBFT-VC-1: the time for relays does not add to an allowance that deposit
   }
   t.equal(cluster.primary, 3, 'more than f primaries were deposed');
 
-  // The primary proposes a batch that it gives to nobody.
+  // The primary proposes a batch that it gives to nobody, not even in the whole block (LANE-12).
   cluster.byzantine.add(3);
-  cluster.tamper = (from, _to, message) => (from === 3 && message.kind === 'batch' ? null : message);
+  cluster.tamper = (from, _to, message) =>
+    from === 3 && ['batch', 'block-data'].includes(message.kind) ? null : message;
   submit(3);
   cluster.run(T / 10);
   const bundle = new SimClient(cluster.genesis, 'bob').bundle([Uint8Array.of(1)]);
