@@ -62,7 +62,15 @@ export async function applicationUpgraded(net: Consortium): Promise<void> {
   const write = pages.appUpgrade('synod change app switch 2 --settings settings.json --out switch.json', {
     2: version,
   });
-  await net.change(author, `${write} ${pages.appUpgrade('--leave-behind')} ${late.map(({ name }) => name).join(' ')}`);
+  const leaveBehind = `${pages.appUpgrade('--leave-behind')} ${late.map(({ name }) => name).join(' ')}`;
+  // A member stays healthy while its application restarts, and reports the old code until the new one has loaded.
+  await eventually('the early members report the new code', async () => {
+    const said = await author.shell.attempt(`${write} ${leaveBehind}`);
+    assert(said.ok || said.text.includes('[app-code-unconfirmed]'), said.text);
+    return said.ok;
+  });
+  await net.sign(author, 'switch.json');
+  await net.submit(author, 'switch.json');
   // The members that lack the version go on voting. Their applications catch up when they get the code.
   await net.shop.isServed();
   await net.witness.seesOutage();
