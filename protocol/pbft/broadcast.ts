@@ -491,7 +491,7 @@ function isPeerServedOrSchedule(s: PbftState, batch: HeldBatch, peer: ReplicaId,
 }
 
 /**
- * [LANE-5] True if each live peer has been served since the batch was next in its lane.
+ * [LANE-5] True if each live peer has been served since the batch last became next in its lane.
  * A pass waits for each peer only once, even if it reconnects. Otherwise two liars could take turns at wanting the
  * batch, for ever.
  */
@@ -523,6 +523,8 @@ function passReadyBatches(s: PbftState, owner: ReplicaId, peers: readonly LivePe
     if (!batch.passers.has(s.self)) {
       const hasHonestPasser = batch.passers.size > s.quorums.f;
       const isHeldByQuorum = batch.quorumAt !== null;
+      // An owner can put batches before this one, until the served peers have dropped it.
+      if (!isNextInLane) batch.servedPeers.clear();
       if (!hasHonestPasser && isHeldByQuorum) isNextInLane &&= isPassDueOrSchedule(batch);
       if (hasHonestPasser || (isHeldByQuorum && isNextInLane)) markBatchPassed(s, batch);
     }

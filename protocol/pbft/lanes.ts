@@ -483,7 +483,9 @@ function isBatchInTransit(s: PbftState, batch: HeldBatch): boolean {
   if (isInOwnProposal || s.paths.missingAcks.has(flight)) return true;
 
   // Liars can delay the others' passes for long, and those passes rely on this one. A passed batch needs no credit.
-  if (batch.passers.has(s.self) && openBundles.size > 0 && isAwaitingHonestPass(s, batch)) return true;
+  // An owner is exempt: it must relay an old batch that has few holders (LANE-4).
+  const hasPassed = batch.owner !== s.self && batch.passers.has(s.self);
+  if (hasPassed && openBundles.size > 0 && isAwaitingHonestPass(s, batch)) return true;
 
   // Liars must not keep a lane's credit here, by a want or by a late pass, while the primary gets that credit back.
   if (batch.isOnCredit) return false;

@@ -185,6 +185,83 @@ t.test(
   },
 );
 
+t.test('[LANE-5] A68 two liars make each batch next in its lane for a moment, while the victim holds it', async (t) => {
+  const stage = withFaultyBackups(7);
+  const { cluster, honest, liars } = stage;
+  const owner = 6;
+  const accomplice = 5;
+  const victim = 4;
+  const silent = [2, 3];
+  const namesOf = (baits: readonly Bait[]) => baits.map(({ name }) => name);
+  /** The member wants the batches, if an honest member has reported them too. So they need no room of their owner. */
+  const giveAsWanted = (member: number, baits: readonly Bait[]) => {
+    for (const liar of liars) stage.report(liar, [member], { held: namesOf(baits) });
+    cluster.after(10, () => stage.give([member], baits));
+  };
+  const giveOneShare = (member: number) => {
+    const junk = stage.junk(owner, 1);
+    stage.give([member], junk);
+    return junk;
+  };
+
+  const oldJunk = [0, 1].map(giveOneShare);
+  cluster.run(20.5 * T);
+  const pile = Array.from({ length: 40 }, () => stage.bait(owner, [stage.bundle(HEAVY_BYTES)]));
+  stage.give([victim], pile);
+  cluster.run(0.7 * T);
+
+  // Two members get four shares of junk each. They report nothing of the lane until the victim has dropped the pile.
+  const junk = [0, 1, 2, 3].map(giveOneShare);
+  cluster.run(T / 2);
+  giveAsWanted(2, [...junk[3]!, ...junk[0]!, ...oldJunk[0]!]);
+  giveAsWanted(3, [...junk[2]!, ...junk[1]!, ...oldJunk[1]!]);
+  cluster.run(12.8 * T);
+
+  for (const member of [...silent, 1]) {
+    giveAsWanted(member, pile);
+    cluster.run(T / 2);
+  }
+  giveAsWanted(0, pile.toReversed());
+  cluster.run(6.3 * T);
+
+  stage.report(accomplice, silent, { held: namesOf(pile) });
+  cluster.run(0.4 * T);
+  stage.report(accomplice, honest, { passed: namesOf(pile) });
+  checkNoHarm(t, stage);
+});
+
+t.test('[LANE-2] [LANE-4] an owner relays a lost batch, although two liars go on reporting it', async (t) => {
+  const stage = withFaultyBackups(7);
+  const { cluster, liars } = stage;
+  const owner = 3;
+  const witness = 4;
+  const others = [0, 1, 2];
+
+  stage.pay(owner);
+  cluster.run(2);
+  const held = [...stage.stateOf(owner).lanes.all[owner]!.names];
+  stage.hideReports(held);
+
+  // The connections to three members break while the batch is on its way.
+  cluster.network.partition = [
+    [...others, witness, ...liars],
+    [owner, witness, ...liars],
+  ];
+  for (const id of others) cluster.disconnect(owner, id);
+  cluster.run(0.4 * T);
+  cluster.network.partition = null;
+  for (const id of others) cluster.connect(owner, id);
+  t.notOk(
+    others.some((id) => stage.stateOf(id).lanes.held.has(held[0]!)),
+    'the batch was lost',
+  );
+
+  stage.every(4 * T, () => {
+    for (const liar of liars) stage.report(liar, [owner, witness], { held });
+  });
+  checkNoHarm(t, stage);
+});
+
 // ---- lanes that fail ------------------------------------------------------------------------------------------------
 
 const isBatch = (input: Input): boolean =>

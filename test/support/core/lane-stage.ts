@@ -37,7 +37,7 @@ export class LaneStage {
   readonly fallenViews = new Set<number>();
   /** The refusals and the evidence of honest members. The liars break no rule that would cause either. */
   accusations = 0;
-  readonly #baitNames = new Set<BatchName>();
+  readonly #hiddenNames = new Set<BatchName>();
   /** The payments that their member has not decided yet, by digest. */
   readonly #open = new Map<string, { readonly member: number; readonly at: number }>();
   #planted: Block | undefined;
@@ -70,8 +70,8 @@ export class LaneStage {
     if (isProbe || message.kind === 'ack' || message.kind === 'view-change') return message;
     if (message.kind !== 'status') return null;
 
-    const withoutBaits = (names: readonly BatchName[] = []) => names.filter((name) => !this.#baitNames.has(name));
-    const told = report({ held: withoutBaits(message.report?.held), passed: withoutBaits(message.report?.passed) });
+    const withoutHidden = (names: readonly BatchName[] = []) => names.filter((name) => !this.#hiddenNames.has(name));
+    const told = report({ held: withoutHidden(message.report?.held), passed: withoutHidden(message.report?.passed) });
     return { ...message, suspects: true, voting: true, report: told };
   }
 
@@ -105,8 +105,13 @@ export class LaneStage {
   bait(owner: number, bundles: readonly SignedBundle[], number = 1_000_000 + ++this.#made): Bait {
     const message = batch(bundles, { number });
     const name = batchName(owner, message);
-    this.#baitNames.add(name);
+    this.hideReports([name]);
     return { owner, name, message };
+  }
+
+  /** From now on, the liars report these batches only through `report`. */
+  hideReports(names: readonly BatchName[]): void {
+    for (const name of names) this.#hiddenNames.add(name);
   }
 
   /** Returns batches that no block can hold, and that fill so many shares of a lane. */
