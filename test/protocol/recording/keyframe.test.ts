@@ -213,6 +213,16 @@ t.test('also while bodies travel apart, and a compact block waits for them', asy
   t.ok(isOrdered([submit(2, 120_000), submit(2, 120_000)]), 'bodies larger than the window');
 });
 
+t.test('also while a relayed compact block waits for its batch', async (t) => {
+  const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  // Replica 3 hears nothing from the primary, and gets neither batches nor blocks.
+  cluster.tamper = (from, to, message) =>
+    to === 3 && (from === 0 || ['batch', 'blocks', 'block-data'].includes(message.kind)) ? null : message;
+  cluster.submit(0, sized(cluster));
+  t.ok(cluster.until(() => tally.moved.has('view.namedByOthers'), 2_000));
+});
+
 t.test('also while a backup fetches a proposal, and while invalid bundles wait', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);

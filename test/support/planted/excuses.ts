@@ -429,8 +429,7 @@ const TRIAL_SCENES = {
       watchWaits(stage, faulty);
       stage.keepSubmitting([1], 4);
       stage.pass(2);
-      if (isPlanted) stage.lose('batch', FOR_EVER);
-      else stage.lose('commit', 80);
+      stage.lose('commit', isPlanted ? FOR_EVER : 80);
       checkLostTails(stage, ALL, new Random(1), faulty);
     },
   },

@@ -23,7 +23,7 @@ export const WEAKENINGS = {
   }),
   'LANE-4: nobody wants a missing batch': spoiledBy((s) => s.lanes.wants.clear()),
   'LANE-5: a pass waits for no relay': spoiledBy((s) => {
-    for (const { relayedAt } of s.lanes.held.values()) for (const peer of s.peers.keys()) relayedAt.set(peer, 0);
+    for (const { relayedAt } of s.lanes.held.values()) for (const peer of s.peers.keys()) relayedAt.set(peer, s.now);
   }),
   'LANE-7: a backup forgets what was ordered on credit': spoiledBy((s) => {
     for (const batch of s.lanes.held.values()) batch.isOnCredit = false;
