@@ -110,7 +110,9 @@ export function chargeBudget(s: SharedState, peer: ReplicaId, use: BudgetUse, by
   s.budget.freeAt = Math.max(s.budget.freeAt, s.now) + ms;
 
   // Own batches pause for that time. If they overfill the send window, the pause waits until it is empty (BUDGET-4).
-  const isWindowOverfull = wasUplinkFull(s) && s.uplink.bytes > 2 * s.uplink.bytesMax;
+  // Relays can go to one peer for long, so for them a full window is enough.
+  const windowsMax = isRelay(use) ? 1 : 2;
+  const isWindowOverfull = wasUplinkFull(s) && s.uplink.bytes > windowsMax * s.uplink.bytesMax;
   if (isWindowOverfull) s.budget.yieldMs += ms;
   else s.budget.yieldsUntil = Math.max(s.budget.yieldsUntil, s.now - QUEUE_MS) + ms;
 
