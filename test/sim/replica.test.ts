@@ -21,3 +21,11 @@ t.test('a write is slow by the view timeout of the current epoch', async (t) => 
   cluster.until(() => timeouts.length === 2, 10_000);
   t.strictSame(timeouts, [500, 700]);
 });
+
+t.test('a run until a moment that has passed does not turn the clock back', async (t) => {
+  const cluster = new Cluster({});
+  cluster.run(100);
+  const { now } = cluster;
+  cluster.run(-50);
+  t.equal(cluster.now, now);
+});

@@ -52,9 +52,9 @@ export class EventQueue {
     queue[i] = planned;
   }
 
-  /** Runs until the condition holds. False if `ms` of virtual time pass first. */
+  /** Runs until the condition holds. False if `ms` of virtual time pass first. A negative `ms` counts as 0. */
   until(condition: () => boolean, ms: number): boolean {
-    const end = this.now + ms;
+    const end = this.now + Math.max(0, ms);
     while (!condition()) {
       const next = this.#next(end);
       if (next === undefined) {
