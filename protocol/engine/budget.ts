@@ -8,12 +8,18 @@
 // use waits until that debt is small. The rate pays the debts: in equal parts for the peers, and within a peer by the
 // weights of the uses. So no peer starves another, and a large answer does not hold up a vote.
 //
+// Relays do not help a peer that lacks an earlier block, yet they leave little for the answers to that peer. A higher
+// rate for answers would let a liar slow the honest lanes for ever. But an honest peer mostly lacks only a few blocks,
+// so the answers to such a peer may run ahead of the budget. In a long catch-up they do not, because the pause after
+// the fast answers would make the peer ask twice.
+//
 // A quarter of U would make catch-up slow on fast links. So the rate rises while it is used up and no queue shows, and
 // falls back as soon as one does. But bytes can also wait in one socket, and then only that peer shows a queue. A paid
 // relay counts as delivered (LANE-5), so the relays to each peer have a second rate, which follows that peer's queue.
 //
 // Example: U is 5 Mbit/s, so the rate is 156 kB/s. A liar asks for blocks without end, and an honest peer wants relays.
 // Each gets 78 kB/s. If the honest peer also asks for blocks, its relays get 69 kB/s, and its blocks 9 kB/s.
+// Those blocks may run ahead by 625 kB, if T is 500 ms.
 
 import { QUEUE_MS } from '../base/send-window.ts';
 import type { ReplicaId } from '../base/types.ts';
@@ -30,6 +36,8 @@ const WEIGHTS: Readonly<Record<BudgetUse, number>> = { relay: 8, urgent: 6, answ
 
 /** A message may leave while the debt of its use is at most what the rate pays in this time. */
 const BURST_MS = 20;
+/** [BUDGET-3] Beside relays, the answers to a peer may run ahead by what a quarter of U carries in this many T. */
+const ANSWERS_AHEAD_TIMEOUTS = 8;
 /** A range of blocks ends after the bytes that the rate pays in this time. */
 const ANSWER_MS = 200;
 /** A peer may have this many requests waiting, each for this many T. */
@@ -187,17 +195,27 @@ export function enqueueFetchRequest(
   if (waiting.size < REQUESTS.max) budget.requests.set(peer, waiting.set(key, { request, at: now }));
 }
 
-/** [BUDGET-3] Lets the caller answer each peer's oldest request, when the previous answer is paid. */
+/** [BUDGET-3] True if an answer may leave for the peer. Otherwise asks for a step at the time when it may. */
+function mayAnswerOrSchedule(s: SharedState, peer: ReplicaId): boolean {
+  const getsRelays = [...(s.budget.debts.get(peer)?.keys() ?? [])].some(isRelay);
+  const isNear = (s.peers.get(peer)?.status?.height ?? 0) + s.parameters.window >= s.chainState.height;
+  const aheadBytes = (ANSWERS_AHEAD_TIMEOUTS * s.parameters.viewTimeoutMs * minUplinkRate(s)) / 4;
+  return hasBudgetOrSchedule(s, peer, 'answer', getsRelays && isNear ? aheadBytes : undefined);
+}
+
+/** [BUDGET-3] Lets the caller answer each peer's oldest request, as far as the budget allows. */
 export function serveFetchRequests(s: SharedState, mustWait: (request: FetchRequest) => boolean): void {
   const { requests, peersBeingServed } = s.budget;
   for (const [to, waiting] of requests) {
     for (const [key, { request, at }] of waiting) {
       if (mustWait(request)) continue;
-      if (peersBeingServed.has(to) || !hasBudgetOrSchedule(s, to, 'answer')) break;
+      if (peersBeingServed.has(to) || !mayAnswerOrSchedule(s, to)) break;
 
       waiting.delete(key);
       // An old request is dropped, because the peer has long since asked another member.
       if (s.now - at > REQUESTS.timeouts * s.parameters.viewTimeoutMs) continue;
+      // A needless block would hold up the next answer. A range is answered all the same, because it has a deadline.
+      if (request.kind === 'fetch-block' && request.height <= (s.peers.get(to)?.status?.height ?? 0)) continue;
 
       peersBeingServed.add(to);
       s.out.serve.push({ to, request, bytesMax: Math.ceil((ANSWER_MS * budgetRate(s)) / requests.size) });

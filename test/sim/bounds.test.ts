@@ -136,6 +136,23 @@ const KNOWN: Record<string, Attack> = {
     { how: 'want-new', firstVictim: 5, ms: 1_200, bytes: 2_000 },
     { how: 'splinter', firstVictim: 5, ms: 120, bytes: 16_000 },
   ),
+  'two of seven end epochs, and make one member need both relays and whole blocks (BUDGET-3)': attackOf(
+    { n: 7, layout: 'far', loadPercent: 40 },
+    { how: 'claim-lack' },
+    { how: 'pad', bytes: 16_000, ms: 1_200 },
+    { how: 'withhold', victims: 'one', firstVictim: 1 },
+    { how: 'withhold', subject: 'answers' },
+    { how: 'withhold', subject: 'proposals', victims: 'one', firstVictim: 1 },
+    { how: 'change-address', ms: 3_000 },
+  ),
+  'a backup fetches blocks without end, while every peer wants relays (BUDGET-3)': attackOf(
+    { layout: 'far', loadPercent: 66, firstFaulty: 1 },
+    { how: 'claim-lack' },
+    { how: 'fetch', ms: 20 },
+    { how: 'pad', bytes: 64_000 },
+    { how: 'withhold', victims: 'one', firstVictim: 1, rotateMs: 700 },
+    { how: 'withhold', subject: 'acknowledgements' },
+  ),
 };
 
 const known = Object.entries(KNOWN);

@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
-import { ack, receive, UPLINK } from '../../support/core/batches.ts';
+import { ack, receive, sized, UPLINK } from '../../support/core/batches.ts';
 import { connected, disconnected, near, proposals } from '../../support/core/pbft-kit.ts';
 import { heard, type Out, resentKinds, type Solo, type Step, T } from '../../support/core/solo.ts';
 
@@ -65,6 +65,30 @@ t.test('[BUDGET-1] [BUDGET-4] a large answer holds up no vote, and a relay only 
   t.strictSame([later.serve, resentKinds(later, 'batch').length], [[], 1], 'the answer is not paid yet');
 });
 
+t.test('[BUDGET-3] beside relays, the answers run ahead of the budget once, and then get their weight', async (t) => {
+  const solo = near();
+  solo.holders = [];
+  const wanted = Array.from({ length: 200 }, () => receive(solo, 1, [sized(solo, 20_000)]));
+  solo.all(...solo.reports([2], { wanted }));
+
+  /** Returns the bytes of the answers in this time, in T of the budget's rate. */
+  const answersIn = (ms: number) => {
+    let bytes = 0;
+    for (const end = solo.now + ms; solo.now < end; solo.now += 10) {
+      const { serve } = solo.all(...solo.others.map((id) => heard(id, solo.status())), request(2));
+      if (serve.length === 0) continue;
+      bytes += 50_000;
+      solo.all(answered(2, 50_000));
+    }
+    return bytes / ((T * UPLINK) / 4);
+  };
+
+  const first = answersIn(6 * T);
+  const later = answersIn(9 * T);
+  t.ok(first > 7 && first < 10, `${first}`);
+  t.ok(later > 0.5 && later < 2, `${later}`);
+});
+
 t.test('[BUDGET-1] a peer gains no budget by connecting again', async (t) => {
   const solo = near();
   solo.all(...proposals([solo.block()]));
@@ -88,6 +112,15 @@ t.test("[BUDGET-3] a peer's requests are served one at a time, in order, and a r
     [1, 2, 3].map(() => served(solo.all(answered(1)))),
     [[2], [3], []],
   );
+});
+
+t.test('[BUDGET-3] a request for one block is dropped if the peer has decided that height meanwhile', async (t) => {
+  const solo = near();
+  const { hash } = solo.block();
+  const byHash = [7, 8].map((height) => heard(1, { kind: 'fetch-block', height: asHeight(height), hash }));
+  solo.all(request(1), ...byHash);
+  const { serve } = solo.all(heard(1, solo.status({ height: asHeight(7) })), answered(1));
+  t.match(serve, [{ request: { kind: 'fetch-block', height: 8 } }]);
 });
 
 t.test('[BUDGET-3] only a few requests wait, and neither for long nor beyond their connection', async (t) => {
