@@ -4,7 +4,7 @@ import t from 'tap';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import { ack, receive, sized, UPLINK } from '../../support/core/batches.ts';
 import { connected, disconnected, near, proposals } from '../../support/core/pbft-kit.ts';
-import { heard, type Out, resentKinds, type Solo, type Step, T } from '../../support/core/solo.ts';
+import { heard, type Out, resentKinds, type Solo, type Step, small, T } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -65,28 +65,40 @@ t.test('[BUDGET-1] [BUDGET-4] a large answer holds up no vote, and a relay only 
   t.strictSame([later.serve, resentKinds(later, 'batch').length], [[], 1], 'the answer is not paid yet');
 });
 
-t.test('[BUDGET-3] beside relays, the answers run ahead of the budget once, and then get their weight', async (t) => {
-  const solo = near();
+/**
+ * Returns a function that lets peer 2 want relays and ask for blocks without end, while it is so many blocks behind.
+ * The function returns the bytes of the answers in some time, in T of the budget's rate.
+ */
+function fetchingBesideRelays(behind: number) {
+  const solo = near({ parameters: small });
+  for (let i = 0; i < behind; i++) solo.decide(solo.block());
   solo.holders = [];
   const wanted = Array.from({ length: 200 }, () => receive(solo, 1, [sized(solo, 20_000)]));
   solo.all(...solo.reports([2], { wanted }));
 
-  /** Returns the bytes of the answers in this time, in T of the budget's rate. */
-  const answersIn = (ms: number) => {
+  return (ms: number): number => {
+    const statuses = solo.others.map((id) => heard(id, solo.status(id === 2 ? { height: asHeight(0) } : {})));
     let bytes = 0;
     for (const end = solo.now + ms; solo.now < end; solo.now += 10) {
-      const { serve } = solo.all(...solo.others.map((id) => heard(id, solo.status())), request(2));
-      if (serve.length === 0) continue;
+      if (solo.all(...statuses, request(2)).serve.length === 0) continue;
       bytes += 50_000;
       solo.all(answered(2, 50_000));
     }
     return bytes / ((T * UPLINK) / 4);
   };
+}
 
+t.test('[BUDGET-3] beside relays, the answers run ahead of the budget once, and then get their weight', async (t) => {
+  const answersIn = fetchingBesideRelays(small.window);
   const first = answersIn(6 * T);
   const later = answersIn(9 * T);
   t.ok(first > 7 && first < 10, `${first}`);
   t.ok(later > 0.5 && later < 2, `${later}`);
+});
+
+t.test('[BUDGET-3] the answers to a peer that is more than W blocks behind do not run ahead', async (t) => {
+  const first = fetchingBesideRelays(small.window + 1)(6 * T);
+  t.ok(first > 0.5 && first < 2, `${first}`);
 });
 
 t.test('[BUDGET-1] a peer gains no budget by connecting again', async (t) => {
