@@ -233,6 +233,7 @@ export abstract class Shell {
         this.peerState(input.peer).connected = false;
         resetPath(s, input.peer);
         s.budget.requests.delete(input.peer);
+        s.budget.peersOnceNear.delete(input.peer);
         return this.onInput(input);
       case 'disk':
         s.diskLow = input.isLow;
@@ -275,7 +276,10 @@ export abstract class Shell {
     const peer = this.peerState(via ?? sender);
     peer.heardAt = s.now;
     peer.heard = kind;
-    if (kind === 'status') peer.wallAheadMs = message.time - s.now;
+    if (kind === 'status') {
+      peer.wallAheadMs = message.time - s.now;
+      if (message.height + s.parameters.window >= s.chainState.height) s.budget.peersOnceNear.add(sender);
+    }
 
     // [EPO-13] A peer in another epoch is not faulty. Only the height in its status counts.
     if ('epoch' in message && !countsInEpoch(s.epoch, message.epoch, kind)) {

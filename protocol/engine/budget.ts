@@ -10,8 +10,9 @@
 //
 // Relays do not help a peer that lacks an earlier block, yet they leave little for the answers to that peer. A higher
 // rate for answers would let a liar slow the honest lanes for ever. But an honest peer mostly lacks only a few blocks,
-// so the answers to such a peer may run ahead of the budget. In a long catch-up they do not, because the pause after
-// the fast answers would make the peer ask twice.
+// so the answers to such a peer may run ahead of the budget. They do not for a peer that has come back far behind,
+// because the pause after the fast answers would make it ask twice. A peer that falls far behind on an open connection
+// keeps the right. Otherwise it would get nothing until its debt is paid, just when it needs blocks most.
 //
 // A quarter of U would make catch-up slow on fast links. So the rate rises while it is used up and no queue shows, and
 // falls back as soon as one does. But bytes can also wait in one socket, and then only that peer shows a queue. A paid
@@ -198,9 +199,9 @@ export function enqueueFetchRequest(
 /** [BUDGET-3] True if an answer may leave for the peer. Otherwise asks for a step at the time when it may. */
 function mayAnswerOrSchedule(s: SharedState, peer: ReplicaId): boolean {
   const getsRelays = [...(s.budget.debts.get(peer)?.keys() ?? [])].some(isRelay);
-  const isNear = (s.peers.get(peer)?.status?.height ?? 0) + s.parameters.window >= s.chainState.height;
+  const mayRunAhead = getsRelays && s.budget.peersOnceNear.has(peer);
   const aheadBytes = (ANSWERS_AHEAD_TIMEOUTS * s.parameters.viewTimeoutMs * minUplinkRate(s)) / 4;
-  return hasBudgetOrSchedule(s, peer, 'answer', getsRelays && isNear ? aheadBytes : undefined);
+  return hasBudgetOrSchedule(s, peer, 'answer', mayRunAhead ? aheadBytes : undefined);
 }
 
 /** [BUDGET-3] Lets the caller answer each peer's oldest request, as far as the budget allows. */

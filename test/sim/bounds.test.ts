@@ -37,6 +37,16 @@ const attackOf = (setting: Partial<AttackSetting>, ...lies: readonly (Partial<Li
 
 const brokenBy = ({ harm }: AttackResult) => BOUNDS.filter((bound) => harm[bound].share > 1);
 
+/** The liars withhold batches and proposals from one member, and end epochs, so that it must fetch whole blocks. */
+const FORCE_WHOLE_BLOCKS = [
+  { how: 'claim-lack' },
+  { how: 'pad', bytes: 16_000, ms: 1_200 },
+  { how: 'withhold', victims: 'one', firstVictim: 1 },
+  { how: 'withhold', subject: 'answers' },
+  { how: 'withhold', subject: 'proposals', victims: 'one', firstVictim: 1 },
+  { how: 'change-address', ms: 3_000 },
+] as const;
+
 const KNOWN: Record<string, Attack> = {
   'the first member orders only its own bundles, and ends each epoch': attackOf(
     {},
@@ -136,14 +146,13 @@ const KNOWN: Record<string, Attack> = {
     { how: 'want-new', firstVictim: 5, ms: 1_200, bytes: 2_000 },
     { how: 'splinter', firstVictim: 5, ms: 120, bytes: 16_000 },
   ),
-  'two of seven end epochs, and make one member need both relays and whole blocks (BUDGET-3)': attackOf(
+  'two of seven make one member need both relays and whole blocks (BUDGET-3)': attackOf(
     { n: 7, layout: 'far', loadPercent: 40 },
-    { how: 'claim-lack' },
-    { how: 'pad', bytes: 16_000, ms: 1_200 },
-    { how: 'withhold', victims: 'one', firstVictim: 1 },
-    { how: 'withhold', subject: 'answers' },
-    { how: 'withhold', subject: 'proposals', victims: 'one', firstVictim: 1 },
-    { how: 'change-address', ms: 3_000 },
+    ...FORCE_WHOLE_BLOCKS,
+  ),
+  'two of seven push one member more than W blocks behind, under a light load (BUDGET-3)': attackOf(
+    { n: 7, layout: 'far', loadPercent: 20 },
+    ...FORCE_WHOLE_BLOCKS,
   ),
   'a backup fetches blocks without end, while every peer wants relays (BUDGET-3)': attackOf(
     { layout: 'far', loadPercent: 66, firstFaulty: 1 },

@@ -4,7 +4,7 @@ import t from 'tap';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import { ack, receive, sized, UPLINK } from '../../support/core/batches.ts';
 import { connected, disconnected, near, proposals } from '../../support/core/pbft-kit.ts';
-import { heard, type Out, resentKinds, type Solo, type Step, small, T } from '../../support/core/solo.ts';
+import { heard, type Out, report, resentKinds, type Solo, type Step, small, T } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -69,12 +69,13 @@ t.test('[BUDGET-1] [BUDGET-4] a large answer holds up no vote, and a relay only 
  * Returns a function that lets peer 2 want relays and ask for blocks without end, while it is so many blocks behind.
  * The function returns the bytes of the answers in some time, in T of the budget's rate.
  */
-function fetchingBesideRelays(behind: number) {
+function fetchingBesideRelays(behind: number, { hasReconnected }: { hasReconnected: boolean }) {
   const solo = near({ parameters: small });
   for (let i = 0; i < behind; i++) solo.decide(solo.block());
+  if (hasReconnected) solo.all(disconnected(2), connected(2));
   solo.holders = [];
   const wanted = Array.from({ length: 200 }, () => receive(solo, 1, [sized(solo, 20_000)]));
-  solo.all(...solo.reports([2], { wanted }));
+  solo.hear(2, solo.status({ height: asHeight(0), report: report({ wanted }) }));
 
   return (ms: number): number => {
     const statuses = solo.others.map((id) => heard(id, solo.status(id === 2 ? { height: asHeight(0) } : {})));
@@ -89,16 +90,18 @@ function fetchingBesideRelays(behind: number) {
 }
 
 t.test('[BUDGET-3] beside relays, the answers run ahead of the budget once, and then get their weight', async (t) => {
-  const answersIn = fetchingBesideRelays(small.window);
+  const answersIn = fetchingBesideRelays(small.window, { hasReconnected: true });
   const first = answersIn(6 * T);
   const later = answersIn(9 * T);
   t.ok(first > 7 && first < 10, `${first}`);
   t.ok(later > 0.5 && later < 2, `${later}`);
 });
 
-t.test('[BUDGET-3] the answers to a peer that is more than W blocks behind do not run ahead', async (t) => {
-  const first = fetchingBesideRelays(small.window + 1)(6 * T);
-  t.ok(first > 0.5 && first < 2, `${first}`);
+t.test('[BUDGET-3] answers run ahead for a peer that falls far behind, but not if it connects so', async (t) => {
+  const fallenBehind = fetchingBesideRelays(small.window + 1, { hasReconnected: false })(6 * T);
+  const returned = fetchingBesideRelays(small.window + 1, { hasReconnected: true })(6 * T);
+  t.ok(fallenBehind > 7 && fallenBehind < 10, `${fallenBehind}`);
+  t.ok(returned > 0.5 && returned < 2, `${returned}`);
 });
 
 t.test('[BUDGET-1] a peer gains no budget by connecting again', async (t) => {
