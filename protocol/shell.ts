@@ -228,12 +228,13 @@ export abstract class Shell {
         // The peer has proved its key, which counts as a message.
         Object.assign(this.peerState(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
         resetPath(s, input.peer);
+        // [BUDGET-3] A peer that lost this right with unpaid answers would get none until all are paid.
+        if (!s.budget.debts.get(input.peer)?.has('answer')) s.budget.peersOnceNear.delete(input.peer);
         return this.onInput(input);
       case 'disconnected':
         this.peerState(input.peer).connected = false;
         resetPath(s, input.peer);
         s.budget.requests.delete(input.peer);
-        s.budget.peersOnceNear.delete(input.peer);
         return this.onInput(input);
       case 'disk':
         s.diskLow = input.isLow;

@@ -77,7 +77,7 @@ export class UplinkBudget {
   requests = new Map<ReplicaId, Map<string, { readonly request: FetchRequest; readonly at: Millis }>>();
   /** The peers for which the caller reads an answer now. */
   peersBeingServed = new Set<ReplicaId>();
-  /** [BUDGET-3] The peers that have been at most W blocks behind since they connected. */
+  /** [BUDGET-3] The peers whose answers may run ahead, because they have been at most W blocks behind. */
   peersOnceNear = new Set<ReplicaId>();
 }
 

@@ -154,6 +154,10 @@ const KNOWN: Record<string, Attack> = {
     { n: 7, layout: 'far', loadPercent: 20 },
     ...FORCE_WHOLE_BLOCKS,
   ),
+  'one of four makes a far member need large whole blocks (BUDGET-3)': attackOf(
+    { layout: 'one-far', loadPercent: 62 },
+    ...FORCE_WHOLE_BLOCKS.map((lie) => (lie.how === 'pad' ? { ...lie, bytes: 250_000, ms: 3_000 } : lie)),
+  ),
   'a backup fetches blocks without end, while every peer wants relays (BUDGET-3)': attackOf(
     { layout: 'far', loadPercent: 66, firstFaulty: 1 },
     { how: 'claim-lack' },

@@ -65,14 +65,19 @@ t.test('[BUDGET-1] [BUDGET-4] a large answer holds up no vote, and a relay only 
   t.strictSame([later.serve, resentKinds(later, 'batch').length], [[], 1], 'the answer is not paid yet');
 });
 
+/** Returns a replica that has decided so many blocks since its peers were near, and has then had these inputs. */
+function aheadBy(blocks: number, ...inputs: Step[]): Solo {
+  const solo = near({ parameters: small });
+  for (let i = 0; i < blocks; i++) solo.decide(solo.block());
+  solo.all(...inputs);
+  return solo;
+}
+
 /**
- * Returns a function that lets peer 2 want relays and ask for blocks without end, while it is so many blocks behind.
+ * Returns a function that lets peer 2 want relays and ask for blocks without end, while it stays at height 0.
  * The function returns the bytes of the answers in some time, in T of the budget's rate.
  */
-function fetchingBesideRelays(behind: number, { hasReconnected }: { hasReconnected: boolean }) {
-  const solo = near({ parameters: small });
-  for (let i = 0; i < behind; i++) solo.decide(solo.block());
-  if (hasReconnected) solo.all(disconnected(2), connected(2));
+function fetchingBesideRelays(solo: Solo) {
   solo.holders = [];
   const wanted = Array.from({ length: 200 }, () => receive(solo, 1, [sized(solo, 20_000)]));
   solo.hear(2, solo.status({ height: asHeight(0), report: report({ wanted }) }));
@@ -90,7 +95,7 @@ function fetchingBesideRelays(behind: number, { hasReconnected }: { hasReconnect
 }
 
 t.test('[BUDGET-3] beside relays, the answers run ahead of the budget once, and then get their weight', async (t) => {
-  const answersIn = fetchingBesideRelays(small.window, { hasReconnected: true });
+  const answersIn = fetchingBesideRelays(aheadBy(small.window, disconnected(2), connected(2)));
   const first = answersIn(6 * T);
   const later = answersIn(9 * T);
   t.ok(first > 7 && first < 10, `${first}`);
@@ -98,10 +103,23 @@ t.test('[BUDGET-3] beside relays, the answers run ahead of the budget once, and 
 });
 
 t.test('[BUDGET-3] answers run ahead for a peer that falls far behind, but not if it connects so', async (t) => {
-  const fallenBehind = fetchingBesideRelays(small.window + 1, { hasReconnected: false })(6 * T);
-  const returned = fetchingBesideRelays(small.window + 1, { hasReconnected: true })(6 * T);
+  const fallenBehind = fetchingBesideRelays(aheadBy(small.window + 1))(6 * T);
+  const returned = fetchingBesideRelays(aheadBy(small.window + 1, disconnected(2), connected(2)))(6 * T);
   t.ok(fallenBehind > 7 && fallenBehind < 10, `${fallenBehind}`);
   t.ok(returned > 0.5 && returned < 2, `${returned}`);
+});
+
+t.test('[BUDGET-3] a peer that connects again with unpaid answers need not wait until they are paid', async (t) => {
+  const solo = aheadBy(small.window + 1, answered(2, 100_000), disconnected(2), connected(2));
+  const first = fetchingBesideRelays(solo)(6 * T);
+  t.ok(first > 6, `${first}`);
+});
+
+t.test('[BUDGET-3] a late status of a closed connection gives the next one no right to run ahead', async (t) => {
+  const solo = aheadBy(small.window + 1, disconnected(2));
+  solo.all(heard(2, solo.status()), connected(2));
+  const first = fetchingBesideRelays(solo)(6 * T);
+  t.ok(first > 0.5 && first < 2, `${first}`);
 });
 
 t.test('[BUDGET-1] a peer gains no budget by connecting again', async (t) => {
