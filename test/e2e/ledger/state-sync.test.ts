@@ -19,8 +19,11 @@ import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 const MB = Number(process.env.SYNOD_STATE_MB ?? 30);
-/** A smaller state gets shorter connections, so that they still end during the download. */
-const CUT_MS = MB >= 100 ? 15_000 : 4_000;
+/**
+ * A connection ends after a tenth of the state. Each cut can waste a chunk, so cuts by the clock would let a slow
+ * machine fetch more.
+ */
+const CUT_BYTES = (MB * 1e6) / 10;
 const BYTES_PER_MS = 2_500;
 
 t.setTimeout(0);
@@ -29,7 +32,10 @@ t.setTimeout(0);
 async function proxyTo(port: number) {
   const proxy = { url: '', bytes: 0 };
   async function* slowly(pieces: AsyncIterable<Buffer>) {
+    let bytes = 0;
     for await (const piece of pieces) {
+      bytes += piece.length;
+      if (bytes > CUT_BYTES) throw new Error('the proxy cuts this connection');
       proxy.bytes += piece.length;
       yield await pause(piece.length / BYTES_PER_MS, piece);
     }
@@ -37,7 +43,6 @@ async function proxyTo(port: number) {
   const server = createServer({ noDelay: true }, (near) => {
     const far = connect({ port, host: '127.0.0.1', noDelay: true });
     const cut = () => [near, far].map((socket) => socket.destroy());
-    setTimeout(cut, CUT_MS).unref();
     Promise.all([pipeline(near, far), pipeline(far, slowly, near)]).catch(cut);
   });
   await once(server.listen(0, '127.0.0.1').unref(), 'listening');
