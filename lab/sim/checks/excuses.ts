@@ -47,6 +47,7 @@ export const EXCUSES = {
   'only-source': 'a truthful liar is not slow if no other member has the blocks',
   'damaged-logs': 'after damage to all logs, all members count as faulty',
   'signed-in-later-epoch': 'if no damaged log would reach the epoch in which a key has signed, one log stays whole',
+  'locked-far-above': 'if a lock would be more than four windows above all damaged logs, one log stays whole',
   'blocked-main': 'in Cheap Paxos, a main fails for ever only after the delayed messages have left the links',
   // search/
   'faulty-primary': 'a faulty primary may be deposed, but may not return',

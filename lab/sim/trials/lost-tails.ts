@@ -8,10 +8,13 @@
 //
 // A key that has signed in the next epoch never votes in the earlier one again. So that key cannot help to decide the
 // earlier epoch's last block anew (SECURITY.md). If no damaged log would keep that block, one replica with such a key
-// loses nothing.
+// loses nothing. The same holds for a key whose lock is more than four windows above all damaged logs, because no
+// replica may vote that far above its decided height (PBFT-PP-2).
 
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { decodeStoredCertificate } from '../../../keys/guard/recovery.ts';
+import { horizonAbove } from '../../../protocol/base/bounds.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
@@ -46,6 +49,33 @@ function findSignerBeyond(cluster: Cluster, healed: readonly number[], copies: r
   return latest !== undefined && signedEpochOf(latest) > reached ? latest : undefined;
 }
 
+/** Returns the replica with the highest lock, if none of these copies of the logs may vote on that block. */
+function findLockBeyond(cluster: Cluster, healed: readonly number[], copies: readonly SimDisk[]): number | undefined {
+  const reached = asHeight(Math.max(...copies.map(({ head }) => head)));
+  const lockedHeightOf = (id: number) => {
+    const { lock } = cluster.nodes[id]!.guard.durable;
+    return lock === null ? 0 : decodeStoredCertificate(lock).height;
+  };
+
+  const [highest] = healed.toSorted((a, b) => lockedHeightOf(b) - lockedHeightOf(a));
+  const horizon = horizonAbove(reached, cluster.latestEpoch.parameters);
+  return highest !== undefined && lockedHeightOf(highest) > horizon ? highest : undefined;
+}
+
+/** Returns a replica whose log must stay whole for the chain to go on, or undefined. */
+function findSpared(cluster: Cluster, healed: readonly number[], copies: readonly SimDisk[]): number | undefined {
+  const signer = findSignerBeyond(cluster, healed, copies);
+  if (isExcused('signed-in-later-epoch', signer !== undefined)) {
+    cluster.remark(`node-${signer} has signed in a later epoch, and keeps its log`);
+    return signer;
+  }
+
+  const locked = findLockBeyond(cluster, healed, copies);
+  if (!isExcused('locked-far-above', locked !== undefined)) return undefined;
+  cluster.remark(`node-${locked} has a lock far above all damaged logs, and keeps its log`);
+  return locked;
+}
+
 /** Adds the damaged replicas to `faulty`. Clients must keep submitting. */
 export function checkLostTails(
   cluster: Cluster,
@@ -64,9 +94,7 @@ export function checkLostTails(
   cluster.remark('the logs of all replicas are damaged');
   for (const id of healed) cluster.crash(id);
   const keepers = drawKeepers(cluster, healed, random);
-  const signer = findSignerBeyond(cluster, healed, copies);
-  const spared = isExcused('signed-in-later-epoch', signer !== undefined) ? signer : undefined;
-  if (spared !== undefined) cluster.remark(`node-${spared} has signed in a later epoch, and keeps its log`);
+  const spared = findSpared(cluster, healed, copies);
 
   for (const [index, id] of healed.entries()) {
     if (id === spared) continue;

@@ -454,6 +454,26 @@ const TRIAL_SCENES = {
       checkLostTails(stage, ALL, random);
     },
   },
+  'locked-far-above': {
+    fault: 'the lost blocks never get from the whole log to the other replicas',
+    caughtBy: /^damage-heals/,
+    isSlow: true,
+    play(isPlanted) {
+      const stage = new Stage({ parameters: { window: 1, blockBundlesMax: 1 } });
+      stage.faults = { ...stage.faults, delayMs: [1, 1], writeMs: [0, 0] };
+      stage.keepSubmitting([1], 4);
+      stage.pass(2);
+
+      // With this draw, the logs are copied 60 ms apart. So eight blocks follow the last copy.
+      const random = Object.assign(new Random(1), { next: () => 0.999 });
+      for (let i = 0; i < 8; i++) stage.after(181, () => stage.submitAt(0));
+      if (isPlanted)
+        stage.after(239, () => {
+          stage.partition = [[0], [1, 2, 3]];
+        });
+      checkLostTails(stage, ALL, random);
+    },
+  },
   'blocked-main': {
     fault: 'the remaining main stops again after it has taken over',
     caughtBy: /^keeps-ordering: .* after it had recovered/,
