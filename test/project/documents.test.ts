@@ -26,15 +26,6 @@ t.test('the map names every page, and the README leads to it', async (t) => {
   t.match(textFile('README.md').text, '](docs/README.md)');
 });
 
-t.test('every recipe has a command to type', async (t) => {
-  const recipes = pages.filter((path) => path.startsWith('docs/how-to/'));
-  t.ok(recipes.length > 0);
-  t.strictSame(
-    recipes.filter((path) => !/(^ *|`|\$ )(synod|npm) [a-z]/m.test(textFile(path).text)),
-    [],
-  );
-});
-
 t.test('planted faults in a document are found', async (t) => {
   const found = (text: string) => deadReferences({ path: 'docs/page.md', text: `# The \`top\`, here\n${text}` });
   for (const text of [

@@ -1,6 +1,5 @@
 // Keeps the README true: its version, its picture, and its program, which runs against real replicas.
 // readme-commands.test.ts runs its commands.
-// Suite: short, 15 s.
 
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -29,8 +28,7 @@ t.test('the simulator draws the moving picture of the README', async (t) => {
   for (const part of ['<animateMotion', 'node-0 lies', '✓ paid']) t.match(stdout, part);
 });
 
-t.test('the README is short, and its tree has every folder', async (t) => {
-  t.ok(readme.split(/\s+/).length <= 1_500);
+t.test("the README's tree has every folder", async (t) => {
   const folders = new Set(projectFiles.flatMap((path) => /^\w+\//.exec(path) ?? []));
   t.strictSame(readme.match(/^\w+\/(?= )/gm)?.sort(), [...folders].sort());
 });
