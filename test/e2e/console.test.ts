@@ -15,7 +15,7 @@ t.setTimeout(0);
 t.test('[CON-3] the headline names each outage, and no honest member is accused', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=2000');
+  await net.init({ parameters: { viewTimeoutMs: 2_000 } });
   for (const name of names) net.start(name);
   await net.inEpoch(0, names);
   const signed = names.slice(0, 3);

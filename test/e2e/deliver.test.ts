@@ -33,7 +33,7 @@ for (const protocol of casesOf(protocols, ['pbft']))
     `${protocol}: members, an observer and the SDK deliver one sequence, across an epoch and a crash`,
     async (t) => {
       const net = new EpochNet(t, testdir(t));
-      await net.ok('init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=2000');
+      await net.init({ protocol, parameters: { viewTimeoutMs: 2_000 } });
       const names = Array.from({ length: membersMin(protocol) }, (_, i) => `node-${i}`);
       const mains = protocol === 'cheap-paxos' ? names.slice(0, 2) : names;
       for (const name of names) net.start(name);

@@ -23,9 +23,9 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
     const http = { ...config(name).http, roles: { read: { access: 'open' }, submit: { access: 'open' } } };
     writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), http, ...more }));
   };
-  const parameters = ['viewTimeoutMs=3000', 'checkpointInterval=4', 'window=2'].flatMap((each) => ['--param', each]);
-  await ok('keys', 'generate', 'issuer.key', '--unencrypted');
-  await ok('init', 'net', '--unencrypted', '--replicas', '5', '--issuer', 'issuer.key', ...parameters);
+  const parameters = { viewTimeoutMs: 3_000, checkpointInterval: 4, window: 2 };
+  await net.generateKey('issuer.key');
+  await net.init({ replicas: 5, issuer: 'issuer.key', parameters });
   // node-3 is the archive. node-4 has the blocks of its gap, and is down when the archive returns.
   const all = [0, 1, 2, 3, 4].map((i) => `node-${i}`);
   const pruning = all.slice(0, 3);

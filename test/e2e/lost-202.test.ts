@@ -13,7 +13,7 @@ t.setTimeout(0);
 
 t.test('every 202 gets a final answer, the same at each node, on a quiet chain', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  await net.ok('init', 'net', '--unencrypted');
+  await net.init();
   const names = [0, 1, 2, 3].map((id) => `node-${id}`);
   for (const name of names) {
     const config = net.config(name);

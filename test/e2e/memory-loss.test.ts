@@ -16,8 +16,7 @@ t.test(
   async (t) => {
     const net = new EpochNet(t, testdir(t));
     const { ok, synod, start, stop, status, inEpoch } = net;
-    const small = ['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((each) => ['--param', each]);
-    await ok('init', 'net', '--unencrypted', ...small);
+    await net.init({ parameters: { viewTimeoutMs: 1_500, window: 2, checkpointInterval: 4 } });
     for (const name of four) start(name);
     await inEpoch(0, four);
     await ok('submit', '--network', 'net', 'one');

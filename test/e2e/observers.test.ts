@@ -61,9 +61,8 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     return ask('heard');
   };
 
-  await net.ok('keys', 'generate', 'issuer.key', '--unencrypted');
-  const parameters = ['--param', 'checkpointInterval=16'];
-  await net.ok('init', 'net', '--unencrypted', '--issuer', 'issuer.key', '--app', app, ...parameters);
+  await net.generateKey('issuer.key');
+  await net.init({ issuer: 'issuer.key', app, parameters: { checkpointInterval: 16 } });
   const genesis = readFileSync(path('genesis.json'));
   const peers = { ...net.config('node-0').peers, ...net.config('node-1').peers };
   const observe = async (name: string) => ({ name, url: await net.observer(name, { peers, app, reading: 'open' }) });

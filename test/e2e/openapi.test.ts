@@ -64,8 +64,7 @@ const sha256 = (...parts: (string | Buffer)[]) =>
 
 t.test('a network through two epochs', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  const parameters = ['viewTimeoutMs=5000', 'window=2', 'checkpointInterval=4'];
-  await net.ok('init', 'net', '--unencrypted', ...parameters.flatMap((each) => ['--param', each]));
+  await net.init({ parameters: { viewTimeoutMs: 5_000, window: 2, checkpointInterval: 4 } });
   // One member stays down, so that diagnoses have causes.
   const names = ['node-0', 'node-1', 'node-2'];
   const app = ['--app', modulePath('test/support/counter-app.ts')];
@@ -146,7 +145,7 @@ t.test('a network through two epochs', async (t) => {
 t.test('the proofs of a ledger', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const app = modulePath('apps/examples/auction/ledger.ts');
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
+  await net.init({ app, parameters: { viewTimeoutMs: 5_000 } });
   const names = ['node-0', 'node-1', 'node-2'];
   for (const name of names) net.start(name, '--app', app);
   await net.inEpoch(0, names);

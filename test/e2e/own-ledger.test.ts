@@ -80,7 +80,7 @@ t.test('three ledgers stay equal, and each acknowledged payment counts once', { 
   t.comment(`SYNOD_SEED=${seed}`);
   const random = new Random(seed);
   const net = new EpochNet(t, cwd);
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=2000');
+  await net.init({ parameters: { viewTimeoutMs: 2_000 } });
   await outputOf(`${python} wallet.py open ${languages.join(' ')} shop`);
   const honest = ['node-1', 'node-2', 'node-3'];
   const liar = { cwd, main: programPath('test/support/lying-replica.ts'), input: null };
@@ -124,7 +124,7 @@ t.test('three ledgers stay equal, and each acknowledged payment counts once', { 
     });
   await send(`${net.api('node-0')} ${net.api('node-1')}`, [refused, ...random.shuffled(paid).slice(0, 10)]);
 
-  await net.ok('keys', 'generate', 'operator.key', '--unencrypted');
+  await net.generateKey('operator.key');
   const address = await net.observer('fresh', { peers: {} });
   await net.isClose('fresh', 'node-1');
   await net.inEpoch(0, honest);

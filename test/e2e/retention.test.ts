@@ -13,7 +13,7 @@ import { testdir } from '../support/testdir.ts';
 t.setTimeout(0);
 
 const net = new EpochNet(t, testdir(t));
-await net.ok('init', 'net', '--unencrypted');
+await net.init();
 
 const cases = [
   { title: 'a new config keeps all blocks', edit: {}, keeps: 'all', doctor: 'ok +the node deletes no block' },

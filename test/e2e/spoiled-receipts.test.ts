@@ -46,7 +46,7 @@ t.test('[PRF-6] [WIRE-42] a member cannot spoil a receipt, and a spoiled file ca
   const net = new EpochNet(t, testdir(t));
   const at = (name: string) => join(net.dir, name);
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
+  await net.init({ parameters: { viewTimeoutMs: 5_000 } });
   for (const name of names) net.start(name);
   await net.inEpoch(0, names);
 

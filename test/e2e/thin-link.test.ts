@@ -1,6 +1,6 @@
 // Real readers catch up over a thin and far link, with the default parameters. Each reader has a link of its own, which
 // its connections to all members share.
-// A landing uses a small backlog on a link that is just too thin for `withholdMs`.
+// The wide run uses a small backlog on a link that is just too thin for `withholdMs`.
 // Suite: split, 25 s.
 
 import { randomBytes } from 'node:crypto';
@@ -54,7 +54,7 @@ for (const size of casesOf([small, full], [small]))
     };
 
     step(t, 'three members order a backlog of large blocks');
-    await net.ok('init', 'net', '--unencrypted');
+    await net.init();
     const toMember = await urlThrough('node-3', links.member, new Uplink(size.mbit));
     for (const name of RUNNING) {
       setPeers(name, { 'node-3': toMember });

@@ -43,7 +43,7 @@ net.forbidExits();
 const at = (...path: string[]) => join(net.dir, 'net', ...path);
 const keyAt = (...path: string[]) => openKeyFile(at(...path), undefined);
 const issuer = SecretKey.generate();
-await net.ok('init', 'net', '--unencrypted', '--issuer', toHex(issuer.publicKey), '--param', 'viewTimeoutMs=5000');
+await net.init({ issuer: toHex(issuer.publicKey), parameters: { viewTimeoutMs: 5_000 } });
 const { genesis, document, epochs, replicas } = findNetwork({ network: at() });
 const { chainId } = genesis;
 const named = await keyAt('client.key');

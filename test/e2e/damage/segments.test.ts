@@ -27,7 +27,7 @@ function segmentsOf(net: DamageNet, name: string) {
 
 async function createNet(t: Test): Promise<DamageNet> {
   const net = new DamageNet(t);
-  await net.ok('init', 'net', '--unencrypted');
+  await net.init();
   net.names = [0, 1, 2, 3].map((id) => `node-${id}`);
   for (const name of net.names) setField(net.path(name, 'config.json'), 'scrub', { percent: 50, pauseSeconds: 1 });
   return net;

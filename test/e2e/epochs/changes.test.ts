@@ -17,9 +17,10 @@ import { testdir } from '../../support/testdir.ts';
 t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {
   const dir = testdir(t);
-  const { synod, ok, start, config, api, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
+  const net = new EpochNet(t, dir);
+  const { synod, ok, start, config, api, inEpoch, nodes, status, stop } = net;
   const genesisFlag = ['--network', 'net/genesis.json'];
-  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
+  await net.init({ parameters: { viewTimeoutMs: 1_500 } });
   let receipts = 0;
   const order = async (text: string) => {
     receipts += 1;
@@ -146,7 +147,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   // A fifth node observes until it becomes a member.
   mkdirSync(join(dir, 'net/node-4'));
   await ok('keys', 'generate', 'net/node-4/replica.key', '--unencrypted', '--sign-state', 'net/genesis.json');
-  await ok('keys', 'generate', 'fifth.key', '--unencrypted');
+  await net.generateKey('fifth.key');
   const port = await freePort();
   const httpPort = await freePort();
   const peers = { ...config('node-0').peers, ...config('node-1').peers };

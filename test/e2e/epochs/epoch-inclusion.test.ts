@@ -18,7 +18,7 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { ok, start, config, api, inEpoch, isClose } = net;
-  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
+  await net.init({ parameters: { viewTimeoutMs: 1_500 } });
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   for (const name of names) start(name);
   await inEpoch(0, names);

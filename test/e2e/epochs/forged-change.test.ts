@@ -21,7 +21,7 @@ const forger = modulePath('test/support/forging-replica.ts');
 t.test('[BLK-12] A63 no member obeys a change that waited in a lane until nobody compared its epoch', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const { ok } = net;
-  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=2000');
+  await net.init({ parameters: { viewTimeoutMs: 2_000 } });
   for (const name of honest) net.start(name);
   net.nodes.set('node-3', new Program([join('net', 'node-3', 'config.json')], { cwd: net.dir, main: forger }));
   await net.inEpoch(0, names);
@@ -46,7 +46,7 @@ t.test('[BLK-12] A63 no member obeys a change that waited in a lane until nobody
 
 t.test('`change submit` in the folder of one node gives the change to every member that it reaches', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=60000');
+  await net.init({ parameters: { viewTimeoutMs: 60_000 } });
   const running = names.slice(1);
   for (const name of running) net.start(name);
   await eventually('all answer', async () => (await Promise.all(running.map(net.status))).every(Boolean));

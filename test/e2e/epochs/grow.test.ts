@@ -23,7 +23,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   const { ok, start, stop, config, api, inEpoch, nodes, status } = net;
   const originals = [0, 1, 2, 3].map((i) => `node-${i}`);
   // Seven replicas share the processors with another test. Rare heartbeats save processor time.
-  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=3000', '--param', 'heartbeatMs=500');
+  await net.init({ parameters: { viewTimeoutMs: 3_000, heartbeatMs: 500 } });
   for (const name of originals) start(name);
   await inEpoch(0, originals);
 
@@ -61,7 +61,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   /** Creates a node, lets it observe until it has nearly caught up, and promotes it. */
   const grow = async (name: string, down: readonly string[] = []) => {
     operatorKeys.set(name, `${name}.key`);
-    await ok('keys', 'generate', `${name}.key`, '--unencrypted');
+    await net.generateKey(`${name}.key`);
     const peers = Object.fromEntries(originals.map((each) => [each, addressOf(each)]));
     const url = await load.lightDuring(net.observer(name, { peers }));
     const by = members.at(-1)!;

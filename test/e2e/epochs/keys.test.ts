@@ -73,7 +73,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
 
   step(t, 'an operator key is replaced');
   // An operator key is replaced. From then on only the new key counts.
-  await ok('keys', 'generate', 'operator.key', '--unencrypted');
+  await net.generateKey('operator.key');
   const operator = ['change', 'member', 'operator', 'node-1', '--key', 'operator.key'];
   t.match(
     (await submit('node-0', await change('node-0', [0, 2, 3].map(operatorOf), operator))).stdout,

@@ -21,7 +21,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, config, api, inEpoch, submit } = net;
-  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
+  await net.init({ parameters: { viewTimeoutMs: 1_500 } });
   for (const name of names) start(name);
   await inEpoch(0, names);
 

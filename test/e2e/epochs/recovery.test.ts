@@ -24,8 +24,7 @@ t.test(
   async (t) => {
     const net = new EpochNet(t, testdir(t));
     const { ok, synod, start, stop, inEpoch } = net;
-    const small = ['viewTimeoutMs=1500', 'blockBundlesMax=1'].flatMap((each) => ['--param', each]);
-    await ok('init', 'net', '--unencrypted', ...small);
+    await net.init({ parameters: { viewTimeoutMs: 1_500, blockBundlesMax: 1 } });
     const config = (name: string) => `net/${name}/config.json`;
     const read = (file: string) => readFileSync(join(net.dir, file));
     for (const name of four)

@@ -50,8 +50,7 @@ t.test('[REC-7] [REC-10] passphrases are read once, and restored members start a
     t.match((await submit('node-0', file)).stdout, new RegExp(`^epoch ${++epoch} began`));
   };
 
-  const small = ['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((each) => ['--param', each]);
-  await ok('init', 'net', '--unencrypted', ...small);
+  await net.init({ parameters: { viewTimeoutMs: 1_500, window: 2, checkpointInterval: 4 } });
   await ok('keys', 'encrypt', 'net/node-2/replica.key', ...encrypted);
   await newKey('net/node-2/new.key');
   configure('node-2', { nextKey: 'new.key' });

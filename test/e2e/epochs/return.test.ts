@@ -135,7 +135,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
 
   step(t, 'an observer becomes a member');
   // A node is promoted only when it has nearly caught up. An old height is refused, and the error gives the distance.
-  await ok('keys', 'generate', 'fifth.key', '--unencrypted');
+  await net.generateKey('fifth.key');
   const add = ['change', 'member', 'add', 'node-4', '--key', 'net/node-4/replica.key', '--operator', 'fifth.key'];
   const address = ['--address', fifthUrl];
   const key = ['--key', 'net/node-4/replica.key'];

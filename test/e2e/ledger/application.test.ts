@@ -167,7 +167,7 @@ t.test('an export of several chunks is imported', async (t) => {
 
 t.test('a network with an application', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
+  await net.init({ parameters: { viewTimeoutMs: 5_000, checkpointInterval: 16 } });
   const file = (path: string) => join(net.dir, 'net', path);
   const configure = (name: string, more: object) =>
     writeFileSync(file(`${name}/config.json`), JSON.stringify({ ...net.config(name), ...more }));

@@ -23,7 +23,7 @@ t.setTimeout(0);
 t.test('a ledger comes back from its backups', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const { ok, synod } = net;
-  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
+  await net.init({ parameters: { viewTimeoutMs: 5_000, checkpointInterval: 16 } });
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   const path = (...parts: string[]) => join(net.dir, ...parts);
   const key = SecretKey.generate();

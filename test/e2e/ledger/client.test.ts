@@ -30,7 +30,7 @@ const FOREVER_MS = 3_600_000;
 t.test('a user of a ledger', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const app = modulePath('apps/examples/tickets/ledger.ts');
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
+  await net.init({ app, parameters: { viewTimeoutMs: 5_000 } });
   const tokenOf = async (name: string, role: string) =>
     /synod_\S+/.exec((await net.synod('node', 'token', 'create', name, 'net/node-1', '--role', role)).stdout)![0];
   const token = await tokenOf('shop', 'submit,read');

@@ -29,7 +29,7 @@ t.test('exact input and output', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const at = (path: string) => join(net.dir, path);
   const app = modulePath('test/support/ledgers/echo.ts');
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
+  await net.init({ app, parameters: { viewTimeoutMs: 5_000 } });
   for (const i of [0, 1, 2, 3]) net.start(`node-${i}`, '--app', app);
   const url = net.api('node-0');
   const genesis = readFileSync(at('net/genesis.json'));

@@ -147,7 +147,7 @@ class Balancer {
 t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the balances agree', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=3000', '--app', app);
+  await net.init({ app, parameters: { viewTimeoutMs: 3_000 } });
   const hold = await relayed(t, net, 'node-3', names);
   for (const name of names) net.start(name, '--app', app);
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));
@@ -239,9 +239,8 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
 
 t.test('a transaction expires on a quiet, permissioned chain, through an observer', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  await net.ok('keys', 'generate', 'issuer.key', '--unencrypted');
-  const closed = ['--issuer', 'issuer.key', '--app', app];
-  await net.ok('init', 'net', '--unencrypted', '--protocol', 'raft', '--replicas', '3', ...closed);
+  await net.generateKey('issuer.key');
+  await net.init({ protocol: 'raft', replicas: 3, issuer: 'issuer.key', app });
   // Two of the three members are a quorum.
   for (const name of ['node-0', 'node-1']) {
     const config = net.config(name);

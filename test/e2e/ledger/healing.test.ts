@@ -32,7 +32,7 @@ t.test("an application's files heal", async (t) => {
   const names = all.map((i) => `node-${i}`);
   const data = (i: number, ...parts: string[]) => join(net.dir, `net/node-${i}/data`, ...parts);
   const app = modulePath('test/support/ledgers/balances.ts');
-  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
+  await net.init({ parameters: { viewTimeoutMs: 5_000, checkpointInterval: 16 } });
   const serve = ['app', 'serve', app, '--state', 'supervised', '--socket', 'app.sock'];
   const supervisor: Program = new Program(serve, { cwd: net.dir });
   const inState = (i: number, name: string) => (i === 3 ? join(net.dir, 'supervised', name) : data(i, 'app', name));

@@ -34,7 +34,7 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
   const net = new EpochNet(t, testdir(t, { 'first.mjs': source([1]), 'notes.mjs': source([1, 2]) }));
   const at = (name: string) => join(net.dir, name);
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', 'first.mjs');
+  await net.init({ app: 'first.mjs', parameters: { viewTimeoutMs: 5_000 } });
   // The code with version 2 may run before the switch (APP-31).
   for (const name of names) net.start(name, '--app', 'notes.mjs');
   await net.inEpoch(0, names);

@@ -15,6 +15,7 @@ import t, { type Test } from 'tap';
 import { fetchValueProof, LedgerClient, UserKey, verifyValueProof } from '../../../client/index.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
 import { Random, seedOf } from '../../../lab/sim/random.ts';
+import type { Protocol } from '../../../protocol/base/modes.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { needs } from '../../support/ledgers/programs.ts';
@@ -47,10 +48,10 @@ async function serve(t: Test, listener: RequestListener): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-async function start(t: Test, protocol: string) {
+async function start(t: Test, protocol: Protocol) {
   const net = new EpochNet(t, testdir(t));
   const app = modulePath('test/support/ledgers/registers.ts');
-  await net.ok('init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=3000');
+  await net.init({ protocol, parameters: { viewTimeoutMs: 3_000 } });
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));
   const members: { name: string; address: string }[] = JSON.parse(`${genesis}`).members;
   const names = members.map(({ name }) => name);

@@ -37,7 +37,7 @@ t.test('outcomes', async (t) => {
   const at = (path: string) => join(net.dir, path);
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   const app = modulePath('apps/examples/auction/ledger.ts');
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
+  await net.init({ app, parameters: { viewTimeoutMs: 5_000 } });
   for (const name of names) {
     const config = net.config(name);
     const closed = { reading: 'closed', http: { ...config.http, names: ['localhost'] } };

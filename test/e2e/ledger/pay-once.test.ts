@@ -56,8 +56,8 @@ t.test('[FATE-10] [FATE-11] nobody who follows the guide pays twice', async (t) 
   const clock = new ShiftedClock(cwd);
   const options = { cwd, env: clock.env };
   saveGuideFiles(cwd);
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
-  await net.ok('keys', 'generate', 'user.key', '--unencrypted');
+  await net.init({ parameters: { viewTimeoutMs: 5_000 } });
+  await net.generateKey('user.key');
   const url = net.api('node-1');
   const reader = new LedgerClient({ genesis: readFileSync(join(cwd, 'net/genesis.json')), url, timeoutMs: 180_000 });
 

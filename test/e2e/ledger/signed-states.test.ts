@@ -40,7 +40,7 @@ t.test('what a member has signed stays true', async (t) => {
   const net = new EpochNet(t, testdir(t, { 'app.mjs': SOURCE }));
   const path = (name: string) => join(net.dir, 'net', name);
   const where = ['--network', 'net'];
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
+  await net.init({ parameters: { viewTimeoutMs: 5_000 } });
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   const lax = names.slice(1, 3);
   const start = (name: string) => net.start(name, '--app', 'app.mjs');

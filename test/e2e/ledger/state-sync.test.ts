@@ -54,7 +54,7 @@ t.test('[APP-8] a new member fetches a large state about once', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   const app = modulePath('test/support/ledgers/documents.ts');
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
+  await net.init({ parameters: { viewTimeoutMs: 5_000, checkpointInterval: 16 } });
   for (const name of names) {
     const file = join(net.dir, 'net', name, 'config.json');
     writeFileSync(file, JSON.stringify({ ...net.config(name), app, recorderMiB: 0 }));
@@ -105,7 +105,7 @@ t.test('[APP-8] a new member fetches a large state about once', async (t) => {
   t.notOk(existsSync(join(net.dir, 'net/node-4/data/app-download')));
 
   step(t, 'it becomes a member, and serves');
-  await net.ok('keys', 'generate', 'fifth.key', '--unencrypted');
+  await net.generateKey('fifth.key');
   await net.isClose('node-4', 'node-1');
   const { height } = await eventually('node-4 answers', () => net.status('node-4'));
   const key = ['--key', 'net/node-4/replica.key'];

@@ -18,7 +18,7 @@ t.setTimeout(0);
 
 t.test('the console of a network', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
+  await net.init({ parameters: { viewTimeoutMs: 5_000 } });
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
   for (const name of names) net.start(name);
   const browser = await launchBrowser();

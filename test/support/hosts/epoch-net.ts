@@ -1,10 +1,19 @@
-// A network of processes that join and leave over several epochs, driven only through the CLI and the HTTP API.
+// A network of processes that join and leave over several epochs. A test drives the nodes through the CLI and the HTTP
+// API. It prepares their files through functions, because each start of `synod` costs processor time.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import type { Test } from 'tap';
 import { z } from 'zod';
+import { resolveGenesisApp } from '../../../cli/genesis/app-option.ts';
+import { readControlFile, toWireOrder, writeControlFile } from '../../../cli/shared/control-file.ts';
+import { openKeyFile, resolvePublicKey, writeKeyFile } from '../../../cli/shared/key-files.ts';
+import { createLocalNetwork, type NetworkPlan } from '../../../cli/shared/network-files.ts';
+import { toHex } from '../../../crypto/bytes.ts';
+import { Authority } from '../../../keys/authority.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { membersMin } from '../../../protocol/base/modes.ts';
 import { addWitness, eventually } from '../eventually.ts';
 import { Program, type Run, synod as run } from '../program.ts';
 
@@ -37,6 +46,16 @@ export async function freePort(): Promise<number> {
   return address.port;
 }
 
+/** The options of `synod init`. Paths are relative to the directory of the test. */
+export interface InitOptions extends Partial<Pick<NetworkPlan, 'protocol' | 'parameters'>> {
+  /** Default: as few as the protocol needs. */
+  readonly replicas?: number;
+  /** A key file, or a public key in hex. Default: an open chain. */
+  readonly issuer?: string;
+  /** The module of the application. */
+  readonly app?: string;
+}
+
 /** Its files are in `net`, below `dir`; no process of it outlives the test. */
 export class EpochNet {
   readonly dir: string;
@@ -56,6 +75,35 @@ export class EpochNet {
     const ended = await this.synod(...args);
     if (ended.code !== 0) throw new Error(`synod ${args.join(' ')}: ${ended.code} ${ended.stdout}${ended.stderr}`);
     return ended;
+  };
+
+  /** Writes the files of a new network with unencrypted keys, as `synod init net` does. */
+  init = async ({ protocol = 'pbft', replicas, parameters = {}, issuer, app }: InitOptions = {}): Promise<void> => {
+    const issuerKey = issuer?.endsWith('.key') ? resolve(this.dir, issuer) : issuer;
+    const plan = {
+      directory: join(this.dir, 'net'),
+      name: 'local',
+      protocol,
+      parameters,
+      issuers: issuerKey === undefined ? undefined : [toHex(resolvePublicKey(issuerKey))],
+      app: await resolveGenesisApp({ app: app && resolve(this.dir, app) }),
+    };
+    await createLocalNetwork(plan, replicas ?? membersMin(protocol));
+  };
+
+  /** Writes a new unencrypted key, as `synod keys generate` does. */
+  generateKey = (file: string): Promise<void> => writeKeyFile(join(this.dir, file), SecretKey.generate(), null);
+
+  /** Adds the signatures of these operators' key files to a change. Unlike `synod change sign`, checks nothing. */
+  sign = async (file: string, operators: readonly string[]): Promise<void> => {
+    const control = readControlFile(join(this.dir, file));
+    const added = operators.map(async (keyFile) => {
+      const key = await openKeyFile(resolve(this.dir, keyFile), undefined);
+      const signature = await new Authority(key).signControl(control.body.chainId, control.digest);
+      return { operatorKey: key.publicKey, signature };
+    });
+    const signatures = [...control.signatures, ...(await Promise.all(added))];
+    await writeControlFile(join(this.dir, file), toWireOrder({ ...control, signatures }), true);
   };
 
   start = (name: string, ...more: string[]): void => {
@@ -113,19 +161,12 @@ export class EpochNet {
       return all.every((each) => each?.ready === true && each.epoch === epoch && each.node.observer !== true);
     });
 
-  /**
-   * Prepares a change of this replica's proven epoch, and returns the file. Each operator signs a copy, the copies are
-   * combined, and the joining replica signs last.
-   */
+  /** Prepares a change of this replica's proven epoch, and returns the file. The joining replica signs last. */
   change = async (by: string, operators: readonly string[], args: readonly string[], joining?: readonly string[]) => {
     const known = await this.known(by);
     const file = `change-${++this.#changes}`;
-    await this.ok(...args, ...known, '--out', `${file}.draft`);
-    const copies = operators.map(async (key, i) => {
-      await this.ok('change', 'sign', `${file}.draft`, '--key', key, ...known, '--out', `${file}.${i}`);
-      return `${file}.${i}`;
-    });
-    await this.ok('change', 'combine', ...(await Promise.all(copies)), '--out', file);
+    await this.ok(...args, ...known, '--out', file);
+    await this.sign(file, operators);
     if (joining !== undefined) await this.ok('change', 'member', 'promote', file, ...joining);
     return file;
   };

@@ -65,7 +65,7 @@ export class LedgerNet extends EpochNet {
     this.#port = await findFreePortRange('127.0.0.1', 18);
     mkdirSync(this.path('net'));
     writeFileSync(this.path('settings.json'), JSON.stringify(plan.settings));
-    await Promise.all(['issuer', ...MEMBERS].map((name) => ok('keys', 'generate', `${name}.key`, '--unencrypted')));
+    await Promise.all(['issuer', ...MEMBERS].map((name) => this.generateKey(`${name}.key`)));
     const each = (work: (name: string, index: number) => Promise<unknown>) => Promise.all(MEMBERS.map(work));
     await each(async (name, index) => {
       const party = ['--party', name, '--address', `ws://127.0.0.1:${this.#port + index}`, '--operator', `${name}.key`];
@@ -88,7 +88,7 @@ export class LedgerNet extends EpochNet {
   /** Starts an observer, `node-4` or `node-5`, with a new key that has a grant, and with no state. */
   async join(name: string): Promise<void> {
     mkdirSync(this.path('net', name));
-    await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unencrypted');
+    await this.generateKey(`net/${name}/replica.key`);
     const index = Number(name.at(-1));
     await this.ok('grant', 'add', `net/${name}/replica.key`, '--key', 'issuer.key', '--network', 'net/node-1');
     const at = (offset: number) => ({ host: '127.0.0.1', port: this.#port + offset });
