@@ -12,6 +12,7 @@ import { Parser, type Result } from 'tap-parser';
 import { PORTS } from '../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../daemon/process/project-files.ts';
 import { bundlePrograms } from './support/bundle.ts';
+import { longestFirst, readDurations, withMeasurements, writeDurations } from './support/durations.ts';
 import { isExpected, readSkips } from './support/skips.ts';
 import { type Suite, select, type TestFile, testFiles } from './support/suite.ts';
 
@@ -20,14 +21,16 @@ const usage = `Usage: npm test -- [options] [filter ...]
 Runs the checks and the short test files. With filters, runs all tests of what they name, in any suite.
 A filter is a file or a folder below test/, such as "keys", or else a part of a name.
 
-  --suite long       run the long files instead (npm run test:all)
-  --suite release    run the slow rest instead (npm run test:release also installs what they need)
-  --second-node N    the version of Node that both of these get through npx, or "none" (default: 20, or 24 under 20)
-  --list             print what would run, and end
-  --no-checks        leave out style and purity
-  --skips FILE       count a skipped test as a failure, unless this list expects it (CI uses .ci/skips)
-  --jobs N           files at the same time (default: 2, or 1 on a machine with one core)
-  --timeout SECONDS  for one file (default: 900; a file in the background gets six times that)
+  --suite long        run the long files instead (npm run test:all)
+  --suite wide        run the files of the wide run instead (npm run test:wide also installs what they need)
+  --suite release     run the slow rest instead (npm run test:release also installs what they need)
+  --second-node N     the version of Node that these suites get through npx, or "none" (default: 20, or 24 under 20)
+  --list              print what would run, and end
+  --no-checks         leave out style and purity
+  --record-durations  write the processor time of each file that passes to test/durations.json (only on Linux)
+  --skips FILE        count a skipped test as a failure, unless this list expects it (CI uses .ci/skips)
+  --jobs N            files at the same time (default: 2, or 1 on a machine with one core)
+  --timeout SECONDS   for one file (default: 900; a file in the background gets six times that)
 `;
 
 const root = projectPath('.');
@@ -74,7 +77,8 @@ async function main(): Promise<number> {
   const { filters, suite } = settings;
   const unknown = filters.find((filter) => select(all, filter).length === 0);
   if (unknown !== undefined) return giveUp(`No file below test/ matches "${unknown}".`);
-  const named = filters.length === 0 ? all : all.filter((file) => filters.some((f) => select(all, f).includes(file)));
+  const isNamed = (file: TestFile) => filters.length === 0 || filters.some((each) => select(all, each).includes(file));
+  const named = longestFirst(all.filter(isNamed), suite, readDurations());
   const files = named.filter(({ suites }) => suite === undefined || suites.includes(suite));
   const again = settings.secondNode === 'none' ? [] : named.filter(({ again }) => suite && again.includes(suite));
   if (files.length + again.length === 0)
@@ -92,12 +96,13 @@ async function main(): Promise<number> {
     testJob(file, process.execPath, Boolean(Reflect.get(process.features, 'typescript')), bundle),
   );
   const outcomes = await runAll([...(settings.checks ? checks() : []), ...first, ...second]);
+  if (settings.recordsDurations && suite !== undefined) recordDurations(suite, all, outcomes);
 
   const report = [...outcomes].flatMap(([{ name }, { failures }]) => failures.map((each) => `--- ${name}: ${each}`));
   if (report.length > 0) console.log(`\n${report.slice(0, failuresShownMax).join('\n\n')}`);
   if (report.length > failuresShownMax) console.log(`\n... and ${report.length - failuresShownMax} more failures`);
   if (suite === 'short')
-    console.log(`\nLeft out: ${all.length - files.length} slow files, for \`npm run test:all\` and \`test:release\`.`);
+    console.log(`\nLeft out: ${all.length - files.length} slow files. CONTRIBUTING.md has their commands.`);
   const sum = (key: 'tests' | 'passed' | 'processorSeconds', jobs = [...outcomes.keys()]) =>
     Math.round(jobs.reduce((total, job) => total + (outcomes.get(job)?.[key] ?? 0), 0));
   console.log(`\n${Math.round(process.uptime())} s${processorTime(sum('processorSeconds'))}`);
@@ -110,6 +115,13 @@ async function main(): Promise<number> {
 function giveUp(reason: string): number {
   console.log(`${reason}\n0 passed, 1 failed`);
   return 1;
+}
+
+function recordDurations(suite: Suite, all: readonly TestFile[], outcomes: ReadonlyMap<Job, Outcome>): void {
+  const measured = [...outcomes]
+    .filter(([, { failures, processorSeconds }]) => failures.length === 0 && processorSeconds > 0)
+    .map(([{ name }, { processorSeconds }]) => [name, processorSeconds] as const);
+  writeDurations(withMeasurements(readDurations(), suite, all, new Map(measured)));
 }
 
 /** Runs the jobs, and prints a line for each as it ends. */
@@ -154,8 +166,8 @@ const processorTime = (seconds: number) => (seconds > 0 ? `, ${seconds.toFixed(1
 function build(): number | undefined {
   const node = (args: readonly string[]) => spawnSync(process.execPath, args, { stdio: 'inherit' }).status ?? 1;
   const ownCode = () =>
-    ['test/run.ts', 'test/support/suite.ts', 'test/support/skips.ts', 'test/support/bundle.ts']
-      .map((path) => readFileSync(modulePath(path), 'utf8'))
+    ['run', 'support/suite', 'support/durations', 'support/skips', 'support/bundle']
+      .map((name) => readFileSync(modulePath(`test/${name}.ts`), 'utf8'))
       .join();
   const before = ownCode();
   if (node([projectPath('tools/setup.mjs'), '--build-only']) !== 0) return giveUp('The build failed.');
@@ -414,6 +426,7 @@ function readSettings() {
         list: { type: 'boolean', default: false },
         checks: { type: 'boolean', default: true },
         suite: { type: 'string' },
+        'record-durations': { type: 'boolean', default: false },
         'second-node': { type: 'string', default: process.version.startsWith('v20.') ? '24' : '20' },
         jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
         skips: { type: 'string' },
@@ -430,11 +443,15 @@ function readSettings() {
       process.exit(0);
     }
     const isSlow = values.suite !== undefined;
+    const suite = suiteOf(values.suite, positionals);
+    if (values['record-durations'] && suite === undefined)
+      throw new Error('--record-durations: a filter needs --suite');
     return {
       list: values.list,
       checks: values.checks && !isSlow,
       isSlow,
-      suite: suiteOf(values.suite, positionals),
+      suite,
+      recordsDurations: values['record-durations'],
       secondNode: values['second-node'],
       skips: values.skips === undefined ? null : readSkips(readFileSync(values.skips, 'utf8')),
       jobs,
@@ -450,8 +467,8 @@ function readSettings() {
 /** Returns undefined for filters without `--suite`: the files that they name then run whole. */
 function suiteOf(flag: string | undefined, filters: readonly string[]): Suite | undefined {
   if (flag === undefined) return filters.length === 0 ? 'short' : undefined;
-  if (flag === 'long' || flag === 'release') return flag;
-  throw new Error('--suite: long or release');
+  if (flag === 'long' || flag === 'wide' || flag === 'release') return flag;
+  throw new Error('--suite: long, wide or release');
 }
 
 process.exitCode = await main();

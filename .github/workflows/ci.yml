@@ -1,4 +1,4 @@
-# Runs all tests for every push to main and every pull request. The steps themselves are in .ci/run.
+# Runs the gate for every push to main and every pull request. The steps themselves are in .ci/run.
 name: CI
 
 on:
@@ -48,13 +48,8 @@ jobs:
           persist-credentials: false
       - name: Let git read the clone, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # .ci/run gets Helm, Compose, actionlint and Go with micromamba.
+      # .ci/run gets actionlint with micromamba.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - name: Keep geth and the ABCI programs between runs
-        uses: actions/cache@v4
-        with:
-          path: ~/.cache/synod/geth-*
-          key: ledgers-${{ hashFiles('.ci/ledgers') }}
       - run: .ci/run

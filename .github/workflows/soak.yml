@@ -1,5 +1,5 @@
 # Runs the simulator and the drill with fresh seeds every night, because the seeds of CI are fixed.
-# Also runs the slow tests that a landing leaves out.
+# Also runs the tests that the gate leaves out: the wide run, and the slow tests of a release.
 # The log of a failed run has the command that replays each failure.
 name: Nightly soak
 
@@ -50,7 +50,11 @@ jobs:
           name: drill-logs
           path: /tmp/synod-drills-*/*.log
 
-  release-tests:
+  tests:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [wide, release]
     runs-on: ubuntu-latest
     # .ci/run ends by itself before this.
     timeout-minutes: 180
@@ -74,4 +78,4 @@ jobs:
         with:
           path: ~/.cache/synod/geth-*
           key: ledgers-${{ hashFiles('.ci/ledgers') }}
-      - run: npm run test:release
+      - run: .ci/run --${{ matrix.suite }}

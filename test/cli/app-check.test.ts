@@ -1,6 +1,6 @@
 // `synod app check` finds planted bugs, and passes correct ledgers. Also the other tools of an author:
 // the log of a failure, and `dev --watch`.
-// Suite: long, 60 s.
+// Suite: wide.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

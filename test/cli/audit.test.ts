@@ -1,6 +1,6 @@
 // Tests `synod audit forks`, `synod audit evidence` and evidence in `synod verify`: which members they accuse after
 // more than f keys forge a fork. Also, a real replica sees a member sign two votes.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

@@ -1,5 +1,5 @@
 // Daily backups of a log with segments: what they link, what they check again, and what they refuse.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import { cpSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // The command line, as a user meets it: real processes, their output and their exit codes.
-// Suite: long, 90 s.
+// Suite: wide.
 
 import {
   chmodSync,

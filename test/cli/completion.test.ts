@@ -1,5 +1,5 @@
 // Completion, by typing Tab into a real bash. A stand-in for `synod` prints the line that the shell has completed.
-// Suite: long, 4 s.
+// Suite: wide.
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';

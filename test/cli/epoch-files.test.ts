@@ -1,6 +1,6 @@
 // Tests epoch changes as operators handle them: change files, the plan and the command line.
 // Also tests `synod verify` on later epochs.
-// Suite: long, 60 s.
+// Suite: wide.
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';

@@ -1,5 +1,5 @@
 // The folder of a node that has obeyed a forged change, as release 0.4.0 leaves it: `start` and `doctor`.
-// Suite: long, 20 s.
+// Suite: long.
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

@@ -1,5 +1,5 @@
 // Hosts as they are: files from Windows, sudo, the volumes of a pod, IPv6, and volumes that come late.
-// Suite: long, 15 s.
+// Suite: wide.
 
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,6 +1,6 @@
 // Large answers of an HTTP API: junk costs its reader little memory, and a true history still arrives (WIRE-54).
 // long-history.test.ts has the full sizes.
-// Suite: long, 15 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';

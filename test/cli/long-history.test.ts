@@ -1,5 +1,5 @@
 // The commands read every file of a history with more than 64 MiB of epoch proofs, and still refuse junk early.
-// Suite: long, split, 10 s.
+// Suite: wide, split.
 
 import { once } from 'node:events';
 import { copyFileSync, writeFileSync } from 'node:fs';
@@ -60,7 +60,7 @@ async function startObserver(test: Test, cwd: string): Promise<string> {
   return url;
 }
 
-if (runsIn('long')) {
+if (runsIn('wide')) {
   t.test('WIRE-54: an endless file of epochs is refused after 16 MiB, also if it repeats a valid proof', async (t) => {
     const world = new EpochWorld();
     world.end({ changes: [set('heartbeatMs', 77)], by });

@@ -1,5 +1,5 @@
 // The commands refuse a node's folder from an earlier release by name, and change nothing in it.
-// Suite: long, every Node, 8 s.
+// Suite: long, every Node.
 
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // `synod recover draft` reads each certificate by the protocol of its own epoch.
-// Suite: long, every Node, 5 s.
+// Suite: wide, every Node.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

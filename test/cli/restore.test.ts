@@ -1,6 +1,6 @@
 // `synod restore --history` and `backup --check` on hand-made backups:
 // another member's folder proves nothing by itself.
-// Suite: long, every Node, 10 s.
+// Suite: long, every Node.
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // The one way to say where, for every command in the program's tree. test/e2e/node-folder.test.ts has running nodes.
-// Suite: long, 25 s.
+// Suite: wide.
 
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

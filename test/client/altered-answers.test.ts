@@ -1,6 +1,6 @@
 // [PRF-6] A node alters each field of each answer of the HTTP API in turn, before and after true answers have filled
 // the caches. Every proof that a ledger's user or the explorer gets must verify offline.
-// Suite: split, 15 s.
+// Suite: long, split.
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';

@@ -1,6 +1,6 @@
 // [PRF-6] A node alters each field of each message of the client API in turn, before and after true messages have
 // filled the caches. The SDK and an observer must still get their results, and hand on only true bytes.
-// Suite: split, 20 s.
+// Suite: long, split.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // Tests the client SDK against fake replicas with real sockets, handshakes, keys and certificates. Each lying replica
 // is an honest one with one answer replaced.
-// Suite: long, every Node, 10 s.
+// Suite: long, every Node.
 
 import t from 'tap';
 import { BundleReceipt, ClientError, connect, Receipt, verifyReceiptFile } from '../../client/index.ts';

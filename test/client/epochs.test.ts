@@ -1,6 +1,6 @@
 // The client across membership changes: it fetches epoch proofs from any node, rejects false ones, and continues with
 // the next members. Receipts and streams cross epochs too.
-// Suite: long, every Node, 10 s.
+// Suite: long, every Node.
 
 import t from 'tap';
 import { type Client, ClientError, connect, verifyReceiptFile } from '../../client/index.ts';

@@ -1,5 +1,5 @@
 // The rules behind a transaction's fate, with a real ledger and without a network. SYNOD_SEED repeats the simulation.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';

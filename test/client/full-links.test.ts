@@ -1,6 +1,6 @@
 // Tests the SDK on full links:
 // its window and its choice of members against models, and the whole client against fake replicas.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import t from 'tap';
 import type { Client } from '../../client/index.ts';

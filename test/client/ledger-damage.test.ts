@@ -1,5 +1,5 @@
 // Damage to a ledger's file, and outcomes from sources that lie. SYNOD_FLIPS sets the number of random flips.
-// Suite: long, every Node, 10 s.
+// Suite: long, every Node.
 
 import assert from 'node:assert/strict';
 import { hash as sha } from 'node:crypto';

@@ -1,5 +1,5 @@
 // The parts that ledgers share, and the rules of the examples.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // `Ledger` and its state on disk:
 // outcomes and their proofs, copies, timers, limits, faults, scans, and states of another format.
-// Suite: long, every Node, no build, 7 s.
+// Suite: long, every Node, no build.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';

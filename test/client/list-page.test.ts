@@ -1,5 +1,5 @@
 // Pages of lists: a stored state against a model, lies of a node, forged snapshots, and lost rows.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync } from 'node:fs';

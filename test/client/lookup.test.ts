@@ -1,5 +1,5 @@
 // Lookups of host names: a dead name delays no other name, and the settings of the system still count.
-// Suite: long, every Node, no build, 12 s.
+// Suite: long, every Node, no build.
 
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';

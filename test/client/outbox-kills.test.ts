@@ -1,5 +1,5 @@
 // Kills processes that share an outbox, before and after each of their writes.
-// Suite: long, 15 s.
+// Suite: long.
 
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { serialize } from 'node:v8';

@@ -1,5 +1,5 @@
 // The published vectors of proofs, for the SDK and for the example in Python; and the kinds that only the SDK knows.
-// Suite: long, 10 s.
+// Suite: long.
 
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';

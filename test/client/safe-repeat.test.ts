@@ -1,6 +1,6 @@
 // The check of a repeat against its first attempt, with a real ledger and without a network.
 // SYNOD_SEED repeats the simulation.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import assert from 'node:assert/strict';
 import t from 'tap';

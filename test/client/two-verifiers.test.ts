@@ -1,6 +1,6 @@
 // Compares the SDK's verifier with the example in Python, on generated proofs and on changes of each of their parts.
 // Both must refuse a file, or report the same facts. And no file with a changed or added field may pass.
-// Suite: long, background, 15 s.
+// Suite: long, background.
 
 import { readFileSync } from 'node:fs';
 import fc from 'fast-check';

@@ -1,5 +1,5 @@
 // Hex and base64 must accept the same texts with the codecs of Node, with those of a browser, and with none.
-// Suite: long, 5 s.
+// Suite: long.
 
 import { runInNewContext } from 'node:vm';
 import { buildSync } from 'esbuild';

@@ -1,6 +1,6 @@
 // crypto/: every published Ed25519 edge case on both implementations, SHA-2, Merkle trees against the definitions of
 // RFC 9162 written out naively, notes, base64 and UTF-8, encryption.
-// Suite: long, every Node, no build, 20 s.
+// Suite: long, every Node, no build.
 
 import {
   createHash,

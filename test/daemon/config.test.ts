@@ -1,5 +1,5 @@
 // The JSON Schema that a config names in `$schema` lies beside the config, and agrees with the node.
-// Suite: long, every Node, no build, 4 s.
+// Suite: long, every Node, no build.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

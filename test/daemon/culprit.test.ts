@@ -1,5 +1,5 @@
 // Skipped transactions in an application's real process, and how a node finds the transaction at which that fails.
-// Suite: long, 15 s.
+// Suite: long.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

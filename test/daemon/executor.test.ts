@@ -1,5 +1,5 @@
 // The executor with a real application, on a log and with peers that fail.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

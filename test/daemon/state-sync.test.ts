@@ -1,5 +1,5 @@
 // State sync from honest sources and from liars, with real states and simulated connections and time.
-// Suite: long, 10 s.
+// Suite: long.
 
 import { mkdtempSync, readdirSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // How one node gets a quorum's statements from scripted members, on real sockets. The tests count connections,
 // questions and signature checks.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import t, { type Test } from 'tap';
 import { type StateStatement, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';

@@ -1,5 +1,5 @@
 // How the EVM driver chooses a block's transactions. A model of geth judges here; e2e/drivers has the real one.
-// Suite: long, background, 30 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { encodeDoneMessage, QUEUE } from '../../apps/drivers/evm/backlog.ts';

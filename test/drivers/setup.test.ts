@@ -1,5 +1,5 @@
 // The options and settings of the drivers, and what the commands say about wrong ones. No real program runs here.
-// Suite: long, every Node, 4 s.
+// Suite: long, every Node.
 
 import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';

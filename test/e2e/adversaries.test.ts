@@ -4,7 +4,7 @@
 // bounds are asserted in virtual time (adversary.test.ts).
 //
 // REAL_ONLY=silent one of them; REAL_KEEP=1 keeps files and logs.
-// Suite: long, split, 80 s.
+// Suite: long, split.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect as connectSocket } from 'node:net';

@@ -1,6 +1,6 @@
 // Runs the benchmarks `links`, `users` and `distance` at tiny sizes, and draws their results. A slow machine cannot
 // break the bounds that are asserted.
-// Suite: release, 60 s.
+// Suite: release.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -4,7 +4,7 @@
 //
 // CHAOS_SEED=7 one seed instead of the fixed ones; CHAOS_SECONDS=300 of faults for each seed; CHAOS_PART=faults, damage
 // or memory, one of them; CHAOS_KEEP=1 keeps files and logs.
-// Suite: long, split, 70 s.
+// Suite: long, split.
 
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // Real nodes whose clocks are wrong by an hour: first all of them, and then one member and an observer.
 // No assertion depends on timing.
-// Suite: long, 30 s.
+// Suite: wide.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

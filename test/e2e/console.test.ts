@@ -1,5 +1,5 @@
 // `synod console` watches one real network through a change of epoch and several outages.
-// Suite: long, 30 s.
+// Suite: wide.
 
 import t from 'tap';
 import type { NetworkOverview, Update } from '../../daemon/inspect/reports/feed.ts';

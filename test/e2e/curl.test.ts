@@ -1,6 +1,6 @@
 // Runs the examples of the HTTP and wire references with curl, and compares the answers with the recorded ones.
 // With SYNOD_RECORD=1, it first records the answers anew (references/examples.ts).
-// Suite: long, 20 s.
+// Suite: wide.
 
 import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';

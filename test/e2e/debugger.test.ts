@@ -1,5 +1,5 @@
 // Attaches to the debuggers of real processes, as an editor does. signals.test.ts tests who gets no debugger.
-// Suite: long, every Node, no build, 25 s.
+// Suite: wide, every Node, no build.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
 // The ordering service on real networks: Deliver under every protocol, and `synod observe`.
-// Suite: long, split, 30 s.
+// Suite: wide, split.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // Outages in front of the nodes and behind them, and a node that cannot start.
-// Suite: long, split, 50 s.
+// Suite: wide, split.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // A22 with real replicas: a write to the sign-state or the log fails under load. The process exits with its code, and
 // every vote that it sent is on its disk. The replica returns once there is space.
-// Suite: long, split, every Node, 30 s.
+// Suite: wide, split, every Node.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

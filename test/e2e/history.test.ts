@@ -1,6 +1,6 @@
 // An archive of a permissioned chain is away while the others prune, with real processes. It keeps its blocks, names
 // its gap, and fills the gap when a node with the blocks returns.
-// Suite: long, 25 s.
+// Suite: wide.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

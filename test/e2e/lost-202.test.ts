@@ -1,5 +1,5 @@
 // A node answers 202 while the network has no quorum, and is then killed. Real processes, without an application.
-// Suite: long, 20 s.
+// Suite: wide.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

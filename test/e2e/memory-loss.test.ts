@@ -1,5 +1,5 @@
 // Replicas lose their memory of votes, one at a time, so that the network survives. Uses real processes.
-// Suite: long, 50 s.
+// Suite: wide.
 
 import { readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // One real network goes through a change, a second process and outages.
 // The commands, logs, alerts and the board must name the right member.
-// Suite: long, 45 s.
+// Suite: wide.
 
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

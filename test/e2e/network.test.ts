@@ -1,6 +1,6 @@
 // End to end with real processes, sockets and disks: the demo as `npm start` runs it, and a network on this machine
 // under every command that talks to one. Nothing may be left behind: no process, no directory.
-// Suite: long, 170 s.
+// Suite: wide.
 
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';

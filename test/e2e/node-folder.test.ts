@@ -1,5 +1,5 @@
 // An operator's day in one node's folder, on a permissioned chain: no command is told where the network is.
-// Suite: long, 30 s.
+// Suite: wide.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

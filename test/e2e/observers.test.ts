@@ -1,6 +1,6 @@
 // Four members of a permissioned chain hide behind two observers. After the setup, users know only the observers'
 // addresses.
-// Suite: long, 45 s.
+// Suite: long.
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';

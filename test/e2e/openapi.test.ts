@@ -1,6 +1,6 @@
 // Holds the answers of a real network against openapi.json, and its checkpoint against the C2SP texts.
 // For a new route, add a line to `answers`, or call `described` in a test of its own above the last one.
-// Suite: long, 20 s.
+// Suite: wide.
 
 import { createHash, createPublicKey, verify } from 'node:crypto';
 import { readFileSync } from 'node:fs';

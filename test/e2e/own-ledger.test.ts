@@ -1,6 +1,6 @@
 // Builds the three ledgers of docs/learn/own-ledger.md with the lesson's commands, and runs them through crashes, a
 // lying primary and a change of members. Their generated clients also read every answer of openapi.test.ts.
-// Suite: release, alone, 300 s.
+// Suite: release, alone.
 
 import { spawnSync } from 'node:child_process';
 import { createPrivateKey, randomInt, sign } from 'node:crypto';

@@ -1,5 +1,5 @@
 // The life of a ledger's own observer on a permissioned chain: its grant, its diagnosis, a restore, tokens and TLS.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

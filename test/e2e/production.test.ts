@@ -1,6 +1,6 @@
 // Runs every command of docs/learn/production.md, in the page's order, on a host of the drill with a real systemd.
 // If the page shows the output of a block, that block only reads, and is repeated until it prints that output.
-// Suite: release, alone, 150 s.
+// Suite: release, alone.
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

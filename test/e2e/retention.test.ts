@@ -1,5 +1,5 @@
 // A node deletes blocks only if its operator has chosen that, or warns. Real processes show how much history they keep.
-// Suite: long, 15 s.
+// Suite: wide.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

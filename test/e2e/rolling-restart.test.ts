@@ -1,6 +1,6 @@
 // A rolling restart of a real network, always the leader first, as in an upgrade. On SIGTERM each leader transfers
 // leadership before it exits. No replica times out, and all submitted transactions are ordered.
-// Suite: long, split, 25 s.
+// Suite: wide, split.
 
 import t from 'tap';
 import type { Protocol } from '../../protocol/base/modes.ts';

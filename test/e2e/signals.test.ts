@@ -1,6 +1,6 @@
 // Tests with real processes how a replica handles signals, that no signal exposes its keys,
 // and which keys it refuses at startup.
-// Suite: long, every Node, no build, 30 s.
+// Suite: wide, every Node, no build.
 
 import { execFileSync } from 'node:child_process';
 import { closeSync, constants as FILE, openSync, readdirSync, readFileSync, readSync, writeFileSync } from 'node:fs';

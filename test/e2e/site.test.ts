@@ -1,6 +1,6 @@
 // Builds the documentation site, and reads it in Chromium: its links, its search, and its pages on a phone.
 // With SYNOD_SCREENSHOTS=DIR, the test keeps screenshots.
-// Suite: release, 120 s.
+// Suite: release.
 
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';

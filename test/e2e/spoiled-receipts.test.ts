@@ -1,6 +1,6 @@
 // Four real members, and one of them spoils the certificates in its receipts. The SDK hands on none of those.
 // An SDK up to 0.5.0 did, so the test also follows each remedy for the files that such an SDK has saved.
-// Suite: long, 20 s.
+// Suite: long.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Real readers catch up over a thin and far link, with the default parameters. Each reader has a link of its own, which
 // its connections to all members share.
 // The wide run uses a small backlog on a link that is just too thin for `withholdMs`.
-// Suite: split, 25 s.
+// Suite: wide, split.
 
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';

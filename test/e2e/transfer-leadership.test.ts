@@ -1,5 +1,5 @@
 // `synod node transfer-leadership` against real replicas.
-// Suite: long, 20 s.
+// Suite: wide.
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // This build continues the networks of every release, and reads their keys, backups and proofs.
 // The release tests also plant a change in each format, and see that it is noticed.
-// Suite: long, split, 40 s.
+// Suite: long, split.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // This build keeps the API, the layouts and the proofs of every release. A failure here breaks somebody's network:
 // change the code, and never the fixture.
-// Suite: long, every Node, 10 s.
+// Suite: long, every Node.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Holds the health status against what simulated clients really got, with true reports and with f false ones.
 // SEEDS=500 runs more seeds, and SEED=7,9 only those. LIES=24 tries each lie in each run.
 // VERBOSE=1 prints the headings of a run that fails, and LIST=1 prints one line for each finding.
-// Suite: long, background, 10 s.
+// Suite: long, background.
 
 import t from 'tap';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';

@@ -1,6 +1,6 @@
 // `synod why` in crash-fault mode: the states of why.test.ts in every protocol, in virtual time. The diagnosis must
 // name exactly the injected faults, and must not blame a healthy disk.
-// Suite: long, 15 s.
+// Suite: long.
 
 import t from 'tap';
 import type { Cluster } from '../../lab/sim/world/cluster.ts';

@@ -1,6 +1,6 @@
 // `synod why` counts the members that vote, not those that answer. Tests withheld votes, quarantine, a wrong clock and
 // a primary that proposes two blocks, in virtual time. The diagnosis must name exactly the injected faults.
-// Suite: long, background, 10 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { SimClient } from '../../lab/sim/users/clients.ts';

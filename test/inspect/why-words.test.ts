@@ -1,6 +1,6 @@
 // Tests every sentence of `synod why` and `synod why`, and the answers of /v1/explain. Also runs both commands
 // against HTTP APIs that lie, are slow, or are unreachable. why.test.ts creates the stalled states.
-// Suite: long, 10 s.
+// Suite: long.
 
 import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';

@@ -1,6 +1,6 @@
 // Tests `synod why` and `synod why` without sockets. Every stalled state is created on a whole cluster in virtual
 // time. The diagnosis must name exactly the injected faults. why-words.test.ts tests the sentences and the commands.
-// Suite: long, background, 10 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';

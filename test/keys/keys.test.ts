@@ -1,5 +1,5 @@
 // Secret keys and their files: who can read them, and what they sign.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import { readdirSync } from 'node:fs';
 import { chmod, copyFile, readFile, stat, writeFile } from 'node:fs/promises';

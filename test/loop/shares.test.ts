@@ -1,7 +1,7 @@
 // No kind of message lets a member take more than its share of the loop, and needed work never waits. The core, the
 // inbox and the signatures are real.
 // The clock moves only when the test says so: by a fixed time for each signature check, and for work in the core.
-// Suite: long, background, 7 s.
+// Suite: long, background.
 
 import { EventEmitter } from 'node:events';
 import { Socket } from 'node:net';

@@ -1,5 +1,5 @@
 // Runs the commands that the README and the demo print, against the demo's network.
-// Suite: long, every Node, 30 s.
+// Suite: long, every Node.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

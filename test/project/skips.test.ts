@@ -1,5 +1,5 @@
 // CI fails if a test is skipped, unless `.ci/skips` expects that on this machine.
-// Suite: long, 8 s.
+// Suite: long.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // The tools that a Node developer uses without reading our documents work in a clone.
-// Suite: long, every Node, 10 s.
+// Suite: long, every Node.
 
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';

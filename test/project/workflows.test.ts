@@ -1,5 +1,5 @@
 // Checks the workflows for GitHub without running them.
-// Suite: long, 1 s.
+// Suite: long.
 
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // Z3 checks the proofs of docs/explain/proof.md, refutes each planted mistake,
 // and finds runs that show that the models are not empty.
-// Suite: long, 35 s.
+// Suite: long.
 
 import t from 'tap';
 import { testdir } from '../support/testdir.ts';

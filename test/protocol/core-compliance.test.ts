@@ -1,6 +1,6 @@
 // Scenarios that every protocol must pass, on whole clusters in virtual time.
 // The list of protocols comes from base/modes.ts.
-// Suite: long, 15 s.
+// Suite: long.
 
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // The bounds of progress (SECURITY.md) against known attacks, and the search that looks for unknown ones.
 // Replay an attack with `npm run sim -- --attack JSON`.
-// Suite: long, split, background, 40 s.
+// Suite: long, split, background.
 
 import t from 'tap';
 import { Random } from '../../lab/sim/random.ts';

@@ -1,6 +1,6 @@
 // Each step of the course shows what it says, each question has one right choice, no term comes before its chapter,
 // and the levels can be won as they claim. models.test.ts checks the rules of the papers' models.
-// Suite: long, background, 10 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { CHAPTERS, type CourseStep, type RealStep } from '../../lab/course/page/course.ts';

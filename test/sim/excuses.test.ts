@@ -1,5 +1,5 @@
 // Tests the judge: no excuse hides the planted fault beside it, and a faulty member's trouble excuses nothing.
-// Suite: long, split, background, 20 s.
+// Suite: long, split, background.
 
 import t from 'tap';
 import { addCoverage, describeCoverage, emptyCoverage } from '../../lab/sim/checks/coverage.ts';

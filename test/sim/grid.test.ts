@@ -1,5 +1,5 @@
 // Corners of the honest grid. `npm run sim -- --grid` runs all cells, and `npm run sim -- --cell NAME` replays one.
-// Suite: long, split, background, 50 s.
+// Suite: long, split, background.
 
 import t from 'tap';
 import { CELLS, nameOfCell, tryCell } from '../../lab/sim/search/grid.ts';

@@ -1,5 +1,5 @@
 // The insider finds planted bugs of authority and of replays by itself, in the search and in the seeds.
-// Suite: long, split, background, 20 s.
+// Suite: long, split, background.
 
 import t from 'tap';
 import { drawPlan } from '../../lab/sim/plan.ts';

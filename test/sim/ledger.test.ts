@@ -1,5 +1,5 @@
 // The simulator's ledger: seeds in both modes, and planted bugs in the decision which states a member signs.
-// Suite: long, 10 s.
+// Suite: long.
 
 import t from 'tap';
 import { CheckFailure, type CheckName } from '../../lab/sim/failure.ts';

@@ -1,6 +1,6 @@
 // Each condition of lab/sim/checks/model-checks.ts refuses a history that breaks it, and accepts the nearest one that
 // does not. The same check catches bugs in the real core, here and in test/support/planted/pbft.ts.
-// Suite: long, 6 s.
+// Suite: long.
 
 import t from 'tap';
 import { native } from '../../crypto/native.ts';

@@ -1,6 +1,6 @@
 // The models of the papers follow the papers' rules: under random faults they never fork, and with one rule broken they
 // do. The exercises are other ones than the course shows.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t, { type Test } from 'tap';
 import type { Model } from '../../lab/course/play/model.ts';

@@ -1,5 +1,5 @@
 // Whole networks on limited uplinks: overload makes a queue, and never a collapse.
-// Suite: long, 15 s.
+// Suite: long.
 
 import t from 'tap';
 import { EventQueue } from '../../lab/sim/world/timeline.ts';

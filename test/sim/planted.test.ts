@@ -1,5 +1,5 @@
 // Tests the simulator's checks: seeded runs must catch each bug that is planted in a protocol.
-// Suite: release, background, 250 s.
+// Suite: release, background.
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';

@@ -1,5 +1,5 @@
 // The promises that the simulator tries after every run, and the faults around the core. Each catches a planted bug.
-// Suite: long, split, background, 15 s.
+// Suite: long, split, background.
 
 import t from 'tap';
 import { native } from '../../crypto/native.ts';

@@ -1,6 +1,6 @@
 // The simulator runs the daemon's decision of a node's role (daemon/loop/role.ts), so it must find bugs there.
 // Each planted bug hides one fact from the decision, as a lost condition would.
-// Suite: long, background, 10 s.
+// Suite: long, background.
 
 import t, { type Test } from 'tap';
 import { nextRole, type Role, type RoleFacts } from '../../daemon/loop/role.ts';

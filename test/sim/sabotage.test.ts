@@ -1,5 +1,5 @@
 // Sabotage of the untrusted parts (lab/sim/faults/sabotage.ts) breaks nothing, unless a trusted check is missing.
-// Suite: long, split, background, 15 s.
+// Suite: long, split, background.
 
 import t from 'tap';
 import { describeFault } from '../../lab/sim/faults/faults.ts';

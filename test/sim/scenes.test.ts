@@ -1,5 +1,5 @@
 // Each scene of the playground shows what it claims, under each protocol. One stolen key never forks PBFT, and two do.
-// Suite: long, 20 s.
+// Suite: long.
 
 import t, { type Test } from 'tap';
 import { healthStatusOf, safetyOf } from '../../lab/course/page/reading.ts';

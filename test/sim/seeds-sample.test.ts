@@ -1,5 +1,4 @@
 // A few short simulated runs of each protocol. seeds.test.ts has the long runs.
-// Suite: short, 10 s.
 
 import t from 'tap';
 import { simulate } from '../../lab/sim/run.ts';

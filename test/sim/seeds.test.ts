@@ -1,6 +1,6 @@
 // Seeded simulator runs (docs/explain/simulator.md) on all cores: whole clusters under all kinds of faults.
 // Replay a failing seed with the printed command or with SEED=n. SEEDS=5000 runs more seeds.
-// Suite: long, split, background, 80 s.
+// Suite: long, split, background.
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';

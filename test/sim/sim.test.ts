@@ -1,5 +1,5 @@
 // Tests the simulator itself: determinism, that the checks catch bugs, the shrinking of failures, and the command line.
-// Suite: release, background, 160 s.
+// Suite: release, background.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

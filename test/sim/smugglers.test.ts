@@ -1,5 +1,5 @@
 // Members and clients that lie about batches neither get an honest primary replaced, nor stop the other users.
-// Suite: long, 10 s.
+// Suite: long.
 
 import t from 'tap';
 import { type Smuggling, smuggle } from '../../lab/sim/faults/smuggler.ts';

@@ -1,5 +1,5 @@
 // A run of `npm run sim` that is killed has already printed its failures, each with the command that replays it.
-// Suite: release, 15 s.
+// Suite: release.
 
 import t from 'tap';
 import { modulePath, moduleUrl } from '../../daemon/process/project-files.ts';

@@ -1,5 +1,4 @@
 // The offline client of the simulator (lab/sim/checks/stored-logs.ts) refuses a bad log without help from other checks.
-// Suite: short, 3 s.
 
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';

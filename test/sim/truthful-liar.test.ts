@@ -1,5 +1,5 @@
 // A member catches up from a peer that sends only true blocks, in each of its worst shapes.
-// Suite: long, background, 10 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { type AnswerShape, reshapeIn, SHAPES } from '../../lab/sim/faults/truthful-liar.ts';

@@ -1,6 +1,6 @@
 // Tests storage/bulk.ts, which keeps bodies in separate files, over each disk engine. Covers the common store suite,
 // damaged files, killed processes, and the creation and deletion of files.
-// Suite: long, every Node, 30 s.
+// Suite: long, every Node.
 
 import { mkdtemp, open, readdir, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

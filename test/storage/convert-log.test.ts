@@ -1,5 +1,5 @@
 // storage/convert.ts and `synod node convert-log`, on real files.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync, truncateSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // Damage to the real files of both engines: what the scrubber finds, and what a new log gets from them.
-// Suite: long, every Node, 30 s.
+// Suite: long, every Node.
 
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

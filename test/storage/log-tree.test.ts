@@ -1,6 +1,6 @@
 // Tests proofs of a block's inclusion in an ended epoch, built from a mostly pruned tree,
 // and the log that stores the data for them.
-// Suite: long, every Node, 15 s.
+// Suite: long, every Node.
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

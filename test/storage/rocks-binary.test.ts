@@ -1,6 +1,6 @@
 // The patch of RocksDB's binary, and the choice of an engine if the binary is missing, unknown or unable to load.
 // A process loads one binary for good, so each case runs in its own process.
-// Suite: long, every Node, no build, 10 s.
+// Suite: long, every Node, no build.
 
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // Segments under a kill, a power cut or a full disk at every step, and with damaged or hostile files.
-// Suite: long, 60 s.
+// Suite: long.
 
 import { ok } from 'node:assert';
 import { cpSync, promises, readdirSync, readFileSync } from 'node:fs';

@@ -1,7 +1,7 @@
 // Runs all users of a log at once, on a volume with random delays, errors, damage and crashes. Every answer must be
 // true, and the log must be whole and small in the end. A delay is a number of turns of the event loop, so a seed
 // repeats its run. `node test/storage/segment-races.test.ts FIRST LAST` runs other seeds.
-// Suite: long, every Node, 20 s.
+// Suite: long, every Node.
 
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
 import { setImmediate as nextTurn } from 'node:timers/promises';

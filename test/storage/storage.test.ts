@@ -1,6 +1,6 @@
 // Tests storage/. Runs the compliance suite on RocksDB and LevelDB. Injects disk failures, in memory and with real
 // files and killed processes. Compares random histories with crashes against a model.
-// Suite: long, every Node, no build, 45 s.
+// Suite: long, every Node, no build.
 
 import { chmod, mkdir, mkdtemp, open, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

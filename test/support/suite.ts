@@ -1,13 +1,17 @@
 // Reads when a test file runs, from its name and from the `Suite:` line of its header. CONTRIBUTING.md lists the marks.
 //
-// There are three suites, and together they run every test. `short` is `npm test`. `long` is `npm run test:all`, and
-// each landing runs both. `release` is the slow rest. A file belongs to one suite, unless it has the mark `split`: such
-// a file runs in `long` and in `release`, and asks `runsIn` or `casesOf` for its part.
+// There are four suites, and together they run every test:
+//   short     `npm test`
+//   long      `npm run test:all`. The gate, `.ci/run`, runs `short` and `long` for each landing.
+//   wide      the wide run: most tests on real processes. It runs every night, and before an issue is resolved.
+//   release   the slow rest
+// A file belongs to one suite, unless it has the mark `split`. Such a file also runs in `release`, and asks `runsIn` or
+// `casesOf` for its part.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { projectPath } from '../../daemon/process/project-files.ts';
 
-export type Suite = 'short' | 'long' | 'release';
+export type Suite = 'short' | 'long' | 'wide' | 'release';
 
 export interface TestFile {
   /** The path below test/, without `.test.ts`. */
@@ -23,22 +27,19 @@ export interface TestFile {
   readonly noBuild: boolean;
   /** True if the mutation tool uses the file, whatever its folder. */
   readonly mutants: boolean;
-  /** A rough duration, used only to start the longest files first. */
-  readonly seconds: number;
 }
 
 /** The product's code in these folders has no sockets, disks or processes, so the version of Node matters little. */
 const pureFolders = /^(inspect|loop|protocol|sim|web-ui)\//;
 
-const knownMark = /^(short|long|release|split|background|alone|every Node|no build|mutants|\d+ s)$/;
+const knownMark = /^(short|long|wide|release|split|background|alone|every Node|no build|mutants)$/;
 
-/** Returns all test files, the longest first, so that no core waits for a long file at the end. */
+/** Returns all test files, in the order of their names. */
 export function testFiles(): TestFile[] {
   return readdirSync(projectPath('test'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.test.ts'))
     .sort()
-    .map((file) => readMarks(file.slice(0, -'.test.ts'.length), readFileSync(projectPath(`test/${file}`), 'utf8')))
-    .sort((a, b) => b.seconds - a.seconds);
+    .map((file) => readMarks(file.slice(0, -'.test.ts'.length), readFileSync(projectPath(`test/${file}`), 'utf8')));
 }
 
 /** @throws if the header has an unknown mark */
@@ -56,14 +57,13 @@ export function readMarks(name: string, source: string): TestFile {
     again: secondSuitesOf(name, marks, suites),
     noBuild: marks.includes('no build'),
     mutants: marks.includes('mutants'),
-    seconds: Number.parseInt(marks.find((mark) => mark.endsWith(' s')) ?? '0', 10),
   };
 }
 
 function suitesOf(name: string, marks: readonly string[]): Suite[] {
-  if (marks.includes('split')) return ['long', 'release'];
-  const marked = (['release', 'long', 'short'] as const).find((suite) => marks.includes(suite));
-  return [marked ?? (name.startsWith('e2e/') ? 'long' : 'short')];
+  const marked = (['release', 'wide', 'long', 'short'] as const).find((suite) => marks.includes(suite));
+  const suite = marked ?? (name.startsWith('e2e/') ? 'wide' : 'short');
+  return marks.includes('split') ? [suite, 'release'] : [suite];
 }
 
 /** The engines are native code, so each landing repeats the tests of storage. A release repeats the others. */
@@ -76,10 +76,12 @@ function secondSuitesOf(name: string, marks: readonly string[], suites: readonly
 export const runsIn = (suite: Suite): boolean => (process.env.SYNOD_TEST_SUITE ?? suite) === suite;
 
 /**
- * For a file with the mark `split`: returns the cases that run now. Each landing runs `often`, and a release the rest.
+ * For a file with the mark `split`: returns the cases that run now.
+ * The file's own suite runs `often`, and a release runs the rest.
  */
 export function casesOf<Case>(all: readonly Case[], often: readonly NoInfer<Case>[]): Case[] {
-  return all.filter((each) => runsIn(often.includes(each) ? 'long' : 'release'));
+  const suite = process.env.SYNOD_TEST_SUITE;
+  return all.filter((each) => suite === undefined || often.includes(each) === (suite !== 'release'));
 }
 
 /** Returns the file or the folder that the filter names. If there is none, returns the files whose names contain it. */

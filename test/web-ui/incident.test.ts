@@ -1,5 +1,5 @@
 // The incident page without a browser: loading, merging and moving through flight recordings.
-// Suite: long, 5 s.
+// Suite: long.
 
 import { File } from 'node:buffer';
 import { readFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // An attack must cost a stranger more than it costs the node. Tests the time budget, connection slots for known keys,
 // and TLS between members.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
 // [SEG-4] Both APIs deny a bundle only if checked data shows its absence. The search for that has a bounded cost.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

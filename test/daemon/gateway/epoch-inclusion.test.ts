@@ -1,6 +1,6 @@
 // [WIRE-39] For an ended epoch,
 // the client APIs serve each receipt and stream frame with a proof that its blocks lie below the end.
-// Suite: long, every Node, mutants, 5 s.
+// Suite: long, every Node, mutants.
 
 import t from 'tap';
 import { z } from 'zod';

@@ -1,6 +1,6 @@
 // Tests how both APIs hold bundles back while the uplink is full,
 // with a replica whose uplink and clock the test controls.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import t from 'tap';
 import { AddressQuota } from '../../../daemon/gateway/address-quota.ts';

@@ -1,6 +1,6 @@
 // Tests the gateway (daemon/gateway/) and the metrics over real sockets, with a replica that the test controls.
 // http.test.ts covers the HTTP API. Rows A12 to A15, A25 and A26 of docs/explain/adversary.md.
-// Suite: long, every Node, no build, 10 s.
+// Suite: long, every Node, no build.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,5 +1,5 @@
 // The server side of the console: the page's files, the event feed, signed reports, and their health check.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';

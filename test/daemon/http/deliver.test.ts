@@ -1,6 +1,6 @@
 // Tests GET /v1/deliver over real sockets, with a replica that the test controls. e2e/deliver.test.ts has real
 // networks.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

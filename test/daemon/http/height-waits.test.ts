@@ -1,5 +1,5 @@
 // [FINAL-2] A height above the node's head is "not yet", for /v1/receipts/{position} and /v1/deliver?from=HEIGHT.
-// Suite: long, 10 s.
+// Suite: long.
 
 import t from 'tap';
 import { positionFormatter } from '../../../client/position.ts';

@@ -1,6 +1,6 @@
 // Tests the HTTP API (daemon/http/) over real sockets, with a replica that the test controls.
 // Rows A14, A25 and A26 of docs/explain/adversary.md.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import { once } from 'node:events';
 import { request, ServerResponse } from 'node:http';

@@ -1,5 +1,5 @@
 // Tests the TLS of the HTTP API over real sockets: trust, reloads, and the limits of handshakes.
-// Suite: long, every Node, 5 s.
+// Suite: long, every Node.
 
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
 // [LOG-18] A log with a gap gets its blocks from other nodes, over real sockets.
-// Suite: long, 15 s.
+// Suite: long.
 
 import t, { type Test } from 'tap';
 import { native } from '../../../crypto/native.ts';

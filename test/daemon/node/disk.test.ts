@@ -1,5 +1,5 @@
 // [LOG-23] `retainMiB` on real files, with both engines: the oldest blocks go, by their true sizes.
-// Suite: long, 15 s.
+// Suite: long.
 
 import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';

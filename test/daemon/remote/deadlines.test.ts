@@ -1,6 +1,6 @@
 // Each reader on a link on which an answer takes longer than the reader's first deadline, also with a liar among its
 // sources. A busy machine only adds misses, so the tests count attempts and assert no time.
-// Suite: long, 10 s.
+// Suite: long.
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';

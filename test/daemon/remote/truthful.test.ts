@@ -1,6 +1,6 @@
 // The paths that fetch, in a node and in the SDK, against a liar that tells only the truth. The shapes and the paths
 // run side by side, because most of the time is spent waiting for a turn to end.
-// Suite: long, 20 s.
+// Suite: long.
 
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Tests daemon/replica/replica.ts and daemon/replica/persist-then-send.ts: turns, bounds, penalties, when the core is
 // called, and that no pledge is sent before it is durable. The core is a stub if its outputs matter, and real if its
 // decisions do. The log is real, on a disk that the test controls. The guard and the network record their calls.
-// Suite: long, every Node, mutants, 10 s.
+// Suite: long, every Node, mutants.
 
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // Tests daemon/transport/ over real sockets: admission, ordering, and the harm that one peer or stranger can do
 // (docs/explain/adversary.md, A14, A25, A27).
-// Suite: long, every Node, no build, 20 s.
+// Suite: long, every Node, no build.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

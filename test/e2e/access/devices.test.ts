@@ -1,6 +1,6 @@
 // A founding, a change of members and a theft, with keys that exist only in devices.
 // The recipes are those of docs/how-to/sign-in-a-device.md and end-a-takeover.md.
-// Suite: release, 60 s.
+// Suite: release.
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';

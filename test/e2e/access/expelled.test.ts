@@ -1,5 +1,5 @@
 // A member of a permissioned chain is removed. Readers still dial its host, which relays their calls to a member.
-// Suite: long, 20 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer } from 'node:net';

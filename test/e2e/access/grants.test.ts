@@ -1,5 +1,5 @@
 // A permissioned network of real processes, run by the commands of docs/how-to/access.md.
-// Suite: long, 30 s.
+// Suite: wide.
 
 import { appendFileSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // One real network with an issuer:
 // a stranger tries every route and every message, and then each kind of reader gets in.
-// Suite: long, 40 s.
+// Suite: long.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

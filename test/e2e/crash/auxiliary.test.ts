@@ -1,6 +1,6 @@
 // Cheap Paxos with real processes: an auxiliary uses little memory and disk while the mains order megabytes. The
 // auxiliary helps while a main is down, and drops its data when the main is back.
-// Suite: long, 10 s.
+// Suite: wide.
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // Runs the demo (`npm start -- --protocol X`) in crash-fault mode, with real processes.
 // e2e/network.test.ts covers PBFT, and failover.test.ts tries each crash-fault protocol.
-// Suite: long, 15 s.
+// Suite: wide.
 
 import { readdirSync } from 'node:fs';
 import t from 'tap';

@@ -1,6 +1,6 @@
 // Runs `synod dev --protocol X` in crash-fault mode, until `synod why` reports it healthy and a typed line is ordered.
 // e2e/network.test.ts covers PBFT, and failover.test.ts tries each crash-fault protocol.
-// Suite: long, 10 s.
+// Suite: wide.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

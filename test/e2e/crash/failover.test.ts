@@ -1,6 +1,6 @@
 // Tests each crash-fault protocol with real processes, sockets and disks. The network orders, loses its leader to
 // SIGKILL, continues, and lets it rejoin. Receipts state that they rely on trust.
-// Suite: long, 120 s.
+// Suite: wide.
 
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Every file in the folder of a busy node gets a flipped bit, is truncated, is deleted, and is replaced by an older
 // copy. A file that no line of `kinds` matches fails the test. Files of different groups do not depend on each other,
 // so one restart tries a file of each group.
-// Suite: long, split, 110 s.
+// Suite: wide, split.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
@@ -12,8 +12,8 @@ import { casesOf, runsIn } from '../../support/suite.ts';
 
 t.setTimeout(0);
 
-/** The tests that each landing runs. */
-const landing = runsIn('long') ? t : null;
+/** The tests of the wide run. */
+const wide = runsIn('wide') ? t : null;
 
 const ways = ['flip', 'truncate', 'delete', 'older'] as const;
 type Way = (typeof ways)[number];
@@ -97,7 +97,7 @@ function harm(file: string, way: Way, kind?: Kind): void {
   else harms[way](path(file), kind === undefined ? 0.5 : net.random.next());
 }
 
-landing?.test('every file has its line, here and in the reference', async (t) => {
+wide?.test('every file has its line, here and in the reference', async (t) => {
   t.same(
     listed().filter((file) => !kinds.some(({ files }) => files.test(file))),
     [],
@@ -138,7 +138,7 @@ for (const way of casesOf(ways, ['flip']))
 const losses = ['flip', 'truncate', 'delete'] as const;
 const start = () => net.synod('start', `net/${patient}/config.json`);
 
-landing?.test("[DMG-8] the operator's files are named while the node runs, and a copy repairs them", async (t) => {
+wide?.test("[DMG-8] the operator's files are named while the node runs, and a copy repairs them", async (t) => {
   t.match(await repair(), { code: 0, stdout: /log: valid, blocks 1 to \d+, in epoch 2\napplication: sound/ });
   await net.up([patient]);
   for (const [index, file] of ['replica.key', 'config.json', 'genesis.json'].entries())
@@ -158,7 +158,7 @@ landing?.test("[DMG-8] the operator's files are named while the node runs, and a
     }
 });
 
-landing?.test('a damaged token is refused, and a new one works', async (t) => {
+wide?.test('a damaged token is refused, and a new one works', async (t) => {
   // The token is checked before the body, which is empty.
   const headers = () => ({ authorization: `Bearer ${token}`, 'content-type': 'application/octet-stream' });
   const ask = () => net.get(patient, '/v1/transactions', { method: 'POST', body: '', headers: headers() });
@@ -173,7 +173,7 @@ landing?.test('a damaged token is refused, and a new one works', async (t) => {
   await net.stop(patient);
 });
 
-landing?.test('the records of what was signed need the operator, whose repair works', async (t) => {
+wide?.test('the records of what was signed need the operator, whose repair works', async (t) => {
   for (const way of ['flip', 'truncate'] as const) {
     harm('data/sign-state.home', way);
     t.match(await start(), { stderr: /\[guard-copied\]/ }, way);

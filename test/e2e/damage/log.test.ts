@@ -1,5 +1,5 @@
 // Damage to the logs of real nodes, at all members at once, and under every protocol.
-// Suite: long, split, 50 s.
+// Suite: wide, split.
 
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import t from 'tap';
@@ -15,8 +15,8 @@ import { casesOf, runsIn } from '../../support/suite.ts';
 
 t.setTimeout(0);
 
-/** The tests that each landing runs. */
-const landing = runsIn('long') ? t : null;
+/** The tests of the wide run. */
+const wide = runsIn('wide') ? t : null;
 
 /** The text is so long that a sector in its middle holds nothing else. */
 const padded = (mark: string) => `${'.'.repeat(2500)}${mark}${'.'.repeat(2500)}`;
@@ -47,7 +47,7 @@ async function announcesItsHead(net: DamageNet, name: string): Promise<void> {
   await eventually(`${name} announces a certified head`, () => client.head().height > 0).finally(() => client.close());
 }
 
-landing?.test('[DMG-3] three disks have one damaged block each, and the fourth member catches up', async (t) => {
+wide?.test('[DMG-3] three disks have one damaged block each, and the fourth member catches up', async (t) => {
   const net = new DamageNet(t);
   await net.found('pbft', false);
   const three = net.names.slice(0, 3);
@@ -126,33 +126,30 @@ for (const protocol of casesOf(protocols, ['pbft']))
     }
   });
 
-landing?.test(
-  '[DMG-7] a member of Raft that has lost its last writes only observes, until the next epoch',
-  async (t) => {
-    const net = new DamageNet(t);
-    await net.found('raft', false, []);
-    for (const text of ['one', 'two', 'three']) await net.order('node-2', text);
-    await stored(net, net.names, await net.order('node-2', 'acknowledged'));
-    await net.kill(['node-2']);
-    harm(net, 'node-2', 'acknowledged', 'truncate');
-    for (const start of ['first', 'second']) {
-      net.start('node-2');
-      if (start === 'second') await announcesItsHead(net, 'node-2');
-      await stored(net, ['node-2'], await net.order('node-0', start));
-      const status = await eventually('node-2 answers', () => net.status('node-2'));
-      t.match(status, { ready: false, node: { observer: true }, reason: { code: 'damaged' } });
-      if (start === 'first') await net.kill(['node-2']);
-    }
-    await whySays(net, /undecided part of the log of node-2[\s\S]*new key/);
-    const operators = ['node-0', 'node-1'].map((name) => `net/operators/${name}.key`);
-    await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'viewTimeoutMs=1100']));
-    await net.whole();
-    await net.stop('node-0');
-    t.ok(await net.order('node-2', 'with its vote'));
-  },
-);
+wide?.test('[DMG-7] a member of Raft that has lost its last writes only observes, until the next epoch', async (t) => {
+  const net = new DamageNet(t);
+  await net.found('raft', false, []);
+  for (const text of ['one', 'two', 'three']) await net.order('node-2', text);
+  await stored(net, net.names, await net.order('node-2', 'acknowledged'));
+  await net.kill(['node-2']);
+  harm(net, 'node-2', 'acknowledged', 'truncate');
+  for (const start of ['first', 'second']) {
+    net.start('node-2');
+    if (start === 'second') await announcesItsHead(net, 'node-2');
+    await stored(net, ['node-2'], await net.order('node-0', start));
+    const status = await eventually('node-2 answers', () => net.status('node-2'));
+    t.match(status, { ready: false, node: { observer: true }, reason: { code: 'damaged' } });
+    if (start === 'first') await net.kill(['node-2']);
+  }
+  await whySays(net, /undecided part of the log of node-2[\s\S]*new key/);
+  const operators = ['node-0', 'node-1'].map((name) => `net/operators/${name}.key`);
+  await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'viewTimeoutMs=1100']));
+  await net.whole();
+  await net.stop('node-0');
+  t.ok(await net.order('node-2', 'with its vote'));
+});
 
-landing?.test('a member of Raft does without a damaged `last-write`, and writes it again', async (t) => {
+wide?.test('a member of Raft does without a damaged `last-write`, and writes it again', async (t) => {
   const net = new DamageNet(t);
   await net.found('raft', false, []);
   const data = net.path('node-2', 'data');
@@ -173,7 +170,7 @@ landing?.test('a member of Raft does without a damaged `last-write`, and writes 
   }
 });
 
-landing?.test('[DMG-9] a node that has seen its rollback keeps saying so', async (t) => {
+wide?.test('[DMG-9] a node that has seen its rollback keeps saying so', async (t) => {
   const net = new DamageNet(t);
   await net.found('pbft', false, []);
   await net.order('node-3', 'first');
@@ -196,7 +193,7 @@ landing?.test('[DMG-9] a node that has seen its rollback keeps saying so', async
   await net.up(['node-3']);
 });
 
-landing?.test('[DMG-9] the journal exposes a much older sign-state, also in a damaged log', async (t) => {
+wide?.test('[DMG-9] the journal exposes a much older sign-state, also in a damaged log', async (t) => {
   const net = new DamageNet(t);
   await net.found('pbft', false, []);
   for (const text of ['a', 'b', 'c']) await net.order('node-3', text);

@@ -1,6 +1,6 @@
 // Random damage to the data of running and stopped nodes, at one member and at all, while users pay through every node.
 // SYNOD_SEED and SYNOD_ROUNDS give other runs.
-// Suite: release, 90 s.
+// Suite: release.
 
 import { statSync } from 'node:fs';
 import t from 'tap';

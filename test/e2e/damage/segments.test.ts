@@ -1,5 +1,5 @@
 // Real nodes with sealed history: healing a segment, replacing the engine, the scrubber's place, and a full volume.
-// Suite: long, split, 60 s.
+// Suite: wide, split.
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';

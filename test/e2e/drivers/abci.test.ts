@@ -1,5 +1,5 @@
 // Stock ABCI programs in production: a liar, kills under load, a power failure, a backup, and a skip.
-// Suite: long, split, 60 s.
+// Suite: wide, split.
 
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -158,7 +158,7 @@ async function behindABalancer(t: Test, net: LedgerNet): Promise<void> {
   t.match(await find(url, txs.at(-1)!), { height }, 'without a quorum, no node is ready, and reads go on');
 }
 
-if (runsIn('long'))
+if (runsIn('wide'))
   t.test("CometBFT's kvstore, over TCP", needs('abci-cli'), async (t) => {
     const command = 'abci-cli kvstore --address tcp://127.0.0.1:{port} --persist {dir}'.split(' ');
     const net = await keysAndValues(t, command, (net) => colons(t, net));

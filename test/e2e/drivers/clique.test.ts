@@ -1,5 +1,5 @@
 // The commands of docs/how-to/leave-clique.md, on a real Clique chain of the last geth that can sign one.
-// Suite: release, 40 s.
+// Suite: release.
 
 import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // Four stock geths in production: a liar, kills under load, a power failure, proofs, a fork, a backup, and observers
 // that join after pruning. The log is pruned only after 160 EVM blocks, so this takes at least as many seconds.
-// Suite: release, alone, 240 s.
+// Suite: release, alone.
 
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';

@@ -1,5 +1,5 @@
 // The EVM's front beside the own port of the same geth, under a flood, and after a switch of each setting.
-// Suite: long, 25 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // What the EVM driver needs of geth, tried on one real geth. `npm run test:geth -- PROGRAM` runs this file with another
 // version, which must pass and must build the blocks whose hashes stand here.
-// Suite: long, 60 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // The commands and files of docs/learn/ethereum.md and docs/learn/abci.md, with the real programs and tools.
-// Suite: release, 60 s.
+// Suite: release.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

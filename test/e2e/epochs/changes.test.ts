@@ -1,6 +1,6 @@
 // Real processes go through several epochs. A limit and a key change while one replica is down, a fifth joins, and the
 // first primary leaves. Ordering never stops, and at the end everything is verified from the genesis document.
-// Suite: long, 160 s.
+// Suite: wide.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // A real network has changed its epoch, and its verifiers know that. A client and an observer follow from height 1. A
 // newly fetched receipt of the first epoch verifies, and so does an export.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // A faulty member's forged change on real processes, and the way of a signed change to all members.
-// Suite: long, 60 s.
+// Suite: long.
 
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';

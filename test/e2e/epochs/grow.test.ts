@@ -1,6 +1,6 @@
 // A real network grows from four to seven members and shrinks to four under constant load, until no original member is
 // left. A backup is down during one change, the current primary leaves first, and the batch limits change too.
-// Suite: release, alone, 270 s.
+// Suite: release, alone.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // One operator gives its own member hostile addresses and keys that the rules accept, on real processes. It signs
 // without the commands, which refuse some of them. Every other member, an observer, the SDK and the commands must go on.
 // All addresses stay on this machine. SYNOD_SEED repeats the generated ones.
-// Suite: long, split, 45 s.
+// Suite: wide, split.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -106,7 +106,7 @@ async function startNetwork(t: Test, protocol: Protocol, app: readonly string[] 
   return { net, client, restartAll, expectProvedValue, expectService, enterEpochWith };
 }
 
-if (runsIn('long'))
+if (runsIn('wide'))
   t.test('EPO-40 EPO-41: a hostile entry harms only its own member', async (t) => {
     const app = ['--app', modulePath('test/support/ledgers/echo.ts')];
     const network = await startNetwork(t, 'pbft', app);

@@ -1,6 +1,6 @@
 // Replaces keys in a real network: a replica key by its own operator, an operator key, and a lost key by the other
 // operators. Also tests what an observer serves besides blocks.
-// Suite: release, 100 s.
+// Suite: release.
 
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // The commands of operators and issuers on real processes, while one operator ends epochs alone.
-// Suite: long, 25 s.
+// Suite: wide.
 
 import t from 'tap';
 import { eventually } from '../../support/eventually.ts';

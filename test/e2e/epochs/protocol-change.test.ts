@@ -1,7 +1,7 @@
 // Changes the fault model of a network and back, under constant load, with real processes, sockets and disks. Nothing
 // is lost or duplicated. One replica misses a change, and one is killed in each protocol.
 // Every proof is checked with the genesis document alone.
-// Suite: long, 50 s.
+// Suite: wide.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

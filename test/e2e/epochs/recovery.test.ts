@@ -1,6 +1,6 @@
 // Two of four memories lost for good: the operators recover the network (docs/explain/adr/0013-recovery.md).
 // Real processes.
-// Suite: long, 90 s.
+// Suite: wide.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // Encrypted keys over changes of the epoch, and a member that comes back from a backup after its key was replaced.
 // Real processes.
-// Suite: long, 70 s.
+// Suite: long.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

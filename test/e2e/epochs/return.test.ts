@@ -1,7 +1,7 @@
 // A replica and a client return after every key of the others has changed, with real processes. Both know only the old
 // members and addresses. Observers serve, follow each other, begin at a checkpoint,
 // and are promoted when they have nearly caught up.
-// Suite: release, 130 s.
+// Suite: release.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // Builds the release twice, and compares the builds.
 // Then renders its Helm chart. test/containers.ts runs that chart.
-// Suite: release, 40 s.
+// Suite: release.
 
 import { execFile, spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';

@@ -1,6 +1,6 @@
 // Builds a release and installs it in a plain Debian root.
 // One replica runs as the Dockerfile says, and one under a real systemd.
-// Suite: release, 60 s.
+// Suite: release.
 
 import { execFile } from 'node:child_process';
 import * as fs from 'node:fs';

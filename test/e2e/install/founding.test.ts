@@ -1,6 +1,6 @@
 // Runs the ceremony of docs/how-to/found-a-network.md without systemd, for an open chain without an application. The
 // drill runs the whole page. The hosts have their own directories and network namespaces, or else loopback addresses.
-// Suite: long, 55 s.
+// Suite: wide.
 
 import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // A loaded network of 0.4.1 with enough history for a segment is upgraded one node at a time, under a reader's eyes.
-// Suite: release, 150 s.
+// Suite: release.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // The SDK and the observer of release 0.4.1 work with this build's members, and the reverse. Each SDK submits at the
 // members and at each observer, before and after a member dies.
-// Suite: release, 180 s.
+// Suite: release.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

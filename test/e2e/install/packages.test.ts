@@ -1,6 +1,6 @@
 // Packs both tarballs, installs each in an empty folder, and uses them from TypeScript, Node and Chromium.
 // It also runs the linters of packages, from tools/.
-// Suite: release, 70 s.
+// Suite: release.
 
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';

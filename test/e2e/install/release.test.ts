@@ -2,7 +2,7 @@
 // The working tree plays a made-up next release, which knows one more wire format, and later rules.
 // A second network goes through every recorded release and to the newest rules, by docs/how-to/upgrade.md.
 // It changes its members while two builds run in it.
-// Suite: release, 240 s.
+// Suite: release.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // A loaded network with rules 5 is upgraded, and adopts rules 6 as docs/how-to/upgrade.md describes. One operator ends
-// epochs alone, before and afterwards. In a release, the older build is the real 0.4.1. In a landing, a copy of this
+// epochs alone, before and afterwards. In a release, the older build is the real 0.4.1. In the wide run, a copy of this
 // build that knows only rules 5 stands in for 0.4.1, which takes minutes to build.
-// Suite: long, split, 60 s.
+// Suite: wide, split.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,7 +27,7 @@ t.setTimeout(0);
 const NETWORK = ['--network', 'net'];
 const CHECKPOINT_INTERVAL = 4;
 /** The lone changes before the upgrade. In a release there are more than rules 6 allow. */
-const OLD_EPOCHS = runsIn('long') ? 1 : 17;
+const OLD_EPOCHS = runsIn('wide') ? 1 : 17;
 /** Four more lone changes precede the change of the rules. */
 const ADOPTED_EPOCH = OLD_EPOCHS + 5;
 const STOPPED = { code: 2, stderr: /has rules 6, .* \[rules-unknown\]/ };
@@ -58,7 +58,7 @@ async function moveAlone(net: MixedNet, client: Client, name: string, entries = 
 
 t.test('EPO-39 VER-7 VER-8 WHY-25: a network of 0.4.1 adopts rules 6 under load', async (t) => {
   const net = new MixedNet(t, testdir(t));
-  const old = runsIn('long')
+  const old = runsIn('wide')
     ? patchedBuild(join(net.dir, 'old'), '0.4.1', [constant('RULES_MAX', 5)])
     : await buildRelease(net.dir, '0.4.1');
   const runOld = (...args: string[]) => synod(args, { main: old, cwd: net.dir });

@@ -1,5 +1,5 @@
 // The real 0.5.0 ends at another member's invalid address, and at every later start. This build continues its logs.
-// Suite: release, 120 s.
+// Suite: release.
 
 import t from 'tap';
 import { encodeControl } from '../../../protocol/epoch/control.ts';

@@ -1,5 +1,5 @@
 // This build beside copies whose constants are patched: other wire formats, unknown frames and later rules.
-// Suite: long, 20 s.
+// Suite: wide.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

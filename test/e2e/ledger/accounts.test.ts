@@ -1,5 +1,5 @@
 // `npm run accounts`, and its page in a browser.
-// Suite: release, 15 s.
+// Suite: release.
 
 import t from 'tap';
 import { modulePath } from '../../../daemon/process/project-files.ts';

@@ -1,6 +1,6 @@
 // An application behind four real replicas and an observer:
 // admission, queries, certified state, failures, divergence and snapshots.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // A closed, pruned ledger: what holds the log, backups of running and stopped nodes, and the loss of all four hosts.
-// Suite: long, 50 s.
+// Suite: wide.
 
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

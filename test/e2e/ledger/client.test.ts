@@ -1,5 +1,5 @@
 // The SDK and the command line as a ledger's user meets them, on real processes: wrong setups, outages and liars.
-// Suite: long, 35 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // The code of an application changes under four real replicas: by mistake, by a switch, and by a patch.
 // The operators also skip a transaction.
-// Suite: long, 55 s.
+// Suite: wide.
 
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

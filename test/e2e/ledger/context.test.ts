@@ -1,5 +1,5 @@
 // What `open` gives to every application: settings, local options, a program, and a way to submit.
-// Suite: long, 15 s.
+// Suite: wide.
 
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // A crowd behind one token at one observer. The ledger counts its queries, and stands still while a file exists.
-// Suite: long, 25 s.
+// Suite: wide.
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // Feeds the inputs of support/wire/nasty.ts through the entrances of a real network, and reads them from its displays.
 // SYNOD_SCREENSHOTS names a folder for pictures of the explorer.
-// Suite: long, 30 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,7 +1,7 @@
 // Users click twice, lose their tabs, and race behind a balancer, while nodes lag, die and lie. In the end each knows
 // the proved fate of each payment, and the balances equal what they were told. SYNOD_SEED repeats the random choices,
 // and SYNOD_FATE_ROUNDS makes the run longer.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

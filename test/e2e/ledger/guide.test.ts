@@ -1,6 +1,6 @@
 // The code of docs/learn/ledger.md as it stands, on four replicas:
 // with kills, and with a replica that lies about every value.
-// Suite: release, 25 s.
+// Suite: release.
 
 import { execFile } from 'node:child_process';
 import { randomBytes, randomInt } from 'node:crypto';

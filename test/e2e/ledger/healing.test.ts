@@ -1,5 +1,5 @@
 // Damage to the applications' files of real nodes: on one and on all, with whole and pruned logs; and a total loss.
-// Suite: release, 60 s.
+// Suite: release.
 
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';

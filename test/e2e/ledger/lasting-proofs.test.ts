@@ -1,6 +1,6 @@
 // Saved proofs under four real replicas, across an upgrade of the ledger and a change of members.
 // `synod verify` and the example in Python must agree at each step.
-// Suite: long, 25 s.
+// Suite: wide.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Reads of a ledger on real processes: lying proxies, a crowd of readers, and Porcupine's verdict on a history under
 // kills, pauses and a balancer. SYNOD_OPERATIONS=10000 makes a longer history, and SYNOD_SEED repeats its choices.
 // SYNOD_STALE=1 makes stale reads instead, and the test should then fail.
-// Suite: long, 35 s.
+// Suite: wide.
 
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';

@@ -1,6 +1,6 @@
 // The auction house on a permissioned network, for users who reach one node: from a page of another site, after
 // restarts, and through a liar. SYNOD_SCREENSHOTS names a folder for pictures of the explorer.
-// Suite: long, 70 s.
+// Suite: wide.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

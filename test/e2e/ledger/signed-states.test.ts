@@ -1,5 +1,5 @@
 // What four real members sign after a split with a liar, and after damage to the record of signed states.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

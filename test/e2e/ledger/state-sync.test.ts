@@ -1,6 +1,6 @@
 // A new member joins a pruned, moving chain with a large ledger. Every connection is cut after a while, the member is
 // killed twice, and one source lies. SYNOD_STATE_MB sets the size of the state.
-// Suite: release, 60 s.
+// Suite: release.
 
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // The life of an application, as a child and under a supervisor, and a node against a hostile supervisor.
-// Suite: long, 15 s.
+// Suite: wide.
 
 import * as fs from 'node:fs';
 import { createServer, type Socket } from 'node:net';

@@ -1,5 +1,5 @@
 // The console in Chromium, served by a replica of a real network. SYNOD_SCREENSHOTS names a folder for overviews.
-// Suite: long, 40 s.
+// Suite: wide.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

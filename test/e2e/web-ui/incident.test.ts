@@ -1,5 +1,5 @@
 // The incident page in Chromium, as `npm run playground` serves it.
-// Suite: long, 15 s.
+// Suite: wide.
 
 import { join } from 'node:path';
 import axe from 'axe-core';

@@ -1,5 +1,5 @@
 // The playground in Chromium, as `npm run playground` serves it, and as one file from disk.
-// Suite: long, 50 s.
+// Suite: wide.
 
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';

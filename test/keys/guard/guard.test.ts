@@ -1,5 +1,5 @@
 // The guard signs only what is durable: across writes that wait or fail, new epochs, and processes that are killed.
-// Suite: long, every Node, no build, 10 s.
+// Suite: long, every Node, no build.
 
 import { closeSync, readdirSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';

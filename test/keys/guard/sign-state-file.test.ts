@@ -1,5 +1,5 @@
 // The sign-state file: its layouts, its longest content, torn or damaged slots, and its lock.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { inspect } from 'node:util';

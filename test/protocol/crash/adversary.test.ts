@@ -1,6 +1,6 @@
 // Crash-fault mode: rows A28 to A31 of docs/explain/adversary.md and the examples of the papers, on whole clusters in
 // virtual time. A scenario that justifies a rule runs a second time without the rule, and must then fail.
-// Suite: long, background, 7 s.
+// Suite: long, background.
 
 import t, { type Test } from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

@@ -1,5 +1,5 @@
 // The crash-fault protocols on limited uplinks: what is sent again, to whom, and how long a transfer may take.
-// Suite: long, 4 s.
+// Suite: long.
 
 import t from 'tap';
 import { SimClient } from '../../../lab/sim/users/clients.ts';

@@ -1,6 +1,6 @@
 // Leadership transfer in virtual time: no replica waits for a timeout, no request is lost, and a lagging successor is
 // not told to lead. test/e2e/rolling-restart.test.ts does rolling restarts of real networks.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';

@@ -1,5 +1,5 @@
 // Read points in crash-fault mode: which replica answers and how, why no answer is stale, and the client APIs.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';

@@ -1,6 +1,6 @@
 // After wrong clocks are corrected, the chain must not stop for the length of the error (BLK-4, BLK-9). These tests use
 // whole clusters in virtual time, and e2e/clocks.test.ts uses processes.
-// Suite: long, background, 5 s.
+// Suite: long, background.
 
 import t from 'tap';
 import type { SimClient } from '../../../lab/sim/users/clients.ts';

@@ -1,5 +1,5 @@
 // Catch-up over long and thin links, in virtual time.
-// Suite: long, background, 13 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

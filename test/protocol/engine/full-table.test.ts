@@ -1,6 +1,6 @@
 // Sessions expire by height, so a full table must not keep a chain from making blocks
 // (docs/explain/adr/0026-no-veto.md).
-// Suite: long, 10 s.
+// Suite: long.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

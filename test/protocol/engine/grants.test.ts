@@ -1,6 +1,6 @@
 // Permissioned chains (docs/how-to/access.md):
 // grants and issuers, the chain state, one core, simulated clusters and both APIs.
-// Suite: long, 6 s.
+// Suite: long.
 
 import t from 'tap';
 import { isForApp } from '../../../client/system.ts';

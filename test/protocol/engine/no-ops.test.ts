@@ -1,6 +1,6 @@
 // A quarantine on a chain that nobody uses (docs/explain/adr/0006-amnesia.md):
 // the replica makes the blocks that it waits for.
-// Suite: long, 4 s.
+// Suite: long.
 
 import t from 'tap';
 import { fillWhileQuiet } from '../../../lab/sim/users/no-ops.ts';

@@ -1,5 +1,5 @@
 // Small blocks on long paths, in virtual time.
-// Suite: long, background, 10 s.
+// Suite: long, background.
 
 import t from 'tap';
 import type { Protocol } from '../../../protocol/base/modes.ts';

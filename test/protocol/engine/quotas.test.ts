@@ -1,5 +1,5 @@
 // No client may use up the table of sessions, or the disks.
-// Suite: long, background, 5 s.
+// Suite: long, background.
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';

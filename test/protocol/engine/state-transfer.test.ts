@@ -1,6 +1,6 @@
 // State transfer (PBFT-CU-3): a core fetches a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts),
 // and a replica serves one from its log (daemon/loop/fetch-server.ts). catch-up.test.ts has the fetching of blocks.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // Old keys keep signing in an epoch after its end (docs/reference/wire.md, EVD-6). `synod audit forks` names them from
 // any files that show this. Votes that were in flight when the epoch ended accuse nobody.
-// Suite: long, 20 s.
+// Suite: long.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // Control transactions: their encoding, who must sign them, and which changes they may make.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { type Bytes, concat, equalBytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,7 +1,7 @@
 // Epochs on whole clusters in virtual time: a change is decided with blocks in flight, during a view change, over
 // crashes at every point of a write; keys are replaced, limits change, and every check of the simulator holds over all
 // of it. SEED=n replays one seed, SEEDS=500 runs more.
-// Suite: long, background, 80 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

@@ -1,7 +1,7 @@
 // From one protocol to another by a change of the epoch, under load: nothing is lost, nothing is doubled, and the chain
 // is proved across the switch. All six in turn in the simulator, with a crash in each, and from real process to real
 // process and back. docs/explain/adr/0009-crash-fault-family.md.
-// Suite: long, background, 5 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';

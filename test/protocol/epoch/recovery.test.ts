@@ -1,6 +1,6 @@
 // Recoveries (docs/explain/adr/0013-recovery.md) by rules and files, without a network.
 // epochs/recovery.test.ts has the network.
-// Suite: long, background, 8 s.
+// Suite: long, background.
 
 import { join } from 'node:path';
 import t from 'tap';

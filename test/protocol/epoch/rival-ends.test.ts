@@ -1,6 +1,6 @@
 // Old keys sign a rival history: another end of their epoch, and later epochs. The two histories do not show which one
 // is right, so a node or client that sees both must notice and report the conflict.
-// Suite: long, 20 s.
+// Suite: long.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Cheap Paxos: whose votes count, what an auxiliary receives and stores, and how a failed main returns.
 // In the tests of one core, replicas 0 to 2 are mains, and 3 and 4 are auxiliaries.
 // test/support/core/paxos-solo.ts explains the notation.
-// Suite: long, background, 8 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { CheckFailure } from '../../../lab/sim/checks/checks.ts';

@@ -1,6 +1,6 @@
 // Honest PBFT replicas detect and keep evidence, and never accuse an honest member. SEEDS=500 gives more runs.
 // verify/evidence.test.ts tests which messages are evidence.
-// Suite: long, background, 15 s.
+// Suite: long, background.
 
 import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Tests the rows of docs/explain/adversary.md on whole clusters in virtual time. The attacker controls some keys, the
 // network, the power or a clock. Time bounds come from the chain's parameters (test/support/core/cluster-world.ts).
 // Tests with real processes are in e2e/adversaries.test.ts.
-// Suite: long, background, 15 s.
+// Suite: long, background.
 
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';

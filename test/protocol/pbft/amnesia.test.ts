@@ -3,7 +3,7 @@
 // conflicting messages across restarts.
 //
 // SEED=n one seed instead of the fixed ones; SEEDS=n that many.
-// Suite: long, background, 25 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { decodeSignState, encodeSignState, initialSignState } from '../../../keys/guard/sign-state.ts';

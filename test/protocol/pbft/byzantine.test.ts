@@ -1,6 +1,6 @@
 // Regression tests for attacks that once succeeded, with real keys and in virtual time. Then f replicas collude while
 // honest ones crash and restart. SEEDS=200 runs more seeds, and SEED=n runs one.
-// Suite: long, background, 15 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

@@ -1,7 +1,7 @@
 // More than f replicas collude (lab/sim/faults/conspiracy.ts), and the chain forks. Checks that honest keys stay
 // consistent, and which members are accused. Whole clusters in virtual time.
 // SEEDS=200 runs more seeds, and SEED=n runs one.
-// Suite: long, 20 s.
+// Suite: long.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // Faulty members try to make a pass false, so that an honest primary orders a batch that a needed voter cannot get.
 // The last tests break the lanes of honest members on purpose, and check what must hold even then.
-// Suite: split, background, 14 s.
+// Suite: long, split, background.
 
 import t, { type Test } from 'tap';
 import { Operators } from '../../../lab/sim/users/operators.ts';

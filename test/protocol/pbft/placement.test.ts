@@ -1,5 +1,5 @@
 // The lead moves to a member near the users, and liars cannot move it. In virtual time.
-// Suite: long, background, 25 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { Random } from '../../../lab/sim/random.ts';

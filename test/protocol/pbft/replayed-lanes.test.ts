@@ -1,6 +1,6 @@
 // A faulty primary replays the honest members' old batches, to keep a payment and its own removal from being due.
 // The primary is the real core, whose blocks this file chooses. It signs nothing in another member's name.
-// Suite: long, background, 25 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { SimClient } from '../../../lab/sim/users/clients.ts';

@@ -1,6 +1,6 @@
 // Slow and unfair primaries and a replica's own stalls (docs/explain/adversary.md, A4, A5 and A32), each against its
 // bound, on clusters in virtual time. suspicion.test.ts and stalls.test.ts have the single rules.
-// Suite: release, background, 50 s.
+// Suite: release, background.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

@@ -1,5 +1,5 @@
 // A client that spreads one session over all members (LINK-40), after a gap has made all its batches stuck.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { SimClient } from '../../../lab/sim/users/clients.ts';

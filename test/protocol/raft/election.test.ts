@@ -1,5 +1,5 @@
 // Terms, votes and elections in Raft. The tests play the peers of node 2 of three, or run whole clusters.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { CheckFailure } from '../../../lab/sim/checks/checks.ts';

@@ -1,5 +1,5 @@
 // The log of Raft, at a follower and at a leader. The tests play the peers of node 2 of three, or run whole clusters.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';

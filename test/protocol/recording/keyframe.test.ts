@@ -1,6 +1,6 @@
 // Tests keyframes of a core and records of its steps: nothing is missing, a forgotten field is noticed, and untrusted
 // bytes are read safely. Set SEEDS=200 for more runs.
-// Suite: release, background, 100 s.
+// Suite: release, background.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';

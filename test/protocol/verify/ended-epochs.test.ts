@@ -1,6 +1,6 @@
 // Old keys prove nothing: a verifier that knows how an epoch ended accepts no other history of it, even with valid
 // signatures. Here an attacker holds all keys of every ended epoch, and attacks each verifier.
-// Suite: long, 15 s.
+// Suite: long.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,7 +1,7 @@
 // Small-scope mutation (adversary's book, A10, A26): each field of each kind of message off by one, one bit, one entry;
 // and older messages again. A kind that is added to protocol/wire/kinds.ts and has no sample,
 // or one whose fields are not all changed, fails here.
-// Suite: long, 5 s.
+// Suite: long.
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // Checks for every number of members that the largest honest messages, the vote guard's file and the queues fit their
 // limits. Also checks that the numbers of protocol/base/bounds.ts agree with each other.
-// Suite: long, background, 5 s.
+// Suite: long, background.
 
 import t from 'tap';
 import { defaultOptions } from '../../../daemon/transport/options.ts';

@@ -1,6 +1,6 @@
 // Tests the wire format: the MessagePack subset, frames and payloads. Values survive a round trip, invalid input is
 // refused with a code, and no input causes an exception.
-// Suite: long, every Node, no build, 5 s.
+// Suite: long, every Node, no build.
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';

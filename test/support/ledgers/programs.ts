@@ -12,7 +12,10 @@ export const folderOf = (program: string): string | undefined =>
 
 /** Returns the options of a test that needs this program. */
 export function needs(program: string): { skip: string | false; timeout: 0 } {
-  return { skip: folderOf(program) === undefined && `${program} is not on the PATH: .ci/run gets it`, timeout: 0 };
+  return {
+    skip: folderOf(program) === undefined && `${program} is not on the PATH: .ci/ledgers builds it`,
+    timeout: 0,
+  };
 }
 
 /** Returns the environment for a program from Debian. If its package is only unpacked, its libraries lie beside it. */
