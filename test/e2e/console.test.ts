@@ -1,6 +1,8 @@
 // `synod console` watches one real network through a change of epoch and several outages.
 // Suite: wide.
 
+import { copyFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import type { NetworkOverview, Update } from '../../daemon/inspect/reports/feed.ts';
 import type { MergedIncidents } from '../../daemon/inspect/reports/incidents.ts';
@@ -18,12 +20,11 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   await net.init({ parameters: { viewTimeoutMs: 2_000 } });
   for (const name of names) net.start(name);
   await net.inEpoch(0, names);
+  const operatorsOf = (...members: string[]) => members.map((name) => `net/operators/${name}.key`);
+  const file = await net.change('node-0', operatorsOf('node-1'), ['change', 'param', 'set', 'blockBundlesMax=512']);
+  copyFileSync(join(net.dir, file), join(net.dir, `${file}.1`));
+  await net.sign(file, operatorsOf('node-0', 'node-2'));
   const signed = names.slice(0, 3);
-  const file = await net.change(
-    'node-0',
-    signed.map((name) => `net/operators/${name}.key`),
-    ['change', 'param', 'set', 'blockBundlesMax=512'],
-  );
   const program = new Program(['console', '--network', 'net', '--change', `${file}.1`], { cwd: net.dir });
   net.nodes.set('console', program);
   await program.printed('/#');

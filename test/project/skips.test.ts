@@ -40,7 +40,7 @@ t.test('the runner fails a skip that its list does not expect', async (t) => {
   // With TAP_GREP, tap skips the first test of that file.
   const run = (...args: string[]) =>
     spawnSync(process.execPath, [modulePath('test/run.ts'), '--no-checks', 'project/suite', ...args], {
-      env: { ...process.env, TAP_GREP: '/a filter names|split/' },
+      env: { ...process.env, TAP_GREP: '/^(?!the name gives)/' },
       encoding: 'utf8',
     });
   const passes = { status: 0, stdout: /1 skipped\n {2}skipped "the name.*: filter.*\n\d+ passed, 0 failed\n$/s };
