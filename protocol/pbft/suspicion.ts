@@ -193,9 +193,10 @@ function isReadmissionDue({ suspicion, parameters, now }: PbftState): boolean {
 }
 
 /** Returns how many peers suspect the primary of this view, or have left the view. */
-export function countSuspectingPeers(s: PbftState): number {
+export function countSuspectingPeers(s: PbftState, except?: ReplicaId): number {
   let count = 0;
   for (const [id, { status, heardAt }] of s.peers) {
+    if (id === except) continue;
     const reportsSuspicion =
       status?.suspects === true &&
       status.view === s.view.number &&
@@ -203,6 +204,12 @@ export function countSuspectingPeers(s: PbftState): number {
     if (reportsSuspicion || (s.viewChanges.get(id)?.message.view ?? 0) > s.view.number) count += 1;
   }
   return count;
+}
+
+/** [PBFT-VC-6] Notes the time if any backup suspects the primary now. This replica may be that backup. */
+function noteBackupSuspicion(s: PbftState, primary: ReplicaId): void {
+  const isSuspected = (s.view.suspected !== null && s.self !== primary) || countSuspectingPeers(s, primary) > 0;
+  if (isSuspected) s.suspicion.suspectedAt = s.now;
 }
 
 /** Returns why this replica wants another view although it sees no fault of the primary, or null. */
@@ -246,6 +253,8 @@ export function updatePrimarySuspicion(s: PbftState): void {
     // A suspicion outlasts its reason by the timeout, so that the suspicions of several replicas overlap.
     view.suspected = null;
   }
+
+  noteBackupSuspicion(s, primary);
 }
 
 /**
@@ -256,14 +265,18 @@ export function recordViewEnd(s: PbftState): void {
   const { suspicion, now } = s;
   const primary = primaryOf(s, s.view.number);
 
+  noteBackupSuspicion(s, primary);
+  const wasSuspected = suspicion.suspectedAt !== null && now - suspicion.suspectedAt <= 2 * currentViewTimeoutMs(s);
+
   const isBlamed = isPrimaryToBlame(s, primary);
   if (isBlamed) {
     suspicion.failed = Math.min(suspicion.failed + 1, s.quorums.f + DOUBLINGS_MAX);
     suspicion.deposed.delete(primary);
     suspicion.deposed.set(primary, now);
-  } else if (countSuspectingPeers(s) >= s.quorums.oneHonest && !isPrimaryMoving(s)) {
-    // A faulty member may have reported to only a few others that it needs a later view. So every view change without
-    // a fault counts against the rate limit for readmissions.
+  } else if (wasSuspected && !isPrimaryMoving(s)) {
+    // A faulty member may tell only a few others that it needs a later view, and only the primary that it suspects.
+    // The primary then gives its view up while the others see few suspicions or none. But an honest backup has just
+    // suspected, so one recent suspicion makes a view change count against the rate limit for readmissions.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
     suspicion.isSkippingDeposed = true;
   }
@@ -278,7 +291,7 @@ export function recordViewEnd(s: PbftState): void {
 
   maybeBarOutgoingPrimary(s, isBlamed);
   s.lanes.excusedUntil = now;
-  Object.assign(suspicion, { lateMs: 0, since: null, faultAt: null, waitingSince: null });
+  Object.assign(suspicion, { lateMs: 0, since: null, faultAt: null, suspectedAt: null, waitingSince: null });
 }
 
 /** [PBFT-VC-4] True if this replica has itself seen signs of a fault in the primary whose view ends. */

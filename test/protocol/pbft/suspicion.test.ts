@@ -371,6 +371,32 @@ t.test('PBFT-VC-6: the 8 T start again with each view, and when the member has b
   }
 });
 
+t.test('PBFT-VC-6: a member that asks only this replica gets one view change in 64 T too', async (t) => {
+  const solo = replica();
+  waiting(solo);
+  t.not(suspectedAfter(solo, 9 * T, { alive: [0, 1] }), null);
+
+  // The liar tells only the primary that it suspects too. So the primary sees a quorum first, and gives its view up.
+  solo.all(...asking(1, [0]));
+  t.equal(solo.view, '1?');
+  enter(solo, 1);
+  t.equal(suspectedAfter(solo, 65 * T, { alive: [0, 1] }), 64 * T);
+});
+
+t.test('PBFT-VC-6: a primary that resigns starts the 64 T, but only just after a suspicion of a backup', async (t) => {
+  const isFollowedAfter = (withdrawnMs: number) => {
+    const solo = replica();
+    solo.all(...suspicions(solo, [1]));
+    solo.hear(1, solo.status());
+    solo.wait(withdrawnMs);
+    solo.all(...asking(1, [0]));
+    enter(solo, 1);
+    waiting(solo);
+    return suspectedAfter(solo, 9 * T, { alive: [0, 1] }) !== null;
+  };
+  t.strictSame([50, 3 * T].map(isFollowedAfter), [false, true]);
+});
+
 t.test('PBFT-VC-6: any view change without a fault starts the 64 T, and a deposition does not', async (t) => {
   const isFollowedAfter = (change: (solo: Solo) => unknown) => {
     const solo = replica();
