@@ -129,6 +129,7 @@ export class PeerInbox<Frame> {
   #pushed = 0;
   #taken = 0;
   #isBehind = false;
+  #hasEpochEnded = false;
   /** The votes in the queue, and the votes that the current turn has verified. */
   readonly #queuedVotes = new CastVotes();
   readonly #verifiedVotes = new CastVotes();
@@ -245,6 +246,9 @@ export class PeerInbox<Frame> {
       core.needsStepNow !== undefined && arrived.key === undefined && DEFERRABLE_KINDS[kind] !== undefined;
     if (!canWait || decoder.sizeOf(arrived.frame) > SMALL_BYTES) return 'undecoded';
 
+    // [EPO-22] An ended core wants nothing, but a batch counts in the next epoch too.
+    if (this.#hasEpochEnded && kind === 'batch') return 'undecoded';
+
     const signed = decoder.decode(arrived);
     if (!('message' in signed)) return 'undecoded';
 
@@ -337,6 +341,11 @@ export class PeerInbox<Frame> {
     if (isVote(message)) this.#verifiedVotes.add(message, sender);
     if (message.kind === 'pre-prepare' || message.kind === 'compact-block')
       this.#verifiedVotes.addProposal(message, sender);
+  }
+
+  /** Notes that the core has ended. No turn follows, and the waiting frames go to the next epoch. */
+  endEpoch(): void {
+    this.#hasEpochEnded = true;
   }
 
   /** Returns all waiting frames for the next epoch, starting with those that were kept for it. */

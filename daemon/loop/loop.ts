@@ -163,6 +163,7 @@ export class Loop<Frame> {
     const ready = withBlockProofs(output, blockSigner);
     this.#wakeAt = ready.wakeAt;
     this.#hasEnded = ready.ended !== null;
+    if (this.#hasEnded) inbox.endEpoch();
 
     // Deliver first: sending wakes the peers, which would compete for the processor while a client waits.
     if (ready.deliver.length > 0) deliver(ready.deliver);
