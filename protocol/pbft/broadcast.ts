@@ -27,6 +27,7 @@ import {
   wasUplinkFull,
 } from '../engine/paths.ts';
 import { advanceToNextBundle, dequeueBatch, enqueueForSending, WORTHWHILE_BYTES } from '../engine/send-queue.ts';
+import type { BudgetUse } from '../engine/traffic-state.ts';
 import { ownWallTime } from '../engine/wall-clock.ts';
 import { NAME_BYTES, NAMES_MAX } from '../wire/limits.ts';
 import type { BatchName, BundleBatch, LaneReport, Verified } from '../wire/replica-messages.ts';
@@ -72,6 +73,8 @@ const REPORTED_MAX = { repeated: 8, wanted: 64 } as const;
  * batch. So a report promises the batch for the other half, and a pass trusts that promise for a shorter time.
  */
 const PROMISE_TIMEOUTS = { reported: KEPT_TIMEOUTS.unsettled / 2, trusted: 8 } as const;
+/** [LANE-4] An own batch that a peer still wants after this many T was probably lost on its way. */
+const LOST_TIMEOUTS = 4;
 /** [PACE-6] After a pause, this many paced messages may follow the first without a gap. */
 const BURST = 3;
 
@@ -381,8 +384,23 @@ function firstBatchOfOwnShare({ self }: PbftState, batches: readonly HeldBatch[]
   return batches[Math.floor((batches.length * ownRank) / (otherRelayers.length + 1))];
 }
 
+/**
+ * [LANE-4] Relays one lost own batch out of turn, because a faulty lane can keep the binding lanes busy for ever.
+ * The relay is charged as an answer. A liar can use up that part of its budget anyway, so it gains nothing.
+ */
+function maybeRelayLostBatch(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
+  if (binding.length === 0 || binding.includes(s.self)) return;
+
+  const isLost = ({ owner, openBundles, relayedAt, storedAt }: HeldBatch) =>
+    owner === s.self && openBundles.size > 0 && !relayedAt.has(peer) && isOlderThanTimeouts(s, storedAt, LOST_TIMEOUTS);
+  const lost = batchesWantedBy(s, peer).find(isLost);
+  if (lost !== undefined && hasBudgetOrSchedule(s, peer, 'answer')) sendRelay(s, peer, lost, 'answer');
+}
+
 /** [LANE-4] Sends the relays that the budget allows: first for ordered batches, and then the binding lanes in turn. */
 function relayBatchesTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
+  maybeRelayLostBatch(s, peer, binding);
+
   const { wanted } = laneOf(s, peer);
   while (wanted.size > 0) {
     const batches = batchesWantedBy(s, peer);
@@ -424,7 +442,7 @@ function chooseNextRelay(
 }
 
 /** [LANE-4] Sends a batch to a peer that wants it, and charges this part of the budget. */
-function sendRelay(s: PbftState, peer: ReplicaId, batch: HeldBatch, budgetPart: 'urgent' | 'relay'): void {
+function sendRelay(s: PbftState, peer: ReplicaId, batch: HeldBatch, budgetPart: BudgetUse): void {
   const { name, owner, signed, number, bundles, relayedAt } = batch;
   if (signed === null) s.out.sendTo(peer, { kind: 'batch', epoch: s.epoch, number, flight: 0, bundles });
   else s.out.resend.push({ to: peer, signed });

@@ -38,6 +38,7 @@ export interface HeldBatch extends BatchReports, Pick<BundleBatch, 'number' | 'f
   /** [LANE-5] The peers for which the pass waits no more. */
   readonly servedPeers: Set<ReplicaId>;
   readonly storedInEpoch: Epoch;
+  readonly storedAt: Millis;
   /** When the batch arrived, or was last reported again. */
   announcedAt: number;
   /** Since when a quorum holds the batch, an undecided block names it, it is due, and it is stuck. */

@@ -196,6 +196,7 @@ export function storeBatch(s: PbftState, fields: BatchFields): HeldBatch {
     relayedAt: new Map(),
     servedPeers: new Set(),
     storedInEpoch: s.epoch,
+    storedAt: now,
     announcedAt: now,
     quorumAt: null,
     orderedAt: null,

@@ -262,6 +262,46 @@ t.test('[LANE-2] [LANE-4] an owner relays a lost batch, although two liars go on
   checkNoHarm(t, stage);
 });
 
+t.test('[LANE-4] an owner relays a lost batch, although a withheld lane always needs relays', async (t) => {
+  const stage = withFaultyBackups(4);
+  const { cluster } = stage;
+  const owner = 2;
+  stage.every(T, () => stage.give([owner], [stage.bait(3, [stage.bundle(HEAVY_BYTES)])]));
+  stage.every(T, () => stage.report(3, stage.honest, { held: stage.stateOf(owner).lanes.all[3]!.names }));
+  cluster.run(8 * T);
+
+  cluster.network.partition = [[0, 1, 3]];
+  stage.pay(owner);
+  cluster.run(T / 2);
+  cluster.network.partition = null;
+
+  // So the owner cannot tell by the number of holders that the batch is lost.
+  const held = [...stage.stateOf(owner).lanes.all[owner]!.names];
+  stage.every(T, () => stage.report(3, [owner], { held }));
+  cluster.run(20 * T);
+  t.ok(stage.longestWait < 12, `the payment waits for ${stage.longestWait} T`);
+});
+
+t.test('[EPO-22] a batch that arrives while the last block of an epoch is written is not lost', async (t) => {
+  const stage = new LaneStage(4, []);
+  const { cluster } = stage;
+  cluster.faults = { ...cluster.faults, writeMs: [20, 20] };
+  cluster.submit(0, new Operators(cluster).rekey(3, [3]));
+
+  // Only node-2 is still in the epoch.
+  cluster.network.intercepts = (_from, to, { message }) => to === 2 && message.kind === 'commit';
+  cluster.until(() => [0, 1].every((id) => cluster.height(id) === 1), T);
+  const bundle = stage.bundle(200);
+  cluster.submit(2, bundle);
+  cluster.run(T / 2);
+
+  const holds = (id: number) =>
+    [...stage.stateOf(id).lanes.held.values()].some(
+      ({ bundles }) => String(bundles[0]!.digest) === String(bundle.digest),
+    );
+  t.strictSame([0, 1].map(holds), [true, true]);
+});
+
 // ---- lanes that fail ------------------------------------------------------------------------------------------------
 
 const isBatch = (input: Input): boolean =>
