@@ -236,8 +236,12 @@ export class SimDisk {
           versions.filter((_, i) => i >= first! || needed.includes(i)),
         ); // the list is not empty
     }
-    for (const at of [...this.checkpoints.keys()])
-      if (at < this.#previousStable && !pinned.includes(at)) this.checkpoints.delete(at);
+    for (const at of [...this.checkpoints.keys()]) if (!this.#keepsStateAt(at)) this.checkpoints.delete(at);
+  }
+
+  /** The state of an old checkpoint is gone as soon as its retention pin has moved or ended. */
+  #keepsStateAt(height: number): boolean {
+    return height >= this.#previousStable || this.pins.expireAndListHeights(this.#head).includes(height);
   }
 
   pin(owner: PinOwner, height: Height): void {
@@ -301,7 +305,7 @@ export class SimDisk {
 
   readCheckpoint(height = asHeight(this.#stable)): ReturnType<ServedLog['readCheckpoint']> {
     const stored = this.checkpoints.get(height);
-    if (stored === undefined) return undefined;
+    if (stored === undefined || !this.#keepsStateAt(height)) return undefined;
     const header = this.headerAt(height);
     return {
       height,
