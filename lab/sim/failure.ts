@@ -48,6 +48,13 @@ export const CHECKS = [
   'certified-again',
   'blocks-are-authorised',
   'replay-changes-nothing',
+  'forgeries-are-refused',
+  'passes-are-true',
+  'change-needs-no-lane',
+  'honest-primary-stays',
+  'nobody-starves',
+  'sick-member-is-survived',
+  'quiet-node-serves',
 ] as const;
 export type CheckName = (typeof CHECKS)[number];
 

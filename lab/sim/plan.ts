@@ -14,7 +14,7 @@ import { WINDOW_MAX } from '../../protocol/base/bounds.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../../protocol/base/modes.ts';
 import { RULES_MIN, thisBuild } from '../../protocol/base/versions.ts';
 import type { GenesisDocument } from '../../protocol/chain/genesis.ts';
-import { drawChanges, SPARE_NODES, withChanges } from './faults/changes.ts';
+import { drawChanges, drawRulesChange, SPARE_NODES, withChanges } from './faults/changes.ts';
 import type { Dawdling } from './faults/dawdler.ts';
 import type { Fault, Swarm } from './faults/faults.ts';
 import {
@@ -52,7 +52,7 @@ export interface PlanOptions {
   /** Whether the operators change the epoch. Default: in one run out of three. */
   readonly changes?: boolean | null;
   /**
-   * True leaves out permissioned chains, the faults of `drawAroundCore`, and sabotage.
+   * True leaves out permissioned chains, the faults that follow the wrong clocks, and the trials of ending.ts.
    * For tests that pin a seed to one situation in a core.
    */
   readonly coreOnly?: boolean;
@@ -88,8 +88,8 @@ export interface Plan {
   /** Whether the run continues after recovery, to check that the chain does not stop again. */
   readonly watchesProgress: boolean;
   /**
-   * Ordinary faults, then epoch changes, leadership transfers, wrong clocks, those around the core, insiders and
-   * sabotage.
+   * Ordinary faults, then epoch changes, leadership transfers, wrong clocks, those around the core, insiders,
+   * sabotage, a change of the rules, and lossy lanes.
    * A fault's number is its index here.
    */
   readonly faults: readonly Fault[];
@@ -124,6 +124,8 @@ const FILLS_WINDOWS: Partial<Habits> = {
 const LONG_TROUBLE_ONE_IN = 20;
 /** This share of the PBFT seeds has insiders, if the network tolerates a faulty member. */
 const INSIDER_SHARE = 1 / 3;
+/** In this share of the PBFT seeds, the lanes lose at will in one trial. */
+const LOSSY_LANES_SHARE = 1 / 4;
 /** One seed in so many has real signatures. */
 const REAL_SIGNATURES_ONE_IN = 16;
 /** The longest validity of a bundle in a run with a small table, in blocks. A full table then soon has room again. */
@@ -146,6 +148,8 @@ export function drawPlan(options: PlanOptions): Plan {
   // The versions of the rules differ only in what one operator may do alone (EPO-39).
   const hasHostileOperator = faults.some(({ kind }) => kind === 'hostile-operator');
   const hasNewRules = hasHostileOperator && new Random(seedOf(seed, STREAM.rules)).chance(0.5);
+  const rulesChange = hasOperators ? drawRulesChange(new Random(seedOf(seed, STREAM.rulesChange)), ms) : [];
+  const lossyLanes = hasOperators && isByzantine(protocol) ? drawLossyLanes(seed) : [];
   return {
     ...plan,
     rules: hasNewRules ? thisBuild.rules : plan.rules,
@@ -155,8 +159,14 @@ export function drawPlan(options: PlanOptions): Plan {
     // [REQ-2] A primary owes no bundle that has expired, or that finds the table full (SES-5).
     // With a small table most bundles do.
     dawdling: isSmall ? null : plan.dawdling,
-    faults: [...plan.faults, ...faults, ...sabotage],
+    faults: [...plan.faults, ...faults, ...sabotage, ...rulesChange, ...lossyLanes],
   };
+}
+
+function drawLossyLanes(seed: number): Fault[] {
+  const random = new Random(seedOf(seed, STREAM.lossyLanes));
+  if (!random.chance(LOSSY_LANES_SHARE)) return [];
+  return [{ kind: 'lossy-lanes', at: 0, lasts: null, seed: random.between(0, 1_000_000) }];
 }
 
 /** Draws insiders among the broken members, or among the others while fewer than f are broken. */

@@ -34,6 +34,8 @@ export const STREAM = {
   sabotage: 169,
   rules: 156,
   damage: 171,
+  rulesChange: 172,
+  lossyLanes: 173,
   // Clients and trials.
   clients: 200,
   trialClients: 201,
@@ -42,7 +44,10 @@ export const STREAM = {
   promises: 204,
   openLoad: 205,
   truthfulLiar: 206,
+  ending: 207,
   ledger: 245,
+  // The search.
+  probes: 300,
 } as const;
 
 /** Returns a generator of numbers in [0, 1). It uses mulberry32, which is small, fast and portable. */

@@ -12,7 +12,8 @@
 //      one head.
 //   3. Trials. The run tests single promises, one after the other: a slow primary cannot slow the users down, a new
 //      client is served, a stopped member returns, and a signed epoch change is decided.
-//      Every honest node must then serve all its blocks. Last, a small ledger tests which states the members sign.
+//      Every honest node must then serve all its blocks. The run ends on a quiet chain (ending.ts).
+//      Last, a small ledger tests which states the members sign.
 //
 // In a sabotaged run (faults/sabotage.ts) only safety is judged, so a short calm time replaces phases 2 and 3.
 // Every run ends with an offline client, which verifies each honest log from its bytes.
@@ -27,6 +28,7 @@
 //
 // How the folder fits together:
 //   plan.ts   draws the cluster, the clients' habits and the faults from the seed
+//   ending.ts the last trials, which end on a quiet chain
 //   world/    the cluster: virtual time, network, disks, signatures and replicas (begin with cluster.ts)
 //   faults/   the list of faults, the injector that applies them, and the liars
 //   users/    clients, operators and issuers
@@ -43,6 +45,7 @@ import { BUCKET_SESSIONS_MAX, SessionTable } from '../../protocol/engine/client-
 import { SETTLED_TIMEOUTS } from './checks/bounds-of-progress.ts';
 import { CheckFailure, type CheckName, fail } from './checks/checks.ts';
 import { type Coverage, emptyCoverage } from './checks/coverage.ts';
+import { LastTrials } from './ending.ts';
 import { Changes } from './faults/changes.ts';
 import { brokenForEver, type Fault } from './faults/faults.ts';
 import { Injector } from './faults/injector.ts';
@@ -54,6 +57,7 @@ import { watchAuthority, watchLanes } from './trials/authority-and-lanes.ts';
 import { LedgerTrial } from './trials/ledger.ts';
 import { checkLostTails } from './trials/lost-tails.ts';
 import { checkStoredLogs } from './trials/offline.ts';
+import { watchPasses } from './trials/passes.ts';
 import { checkProgress } from './trials/progress.ts';
 import { checkChange, checkRetention, checkReturn, eventually, LIVENESS_MS_MAX } from './trials/promises.ts';
 import { checkRights } from './trials/rights.ts';
@@ -72,6 +76,8 @@ import { keyPair, standInKey } from './world/signatures.ts';
 export interface SimulationOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
   /** Numbers of the faults that happen; null: all that were drawn. */
   readonly only?: readonly number[] | null;
+  /** True also checks progress in crash-fault mode: the waits of the oldest bundles, and the trials of ending.ts. */
+  readonly crashFaultBound?: boolean;
   /** Called with each line of a readable trace. */
   readonly onLine?: (line: string) => void;
   /** A planted bug. */
@@ -155,6 +161,9 @@ class Simulation {
   /** The broken members, and the one that a trial makes faulty. */
   readonly #faulty: Set<number>;
   readonly #coverage = emptyCoverage();
+  /** Each function ends a check that trusts the lanes. */
+  readonly #laneChecks: (() => void)[] = [];
+  #isDamaged = false;
   /** 0 until the safety phase is over. */
   #healedAt = 0;
   #recoveryMs = 0;
@@ -181,8 +190,10 @@ class Simulation {
     });
     if (onLine !== undefined) this.#cluster.trace.sink = onLine;
     // A saboteur breaks the lanes on purpose, and `logs-verify` judges the blocks of its runs.
-    if (options.coreOnly !== true && !this.#isSabotaged)
-      for (const watch of [watchAuthority, watchLanes]) watch(this.#cluster);
+    if (options.coreOnly !== true && !this.#isSabotaged) {
+      watchAuthority(this.#cluster);
+      this.#laneChecks.push(watchLanes(this.#cluster));
+    }
     this.#keyOf = realSignatures ? keyPair : standInKey;
     this.#issuers = issuers === undefined ? undefined : new Issuers(this.#cluster, this.#keyOf);
     this.#broken = brokenForEver(this.#faults, n);
@@ -194,9 +205,10 @@ class Simulation {
     let failure: Failure | null = null;
     const restoreTables = this.#hasSmallTable ? shrinkTables() : null;
     try {
-      this.#live();
+      const injector = this.#inject();
+      this.#live(injector);
       if (this.#isSabotaged) this.#checkExemptions();
-      else this.#runTrials();
+      else this.#runTrials(injector);
       checkStoredLogs(this.#cluster);
     } catch (error) {
       failure = this.#failureOf(error);
@@ -226,13 +238,14 @@ class Simulation {
     };
   }
 
-  #runTrials(): void {
+  #runTrials(injector: Injector): void {
     this.#tryPrimaryOrTurnout();
     this.#tryPromises();
     this.#tryDamage();
     this.#checkExemptions();
     this.#tryTruthfulLiar();
     checkServed(this.#cluster);
+    this.#tryEnding(injector);
     this.#tryLedger();
   }
 
@@ -263,20 +276,36 @@ class Simulation {
     };
   }
 
-  /** Runs the safety phase, and then the liveness phase. */
-  #live(): void {
+  /** The most replicas that may be faulty at once. */
+  get #faultyMax(): number {
+    const { f, spare } = this.#plan;
+    return spare > 0 ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;
+  }
+
+  /** Sets up the links and the disks, and schedules the faults. */
+  #inject(): Injector {
     const cluster = this.#cluster;
-    const { seed, ms } = this.#options;
-    const { base, retain, noticeMs, f, spare } = this.#plan;
+    const { base, retain, noticeMs } = this.#plan;
     cluster.faults = base;
     for (const { id, disk } of cluster.nodes) {
       disk.retain = retain[id] ?? retain[0]!;
       disk.archive = [];
     }
-    const changes = this.#changes;
-    const issuers = this.#issuers;
-    const forgetfulMax = spare > 0 ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;
-    const injector = new Injector(cluster, { faults: this.#faults, f: forgetfulMax, seed, noticeMs, changes, issuers });
+
+    const actors = { changes: this.#changes, issuers: this.#issuers };
+    return new Injector(cluster, {
+      faults: this.#faults,
+      f: this.#faultyMax,
+      seed: this.#options.seed,
+      noticeMs,
+      ...actors,
+    });
+  }
+
+  /** Runs the safety phase, and then the liveness phase. */
+  #live(injector: Injector): void {
+    const cluster = this.#cluster;
+    const { seed, ms, crashFaultBound = false } = this.#options;
     const clients = this.#clients('client', this.#plan.habits);
     const readers = this.#readers();
     const silence = () => {
@@ -288,7 +317,8 @@ class Simulation {
     cluster.remark('the safety phase is over');
     if (this.#isSabotaged) return cluster.run(AFTER_SABOTAGE_MS);
     this.#healedAt = cluster.now;
-    watchWaits(cluster, this.#faulty, this.#coverage);
+    watchWaits(cluster, this.#faulty, this.#coverage, { hasCrashFaultBound: crashFaultBound });
+    this.#laneChecks.push(watchPasses(cluster, this.#faulty, cluster.now + blockedMs));
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? blockedMs + MAINS_WELL_MS : 0));
     // A quarantine ends through client traffic, or else through no-ops (REC-13).
     if (this.#plan.endsQuietly) silence();
@@ -369,6 +399,7 @@ class Simulation {
     const random = new Random(seedOf(this.#options.seed, STREAM.damage));
     if (!isByzantine(cluster.latestEpoch.protocol) || !random.chance(DAMAGE_SHARE)) return;
     const healed = this.#healed;
+    this.#isDamaged = true;
     this.#withClients('victim', NEWCOMER, () => checkLostTails(cluster, healed, random, this.#faulty));
   }
 
@@ -403,6 +434,33 @@ class Simulation {
     if (!random.chance(TRUTHFUL_LIAR_SHARE)) return;
     const healed = this.#healed;
     this.#withClients('witness', NEWCOMER, () => checkTruthfulLiar(this.#cluster, healed, random, this.#faulty));
+  }
+
+  #tryEnding(injector: Injector): void {
+    const cluster = this.#cluster;
+    const { seed, coreOnly, crashFaultBound } = this.#options;
+    if (coreOnly === true || !(isByzantine(cluster.latestEpoch.protocol) || crashFaultBound === true)) return;
+
+    new LastTrials({
+      cluster,
+      injector,
+      changes: this.#changes,
+      faults: this.#faults,
+      coverage: this.#coverage,
+      random: new Random(seedOf(seed, STREAM.ending)),
+      f: this.#faultyMax,
+      broken: this.#broken,
+      faulty: this.#faulty,
+      isDamaged: this.#isDamaged,
+      grantKey: (name) => {
+        this.#issuers?.set(name, 1);
+        this.#awaitIssuers();
+        return this.#keyOf(name);
+      },
+      distrustLanes: () => {
+        for (const end of this.#laneChecks) end();
+      },
+    }).play();
   }
 
   #tryLedger(): void {

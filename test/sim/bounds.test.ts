@@ -5,6 +5,7 @@
 import t from 'tap';
 import { Random } from '../../lab/sim/random.ts';
 import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../lab/sim/search/attack.ts';
+import { playTask } from '../../lab/sim/search/safety.ts';
 import { AttackSearch } from '../../lab/sim/search/search.ts';
 import { type AttackResult, BOUNDS, tryAttack } from '../../lab/sim/search/trial.ts';
 import { checkRate } from '../../lab/sim/trials/slowed.ts';
@@ -166,6 +167,11 @@ const KNOWN: Record<string, Attack> = {
     { how: 'withhold', victims: 'one', firstVictim: 1, rotateMs: 700 },
     { how: 'withhold', subject: 'acknowledgements' },
   ),
+  'a backup asks one member for readmissions, and tells only the primary that it suspects (PBFT-VC-6)': attackOf(
+    { firstFaulty: 3, loadPercent: 0 },
+    { how: 'claim-quarantine', victims: 'one', firstVictim: 1 },
+    { how: 'claim-suspicion', victims: 'one' },
+  ),
 };
 
 const known = Object.entries(KNOWN);
@@ -218,7 +224,10 @@ const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {
 for (const [name, Replica] of casesOf(Object.entries(WEAKENINGS), []))
   t.test(`an attack breaks a bound only with this weakening: ${name}`, async (t) => {
     const attack = FOUND[name as keyof typeof WEAKENINGS]; // a key of the object
-    t.notSame(brokenBy(tryAttack(attack, { Replica })), []);
+    const result = playTask(attack, { Replica });
+    // A weakened lane may make a pass false before a bound breaks.
+    if ('failure' in result) t.equal(result.failure?.check, 'passes-are-true');
+    else t.notSame(brokenBy(result), []);
     t.same(brokenBy(tryAttack(attack, { isHasty: true })), []);
   });
 
@@ -228,7 +237,7 @@ if (runsIn('long'))
     const needed = ['pad', 'fetch', 'ask-view', 'claim-lack'];
     const search = new AttackSearch(1);
     while (search.trials < 1_000) {
-      const attack = search.next();
+      const attack = search.nextAttack();
       const share = needed.filter((how) => attack.lies.some((lie) => lie.how === how)).length;
       const harm = { share, sentence: '' };
       search.add({

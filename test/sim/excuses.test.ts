@@ -108,7 +108,7 @@ if (runsIn('long')) {
     for (const id of [2, 3]) stage.crash(id);
     stage.pass(6);
     t.same(coverage.restedMs, { settling: 4 * T, 'too-many-away': 6 * T });
-    t.same(coverage.checkedMs, { wait: 0, rate: 0, median: 0, behind: 0, standstill: 4 * T });
+    t.same(coverage.checkedMs, { wait: 0, rate: 0, median: 0, behind: 0, standstill: 4 * T, deposed: 0 });
   });
 
   t.test('bounds 2 to 4 count as checked while a slow primary is tried', async (t) => {
@@ -126,12 +126,12 @@ if (runsIn('long')) {
     t.ok(coverage.checkedMs.wait > 0 && Math.abs(coverage.healedMs - accountedMs) <= T / 2, JSON.stringify(coverage));
 
     const sum = emptyCoverage();
-    const checkedMs = { wait: 10, rate: 0, median: 0, behind: 20, standstill: 50 };
+    const checkedMs = { wait: 10, rate: 0, median: 0, behind: 20, standstill: 50, deposed: 30 };
     addCoverage(sum, { healedMs: 50, checkedMs, restedMs: { settling: 40 } });
     addCoverage(sum, { ...emptyCoverage(), healedMs: 50, restedMs: { 'too-many-away': 50 } });
     t.same(describeCoverage(sum, 200), [
-      'bounds checked, of all time: wait 5 %, rate 0 %, median 0 %, behind 10 %, standstill 25 %',
-      'bounds checked, of the time after the faults: wait 10 %, rate 0 %, median 0 %, behind 20 %, standstill 50 %',
+      'bounds checked, of all time: wait 5 %, rate 0 %, median 0 %, behind 10 %, standstill 25 %, deposed 15 %',
+      'bounds checked, of the time after the faults: wait 10 %, rate 0 %, median 0 %, behind 20 %, standstill 50 %, deposed 30 %',
       'excused, of the time after the faults: too-many-away 50 %, settling 40 %',
     ]);
   });

@@ -21,8 +21,12 @@ const HOLES_OF_0_4_0 = INSIDER_BUGS.slice(0, 2);
 /** Returns the first upheavals that a search plays. */
 function drawUpheavals(count: number): Upheaval[] {
   const search = new AttackSearch(SEARCH_SEED);
-  const tasks = Array.from({ length: count }, () => [...search.nextRound()]).flat();
-  return tasks.filter((task) => 'upheaval' in task).slice(0, count);
+  const upheavals: Upheaval[] = [];
+  while (upheavals.length < count) {
+    const task = search.nextTask();
+    if ('upheaval' in task) upheavals.push(task);
+  }
+  return upheavals;
 }
 
 /** Yields the runs of the first seeds that have an insider. */

@@ -4,6 +4,7 @@
 // The numbers are written here again, so that no change to the protocol's own constants can loosen a check. T is the
 // view timeout, and U is the least uplink.
 
+import { isByzantine } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
 import { isExcused } from './excuses.ts';
@@ -20,6 +21,9 @@ const QUEUE_MS = 120;
 const IMITATED_TRIP_MS = 350;
 /** A bundle counts as at least this share of a block. */
 const BLOCK_SHARE_MIN = 1 / 128;
+
+/** 5 Mbit/s. */
+const CRASH_FAULT_BYTES_PER_MS = 625;
 
 /** Returns the allowance that follows from a round trip, in ms. */
 export const allowanceMs = (T: number, tripMs: number): number => Math.max(0.6 * T, T / 4 + 3.5 * tripMs);
@@ -57,6 +61,21 @@ export function boundsOf({ members, parameters }: EpochDocument, tripMs: number,
   };
 }
 export type ProgressBounds = ReturnType<typeof boundsOf>;
+
+/**
+ * Returns the bound on the wait of a member's oldest bundle, by the number of faulty or sick leaders in a row, in ms.
+ *
+ * Under PBFT that is bound 1. SECURITY.md promises no bound for crash-fault mode, so the simulator checks this one only
+ * on request: 10 T, and twice the time of the bundle's copies to all members at 5 Mbit/s. Each sick leader after the
+ * first doubles the bound.
+ */
+export function waitBoundOf(epoch: EpochDocument, tripMs: number, bytes: number): (leaders: number) => number {
+  if (isByzantine(epoch.protocol)) return boundsOf(epoch, tripMs, bytes).waitMs;
+
+  const copiesMs = ((epoch.members.length - 1) * bytes) / CRASH_FAULT_BYTES_PER_MS;
+  const oneLeaderMs = Math.ceil(10 * epoch.parameters.viewTimeoutMs + 2 * copiesMs);
+  return (leaders) => oneLeaderMs * 2 ** Math.max(0, leaders - 1);
+}
 
 /** The service to one member's users in `ms`. */
 export interface MemberService {

@@ -1,12 +1,12 @@
 // Counts for how much simulated time each bound of progress was checked, for the summary of `npm run sim`.
 //
 // A seed that passes says nothing about a bound whose check has rested all the time. So each run reports the checked
-// time, and the excuses (excuses.ts) that took the rest. Only the search checks bound 6, so that bound is not listed.
+// time, and the excuses (excuses.ts) that took the rest.
 
 import type { Excuse } from './excuses.ts';
 
-/** Bounds 1 to 5 of SECURITY.md, in their order. */
-export const SEEDED_BOUNDS = ['wait', 'rate', 'median', 'behind', 'standstill'] as const;
+/** Bounds 1 to 6 of SECURITY.md, in their order. */
+export const SEEDED_BOUNDS = ['wait', 'rate', 'median', 'behind', 'standstill', 'deposed'] as const;
 export type SeededBound = (typeof SEEDED_BOUNDS)[number];
 
 /** Plain data, so that a worker can send it. All times are simulated milliseconds. */
@@ -20,7 +20,7 @@ export interface Coverage {
 
 export const emptyCoverage = (): Coverage => ({
   healedMs: 0,
-  checkedMs: { wait: 0, rate: 0, median: 0, behind: 0, standstill: 0 },
+  checkedMs: { wait: 0, rate: 0, median: 0, behind: 0, standstill: 0, deposed: 0 },
   restedMs: {},
 });
 

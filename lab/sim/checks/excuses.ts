@@ -20,7 +20,7 @@
 /** Each excuse, with what it allows. */
 export const EXCUSES = {
   // trials/waits.ts
-  'crash-fault-mode': 'bounds 1 and 5 rest, because only PBFT promises them',
+  'crash-fault-mode': 'bound 5 rests, and so does bound 1 unless the run asks for it, because only PBFT promises them',
   'too-many-away': 'bounds 1 and 5 rest while more than f members are faulty or away',
   'catching-up': 'after an outage or a start, a member is away until it has reached the head once',
   quarantine: 'a member in quarantine is away',
@@ -36,7 +36,13 @@ export const EXCUSES = {
   'imitated-distance': 'with f ≥ 2, the round trip counts as at least 350 ms',
   'high-load': 'above half of its promised rate, a member is judged by its rate and not by its median wait',
   'member-behind': 'the median wait grows by the time for which the member is behind, which bound 4 limits',
+  // trials/passes.ts
+  'restarted-peer': 'a pass may be false while its member or the peer is down, and for 10 T after a start or an outage',
+  'far-behind-peer': 'a pass may be false for a peer that is in an earlier epoch, or more than 256 blocks behind',
+  'ended-epoch': 'a peer may drop a passed batch when it begins the next epoch',
+  'pushed-out': 'with two or more faulty members, a peer may have lost a batch that it had reported or been sent',
   // the other trials
+  'lying-primary-without-lanes': 'while the lanes fail, a change may wait for as long as a liar leads',
   'slow-primary-replaced': 'bounds 2 and 3 rest until a slow primary is replaced, at most for the time of bound 1',
   'short-sample': 'if only a median is too long in the 24 T after that replacement, the whole 120 T are judged',
   recovering: 'each of the first ten blocks after the faults may take 256 T',
@@ -49,7 +55,7 @@ export const EXCUSES = {
   'signed-in-later-epoch': 'if no damaged log would reach the epoch in which a key has signed, one log stays whole',
   'locked-far-above': 'if a lock would be more than four windows above all damaged logs, one log stays whole',
   'blocked-main': 'in Cheap Paxos, a main fails for ever only after the delayed messages have left the links',
-  // search/
+  // trials/depositions.ts and search/
   'faulty-primary': 'a faulty primary may be deposed, but may not return',
   'far-primary': "an honest primary may be deposed if its round trips exceed the backups' allowance",
   'better-placed': 'an honest primary may transfer leadership to a member that is really better placed',

@@ -8,7 +8,7 @@ import { protocols } from '../../../protocol/base/modes.ts';
 const SEED_MAX = 0xffff_ffff;
 const FAULT_NUMBER_MAX = 100_000;
 /** The options that shape a seeded run. An attack brings its own setting. */
-const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record svg trace'.split(' ');
+const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes crashFaultBound faults record svg'.split(' ');
 
 export const defineSimCommand = () =>
   new Command('npm run sim --')
@@ -46,6 +46,11 @@ export const defineSimCommand = () =>
     .option('--changes', 'include reconfigurations in every run (default: in 1 of every 3 runs)')
     .option('--no-changes', 'include no reconfigurations')
     .option(
+      '--crash-fault-bound',
+      'under Paxos and Raft, also demand that every healthy node serves its users within 10 view timeouts: under ' +
+        'load, beside a sick leader, and on a quiet chain; these protocols do not promise that, and some seeds fail',
+    )
+    .option(
       '--faults <list>',
       "with --seed: inject only these of the seed's faults, by the numbers that a failure report prints, such as " +
         '2,5,9; `none` injects no fault',
@@ -57,7 +62,7 @@ export const defineSimCommand = () =>
       'the number of processes that simulate in parallel (default: one for each processor core)',
       integerParser(1, 256),
     )
-    .option('--trace', 'with --seed or --script: print every event of the run')
+    .option('--trace', 'with --seed, --attack or --script: print every event of the run')
     .option(
       '--record <dir>',
       "with --seed: record each replica's steps in this directory, for `synod node replay DIR/node-0`",
@@ -71,7 +76,7 @@ export const defineSimCommand = () =>
       new Option(
         '--script <url|file>',
         'instead of seeds, run a scenario from `npm run playground`: give its URL, or a file that contains the URL',
-      ).conflicts('seed seeds protocol n f ms realSignatures changes faults record'.split(' ')),
+      ).conflicts('seed seeds protocol n f ms realSignatures changes crashFaultBound faults record'.split(' ')),
     )
     .addOption(
       new Option(
@@ -80,7 +85,7 @@ export const defineSimCommand = () =>
           'safety, or its promised limits on waiting time, throughput or leader changes (see SECURITY.md)',
       )
         .argParser(integerParser(1, 604_800))
-        .conflicts([...RUN_OPTIONS, 'script', 'attack']),
+        .conflicts([...RUN_OPTIONS, 'trace', 'script', 'attack']),
     )
     .addOption(
       new Option(
@@ -95,11 +100,11 @@ export const defineSimCommand = () =>
           'primaries; with a time, run a random part of this grid',
       )
         .argParser(integerParser(1, 604_800))
-        .conflicts([...RUN_OPTIONS, 'script', 'seed', 'search', 'attack']),
+        .conflicts([...RUN_OPTIONS, 'trace', 'script', 'seed', 'search', 'attack']),
     )
     .addOption(
       new Option('--cell <name>', 'repeat one cell that --grid has printed').conflicts(
-        RUN_OPTIONS.concat('script', 'seed', 'search', 'attack', 'grid'),
+        RUN_OPTIONS.concat('trace', 'script', 'seed', 'search', 'attack', 'grid'),
       ),
     )
     .option(
@@ -117,9 +122,8 @@ everything that was submitted.
 For a seed that fails, the command prints the failed check, the command that repeats the run, and the few faults
 that cause the failure. docs/explain/simulator.md says what is checked, and what is not modelled.
 --search combines Byzantine behaviours, keeps the combinations that hurt honest users most, and varies them. It
-prints the worst attack on each bound, with the command that repeats it. Between attacks it plays upheavals: epochs
-change and members restart, while a faulty member replays old frames and forges those of the next view or epoch.
-A third of the pbft seeds have such a member too.
+prints the worst attack on each bound, with the command that repeats it. Between those attacks it looks for forks:
+with control of the network, with forged proofs and replayed frames, and with short seeds.
 The exit code is 1 if a seed or cell fails, or if an attack breaks a bound or fails a check.
 Progress goes to standard error.
 

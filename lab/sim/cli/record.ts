@@ -38,6 +38,7 @@ const SEGMENT_BYTES = 64 << 20;
 const UNREPEATABLE: Partial<Record<FaultKind, string>> = {
   'small-table': 'a small table of sessions',
   sabotage: 'sabotage',
+  'lossy-lanes': 'lanes that forget batches',
 };
 
 interface Recorded {

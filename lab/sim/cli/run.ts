@@ -48,6 +48,7 @@ export async function runSim(options: SimOptions): Promise<number> {
     ms: options.ms,
     realSignatures: options.realSignatures ?? null,
     changes: options.changes ?? null,
+    crashFaultBound: options.crashFaultBound === true,
     only: options.faults ?? null,
   };
   if (options.seed !== undefined) {
@@ -168,13 +169,15 @@ async function findingOf(setup: SimulationOptions, result: RunResult, mayShrink:
   };
 }
 
-function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'pbft' }: SimulationOptions): string {
+export function replayOf(setup: SimulationOptions): string {
+  const { seed, n, f, ms, realSignatures, changes, crashFaultBound, only, protocol = 'pbft' } = setup;
   const parts = ['npm run sim -- --seed', seed, '--ms', ms];
   if (protocol !== 'pbft') parts.push('--protocol', protocol);
   if (n !== null) parts.push('--n', n);
   if (f != null) parts.push('--f', f);
   if (realSignatures === true) parts.push('--real-signatures');
   if (changes != null) parts.push(changes ? '--changes' : '--no-changes');
+  if (crashFaultBound === true) parts.push('--crash-fault-bound');
   if (only != null) parts.push('--faults', only.length === 0 ? 'none' : only.join(','));
   return parts.join(' ');
 }

@@ -10,16 +10,18 @@ import { availableParallelism } from 'node:os';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
 import { printNotice, writeLine } from '../../../cli/shared/output.ts';
 import { moduleUrl } from '../../../daemon/process/project-files.ts';
-import { type Attack, attackIn, type Upheaval } from '../search/attack.ts';
-import { playTask, type SafetyResult } from '../search/safety.ts';
+import { attackIn } from '../search/attack.ts';
+import { playTask, type SafetyResult, type SearchTask } from '../search/safety.ts';
 import { AttackSearch } from '../search/search.ts';
 import { type AttackResult, BOUNDS, type ProgressBound } from '../search/trial.ts';
 import type { SimOptions } from './options.ts';
+import { replayOf as replayOfRun } from './run.ts';
 import { askAll } from './workers.ts';
 
 const PROGRESS_MS = 60_000;
 
-const replayOf = (attack: Attack | Upheaval): string => `npm run sim -- --attack '${JSON.stringify(attack)}'`;
+const replayOf = (attack: SearchTask): string =>
+  'run' in attack ? replayOfRun(attack.run) : `npm run sim -- --attack '${JSON.stringify(attack)}'`;
 
 function sentenceOn(bound: ProgressBound, { harm }: AttackResult): string {
   const { share, sentence } = harm[bound];
@@ -51,13 +53,16 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
   const search = new AttackSearch(usedSeed);
   const began = performance.now();
   let shownAt = began;
-  let upheavals = 0;
+  const played = { ambushes: 0, upheavals: 0, runs: 0 };
   const unsafe: SafetyResult[] = [];
   const hasTime = () => performance.now() - began < 1_000 * seconds;
   function* attacks() {
     // Even the shortest search plays one attack.
-    do for (const task of search.nextRound()) if ('lies' in task || hasTime()) yield task;
-    while (hasTime());
+    for (let hasAttacked = false; !hasAttacked || hasTime(); ) {
+      const task = search.nextTask();
+      hasAttacked ||= 'lies' in task;
+      yield task;
+    }
   }
   printNotice(`searching for ${seconds} s, from seed ${usedSeed}`);
   await askAll(moduleUrl('lab/sim/cli/worker.ts'), attacks(), {
@@ -66,7 +71,9 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
     done: (answer) => {
       const outcome = answer as AttackResult | SafetyResult; // the worker answers a task with its outcome
       if ('failure' in outcome) {
-        if ('upheaval' in outcome.attack) upheavals += 1;
+        if ('ambush' in outcome.attack) played.ambushes += 1;
+        if ('upheaval' in outcome.attack) played.upheavals += 1;
+        if ('run' in outcome.attack) played.runs += 1;
         if (outcome.failure === null || unsafe.some((earlier) => kindOf(earlier) === kindOf(outcome))) return;
         unsafe.push(outcome);
         return printNotice(lineOnSafety(outcome));
@@ -86,18 +93,20 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
   // An attack that fails a check has no harm.
   const worst = search.trials === 0 ? [] : BOUNDS.map((bound) => ({ bound, ...search.worst(bound)! }));
   const lines = [...worst.map((outcome) => lineOn(outcome.bound, outcome)), ...unsafe.map(lineOnSafety)];
-  const heading = `${search.trials} attacks and ${upheavals} upheavals. The worst:`;
-  const report = { seed: usedSeed, attacks: search.trials, upheavals, worst, unsafe };
+  const { ambushes, upheavals, runs } = played;
+  const heading = `${search.trials} attacks, ${ambushes} ambushes, ${upheavals} upheavals and ${runs} seeds. The worst:`;
+  const report = { seed: usedSeed, attacks: search.trials, ...played, worst, unsafe };
   await writeLine(json ? JSON.stringify(report) : [heading, ...lines].join('\n'));
   return unsafe.length > 0 || worst.some(({ bound, harm }) => harm[bound].share > 1) ? EXIT.failure : EXIT.ok;
 }
 
 /** Replays the attack in `script`, which is JSON or the name of a file. Returns the exit code. */
-export async function runAttack(script: string, { json }: SimOptions): Promise<number> {
+export async function runAttack(script: string, { json, trace }: SimOptions): Promise<number> {
+  if (trace === true && json === true) throw usageError('--trace and --json exclude each other');
   const text = script.startsWith('{') ? Promise.resolve(script) : readFile(script, 'utf8');
   const attack = await text.then(JSON.parse).then(attackIn, (error: Error) => error.message);
   if (typeof attack === 'string') throw usageError(`--attack: ${attack}`, 'Give a script that --search has printed.');
-  const outcome = playTask(attack);
+  const outcome = playTask(attack, trace ? { onLine: (line) => void process.stdout.write(`${line}\n`) } : {});
   if ('failure' in outcome) {
     await writeLine(json ? JSON.stringify(outcome) : sentenceOnSafety(outcome));
     return outcome.failure === null ? EXIT.ok : EXIT.failure;

@@ -6,15 +6,14 @@
 
 import { installSignalHandlers } from '../../../daemon/process/signals.ts';
 import type { SimulationOptions } from '../run.ts';
-import type { Attack, Upheaval } from '../search/attack.ts';
 import { type GridCell, tryCell } from '../search/grid.ts';
-import { playTask } from '../search/safety.ts';
+import { playTask, type SearchTask } from '../search/safety.ts';
 import { simulateWithLog } from '../trials/real-log.ts';
 
 installSignalHandlers({ hold: false });
-process.on('message', async (task: SimulationOptions | Attack | Upheaval | GridCell) => {
-  if ('setting' in task) process.send?.(playTask(task, { isHasty: true }));
-  else process.send?.('layout' in task ? tryCell(task) : await simulateWithLog(task));
+process.on('message', async (task: SimulationOptions | SearchTask | GridCell) => {
+  if ('seed' in task) process.send?.(await simulateWithLog(task));
+  else process.send?.('layout' in task ? tryCell(task) : playTask(task, { isHasty: true }));
 });
 // A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/process/exit.ts).
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));

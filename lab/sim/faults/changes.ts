@@ -16,6 +16,7 @@ import {
   quorumsOf,
 } from '../../../protocol/base/modes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../../protocol/chain/genesis.ts';
 import { LONE_LIMITS_RULES } from '../../../protocol/epoch/lone-changes.ts';
@@ -43,6 +44,7 @@ const BUNDLE_LIMITS = [
 const GONE = 0.2;
 /** The interval at which a hostile operator looks for its chance. */
 const HOSTILE_MS = 100;
+const RULES_ATTEMPTS = 2;
 /** The range of the number of changes in a minute, in runs that have changes. */
 const CHANGES_PER_MINUTE = [1, 14] as const;
 
@@ -68,6 +70,16 @@ export function drawChanges(
     if (random.chance(0.15)) faults.push(drawn());
   }
   return faults;
+}
+
+/**
+ * [VER-7] Draws a change to the latest rules for a quarter of the runs. Another change may void it, so the operators
+ * try again. Needs separate random numbers.
+ */
+export function drawRulesChange(random: Random, ms: number): Fault[] {
+  if (!random.chance(0.25)) return [];
+  const times = Array.from({ length: RULES_ATTEMPTS }, () => random.between(100, ms - 1));
+  return times.map((at) => ({ kind: 'change', at, lasts: 0, what: 'rules', pick: random.between(0, 1_000_000) }));
 }
 
 /**
@@ -139,21 +151,27 @@ export class Changes {
   }
 
   /**
-   * [EPO-3] From now on this node's operator changes its own address whenever it may.
+   * [EPO-3] From now on this node's operator changes its own address whenever it may, and `isDue` holds.
    * It submits to the nodes `through`, or else to all.
    */
-  makeHostile(node: number, through?: readonly number[]): void {
+  makeHostile(node: number, through?: readonly number[], isDue = () => true): void {
     this.#hostile = node;
     let last: { readonly epoch: number; readonly bundle: SignedBundle } | null = null;
     const look = () => {
+      if (this.#hostile === null) return;
       this.#cluster.after(HOSTILE_MS, look);
-      if (!this.hasHostile || !this.#isOld) return;
+      if (!this.hasHostile || !this.#isOld || !isDue()) return;
       const { epoch } = this.#operators.epoch;
       const change = { change: 'change-address', name: `node-${node}`, address: `ws://hostile:${1 + epoch}` } as const;
       if (last?.epoch !== epoch) last = { epoch, bundle: this.#operators.bundle([change], [], [node]) };
       for (const id of through ?? this.#cluster.live()) this.#cluster.submit(id, last.bundle);
     };
     look();
+  }
+
+  /** Makes the hostile operator give up. */
+  endHostility(): void {
+    this.#hostile = null;
   }
 
   /** [EPO-3] True if one operator need not wait. Beyond the limit of rules 6, the replicas must refuse its change. */
@@ -198,6 +216,8 @@ export class Changes {
         const change = { change: 'set-parameter', ...random.pick(BUNDLE_LIMITS) } as const;
         return operators.bundle([change], [], this.#signers(random));
       }
+      case 'rules':
+        return epoch.rules < thisBuild.rules ? operators.raiseRules(this.#signers(random)) : null;
       case 'policy':
         return operators.bundle([{ change: 'set-policy', policy: this.#policy(random) }], [], this.#signers(random));
       case 'address': {

@@ -23,9 +23,12 @@
 //   conspiracy.ts  liars that try to fork the chain, with blocks from rivals.ts
 //   falsifier.ts   a liar that changes random fields
 //   insider/       a liar with a memory and with foresight
+//   counterfeiter/ liars that put proofs together, and forge them
+//   scheduler.ts   an adversary that controls the network, view by view
 //   smuggler.ts    liars that misuse the bodies of bundles
 //   dawdler.ts     a slow primary, and a member that shirks its duties
 //   sabotage.ts    bugs in the untrusted parts of honest replicas, with bundles from junk.ts
+//   lossy-lanes.ts lanes of honest replicas that lose batches and reports
 //   old-keys.ts    a thief of the keys of ended epochs
 
 import { unreachable } from '../../../protocol/base/assert.ts';
@@ -51,8 +54,8 @@ export type Fault = Timed &
     | { readonly kind: 'partition'; readonly side: readonly number[] }
     /** Messages from the side to the others are lost; the opposite direction works. */
     | { readonly kind: 'one-way-partition'; readonly side: readonly number[] }
-    /** The links of these replicas lose every message that is larger than a vote. */
-    | { readonly kind: 'narrow-path'; readonly side: readonly number[] }
+    /** The links of these replicas lose every message that is larger than a vote, by default in both directions. */
+    | { readonly kind: 'narrow-path'; readonly side: readonly number[]; readonly only?: 'outgoing' | 'incoming' }
     | { readonly kind: 'isolation'; readonly node: number }
     /**
      * Crashes at `at`, or when a write next reaches `point`, which may never happen. 'primary' means the leader of the
@@ -99,6 +102,8 @@ export type Fault = Timed &
     | { readonly kind: 'low-disks'; readonly side: readonly number[] }
     /** The table of sessions has only a few entries, in the whole run. */
     | { readonly kind: 'small-table' }
+    /** In one trial, the lanes of all honest members lose batches and reports (trials/lossy-lanes.ts). */
+    | { readonly kind: 'lossy-lanes'; readonly seed: number }
     /** This node's operator ends every epoch as early as it may. The replica is honest. */
     | { readonly kind: 'hostile-operator'; readonly operator: number }
     /** On a permissioned chain, this client has no grant until the fault ends. */
@@ -111,7 +116,16 @@ export type Fault = Timed &
 
 export interface EpochChange {
   readonly kind: 'change';
-  readonly what: 'add' | 'remove' | 'rekey' | 'parameter' | 'operator-key' | 'policy' | 'address' | 'bundle-limit';
+  readonly what:
+    | 'add'
+    | 'remove'
+    | 'rekey'
+    | 'parameter'
+    | 'operator-key'
+    | 'policy'
+    | 'address'
+    | 'bundle-limit'
+    | 'rules';
   /** Selects one of the possible changes. */
   readonly pick: number;
 }
@@ -157,6 +171,7 @@ type Special =
   | 'slow-dialling'
   | 'low-disks'
   | 'small-table'
+  | 'lossy-lanes'
   | 'hostile-operator'
   | 'revocation'
   | 'wrong-clocks'
@@ -521,7 +536,7 @@ function what(fault: Fault): string {
     case 'one-way-partition':
       return `no messages arrive from ${names(fault.side)}`;
     case 'narrow-path':
-      return `links of ${names(fault.side)} lose messages larger than a vote`;
+      return `${fault.only ?? 'all'} links of ${names(fault.side)} lose messages larger than a vote`;
     case 'shirker':
       return `node-${fault.node} only asks for later views`;
     case 'isolation':
@@ -579,6 +594,8 @@ function what(fault: Fault): string {
       return `disks of ${names(fault.side)} low`;
     case 'small-table':
       return 'a small table of sessions';
+    case 'lossy-lanes':
+      return `in one trial the lanes lose batches and reports (${fault.seed}), drawn`;
     case 'hostile-operator':
       return `the operator of node-${fault.operator} changes its address whenever it may`;
     case 'revocation':

@@ -34,6 +34,9 @@ import { smuggle } from './smuggler.ts';
 
 type Crash = Fault & { readonly kind: 'crash' };
 
+/** Longer than any run. */
+const NEVER_MS = 1e9;
+
 export interface InjectorOptions {
   /** The number of replicas that may be faulty at once. */
   readonly f: number;
@@ -105,6 +108,11 @@ export class Injector {
     return this.#blockedMs;
   }
 
+  /** Begins a fault that is not in the list, whatever its time `at` says. */
+  strike(fault: Fault): void {
+    this.#begin({ ...fault, at: this.#cluster.now - this.#cluster.start });
+  }
+
   #begin(fault: Fault): void {
     const cluster = this.#cluster;
     cluster.remark(`fault: ${describeFault(fault).trim()}`);
@@ -112,7 +120,8 @@ export class Injector {
     switch (fault.kind) {
       case 'liar':
       case 'small-table':
-        return; // from the start, and for ever
+      case 'lossy-lanes':
+        return; // from the start, or in a trial
       case 'falsifier':
         return falsifyIn(cluster, fault.node, fault.seed);
       case 'insider':
@@ -277,7 +286,7 @@ export class Injector {
   }
 
   #leftOf({ at, lasts }: Fault): number {
-    return Math.max(0, this.#cluster.start + at + (lasts ?? 0) - this.#cluster.now);
+    return Math.max(0, this.#cluster.start + at + (lasts ?? NEVER_MS) - this.#cluster.now);
   }
 
   // ---- grants, disks, clocks and links ------------------------------------------------------------------------------
@@ -377,7 +386,8 @@ export class Injector {
           cut ||= fault.side.includes(from) && !fault.side.includes(to);
           break;
         case 'narrow-path':
-          narrow ||= fault.side.includes(from) || fault.side.includes(to);
+          narrow ||= fault.only !== 'incoming' && fault.side.includes(from);
+          narrow ||= fault.only !== 'outgoing' && fault.side.includes(to);
           break;
         case 'isolation':
           cut ||= fault.node === from || fault.node === to;

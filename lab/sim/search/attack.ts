@@ -5,6 +5,7 @@
 // (search.ts) draws from those lists, and varies an attack by drawing one field again. Every lie has every field, even
 // those that it ignores. So any combination of values is a valid attack.
 
+import { KEPT_TIMEOUTS, STUCK_TIMEOUTS } from '../../../protocol/pbft/lanes.ts';
 import type { Random } from '../random.ts';
 
 /** The kinds of messages that a lie can concern. */
@@ -19,6 +20,14 @@ export const SUBJECTS = {
   distances: ['distances', 'echo'],
   answers: ['blocks', 'block-data', 'checkpoint-proof', 'state-chunk'],
 } as const;
+
+/** The view timeout of an attack's chain, which is the default, in ms. */
+export const T = 500;
+
+/** Times just before and after those at which the protocol gives up on something, in ms. */
+export const EXPIRIES_MS = [...new Set([1, ...Object.values(KEPT_TIMEOUTS), ...Object.values(STUCK_TIMEOUTS)])].flatMap(
+  (timeouts) => [timeouts * T - 50, timeouts * T + 200],
+);
 
 const LIE_VALUES = {
   /** liars.ts and false-reports.ts say what each does. */
@@ -37,7 +46,7 @@ const LIE_VALUES = {
       'want-compact-blocks',
     ],
     ...['want-view', 'claim-receipt', 'claim-suspicion', 'claim-quarantine', 'ask-view', 'fetch'],
-    ...['claim-distance', 'claim-users'],
+    ...['claim-distance', 'claim-users', 'stagger', 'reconnect'],
   ],
   /** Most of the protocol's time goes to bodies, proposals and votes, so these are drawn more often. */
   subject: [
@@ -58,10 +67,17 @@ const LIE_VALUES = {
   rotateMs: [0, 0, 0, 100, 700, 5_000],
   /** The lie is told for this time, and then rests as long. 0: it never rests. */
   spellMs: [0, 0, 0, 400, 2_000, 5_000],
+  /**
+   * The lie is told only while some honest backup is about to suspect the primary, or only while none is.
+   * A script may leave this field out.
+   */
+  cue: ['none', 'none', 'none', 'none', 'impatience', 'patience'],
   /** A delay, or the time between two acts. */
-  ms: [20, 60, 120, 200, 350, 450, 700, 1_200, 3_000],
+  ms: [...[20, 20, 60, 60, 120, 120, 200, 200, 350, 350, 700, 700, 3_000], ...EXPIRIES_MS],
   bytes: [100, 2_000, 16_000, 64_000, 250_000],
 } as const;
+
+export const LIE_KINDS = [...new Set(LIE_VALUES.how)];
 
 /** A member's distance from the middle of the network, in ms. A message takes the sum of two distances. */
 export const LAYOUTS = {
@@ -78,20 +94,28 @@ const SETTING_VALUES = {
   /** The uplinks of the honest members, and of the faulty ones, in Mbit/s. */
   mbit: [5, 5, 20, 100],
   faultyMbit: [5, 100],
-  /** The users' load, in percent of what uplinks of 5 Mbit/s can carry. Above 100, such uplinks are saturated. */
-  loadPercent: [1, 1, 5, 40, 40, 70, 150, 600],
+  /**
+   * The users' load, in percent of what uplinks of 5 Mbit/s can carry. Above 100, such uplinks are saturated.
+   * 0 stands for a few tiny bundles.
+   */
+  loadPercent: [0, 1, 5, 40, 40, 70, 150, 600],
   /** The users are at every honest member, or all at the last one. */
   users: ['spread', 'spread', 'together'],
   /** The f faulty members have consecutive numbers from this one. Member 0 leads first. */
   firstFaulty: [0, 0, 1, 3],
+  /** A script may leave this field out, and then has the oldest rules. */
+  rules: [5, 6],
 } as const;
 
 type Drawn<Values extends Record<string, readonly unknown[]>> = {
   readonly [Field in keyof Values]: Values[Field][number] extends number ? number : Values[Field][number];
 };
 
-export type Lie = Drawn<typeof LIE_VALUES>;
-export type AttackSetting = Drawn<typeof SETTING_VALUES>;
+type WithOptional<Fields, Field extends keyof Fields> = Omit<Fields, Field> & Partial<Pick<Fields, Field>>;
+const OPTIONAL_FIELDS: readonly string[] = ['cue', 'rules'];
+
+export type Lie = WithOptional<Drawn<typeof LIE_VALUES>, 'cue'>;
+export type AttackSetting = WithOptional<Drawn<typeof SETTING_VALUES>, 'rules'>;
 
 export interface Attack {
   readonly setting: AttackSetting;
@@ -107,6 +131,14 @@ export interface Upheaval {
   readonly upheaval: number;
 }
 
+/** The adversary controls the network, and lies with proofs (ambush.ts). */
+export interface Ambush {
+  /** The seed of everything in it. */
+  readonly ambush: number;
+}
+
+export type AttackScript = Attack | Upheaval | Ambush;
+
 const LIES_MAX = 6;
 const SEED_MAX = 0xffff_ffff;
 
@@ -119,9 +151,9 @@ function draw<Values extends Record<string, readonly unknown[]>>(random: Random,
  * Half of the lies are told by everybody and all the time.
  * Their effect shows most clearly, and the search can refine them later.
  */
-const drawLie = (random: Random): Lie => ({
+export const drawLie = (random: Random): Lie => ({
   ...draw(random, LIE_VALUES),
-  ...(random.chance(1 / 2) && ({ by: 'all', role: 'any', rotateMs: 0, spellMs: 0 } as const)),
+  ...(random.chance(1 / 2) && ({ by: 'all', role: 'any', rotateMs: 0, spellMs: 0, cue: 'none' } as const)),
 });
 
 export function drawAttack(random: Random): Attack {
@@ -129,7 +161,7 @@ export function drawAttack(random: Random): Attack {
   return { setting: draw(random, SETTING_VALUES), lies };
 }
 
-/** Draws the seed of an insider or of an upheaval. */
+/** Draws the seed of an insider, an upheaval, an ambush or a run. */
 export const drawSeed = (random: Random): number => random.between(0, SEED_MAX);
 
 /** Draws an upheaval in a small network, which is cheap to simulate. */
@@ -159,8 +191,10 @@ export function vary(random: Random, { setting, lies }: Attack, other: Attack): 
  * Returns the attack in a parsed script, or a sentence that names the wrong field.
  * A number may be any in the range of its list.
  */
-export function attackIn(script: unknown): Attack | Upheaval | string {
-  const { setting, lies, insider, upheaval } = (script ?? {}) as Partial<Attack & Upheaval>; // checked below
+export function attackIn(script: unknown): AttackScript | string {
+  // The fields are checked below.
+  const { setting, lies, insider, upheaval, ambush } = (script ?? {}) as Partial<Attack & Upheaval & Ambush>;
+  if (ambush !== undefined) return problemIn({ ambush }, { ambush: [0, SEED_MAX] }) ?? { ambush };
   if (upheaval !== undefined) {
     const problem = problemIn({ upheaval }, { upheaval: [0, SEED_MAX] }) ?? problemIn(setting, SETTING_VALUES);
     return problem ?? { setting: setting!, upheaval }; // it has no problem
@@ -176,6 +210,8 @@ export function attackIn(script: unknown): Attack | Upheaval | string {
 function problemIn(fields: object | undefined, values: Record<string, readonly (string | number)[]>): string | null {
   for (const [field, list] of Object.entries(values)) {
     const value: unknown = Reflect.get(Object(fields), field);
+    if (value === undefined && OPTIONAL_FIELDS.includes(field)) continue;
+
     const least = Math.min(...list.map(Number));
     const most = Math.max(...list.map(Number));
     if (Number.isNaN(least) && !list.some((each) => each === value)) return `${field}: one of ${[...new Set(list)]}`;

@@ -6,6 +6,7 @@
 //   ignore, hear-late   the same for the victims' messages to the faulty member
 //   pad                 a client of its own submits bundles to the faulty member
 //   smuggle             batches of such bundles go to everybody except the victims, however full the uplink is
+//   stagger             such a batch goes to the victims, and `ms` later to the others
 //   whisper             such batches go only to the victims and the other liars, as do those of the next three lies
 //   splinter            many tiny batches
 //   misnumber           batches whose numbers fall, and repeat
@@ -13,7 +14,7 @@
 //   ignore-credit       its core takes every batch for settled, and so passes and proposes it at once
 //   propose-whole       it sends whole blocks instead of compact blocks
 //   misname             its compact blocks name the wrong bundles
-//   change-address      its operator ends the epoch as often as the rules allow
+//   change-address      its operator ends the epoch every `ms`, as far as the rules allow
 //   claim-receipt       it acknowledges the victims' batches before they arrive
 //   claim-suspicion     it says that the primary is at fault
 //   claim-quarantine    it says that it needs the next view to vote again
@@ -21,11 +22,14 @@
 //   claim-users         it reports that nearly all users are its own
 //   ask-view            it asks for the next view
 //   fetch               it asks the victims for the latest blocks, again and again
+//   reconnect           it closes its connections to the victims, and opens new ones
 
 import { asHeight, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Input } from '../../../protocol/core.ts';
+import { lateMsMax } from '../../../protocol/pbft/suspicion.ts';
 import { compactBlockOf, type ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import { pbftStateOf } from '../checks/lane-checks.ts';
 import { Changes } from '../faults/changes.ts';
 import { heardInstead } from '../signing-facts.ts';
 import { SimClient, validForIn } from '../users/clients.ts';
@@ -43,6 +47,10 @@ const BACKLOG_BYTES_MAX = 2 << 20;
 const MS_PER_BYTE = 1e-3;
 /** `splinter` sends a batch in this many ms. */
 const SPLINTER_MS = 10;
+/** A backup is impatient if its delay counter has reached this share of the limit, or if nothing is decided for T. */
+const IMPATIENT_SHARE = 0.85;
+/** A lie acts at least this often, in ms. So a long delay meets many batches, and a cue is not missed. */
+const PAUSE_MS_MAX = 1_500;
 
 export class Liars {
   readonly #cluster: Cluster;
@@ -70,18 +78,38 @@ export class Liars {
         inputs.filter((input) => this.#hears(liar, input)).map((input) => this.#misheard(liar, input));
       for (const lie of lies) this.#repeat(liar, lie);
     }
-    if (lies.some(({ how }) => how === 'change-address'))
-      // F is at least 1.
-      new Changes(cluster, { broken: new Set(faulty), realSignatures: false }).makeHostile(faulty[0]!, faulty);
+
+    const endingEpochs = lies.filter(({ how }) => how === 'change-address');
+    if (endingEpochs.length === 0) return;
+    const operator = faulty[0]!; // f is at least 1
+    const changes = new Changes(cluster, { broken: new Set(faulty), realSignatures: false });
+    const ageOfEpochMs = () => cluster.now - (cluster.checks.headers[cluster.latestEpoch.start.height - 1]?.time ?? 0);
+    changes.makeHostile(operator, faulty, () =>
+      endingEpochs.some((lie) => ageOfEpochMs() >= lie.ms && this.#isCued(lie)),
+    );
   }
 
   /** True if this member tells the lie now. */
-  #tells(liar: number, { by, role, spellMs }: Lie): boolean {
+  #tells(liar: number, lie: Lie): boolean {
+    const { by, role, spellMs } = lie;
     const { now, nodes } = this.#cluster;
     if (by !== 'all' && (by === 'first') !== (liar === this.#faulty[0])) return false;
     if (spellMs > 0 && Math.floor(now / spellMs) % 2 === 1) return false;
     const { core } = nodes[liar]!;
-    return core !== null && (role === 'any' || (role === 'primary') === (core.primary === liar));
+    return core !== null && (role === 'any' || (role === 'primary') === (core.primary === liar)) && this.#isCued(lie);
+  }
+
+  /** Unlike a real attacker, this one reads the timers of the honest members. A real one could compute them. */
+  #isCued({ cue = 'none' }: Lie): boolean {
+    if (cue === 'none') return true;
+
+    const isAnyImpatient = this.#honest.some((id) => {
+      const s = pbftStateOf(this.#cluster.nodes[id]!.core);
+      if (s === null || s.suspicion.since === null) return false;
+      const standstillMs = s.now - Math.max(s.progressAt, s.suspicion.since);
+      return s.suspicion.lateMs > IMPATIENT_SHARE * lateMsMax(s) || standstillMs > s.parameters.viewTimeoutMs;
+    });
+    return isAnyImpatient === (cue === 'impatience');
   }
 
   #victimsOf({ victims, firstVictim, rotateMs }: Lie): number[] {
@@ -158,7 +186,7 @@ export class Liars {
   }
 
   #repeat(liar: number, lie: Lie): void {
-    this.#cluster.after(Math.ceil(Math.max(lie.ms / 2, lie.bytes * MS_PER_BYTE)), () => {
+    this.#cluster.after(Math.ceil(Math.max(Math.min(lie.ms / 2, PAUSE_MS_MAX), lie.bytes * MS_PER_BYTE)), () => {
       if (this.#tells(liar, lie)) this.#act(liar, lie);
       this.#repeat(liar, lie);
     });
@@ -181,8 +209,15 @@ export class Liars {
     const others = cluster.live().filter((id) => !victims.includes(id));
     if (lie.how === 'pad') cluster.submit(liar, fresh());
     if (lie.how === 'smuggle') send(fresh(), others);
+    if (lie.how === 'stagger') {
+      const bundle = fresh();
+      const number = cluster.now;
+      send(bundle, victims, number);
+      cluster.after(lie.ms, () => send(bundle, others, number));
+    }
     if (lie.how === 'whisper') send(fresh());
-    if (lie.how === 'splinter') for (let ms = 0; ms < lie.ms / 2; ms += SPLINTER_MS) send(fresh(2));
+    if (lie.how === 'splinter')
+      for (let ms = 0; ms < Math.min(lie.ms / 2, PAUSE_MS_MAX); ms += SPLINTER_MS) send(fresh(2));
     if (lie.how === 'misnumber') send(fresh(), undefined, 2 ** 30 - (this.#sessions >> 2));
     if (lie.how === 'spoil') {
       const next = this.#session(liar);
@@ -194,6 +229,11 @@ export class Liars {
     if (lie.how === 'claim-receipt') tell(victims, { kind: 'ack', epoch, flight: 2 ** 40 });
     if (lie.how === 'ask-view')
       tell(victims, { kind: 'view-change', epoch, view: asView(view + 1), commit: null, prepared: null });
+    if (lie.how === 'reconnect')
+      for (const victim of victims) {
+        cluster.disconnect(liar, victim);
+        cluster.connect(liar, victim);
+      }
     const hasRoom = (peer: number) => cluster.network.uplinks[peer]!.waitingBytes < BACKLOG_BYTES_MAX;
     if (lie.how === 'fetch')
       tell(victims.filter(hasRoom), { kind: 'fetch-blocks', from: asHeight(Math.max(1, height - 30)), to: height });

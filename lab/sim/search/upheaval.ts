@@ -6,6 +6,7 @@
 
 import { toHex } from '../../../crypto/bytes.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
+import { RULES_MIN } from '../../../protocol/base/versions.ts';
 import { Changes } from '../faults/changes.ts';
 import { Injector } from '../faults/injector.ts';
 import { drawInsiderFaults } from '../faults/insider/occasions.ts';
@@ -13,28 +14,30 @@ import { Random } from '../random.ts';
 import { watchAuthority, watchLanes } from '../trials/authority-and-lanes.ts';
 import { ISSUER_NAMES, Issuers } from '../users/issuers.ts';
 import { OpenLoad } from '../users/open-load.ts';
-import type { SimReplica } from '../world/replica.ts';
 import { standInKey } from '../world/signatures.ts';
 import type { AttackSetting } from './attack.ts';
 import { stageOf } from './stage.ts';
+import type { TrialOptions } from './trial.ts';
 
 /** Long enough for the lanes to forget the first batches, and for a report to grow stale. */
 const UPHEAVAL_MS = 30_000;
 const BUNDLES_PER_SECOND = 8;
 
 /** Plays the upheaval of this seed. Throws CheckFailure if a check fails. */
-export function playUpheaval(setting: AttackSetting, seed: number, Replica?: typeof SimReplica): void {
-  const { n, layout, mbit, firstFaulty } = setting;
+export function playUpheaval(setting: AttackSetting, seed: number, { Replica, onLine }: TrialOptions = {}): void {
+  const { n, layout, mbit, firstFaulty, rules = RULES_MIN } = setting;
   const random = new Random(seed);
   const isPermissioned = random.chance(1 / 3);
   const cluster = stageOf(layout, () => mbit, {
     n,
     seed,
+    rules,
     operators: true,
     parameters: { checkpointInterval: 16, window: random.pick([1, 4, 8]) },
     issuers: isPermissioned ? ISSUER_NAMES.map((name) => toHex(standInKey(name).publicKey)) : undefined,
     ...(Replica && { Replica }),
   });
+  cluster.trace.sink = onLine ?? null;
   watchAuthority(cluster);
   watchLanes(cluster);
 

@@ -14,11 +14,17 @@ export function watchAuthority(cluster: Cluster): void {
   });
 }
 
-/** [LANE-11] From now on, fails the run if a replay changes a lane of an honest member. */
-export function watchLanes(cluster: Cluster): void {
-  const checks = new LaneChecks(cluster);
+/**
+ * [LANE-11] From now on, fails the run if a replay changes a lane of an honest member.
+ * Returns a function that ends the check.
+ */
+export function watchLanes(cluster: Cluster): () => void {
+  let checks: LaneChecks | null = new LaneChecks(cluster);
   cluster.network.taps.push({
-    arrived: (from, to, signed, isIntact) => checks.recordArrival(from, cluster.nodes[to]!, signed, isIntact),
+    arrived: (from, to, signed, isIntact) => checks?.recordArrival(from, cluster.nodes[to]!, signed, isIntact),
   });
-  cluster.stepTaps.push((replica, ready) => checks.checkStep(replica, ready));
+  cluster.stepTaps.push((replica, ready) => checks?.checkStep(replica, ready));
+  return () => {
+    checks = null;
+  };
 }

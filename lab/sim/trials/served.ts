@@ -1,5 +1,5 @@
 // [LOG-22] The check `blocks-are-served`, and the trial before it, in which a member catches up from a truthful liar
-// (faults/truthful-liar.ts). Both come after all other trials of the cluster.
+// (faults/truthful-liar.ts). Both come after the other trials of run.ts.
 
 import { asHeight } from '../../../protocol/base/types.ts';
 import { encodePayload, PAYLOAD_BYTES_MAX } from '../../../protocol/wire/codec.ts';
@@ -14,7 +14,7 @@ import { checkReturn } from './promises.ts';
 const ABSENCE = { blocks: [140], msMax: 10_000 };
 
 /**
- * Fails unless a member returns although a peer reshapes its answers. Adds that peer to `faulty`.
+ * Fails unless a member returns although a peer reshapes its answers. Meanwhile that peer is in `faulty`.
  * Clients must keep submitting.
  */
 export function checkTruthfulLiar(
@@ -31,9 +31,14 @@ export function checkTruthfulLiar(
   const fair = isExcused('only-source', others.length === 1) ? SHAPES.filter((shape) => shape !== 'slow') : SHAPES;
   const shapes = random.chance(0.3) ? fair : [random.pick(fair)];
   cluster.remark(`node-${liar} answers with true blocks: ${shapes.join(', ')}`);
+
+  const { tamper } = cluster;
+  const wasFaulty = faulty.has(liar);
   faulty.add(liar);
   reshapeIn(cluster, liar, shapes, random);
   checkReturn(cluster, others, random, ABSENCE);
+  cluster.tamper = tamper;
+  if (!wasFaulty) faulty.delete(liar);
 }
 
 /** Fails unless every running, honest node serves each block that it keeps, with a proof that fits into a frame. */

@@ -17,7 +17,7 @@ import {
   slowingOf,
   worstOf,
 } from '../checks/bounds-of-progress.ts';
-import { emptyCoverage } from '../checks/coverage.ts';
+import { type Coverage, emptyCoverage } from '../checks/coverage.ts';
 import { isExcused } from '../checks/excuses.ts';
 import { Dawdler, type Dawdling } from '../faults/dawdler.ts';
 import { type LoadShape, OpenLoad, type Served } from '../users/open-load.ts';
@@ -35,6 +35,36 @@ function isOnlyMedianTooLong(bounds: ProgressBounds, { members }: Served): boole
   return areRatesKept && members.some((service) => slowingOf(bounds, service).share > 1);
 }
 
+export const startLightLoad = (cluster: Cluster, shape: Pick<LoadShape, 'members' | 'key' | 'random'>): OpenLoad =>
+  new OpenLoad(cluster, { ...shape, bundlesPerSecond: BUNDLES_PER_SECOND, bytes: 64 });
+
+/**
+ * Measures the users for 120 T, or for 24 T if `isShort`, and fails if bound 2, 3 or 4 is broken.
+ * Adds the checked time to `coverage`. `since` is the time at which the load began.
+ */
+export function checkService(
+  cluster: Cluster,
+  load: OpenLoad,
+  { isShort, since }: { readonly isShort: boolean; readonly since: number },
+  coverage: Coverage,
+): void {
+  const { viewTimeoutMs: timeoutMs } = cluster.latestEpoch.parameters;
+  let measuredMs = (isShort ? SHORT_TIMEOUTS : MEASURED_TIMEOUTS) * timeoutMs;
+  let served = load.measure(measuredMs);
+  if (isExcused('short-sample', isShort && isOnlyMedianTooLong(load.bounds, served))) {
+    measuredMs = MEASURED_TIMEOUTS * timeoutMs;
+    served = load.extendMeasurement(measuredMs);
+  }
+
+  coverage.checkedMs.behind += cluster.now - since;
+  coverage.checkedMs.rate += measuredMs;
+  if (served.members.every((service) => isMedianPromised(load.bounds, service)))
+    coverage.checkedMs.median += measuredMs;
+
+  const harms = served.members.map((service) => slowingOf(load.bounds, service));
+  failIfBroken('nobody-is-slowed', worstOf([...harms, load.behindHarm()]));
+}
+
 /** Fails if a bound is broken, and adds the checked time to `coverage`. */
 export function checkRate(
   cluster: Cluster,
@@ -42,11 +72,10 @@ export function checkRate(
   shape: Pick<LoadShape, 'members' | 'key' | 'random'>,
   coverage = emptyCoverage(),
 ): void {
-  const { members, parameters } = cluster.latestEpoch;
-  const { viewTimeoutMs: timeoutMs } = parameters;
+  const { members } = cluster.latestEpoch;
   const slow = cluster.primary;
   const honest = shape.members.filter((id) => id !== slow);
-  const load = new OpenLoad(cluster, { ...shape, members: honest, bundlesPerSecond: BUNDLES_PER_SECOND, bytes: 64 });
+  const load = startLightLoad(cluster, { ...shape, members: honest });
   cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
   const dawdler = new Dawdler(cluster, slow, dawdling);
   const began = cluster.now;
@@ -56,20 +85,7 @@ export function checkRate(
   const hasStayed =
     isExcused('slow-primary-replaced') && !cluster.until(isReplaced, load.bounds.waitMs(faultyPrimaries));
 
-  let measuredMs = (hasStayed ? MEASURED_TIMEOUTS : SHORT_TIMEOUTS) * timeoutMs;
-  let served = load.measure(measuredMs);
-  if (isExcused('short-sample', !hasStayed && isOnlyMedianTooLong(load.bounds, served))) {
-    measuredMs = MEASURED_TIMEOUTS * timeoutMs;
-    served = load.extendMeasurement(measuredMs);
-  }
-
-  coverage.checkedMs.behind += cluster.now - began;
-  coverage.checkedMs.rate += measuredMs;
-  if (served.members.every((service) => isMedianPromised(load.bounds, service)))
-    coverage.checkedMs.median += measuredMs;
-
-  const harms = served.members.map((service) => slowingOf(load.bounds, service));
-  failIfBroken('nobody-is-slowed', worstOf([...harms, load.behindHarm()]));
+  checkService(cluster, load, { isShort: !hasStayed, since: began }, coverage);
   load.stop();
   dawdler.end();
 }

@@ -8,11 +8,13 @@
 // outage or a start until it has caught up once. If it falls behind again, its users' waits count. While at most f
 // members are away, the working members must keep the bounds by themselves. So only their links can excuse a wait.
 // checks/excuses.ts lists all excuses.
+//
+// On request, the second check also runs in crash-fault mode, with a bound of its own (`waitBoundOf`).
 
 import { toHex } from '../../../crypto/bytes.ts';
-import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
+import { isByzantine, mainMemberIds, quorumsOf } from '../../../protocol/base/modes.ts';
 import { type EpochDocument, primaryOfView } from '../../../protocol/epoch/document.ts';
-import { boundsOf, type Harm, harmOfTime, SETTLED_TIMEOUTS } from '../checks/bounds-of-progress.ts';
+import { boundsOf, type Harm, harmOfTime, SETTLED_TIMEOUTS, waitBoundOf } from '../checks/bounds-of-progress.ts';
 import { addRest, type Coverage, emptyCoverage } from '../checks/coverage.ts';
 import { type Excuse, isExcused } from '../checks/excuses.ts';
 import { type CheckName, fail } from '../failure.ts';
@@ -54,8 +56,16 @@ interface Sample {
   readonly slowLinkMs: number;
 }
 
+/** The subject of a check. */
+interface Watched {
+  readonly cluster: Cluster;
+  readonly faulty: ReadonlySet<number>;
+  /** True if the check also runs in crash-fault mode. */
+  readonly hasCrashFaultBound: boolean;
+}
+
 /** Calls `onSample` now, and then twice in each T. */
-function sampleCluster(cluster: Cluster, faulty: ReadonlySet<number>, onSample: (sample: Sample) => void): void {
+function sampleCluster({ cluster, faulty, hasCrashFaultBound }: Watched, onSample: (sample: Sample) => void): void {
   /** By node: how often it had crashed when it caught up. */
   const caughtUp = new Map<number, number>();
   let head = Number.POSITIVE_INFINITY;
@@ -68,16 +78,21 @@ function sampleCluster(cluster: Cluster, faulty: ReadonlySet<number>, onSample: 
     sampledAt = cluster.now;
 
     const honest = epoch.members.map(({ id }) => nodeOf(epoch, id)).filter((id) => !faulty.has(id));
+    const mains = mainMemberIds(epoch).map((id) => nodeOf(epoch, id));
     const working = honest.filter((id) => {
       const { core, crashes, guard } = cluster.nodes[id]!;
       if (core === null || isExcused('quarantine', guard.quarantined)) return false;
-      if (cluster.height(id) >= head && !honest.some((peer) => cluster.isDialling(id, peer))) caughtUp.set(id, crashes);
+      // An auxiliary of Cheap Paxos keeps no log, and so has nothing to catch up with.
+      const isLevel = cluster.height(id) >= head || !mains.includes(id);
+      if (isLevel && !honest.some((peer) => cluster.isDialling(id, peer))) caughtUp.set(id, crashes);
       return !isExcused('catching-up', caughtUp.get(id) !== crashes);
     });
     head = Math.max(...honest.map((id) => cluster.height(id)));
 
-    const rest = reasonToRest(cluster, epoch, working);
-    const waiters = rest === null ? working.flatMap((id) => waiterAt(cluster, id) ?? []) : [];
+    const hasBound = isByzantine(epoch.protocol) || hasCrashFaultBound;
+    const rest = isExcused('crash-fault-mode', !hasBound) ? 'crash-fault-mode' : reasonToRest(cluster, epoch, working);
+    const serving = rest === null ? working.filter((id) => mains.includes(id)) : [];
+    const waiters = serving.flatMap((id) => waiterAt(cluster, id) ?? []);
     const delayMs = cluster.network.slowestDelayMs(working);
     const slowLinkMs = isExcused('slow-honest-link', delayMs > 0) ? SLOW_LINK_DELAYS * delayMs : 0;
     const awayCount = epoch.members.length - working.length;
@@ -94,7 +109,6 @@ function latestHonestEpoch(cluster: Cluster, faulty: ReadonlySet<number>): Epoch
 
 /** Returns why the bounds promise nothing now, or null if they hold. */
 function reasonToRest(cluster: Cluster, epoch: EpochDocument, working: readonly number[]): Excuse | null {
-  if (isExcused('crash-fault-mode', !isByzantine(epoch.protocol))) return 'crash-fault-mode';
   if (isExcused('too-many-away', epoch.members.length - working.length > quorumsOf(epoch).f)) return 'too-many-away';
 
   // An outage lasts until the links are timely again, which may be long after the fault has ended.
@@ -139,7 +153,8 @@ export function watchStandstills(
   coverage: Coverage = emptyCoverage(),
 ): void {
   let still: Standstill | null = null;
-  sampleCluster(cluster, faulty, ({ epoch, elapsedMs, rest, waiters, working, awayCount, slowLinkMs }) => {
+  const watched = { cluster, faulty, hasCrashFaultBound: false };
+  sampleCluster(watched, ({ epoch, elapsedMs, rest, waiters, working, awayCount, slowLinkMs }) => {
     const { now, chain, network } = cluster;
     if (rest === null) coverage.checkedMs.standstill += elapsedMs;
 
@@ -184,16 +199,12 @@ function findAbsentPrimaries(cluster: Cluster, working: readonly number[]): numb
 }
 
 /** From now on, shows `judge` the wait of each working member's oldest bundle, and adds the time to `coverage`. */
-function watchOldestBundles(
-  cluster: Cluster,
-  faulty: ReadonlySet<number>,
-  judge: (harm: Harm) => void,
-  coverage: Coverage,
-): void {
+function watchOldestBundles(watched: Watched, judge: (harm: Harm) => void, coverage: Coverage): void {
+  const { cluster } = watched;
   const settledAt = cluster.now + SETTLED_TIMEOUTS * cluster.latestEpoch.parameters.viewTimeoutMs;
   const settledHeight = cluster.chain.size + SETTLED_BLOCKS;
   let waits: Wait[] = [];
-  sampleCluster(cluster, faulty, ({ epoch, elapsedMs, rest, waiters, working, slowLinkMs }) => {
+  sampleCluster(watched, ({ epoch, elapsedMs, rest, waiters, working, slowLinkMs }) => {
     const { now, chain, network } = cluster;
     const isSettling = chain.size < settledHeight && now < settledAt;
     const excuse = rest ?? (isExcused('settling', isSettling) ? 'settling' : null);
@@ -216,8 +227,8 @@ function watchOldestBundles(
 
     for (const wait of waits) {
       const absentCount = wait.absentPrimaries.size;
-      const bounds = boundsOf(epoch, network.longestTripMsAmong(working), wait.bytes);
-      const msMax = bounds.waitMs(absentCount) + (absentCount + 1) * wait.slowLinkMs;
+      const waitMs = waitBoundOf(epoch, network.longestTripMsAmong(working), wait.bytes);
+      const msMax = waitMs(absentCount) + (absentCount + 1) * wait.slowLinkMs;
       judge(harmOfTime(`the oldest bundle of node-${wait.id} waits`, now - wait.since, msMax));
     }
   });
@@ -231,7 +242,16 @@ export function failIfBroken(check: CheckName, { share, sentence }: Harm): void 
  * From now on, fails the run if either bound is broken, and adds the checked time to `coverage`.
  * `faulty` may change while the run goes on.
  */
-export function watchWaits(cluster: Cluster, faulty: ReadonlySet<number>, coverage = emptyCoverage()): void {
+export function watchWaits(
+  cluster: Cluster,
+  faulty: ReadonlySet<number>,
+  coverage = emptyCoverage(),
+  { hasCrashFaultBound = false } = {},
+): void {
   watchStandstills(cluster, faulty, (harm) => failIfBroken('standstill-ends', harm), coverage);
-  watchOldestBundles(cluster, faulty, (harm) => failIfBroken('nobody-waits-long', harm), coverage);
+  watchOldestBundles(
+    { cluster, faulty, hasCrashFaultBound },
+    (harm) => failIfBroken('nobody-waits-long', harm),
+    coverage,
+  );
 }

@@ -8,6 +8,7 @@
 import { toHex } from '../../../crypto/bytes.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
+import type { EpochDocument } from '../../../protocol/epoch/document.ts';
 import {
   boundsOf,
   type Harm,
@@ -16,6 +17,7 @@ import {
   type ProgressBounds,
   worstOf,
 } from '../checks/bounds-of-progress.ts';
+import { nodeOf } from '../membership.ts';
 import type { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { WIRE_BYTES_PER_BYTE } from '../world/uplink.ts';
@@ -24,6 +26,8 @@ import { SimClient, validForIn } from './clients.ts';
 export interface LoadShape {
   /** The nodes that have users. */
   readonly members: readonly number[];
+  /** True if the members get the users in turn. By default each user picks a member at random. */
+  readonly isInTurns?: boolean;
   readonly bundlesPerSecond: number;
   /** The size of each bundle's only transaction. */
   readonly bytes: number;
@@ -63,7 +67,7 @@ export const bundleWireBytes = (bytes: number): number => (bytes + BUNDLE_HEADER
 const medianOf = (waits: number[]): number | undefined => waits.sort((a, b) => a - b)[waits.length >> 1];
 
 export class OpenLoad {
-  /** The proposers of the decided blocks, without repetitions. */
+  /** The nodes that have proposed the decided blocks, without repetitions. */
   readonly primaries: number[];
   /** The views that honest members have asked for. */
   readonly viewChanges: { readonly member: number; readonly view: number; readonly reason: string }[] = [];
@@ -73,6 +77,7 @@ export class OpenLoad {
   readonly #queues: readonly MemberQueue[];
   #height: number;
   #sessions = 0;
+  #turn = 0;
   #arrivals = 0;
   #measuredSince = 0;
   #isStopped = false;
@@ -82,13 +87,13 @@ export class OpenLoad {
     this.#cluster = cluster;
     this.#shape = shape;
     this.#height = cluster.chain.size;
-    this.primaries = [cluster.primary];
+    this.primaries = [cluster.primaryAmong(shape.members)];
     this.#queues = cluster.nodes.map(() => new MemberQueue());
     cluster.watch = (member, { deliver, events }) => {
       if (cluster.byzantine.has(member)) return;
       for (const event of events) if (event.type === 'view-change-started') this.viewChanges.push({ member, ...event });
       for (const { block } of deliver) {
-        if (block.header.height > this.#height) this.#decided(block);
+        if (block.header.height > this.#height) this.#decided(block, cluster.nodes[member]!.epoch);
         this.#reached(member, block.header.height);
       }
     };
@@ -101,6 +106,10 @@ export class OpenLoad {
     this.#arrive(this.#shape, 0);
   }
 
+  get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#cluster.watch = null;
@@ -109,8 +118,8 @@ export class OpenLoad {
   /** Virtual time has whole milliseconds, so `restMs` carries the fraction to the next user. */
   #arrive(shape: LoadShape, restMs: number): void {
     if (this.#isStopped || shape !== this.#shape) return;
-    const { members, bundlesPerSecond, bytes, random } = this.#shape;
-    const member = random.pick(members);
+    const { members, isInTurns, bundlesPerSecond, bytes, random } = this.#shape;
+    const member = isInTurns ? members[this.#turn++ % members.length]! : random.pick(members); // within the list
     const queue = this.#queues[member]!;
     this.#arrivals += 1;
     if (queue.open.size === 0) queue.oldestSince = this.#cluster.now;
@@ -128,9 +137,10 @@ export class OpenLoad {
     this.#queues[member]!.open.set(toHex(bundle.digest), { at, validUntil });
   }
 
-  #decided({ header: { height, proposer }, bundles }: Block): void {
+  #decided({ header: { height, proposer }, bundles }: Block, epoch: EpochDocument): void {
     this.#height = height;
-    if (proposer !== this.primaries.at(-1)) this.primaries.push(proposer);
+    const primary = nodeOf(epoch, proposer);
+    if (primary !== this.primaries.at(-1)) this.primaries.push(primary);
     const block = { height, at: this.#cluster.now, digests: bundles.map(({ digest }) => toHex(digest)) };
     for (const { lacked } of this.#queues) lacked.push(block);
   }

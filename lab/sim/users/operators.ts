@@ -8,7 +8,9 @@ import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { asHash, asHeight } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { rulesPayload } from '../../../protocol/epoch/rules.ts';
 import {
   type Change,
   controlSigningBytes,
@@ -17,6 +19,7 @@ import {
   encodeControlBody,
   joinSigningBytes,
 } from '../../../protocol/verify/verify.ts';
+import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { keyPair, standInKey } from '../world/signatures.ts';
 import { SimClient, validForIn } from './clients.ts';
@@ -109,6 +112,18 @@ export class Operators {
       [key],
       by,
     );
+  }
+
+  /** Returns a bundle that sets the latest rules, with each member's statement that it knows them. */
+  raiseRules(by?: readonly number[]): SignedBundle {
+    const { chainId, epoch, members } = this.epoch;
+    const { rules } = thisBuild;
+    const bytes = frameSigningBytes(chainId, 'hello', rulesPayload(epoch, rules));
+    const statements = members.map(({ publicKey }, id) => {
+      const key = this.#cluster.epochs.keyOf(publicKey) ?? this.#cluster.keys[this.members[id]!]!; // a member's node
+      return { publicKey, known: rules, signature: key.sign(bytes) };
+    });
+    return this.bundle([{ change: 'set-rules', rules, statements, behind: [] }], [], by);
   }
 
   remove(node: number): SignedBundle {

@@ -690,8 +690,14 @@ export class Cluster {
 
   /** The primary of the latest epoch and view that a running replica has reached. */
   get primary(): number {
-    const epoch = this.latestEpoch;
-    const views = this.nodes.map((node) => (node.epoch.epoch === epoch.epoch ? (node.core?.explain().view ?? 0) : 0));
+    return this.primaryAmong(this.nodes.map(({ id }) => id));
+  }
+
+  /** Returns the primary of the latest epoch and view that one of these nodes has reached. */
+  primaryAmong(ids: readonly number[]): number {
+    const nodes = ids.map((id) => this.nodes[id]!);
+    const epoch = latestOf(nodes);
+    const views = nodes.map((node) => (node.epoch.epoch === epoch.epoch ? (node.core?.explain().view ?? 0) : 0));
     return nodeOf(epoch, primaryOfView(epoch, Math.max(...views)));
   }
 

@@ -106,6 +106,8 @@ export class SimNetwork {
   /** If set, receives each departing message with its delay. */
   watch: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, ms: number) => void) | null = null;
   readonly taps: NetworkTap[] = [];
+  /** If set, returns true for each frame that an adversary takes off the network. It may `carry` the frame later. */
+  intercepts: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>) => boolean) | null = null;
   /** By node number. */
   readonly uplinks: readonly Uplink[];
   readonly #timeline: EventQueue;
@@ -203,6 +205,7 @@ export class SimNetwork {
     const { random, weather } = connection;
     const { loss, repeat } = this.faults;
     for (const tap of this.taps) tap.sent?.(from, to, signed);
+    if (this.intercepts?.(from, to, signed)) return;
     if (weather.narrow && signed.payload.length > NARROW_BYTES_MAX) return;
     if ((loss > 0 && random.chance(loss)) || (weather.loss > 0 && random.chance(weather.loss))) return;
     this.#carry(connection, signed);

@@ -7,6 +7,7 @@
 // Many scenes stand in for a slow product by losing messages for a chosen time.
 // That puts the delay just inside or just outside of what the excuse allows, whatever the protocol's own timers are.
 
+import { native } from '../../../crypto/native.ts';
 import { boundsOf, type MemberService, slowingOf } from '../../../lab/sim/checks/bounds-of-progress.ts';
 import type { Excuse } from '../../../lab/sim/checks/excuses.ts';
 import { fail } from '../../../lab/sim/failure.ts';
@@ -14,10 +15,12 @@ import { Changes } from '../../../lab/sim/faults/changes.ts';
 import type { Fault } from '../../../lab/sim/faults/faults.ts';
 import { Injector } from '../../../lab/sim/faults/injector.ts';
 import { Random } from '../../../lab/sim/random.ts';
-import { type AttackSetting, drawAttack, type Lie } from '../../../lab/sim/search/attack.ts';
+import type { AttackSetting, Lie } from '../../../lab/sim/search/attack.ts';
 import { CELLS, nameOfCell, tryCell } from '../../../lab/sim/search/grid.ts';
 import { BOUNDS, tryAttack } from '../../../lab/sim/search/trial.ts';
+import { checkChangeWithoutLanes } from '../../../lab/sim/trials/lossy-lanes.ts';
 import { checkLostTails } from '../../../lab/sim/trials/lost-tails.ts';
+import { watchPasses } from '../../../lab/sim/trials/passes.ts';
 import { checkProgress } from '../../../lab/sim/trials/progress.ts';
 import { checkChange, checkReturn } from '../../../lab/sim/trials/promises.ts';
 import { checkTruthfulLiar } from '../../../lab/sim/trials/served.ts';
@@ -32,10 +35,11 @@ import { fair } from '../../../lab/sim/world/network.ts';
 import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import { nameOf } from '../../../protocol/pbft/lanes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { patched, Wrong } from './pbft.ts';
-import { WEAKENINGS } from './weakenings.ts';
+import { ChangeWaitsForLanes, WEAKENINGS } from './weakenings.ts';
 
 export const T = 500;
 export const FOR_EVER = 1e9;
@@ -494,16 +498,133 @@ const TRIAL_SCENES = {
   },
 } satisfies Partial<Record<Excuse, Scene>>;
 
+// ---- the lanes ------------------------------------------------------------------------------------------------------
+
+/**
+ * Makes the passes of a new batch false for node-3: that member's reports say that it holds every batch, and it gets
+ * neither batches nor blocks. After the check has had its time, the network works again.
+ */
+function passFalsely(stage: Stage): void {
+  const names: string[] = [];
+  stage.tamper = (from, to, message) => {
+    if (from === 0 && message.kind === 'batch') names.push(nameOf(native, NODE_0, message));
+    if (to === 3 && ['batch', 'compact-block', 'blocks', 'block-data'].includes(message.kind)) return null;
+    if (from !== 3 || message.kind !== 'status' || message.report === undefined) return message;
+    return { ...message, report: { ...message.report, held: names.slice(0, 1), wanted: [] } };
+  };
+  // No block is decided, so the batch stays open.
+  stage.network.intercepts = (_from, _to, { message }) => message.kind === 'commit';
+  stage.submitAt(0);
+  stage.pass(1.5);
+
+  stage.tamper = null;
+  stage.network.intercepts = null;
+  stage.pass(10);
+}
+
+const FALSE_PASS = /^passes-are-true: .* node-3 lacks/;
+
+const LANE_SCENES = {
+  'restarted-peer': {
+    fault: 'a pass is false more than 10 T after the restart',
+    caughtBy: FALSE_PASS,
+    play(isPlanted) {
+      const stage = new Stage();
+      watchPasses(stage, new Set());
+      stage.crash(3);
+      stage.boot(3);
+      stage.pass(1);
+      passFalsely(stage);
+      if (isPlanted) passFalsely(stage);
+    },
+  },
+  'far-behind-peer': {
+    fault: 'a pass is false when the peer has caught up',
+    caughtBy: FALSE_PASS,
+    isSlow: true,
+    play(isPlanted) {
+      const stage = new Stage({ parameters: { blockBundlesMax: 1 } });
+      stage.tamper = (_from, to, message) => (to === 3 && message.kind !== 'status' ? null : message);
+      for (let i = 0; i < 260; i++) stage.submitAt(0);
+      stage.until(() => stage.chain.size === 260, 200 * T);
+      stage.pass(25);
+
+      watchPasses(stage, new Set());
+      passFalsely(stage);
+      if (isPlanted) passFalsely(stage);
+    },
+  },
+  'ended-epoch': {
+    fault: 'a pass of the next epoch is false',
+    caughtBy: FALSE_PASS,
+    play(isPlanted) {
+      const stage = new Stage({ operators: true });
+      watchPasses(stage, new Set());
+
+      // Only node-3 learns at once that the epoch has ended, and it gets no batch of that epoch any more.
+      stage.network.intercepts = (_from, to, { message }) => ['commit', 'blocks'].includes(message.kind) && to !== 3;
+      stage.submit(0, new Operators(stage).bundle([{ change: 'set-parameter', parameter: 'window', value: 3 }]));
+      stage.pass(0.1);
+      stage.tamper = (from, to, message) => (from === 3 || (to === 3 && message.kind === 'batch') ? null : message);
+      stage.submitAt(0);
+      stage.pass(2.5);
+
+      stage.tamper = null;
+      stage.network.intercepts = null;
+      stage.pass(12);
+      if (isPlanted) passFalsely(stage);
+    },
+  },
+  'pushed-out': {
+    fault: 'a pass is false when only one member is faulty',
+    caughtBy: FALSE_PASS,
+    play(isPlanted) {
+      const stage = new Stage({ n: 7 });
+      const faulty = new Set([5, 6]);
+      watchPasses(stage, faulty);
+      passFalsely(stage);
+      faulty.delete(5);
+      if (isPlanted) passFalsely(stage);
+    },
+  },
+  'lying-primary-without-lanes': {
+    fault: 'the change also waits while an honest member leads',
+    caughtBy: /^change-needs-no-lane/,
+    isSlow: true,
+    play(isPlanted) {
+      // With this draw the lanes lose everything, so no backup times the primary.
+      const random = Object.assign(new Random(1), { pick: <Value>(values: readonly Value[]) => values.at(-1)! });
+      const stage = new Stage({ operators: true, Replica: ChangeWaitsForLanes });
+      const changes = new Changes(stage, { broken: new Set(), realSignatures: false });
+      const courier = new Courier(stage, standInKey('courier'));
+      stage.lose('batch', FOR_EVER);
+      stage.nodes[0]!.inputFilter = (inputs) => inputs.filter(({ type }) => type !== 'bundle');
+      const tryChange = () =>
+        checkChangeWithoutLanes(stage, { members: [1, 2, 3], key: standInKey('users'), random }, courier, () =>
+          changes.signed(new Random(1)),
+        );
+
+      stage.byzantine.add(0);
+      tryChange();
+      stage.byzantine.delete(0);
+      if (isPlanted) tryChange();
+    },
+  },
+} satisfies Partial<Record<Excuse, Scene>>;
+
 // ---- the search and the grid ----------------------------------------------------------------------------------------
 
 /** Plays an attack, and throws if it breaks a bound. By default the first of four near members is faulty. */
-function judgeAttack(setting: Partial<AttackSetting>, lies: readonly Partial<Lie>[], Replica = SimReplica): void {
-  const drawn = drawAttack(new Random(1));
+function judgeAttack(
+  setting: Partial<AttackSetting>,
+  lies: readonly Pick<Lie, 'how' | 'subject'>[],
+  Replica = SimReplica,
+): void {
   const network = { n: 4, layout: 'near', mbit: 100, faultyMbit: 100, loadPercent: 0.1, users: 'spread' } as const;
   const always = { by: 'all', role: 'any', victims: 'all', rotateMs: 0, spellMs: 0, ms: 200 } as const;
   const attack = {
-    setting: { ...drawn.setting, ...network, firstFaulty: 0, ...setting },
-    lies: lies.map((lie) => ({ ...drawn.lies[0]!, ...always, ...lie })),
+    setting: { ...network, firstFaulty: 0, ...setting },
+    lies: lies.map((lie) => ({ ...always, firstVictim: 0, bytes: 100, ...lie })),
   };
 
   const { harm } = tryAttack(attack, { Replica });
@@ -513,7 +634,7 @@ function judgeAttack(setting: Partial<AttackSetting>, lies: readonly Partial<Lie
 
 const DEPOSED = / deposed: /;
 const PROPOSES_NOTHING = { how: 'withhold', subject: 'proposals' } as const;
-const SUSPECTS_ALL = { how: 'claim-suspicion' } as const;
+const SUSPECTS_ALL = { how: 'claim-suspicion', subject: 'statuses' } as const;
 const JoinsLiars = WEAKENINGS['PBFT-VC-7: f suspicions are joined'];
 
 /** Returns a replica that suspects the primaries of these views after 20 T, without a reason. */
@@ -555,7 +676,7 @@ const SEARCH_SCENES = {
     isSlow: true,
     play(isPlanted) {
       const Replica = isPlanted ? WEAKENINGS['PBFT-VC-6: readmissions follow each other without a gap'] : SimReplica;
-      judgeAttack({ firstFaulty: 3 }, [{ how: 'claim-quarantine' }], Replica);
+      judgeAttack({ firstFaulty: 3 }, [{ how: 'claim-quarantine', subject: 'statuses' }], Replica);
     },
   },
   'crashed-primary': {
@@ -636,6 +757,7 @@ const SAFETY_SCENES = {
 } satisfies Partial<Record<Excuse, Scene>>;
 
 export const SCENES: Record<Excuse, Scene> = {
+  ...LANE_SCENES,
   ...REST_SCENES,
   ...WAIT_SCENES,
   ...SERVICE_SCENES,

@@ -46,3 +46,8 @@ export const WEAKENINGS = {
     if (countSuspectingPeers(s) >= s.quorums.f) s.view.suspected = { reason: 'others suspect the primary', at: s.now };
   }),
 } as const;
+
+/** Only the trial with lossy lanes needs this rule, and no attack of the search does. */
+export const ChangeWaitsForLanes = spoiledBy((s) => {
+  s.view.changeSearchAt = Number.POSITIVE_INFINITY;
+});
