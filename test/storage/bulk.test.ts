@@ -265,8 +265,9 @@ onDisk('LOG-8 a node that is started again and again keeps no more', async (t, b
       const b = block(++height, parent, { bytes: 1_000_000 });
       parent = b.hash;
       log.moveFloor(await log.write([b, decided(b), checkpoint(height)]));
+      // Retention works in the background, and must not lag when the next file starts.
+      while (log.lowest < height - 5) await settle(log);
     }
-    await settle(log, 30);
     await log.close();
     t.ok((await bodyFiles(path)).length <= 3, `${await bodyFiles(path)} after ${life + 1} lives`);
   }
