@@ -223,6 +223,17 @@ t.test('also while a relayed compact block waits for its batch', async (t) => {
   t.ok(cluster.until(() => tally.moved.has('view.namedByOthers'), 2_000));
 });
 
+t.test('also while the peers relay compact blocks to a backup', async (t) => {
+  const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  cluster.tamper = (from, to, message) => (from === 0 && to === 3 ? null : message);
+  for (let i = 0; i < 20 && !tally.moved.has('view.relayedTo'); i++) {
+    cluster.submit(0, sized(cluster));
+    cluster.run(100);
+  }
+  t.ok(tally.moved.has('view.relayedTo'));
+});
+
 t.test('also while a backup fetches a proposal, and while invalid bundles wait', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
