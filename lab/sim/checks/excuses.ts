@@ -23,6 +23,7 @@ export const EXCUSES = {
   'crash-fault-mode': 'bound 5 rests, and so does bound 1 unless the run asks for it, because only PBFT promises them',
   'too-many-away': 'bounds 1 and 5 rest while more than f members are faulty or away',
   'catching-up': 'after an outage or a start, a member is away until it has reached the head once',
+  'left-behind': 'a member is away if its epoch has ended, and the members of a later one have pruned its next block',
   quarantine: 'a member in quarantine is away',
   'draining-links':
     'bounds 1 and 5 rest until the delayed messages of an outage have left the links of working members',
@@ -40,6 +41,7 @@ export const EXCUSES = {
   'restarted-peer': 'a pass may be false while its member or the peer is down, and for 10 T after a start or an outage',
   'far-behind-peer': 'a pass may be false for a peer that is in an earlier epoch, or more than 256 blocks behind',
   'ended-epoch': 'a peer may drop a passed batch when it begins the next epoch',
+  'queued-copy': "a peer may get a passed batch up to 8 T later if an honest member's copy still waits on its link",
   'pushed-out': 'with two or more faulty members, a peer may have lost a batch that it had reported or been sent',
   // the other trials
   'lying-primary-without-lanes': 'while the lanes fail, a change may wait for as long as a liar leads',

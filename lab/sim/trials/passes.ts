@@ -8,9 +8,11 @@
 // The check reads from the cores only who has passed a batch, and which batches a peer has. A peer also has a batch if
 // it has decided all bundles that the passer still wants ordered.
 
-import { allBatches } from '../../../protocol/pbft/lanes.ts';
+import { native } from '../../../crypto/native.ts';
+import { allBatches, nameOf } from '../../../protocol/pbft/lanes.ts';
 import type { HeldBatch } from '../../../protocol/pbft/lanes-state.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
+import type { ReplicaMessage, SignedMessage } from '../../../protocol/wire/replica-messages.ts';
 import { isExcused } from '../checks/excuses.ts';
 import { pbftStateOf } from '../checks/lane-checks.ts';
 import { fail } from '../failure.ts';
@@ -24,10 +26,13 @@ const BEHIND_BLOCKS_MAX = 256;
  * For this many T after an outage or a start, a pass may rest on a report or a relay that was lost or forgotten in it.
  */
 const RESTART_TIMEOUTS = 10;
+/** A copy may wait on its link behind a large relay, but for no more than this many T after the pass. */
+const QUEUED_TIMEOUTS_MAX = 8;
 
 /** A peer that lacked a batch when a member passed it. */
 interface Debt {
   readonly passer: number;
+  readonly passedAt: number;
   readonly epoch: number;
   readonly batch: HeldBatch;
   readonly digests: readonly string[];
@@ -41,6 +46,8 @@ class PassChecks {
   readonly #passed = new WeakSet<HeldBatch>();
   /** By node. */
   readonly #debts: Set<Debt>[];
+  /** By node: the batches that honest members have sent to it, and that have not arrived. */
+  readonly #copiesInTransit: Set<SignedMessage<ReplicaMessage>>[];
   readonly #starts: { crashes: number; at: number }[];
   isOver = false;
 
@@ -49,6 +56,13 @@ class PassChecks {
     this.#faulty = faulty;
     this.#debts = cluster.nodes.map(() => new Set());
     this.#starts = cluster.nodes.map(({ crashes }) => ({ crashes, at: outageEnd }));
+    this.#copiesInTransit = cluster.nodes.map(() => new Set());
+    cluster.network.taps.push({
+      sent: (from, to, signed) => {
+        if (signed.message.kind === 'batch' && !faulty.has(from)) this.#copiesInTransit[to]!.add(signed);
+      },
+      arrived: (_from, to, signed) => this.#copiesInTransit[to]!.delete(signed),
+    });
   }
 
   checkStep(replica: SimReplica): void {
@@ -72,7 +86,7 @@ class PassChecks {
     for (const member of s.peers.keys()) {
       const peer = this.#cluster.nodes[nodeOf(passer.epoch, member)]!;
       const wasServed = batch.reportedAt.has(member) || batch.relayedAt.has(member);
-      const debt = { passer: passer.id, epoch: s.epoch, batch, digests, wasServed };
+      const debt = { passer: passer.id, passedAt: this.#cluster.now, epoch: s.epoch, batch, digests, wasServed };
       if (this.#faulty.has(peer.id) || this.#has(peer, debt)) continue;
 
       this.#debts[peer.id]!.add(debt);
@@ -99,7 +113,20 @@ class PassChecks {
     if (isExcused('ended-epoch', peer.epoch.epoch > epoch)) return; // EPO-15
     if (isExcused('pushed-out', wasServed && this.#faulty.size >= 2)) return;
 
+    const T = peer.epoch.parameters.viewTimeoutMs;
+    const mayWait = cluster.now < debt.passedAt + QUEUED_TIMEOUTS_MAX * T;
+    if (isExcused('queued-copy', mayWait && this.#isInTransit(peer.id, batch))) {
+      this.#debts[peer.id]!.add(debt);
+      return cluster.after(T, () => this.#demand(peer, debt));
+    }
+
     fail('passes-are-true', `node-${passer} has passed the batch ${batch.name}, which node-${peer.id} lacks T later`);
+  }
+
+  #isInTransit(to: number, { name }: HeldBatch): boolean {
+    return [...this.#copiesInTransit[to]!].some(
+      ({ sender, message }) => message.kind === 'batch' && nameOf(native, sender, message) === name,
+    );
   }
 
   /** True if the node is no running member, or has lately been down. */

@@ -5,8 +5,9 @@
 // of a core can excuse a wait.
 //
 // Each member is either *working* or *away*. A member is away if it is faulty, down or in quarantine, and after an
-// outage or a start until it has caught up once. If it falls behind again, its users' waits count. While at most f
-// members are away, the working members must keep the bounds by themselves. So only their links can excuse a wait.
+// outage or a start until it has caught up once. If it falls behind again, its users' waits count, unless pruning has
+// stranded it in an ended epoch. While at most f members are away, the working members must keep the bounds by
+// themselves. So only their links can excuse a wait.
 // checks/excuses.ts lists all excuses.
 //
 // On request, the second check also runs in crash-fault mode, with a bound of its own (`waitBoundOf`).
@@ -82,6 +83,7 @@ function sampleCluster({ cluster, faulty, hasCrashFaultBound }: Watched, onSampl
     const working = honest.filter((id) => {
       const { core, crashes, guard } = cluster.nodes[id]!;
       if (core === null || isExcused('quarantine', guard.quarantined)) return false;
+      if (isExcused('left-behind', isLeftBehind(cluster, id, honest))) caughtUp.delete(id);
       // An auxiliary of Cheap Paxos keeps no log, and so has nothing to catch up with.
       const isLevel = cluster.height(id) >= head || !mains.includes(id);
       if (isLevel && !honest.some((peer) => cluster.isDialling(id, peer))) caughtUp.set(id, crashes);
@@ -99,6 +101,13 @@ function sampleCluster({ cluster, faulty, hasCrashFaultBound }: Watched, onSampl
     onSample({ epoch, elapsedMs, rest, waiters, working, awayCount, slowLinkMs });
   };
   takeSample();
+}
+
+/** [EPO-19] True if the member can leave its ended epoch only as an observer, because its next block is pruned. */
+function isLeftBehind(cluster: Cluster, id: number, honest: readonly number[]): boolean {
+  const { epoch } = cluster.nodes[id]!.epoch;
+  const ahead = honest.map((peer) => cluster.nodes[peer]!).filter((peer) => peer.epoch.epoch > epoch);
+  return ahead.length > 0 && ahead.every(({ disk }) => disk.lowest > cluster.height(id) + 1);
 }
 
 /** A faulty member may be alone in a later epoch, so its epoch does not count. */

@@ -167,6 +167,26 @@ const REST_SCENES = {
       stage.pass(20);
     },
   },
+  'left-behind': {
+    fault: 'the chain stands although the member that is left behind is the only one away',
+    caughtBy: STANDSTILL,
+    play(isPlanted) {
+      const stage = new Stage({ operators: true, parameters: { window: 2, checkpointInterval: 4 } });
+      for (const { disk } of stage.nodes) disk.retain = 4;
+      stage.judgeWaits();
+      stage.partition = [[0, 1, 2], [3]];
+      stage.submit(0, new Operators(stage).bundle([{ change: 'set-parameter', parameter: 'window', value: 1 }]));
+      for (let i = 0; i < 20; i++) {
+        stage.pass(0.1);
+        stage.submitAt(0);
+      }
+      stage.pass(1);
+
+      if (isPlanted) stage.plantStandstill();
+      else stage.submitAt(3);
+      stage.pass(10);
+    },
+  },
   quarantine: {
     fault: 'the chain stands although the member in quarantine is the only one away',
     caughtBy: STANDSTILL,
@@ -503,19 +523,25 @@ const TRIAL_SCENES = {
 /**
  * Makes the passes of a new batch false for node-3: that member's reports say that it holds every batch, and it gets
  * neither batches nor blocks. After the check has had its time, the network works again.
+ * @param copyTimeouts if given, the copies of the batch are not lost, but take this many T
  */
-function passFalsely(stage: Stage): void {
+function passFalsely(stage: Stage, { copyTimeouts }: { copyTimeouts?: number } = {}): void {
   const names: string[] = [];
   stage.tamper = (from, to, message) => {
     if (from === 0 && message.kind === 'batch') names.push(nameOf(native, NODE_0, message));
+    if (message.kind === 'batch' && copyTimeouts !== undefined) return message;
     if (to === 3 && ['batch', 'compact-block', 'blocks', 'block-data'].includes(message.kind)) return null;
     if (from !== 3 || message.kind !== 'status' || message.report === undefined) return message;
     return { ...message, report: { ...message.report, held: names.slice(0, 1), wanted: [] } };
   };
   // No block is decided, so the batch stays open.
-  stage.network.intercepts = (_from, _to, { message }) => message.kind === 'commit';
+  stage.network.intercepts = (from, to, signed) => {
+    const isDelayed = to === 3 && signed.message.kind === 'batch';
+    if (isDelayed) stage.after((copyTimeouts ?? 0) * T, () => stage.network.carry(from, to, signed));
+    return isDelayed || signed.message.kind === 'commit';
+  };
   stage.submitAt(0);
-  stage.pass(1.5);
+  stage.pass(1.5 + (copyTimeouts ?? 0));
 
   stage.tamper = null;
   stage.network.intercepts = null;
@@ -573,6 +599,15 @@ const LANE_SCENES = {
       stage.network.intercepts = null;
       stage.pass(12);
       if (isPlanted) passFalsely(stage);
+    },
+  },
+  'queued-copy': {
+    fault: 'the copy is still on its link after 8 T',
+    caughtBy: FALSE_PASS,
+    play(isPlanted) {
+      const stage = new Stage();
+      watchPasses(stage, new Set());
+      passFalsely(stage, { copyTimeouts: isPlanted ? 9 : 3 });
     },
   },
   'pushed-out': {
