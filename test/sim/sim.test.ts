@@ -132,6 +132,7 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
     'isolation',
     'liar',
     'loss',
+    'lossy-lanes',
     'lost-log',
     'low-disks',
     'narrow-path',
