@@ -2,11 +2,15 @@
 // Suite: long, split, background.
 
 import t from 'tap';
+import { AuthorityChecks } from '../../lab/sim/checks/authority-checks.ts';
 import { drawPlan } from '../../lab/sim/plan.ts';
 import { simulate } from '../../lab/sim/run.ts';
 import { attackIn, type Upheaval } from '../../lab/sim/search/attack.ts';
 import { playTask } from '../../lab/sim/search/safety.ts';
 import { AttackSearch } from '../../lab/sim/search/search.ts';
+import { Operators } from '../../lab/sim/users/operators.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import type { Block } from '../../protocol/chain/block.ts';
 import { INSIDER_BUGS } from '../support/planted/authority-and-replay.ts';
 import { npmRunSim } from '../support/program.ts';
 import { casesOf, runsIn } from '../support/suite.ts';
@@ -80,4 +84,21 @@ if (runsIn('long'))
 if (runsIn('release'))
   t.test('npm run sim -- --attack replays an upheaval', async (t) => {
     t.match(await npmRunSim(['--attack', JSON.stringify(upheavals[0])]), { code: 0, stdout: /^held +safety/ });
+  });
+
+if (runsIn('long'))
+  t.test('EPO-4: the judge demands the signature of a new key, but not of a key that stays', async (t) => {
+    const cluster = new Cluster({ operators: true });
+    const operators = new Operators(cluster);
+    cluster.submit(0, operators.bundle([{ change: 'change-address', name: 'node-1', address: 'ws://moved:5' }]));
+    const blocks: Block[] = [];
+    cluster.stepTaps.push((_, { deliver }) => blocks.push(...deliver.map(({ block }) => block)));
+    cluster.until(() => cluster.latestEpoch.epoch === 1, 5_000);
+
+    const checkUnsignedKey = (publicKey: Uint8Array) => {
+      const bundles = [operators.bundle([{ change: 'replace-replica-key', name: 'node-1', publicKey }])];
+      new AuthorityChecks(cluster.crypto).checkBlock({ ...blocks[0]!, bundles }, cluster.latestEpoch);
+    };
+    t.doesNotThrow(() => checkUnsignedKey(cluster.keys[1]!.publicKey));
+    t.throws(() => checkUnsignedKey(operators.newKey('node-1').publicKey), /its new key has not signed/);
   });

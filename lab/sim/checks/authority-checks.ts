@@ -135,12 +135,14 @@ export class AuthorityChecks {
   }
 
   /** [EPO-4] Demands the signature of each new replica key. */
-  #findJoinProblem({ body, digest, joins }: Control, { chainId }: EpochDocument): string | null {
+  #findJoinProblem({ body, digest, joins }: Control, { chainId, members }: EpochDocument): string | null {
     const hasJoined = (key: Bytes) =>
       joins.some(({ height, signature }) =>
         this.#crypto.verify(key, joinSigningBytes(chainId, digest, height), signature),
       );
-    const isProved = body.changes.every((change) => !('publicKey' in change) || hasJoined(change.publicKey));
+    const isNew = (key: Bytes) => !members.some(({ publicKey }) => equalBytes(publicKey, key));
+    const keys = body.changes.flatMap((change) => ('publicKey' in change ? [change.publicKey] : []));
+    const isProved = keys.filter(isNew).every(hasJoined);
     return isProved ? null : 'a change that its new key has not signed';
   }
 }
