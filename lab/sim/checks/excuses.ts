@@ -39,7 +39,7 @@ export const EXCUSES = {
   'member-behind': 'the median wait grows by the time for which the member is behind, which bound 4 limits',
   // trials/passes.ts
   'restarted-peer': 'a pass may be false while its member or the peer is down, and for 10 T after a start or an outage',
-  'far-behind-peer': 'a pass may be false for a peer that is in an earlier epoch, or more than 256 blocks behind',
+  'far-behind-peer': 'a pass may be false for a peer that is in an earlier epoch, or has just been far behind',
   'ended-epoch': 'a peer may drop a passed batch when it begins the next epoch',
   'queued-copy': "a peer may get a passed batch up to 8 T later if an honest member's copy still waits on its link",
   'pushed-out': 'with two or more faulty members, a peer may have lost a batch that it had reported or been sent',

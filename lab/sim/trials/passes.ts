@@ -22,6 +22,8 @@ import type { SimReplica } from '../world/replica.ts';
 
 /** A peer that is more than this many blocks behind wants no batches. */
 const BEHIND_BLOCKS_MAX = 256;
+/** A debt is due T after its pass, and the pass may rest on a status of the T before. */
+const CAUGHT_UP_TIMEOUTS = 2;
 /**
  * For this many T after an outage or a start, a pass may rest on a report or a relay that was lost or forgotten in it.
  */
@@ -49,6 +51,8 @@ class PassChecks {
   /** By node: the batches that honest members have sent to it, and that have not arrived. */
   readonly #copiesInTransit: Set<SignedMessage<ReplicaMessage>>[];
   readonly #starts: { crashes: number; at: number }[];
+  /** The height and the epoch at the node's last step, and when it was last far behind. */
+  readonly #lags: { height: number; epoch: number; farBehindAt: number }[];
   isOver = false;
 
   constructor(cluster: Cluster, faulty: ReadonlySet<number>, outageEnd: number) {
@@ -56,6 +60,11 @@ class PassChecks {
     this.#faulty = faulty;
     this.#debts = cluster.nodes.map(() => new Set());
     this.#starts = cluster.nodes.map(({ crashes }) => ({ crashes, at: outageEnd }));
+    this.#lags = cluster.nodes.map(({ id, epoch: { epoch } }) => ({
+      height: cluster.height(id),
+      epoch,
+      farBehindAt: -Infinity,
+    }));
     this.#copiesInTransit = cluster.nodes.map(() => new Set());
     cluster.network.taps.push({
       sent: (from, to, signed) => {
@@ -71,6 +80,7 @@ class PassChecks {
     const s = pbftStateOf(replica.core);
     if (s === null || this.isOver || this.#faulty.has(id)) return;
 
+    this.#recordLag(replica);
     const debts = this.#debts[id]!;
     for (const debt of debts) if (this.#has(replica, debt)) debts.delete(debt);
 
@@ -79,6 +89,17 @@ class PassChecks {
       this.#passed.add(batch);
       if (batch.passers.size - 1 <= s.quorums.f) this.#recordFirstPass(replica, s, batch);
     }
+  }
+
+  /** Judges the position before this step, because a checkpoint or a time as an observer ends a lag at once. */
+  #recordLag({ id, epoch: { epoch, parameters } }: SimReplica): void {
+    const cluster = this.#cluster;
+    const lag = this.#lags[id]!;
+    // [EPO-22] A member keeps only the first messages of the next epoch.
+    const blocksMax = lag.epoch < cluster.latestEpoch.epoch ? parameters.window : BEHIND_BLOCKS_MAX;
+    if (lag.height + blocksMax < cluster.chain.size) lag.farBehindAt = cluster.now;
+    lag.height = cluster.height(id);
+    lag.epoch = epoch;
   }
 
   #recordFirstPass(passer: SimReplica, s: PbftState, batch: HeldBatch): void {
@@ -107,13 +128,12 @@ class PassChecks {
 
     const isCutOff = [peer.id, passer].some((id) => this.#wasAway(id)) || cluster.network.isDraining([peer.id, passer]);
     if (isExcused('restarted-peer', isCutOff)) return;
-    const isFarBehind =
-      peer.epoch.epoch < epoch || cluster.height(peer.id) + BEHIND_BLOCKS_MAX < cluster.height(passer);
-    if (isExcused('far-behind-peer', isFarBehind)) return;
+    const T = peer.epoch.parameters.viewTimeoutMs;
+    const wasFarBehind = cluster.now - this.#lags[peer.id]!.farBehindAt < CAUGHT_UP_TIMEOUTS * T;
+    if (isExcused('far-behind-peer', wasFarBehind || peer.epoch.epoch < epoch)) return;
     if (isExcused('ended-epoch', peer.epoch.epoch > epoch)) return; // EPO-15
     if (isExcused('pushed-out', wasServed && this.#faulty.size >= 2)) return;
 
-    const T = peer.epoch.parameters.viewTimeoutMs;
     const mayWait = cluster.now < debt.passedAt + QUEUED_TIMEOUTS_MAX * T;
     if (isExcused('queued-copy', mayWait && this.#isInTransit(peer.id, batch))) {
       this.#debts[peer.id]!.add(debt);
