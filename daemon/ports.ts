@@ -71,6 +71,8 @@ export interface PeerEvents {
    * confirm the key.
    */
   onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes): void;
+  /** [CFT-S-5] Called once in SLOW_FRAME_MS while bytes of one frame keep arriving. */
+  onSlowFrame?(from: ReplicaId): void;
   onConnected(peer: ReplicaId): void;
   onDisconnected(peer: ReplicaId): void;
 }

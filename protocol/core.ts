@@ -219,6 +219,11 @@ export type Input =
    * Report larger changes.
    */
   | { readonly type: 'lag'; readonly ms: number }
+  /**
+   * [CFT-S-5] More bytes of a frame have arrived from this peer, and that frame has been arriving for SLOW_FRAME_MS.
+   * Report it at most once in that time, and only in crash-fault mode.
+   */
+  | { readonly type: 'receiving'; readonly peer: ReplicaId }
   /** This replica has stalled. Report a stall while it lasts, and count each millisecond only once. */
   | Stall
   /** [STALL-1] The primary, and peers beyond their share, have lately caused `ms` of work. That is not a stall. */

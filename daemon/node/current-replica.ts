@@ -103,6 +103,9 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   onFrame(from: ReplicaId, bytes: Uint8Array, key?: Uint8Array): void {
     this.#replica.onFrame(from, bytes, key);
   }
+  onSlowFrame(from: ReplicaId): void {
+    this.#replica.onSlowFrame(from);
+  }
   onConnected(peer: ReplicaId): void {
     this.#replica.onConnected(peer);
   }

@@ -29,7 +29,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
@@ -206,6 +206,10 @@ export class Replica implements PeerEvents {
 
   onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes): void {
     if (!this.#stopped) this.#loop.enqueueFrame({ from, frame: bytes, key });
+  }
+
+  onSlowFrame(peer: ReplicaId): void {
+    if (!isByzantine(this.document.protocol)) this.#enqueueInput({ type: 'receiving', peer });
   }
 
   onConnected(peer: ReplicaId): void {

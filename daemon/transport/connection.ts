@@ -27,6 +27,7 @@ import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { tlsChannelBinding } from '../../client/net/tls.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { SLOW_FRAME_MS } from '../../protocol/base/bounds.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { FrameMeter } from './frame-meter.ts';
 import { addressGroup } from './handshake-slots.ts';
@@ -86,6 +87,8 @@ export class Connection {
   /** How much longer the last answered ping took than the fastest one, in ms. */
   queueMs = 0;
   onFrame: (bytes: Bytes) => void = () => {};
+  /** [CFT-S-5] Called once in SLOW_FRAME_MS while bytes of one frame keep arriving. */
+  onSlowFrame: () => void = () => {};
   /**
    * Called exactly once. The code is ours if this side closed. Otherwise it is `closed`, or `peer: ` and the other
    * side's reason.
@@ -103,6 +106,7 @@ export class Connection {
   readonly #frameMeter = new FrameMeter();
   readonly #limits: ConnectionLimits;
   readonly #counters: FrameCounters;
+  #slowFrameReportedAt = 0;
   #isOpen = true;
   #isUnauthenticated = true;
   #closeReason: string | undefined;
@@ -334,7 +338,14 @@ export class Connection {
       this.#isUnauthenticated && this.#frameMeter.messageBytes > this.#options.handshakeMessageBytesMax;
     if (exceedsHandshakeSize) return this.terminate('message-too-large');
 
+    this.#maybeReportSlowFrame(now);
     this.#maybeThrottleReading(now);
+  }
+
+  #maybeReportSlowFrame(now: number): void {
+    if (Math.min(this.#frameMeter.messageAgeMs(now), now - this.#slowFrameReportedAt) < SLOW_FRAME_MS) return;
+    this.#slowFrameReportedAt = now;
+    this.onSlowFrame();
   }
 
   #maybeResetRateCounters(now: number): void {
@@ -411,7 +422,7 @@ export class Connection {
     const code = this.#closeReason ?? (reason.length > 0 ? `peer: ${printable(reason.toString('latin1'))}` : 'closed');
     this.#isOpen = false;
     this.onClose(code);
-    this.onFrame = this.onClose = this.onDrain = () => {};
+    this.onFrame = this.onSlowFrame = this.onClose = this.onDrain = () => {};
   }
 }
 

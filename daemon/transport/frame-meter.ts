@@ -45,6 +45,11 @@ export class FrameMeter {
     return this.#isInMessage ? this.#messageBytes : 0;
   }
 
+  /** Returns for how long the unfinished message has been arriving, in ms; 0 if there is none. */
+  messageAgeMs(now: number): number {
+    return this.#isInMessage ? now - (this.#unfinished?.since ?? now) : 0;
+  }
+
   push(chunk: Bytes, now: number): void {
     this.#scanChunk(chunk);
     if (!this.#isInMessage && this.#headerRead === 0) this.#unfinished = undefined;

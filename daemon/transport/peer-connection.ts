@@ -64,6 +64,7 @@ export interface PeerConnectionParts {
   readonly shouldQueueWhileDown: () => boolean;
   /** `key` is set if the peer uses its key of a later epoch. */
   readonly onFrame: (bytes: Bytes, key?: Bytes) => void;
+  readonly onSlowFrame: () => void;
   readonly isOverloaded: (channel: Channel) => boolean;
   /** Called for each connection that proves the peer's current key, and for the live one at each sweep. */
   readonly recordPeerProcess: (connection: Connection) => void;
@@ -435,6 +436,7 @@ export class PeerConnection {
     };
     connection.onDrain = () => this.#sendQueuedFrames();
     connection.onFrame = (bytes) => this.#onFrame(live, bytes);
+    connection.onSlowFrame = this.#parts.onSlowFrame;
     if (this.#paused) connection.pauseReading('owner');
 
     // This replica's key may have changed since the handshake began.

@@ -351,6 +351,7 @@ export class Transport implements PeerTransport {
       credentials: () => this.#credentials,
       banRemainingMs: () => peer.penalty.remainingMs(this.#context.now()),
       onFrame: (bytes: Bytes, key?: Bytes) => events.onFrame(peer.id, bytes, key),
+      onSlowFrame: () => events.onSlowFrame?.(peer.id),
       isOverloaded: (channel: Channel) => isOverloaded(peer.id, channel),
     };
 

@@ -55,3 +55,6 @@ export const undecidedMax = ({
 export const READS_PENDING_MAX = 1_024;
 /** A read is refused after this many view timeouts, which leaves time to replace a failed leader. */
 export const READ_TIMEOUTS_MAX = 4;
+
+/** [CFT-S-5] A frame is slow if it has been arriving for this long. */
+export const SLOW_FRAME_MS = 50;

@@ -25,6 +25,7 @@
 //
 //   state.ts, value.ts           the shared state; values, and how they become blocks
 //   election.ts                  when a replica may start an election
+//   suspicion.ts                 when a leader that gets no work done steps down
 //   leadership-transfer.ts       how a leader steps down in favour of a successor
 //   propose.ts, flow-control.ts  which bundles a value holds, and how many bytes may be in flight
 //   reads.ts, lease.ts           linearizable reads
@@ -62,6 +63,7 @@ import { admitForwardedBundles, forwardBundles } from './forward.ts';
 import { beginTransfer, maybeFinishTransfer, type TransferHooks } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
 import { type CrashState, countActiveWithin, getOrAddPeer, horizonOf, newState } from './state.ts';
+import { extendSuspicionTimers, judgeLeader } from './suspicion.ts';
 import { buildBlockFromValue, makeValue } from './value.ts';
 
 export abstract class CrashCore extends Shell implements Core {
@@ -86,6 +88,14 @@ export abstract class CrashCore extends Shell implements Core {
   /** The operations for a leadership transfer. Null if this replica does not lead. */
   protected get transferHooks(): TransferHooks | null {
     return null;
+  }
+  /** This replica if it leads, or else its live leader. Null if there is none, and always in Basic Paxos. */
+  protected abstract get currentLeader(): ReplicaId | null;
+  /** [CFT-S-6] Gives up the lead, because a majority suspects this leader. */
+  protected stepDown(): void {}
+  /** Called before each status to all. */
+  protected onHeartbeat(): void {
+    if (judgeLeader(this.s, this.currentLeader, this.hasPendingWork)) this.stepDown();
   }
   /** The replica to which bundles are forwarded. Null if there is none, or if this replica proposes them itself. */
   protected abstract get forwardTo(): ReplicaId | null;
@@ -196,6 +206,7 @@ export abstract class CrashCore extends Shell implements Core {
     const { s } = this;
     for (const peer of s.peers.values()) if (peer.heardAt !== null) peer.heardAt = this.shiftByStall(peer.heardAt, ms);
     s.decidedAt = this.shiftByStall(s.decidedAt, ms);
+    extendSuspicionTimers(s, (at) => this.shiftByStall(at, ms));
     this.extendTimers(ms);
   }
 
@@ -217,6 +228,8 @@ export abstract class CrashCore extends Shell implements Core {
         return this.retransmit(input.peer);
       case 'transfer-leadership':
         return beginTransfer(s, this.transferHooks);
+      case 'receiving':
+        return void s.suspicion.receivingAt.set(input.peer, s.now);
       // These protocols have no leader marks and no quarantine. A refused pledge was superseded by a higher ballot.
       case 'leading':
       case 'refused':
@@ -229,10 +242,14 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   protected onMessage(signed: Verified<ReplicaMessage>): void {
-    if (signed.kind === 'batch')
-      return admitForwardedBundles(this.s, signed.sender, this.keepsLog ? signed.message.bundles : []);
+    if (signed.kind === 'batch') return this.#onBatch(signed.sender, signed.message.bundles);
     if (signed.kind !== 'read-query' && signed.kind !== 'read-reply') return this.onConsensusMessage(signed);
     this.s.reads.onMessage(this.s, signed.message, signed.sender, this.readContext);
+  }
+
+  #onBatch(sender: ReplicaId, bundles: readonly SignedBundle[]): void {
+    if (this.keepsLog) admitForwardedBundles(this.s, sender, bundles);
+    else this.s.suspicion.bundleSender = sender; // CFT-S-3
   }
 
   protected isProtocolMessageUseful(message: ReplicaMessage, sender: ReplicaId): boolean {
@@ -344,6 +361,7 @@ export abstract class CrashCore extends Shell implements Core {
   #maybeSendHeartbeat(): void {
     const { s } = this;
     if (s.now < s.heartbeatAt) return;
+    this.onHeartbeat();
     s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
     this.#sendStatus('all');
     s.checkpoints.castScheduledVote(s);
@@ -355,10 +373,8 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   #sendStatus(to: ReplicaId | 'all'): void {
-    this.s.out.sendTo(
-      to,
-      buildStatus(this.s, { view: this.ballot, active: this.active, voting: true, suspects: false }),
-    );
+    const { s, ballot: view, active } = this;
+    s.out.sendTo(to, buildStatus(s, { view, active, voting: true, suspects: s.suspicion.suspects }));
   }
 
   /** [PBFT-HB-2] Without progress, retransmits messages that a connection may have lost. */

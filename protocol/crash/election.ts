@@ -18,8 +18,10 @@
 import { asMillis, asView, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { CrashState } from './state.ts';
 
-/** The wait for each rank doubles with each failed election, at most this many times. */
+/** The wait for each rank and the timeout of a ballot double with each failed election, at most this many times. */
 const DOUBLINGS_MAX = 4;
+/** [CFT-S-7] A leader that has stepped down under suspicion waits this many T longer before an election. */
+const DEPOSED_TIMEOUTS = 2;
 
 export class Election {
   /** The view of the current leader; 0 if there is none. */
@@ -126,7 +128,7 @@ export class Election {
    * (the term or its equivalent).
    */
   dueAt(
-    { parameters, self, members }: CrashState,
+    { parameters, self, members, suspicion }: CrashState,
     last: { readonly rank: number; readonly round: number; readonly first: boolean },
   ): Millis {
     const timeout = parameters.viewTimeoutMs;
@@ -139,7 +141,8 @@ export class Election {
       this.#since + (this.#hasVoted ? timeout : 0),
       this.#leader === 0 ? 0 : this.#heardAt + timeout,
     );
-    return asMillis(Math.ceil(since + (first ? 0 : timeout / 4) + (rank * backoff * timeout) / 2));
+    const deposedMs = suspicion.wasDeposed ? DEPOSED_TIMEOUTS * timeout : 0;
+    return asMillis(Math.ceil(since + deposedMs + (first ? 0 : timeout / 4) + (rank * backoff * timeout) / 2));
   }
 
   /** Extends the timers after this replica's own stall. */
@@ -184,10 +187,10 @@ export class Election {
 
 /**
  * [LINK-13] Returns how long a ballot or a term may wait for answers:
- * T after the known round trip, and 2 T after a failure.
+ * T after the known round trip, doubled with each failure, because the voters' disks may be slow.
  */
 export const ballotTimeoutMs = ({ parameters, feed }: CrashState, failed: number): number =>
-  (failed > 0 ? 2 : 1) * parameters.viewTimeoutMs + Math.floor(feed.window.baseMs ?? 0);
+  2 ** Math.min(failed, DOUBLINGS_MAX) * parameters.viewTimeoutMs + Math.floor(feed.window.baseMs ?? 0);
 
 /** Returns this replica and the peers that recently reported having no leader. */
 export function leaderlessReplicas({ now, self, peers, parameters, epoch }: CrashState): ReplicaId[] {

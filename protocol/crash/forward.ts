@@ -58,7 +58,10 @@ function requeueOverdueBundles(s: CrashState): void {
 
 /** [LINK-2] Admits a peer's bundles to the mempool, within that peer's share. */
 export function admitForwardedBundles(s: CrashState, peer: ReplicaId, bundles: readonly SignedBundle[]): void {
-  for (const bundle of bundles)
-    if (peerQuotaFraction(s, s.mempool.usageBySource(peer)) < 1) s.mempool.admit(bundle, s, peer);
+  for (const bundle of bundles) {
+    const hasRoom = peerQuotaFraction(s, s.mempool.usageBySource(peer)) < 1;
+    const isNew = hasRoom && s.mempool.admit(bundle, s, peer) === 'pooled';
+    if (!isNew) s.suspicion.redundantAt.set(peer, s.now); // CFT-S-6
+  }
   s.mayPropose = true;
 }

@@ -14,6 +14,7 @@ import type { CoreOptions } from '../engine/start.ts';
 import { type EngineState, newPeer, newSharedState, type SharedPeer } from '../engine/state.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { Reads } from './reads.ts';
+import { newSuspicion, type Suspicion } from './suspicion.ts';
 
 export interface CrashState extends EngineState {
   /** [LINK-2] The leader that has the sent bundles, and when they are checked next. Null sends them all again. */
@@ -33,6 +34,7 @@ export interface CrashState extends EngineState {
   /** Set during a leadership transfer. Nothing new is proposed meanwhile. */
   transfer: LeadershipTransfer | null;
   readonly feed: ProposerFeed;
+  readonly suspicion: Suspicion;
 
   // ---- mempool and timers
   readonly peers: Map<ReplicaId, SharedPeer>;
@@ -77,6 +79,7 @@ export function newState(
     chainValueHashes: [],
     transfer: null,
     feed: newFeed(shared.chainState.document, shared.self, now),
+    suspicion: newSuspicion(now),
     forwarded: { to: null, repeatAt: 0 },
     peers: new Map(shared.members.filter(({ id }) => id !== shared.self).map(({ id }) => [id, newPeer()])),
     reads: new Reads(),

@@ -132,7 +132,11 @@ export class Mempool {
     return { oldestMs, oldest: oldest?.bundle.digest ?? null, controls };
   }
 
-  /** [REQ-2] Returns the oldest bundle that the next block could hold. */
+  /** [REQ-2] Returns the oldest bundle that the next block could hold. Takes linear time. */
+  oldestOrderableBundle(chainState: ReadonlyChainState): SignedBundle | undefined {
+    return this.#oldestOrderable(chainState)?.bundle;
+  }
+
   #oldestOrderable(chainState: ReadonlyChainState): MempoolEntry | undefined {
     for (const entry of this.#entries.values())
       if (!entry.isEarly && !this.isPaused(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;

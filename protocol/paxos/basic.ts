@@ -109,6 +109,10 @@ export class BasicPaxos extends CrashCore {
     return this.countActiveWithin(2 * this.s.parameters.viewTimeoutMs) >= this.s.quorums.quorum;
   }
 
+  protected get currentLeader(): null {
+    return null;
+  }
+
   protected get forwardTo(): ReplicaId | null {
     return null;
   }

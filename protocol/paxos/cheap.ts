@@ -55,6 +55,8 @@ const FOR_ALL: ReadonlySet<string> = new Set([
   // [CHP-2] An auxiliary may be the only one that holds a value which a new leader must propose.
   'fetch-block',
   'value-missing',
+  // [CFT-S-2] A main that suspects the leader sends its late bundle to all.
+  'batch',
 ]);
 /** A dropped main is used again after a pause: T, doubled with each drop, at most this many times. */
 const DOUBLINGS_MAX = 4;

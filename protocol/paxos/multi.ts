@@ -138,6 +138,18 @@ export class MultiPaxos extends CrashCore {
     return this.isLeader || this.election.hasLiveLeader(this.s);
   }
 
+  /** [CFT-S-7] Cheap and Fast Paxos start new ballots while they lead, and that must restart no suspicion. */
+  protected get currentLeader(): ReplicaId | null {
+    const { s, election } = this;
+    const renewsBallot = this.proposer.phase === 'preparing' && s.suspicion.leader === s.self;
+    if (this.isLeader || renewsBallot) return s.self;
+    return election.hasLiveLeader(s) ? this.ownerOf(election.leader) : null;
+  }
+
+  protected override stepDown(): void {
+    this.#resign();
+  }
+
   protected get forwardTo(): ReplicaId | null {
     return !this.isLeader && this.election.hasLiveLeader(this.s) ? this.ownerOf(this.election.leader) : null;
   }

@@ -245,6 +245,8 @@ export class Pbft extends Shell implements Core {
         return;
       case 'readmitted':
         return voting.endQuarantine(s, input);
+      case 'receiving': // only in crash-fault mode
+        return;
       default:
         return unreachable(input);
     }

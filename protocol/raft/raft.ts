@@ -124,6 +124,14 @@ export class Raft extends CrashCore {
     return this.isLeader || this.#election.hasLiveLeader(this.s);
   }
 
+  protected get currentLeader(): ReplicaId | null {
+    return this.isLeader ? this.s.self : this.forwardTo;
+  }
+
+  protected override stepDown(): void {
+    this.#becomeFollower();
+  }
+
   protected get forwardTo(): ReplicaId | null {
     return !this.isLeader && this.#election.hasLiveLeader(this.s) ? this.ownerOf(this.#election.leader) : null;
   }

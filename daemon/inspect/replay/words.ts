@@ -57,6 +57,8 @@ export function describeInput(input: Input, nameOf: NameOf): Description {
       return { what, words: 'a command or a shutdown: if it leads, it must transfer leadership' };
     case 'answered':
       return { what, peer: nameOf(input.peer), words: `answered ${nameOf(input.peer)} with ${input.bytes} bytes` };
+    case 'receiving':
+      return { what, peer: nameOf(input.peer), words: `a slow frame from ${nameOf(input.peer)} is still arriving` };
     case 'lag':
       return { what, ms: input.ms, words: `its event loop is usually ${input.ms} ms late` };
     case 'stalled':

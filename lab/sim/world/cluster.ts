@@ -261,6 +261,7 @@ export class Cluster {
         arriveBytes: (from, to, bytes) => {
           for (const host of this.hosts.at(to, from)) host.arriveBytes(from, bytes);
         },
+        arrivePartly: (from, to) => this.nodes[to]!.arrivePartly(from),
         frameOf: (signed) => this.frameOf(signed),
         isUp: (id) => this.nodes[id]!.isUp || this.hosts.second(id)?.isUp === true,
       },

@@ -8,6 +8,7 @@
 
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { type Channel, channelOf } from '../../../daemon/loop/kinds.ts';
+import { SLOW_FRAME_MS } from '../../../protocol/base/bounds.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { ReplicaMessage, SignedMessage } from '../../../protocol/wire/replica-messages.ts';
 import { Random, STREAM, seedOf } from '../random.ts';
@@ -81,6 +82,8 @@ interface SimConnection {
 export interface Receiver {
   arrive(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void;
   arriveBytes(from: ReplicaId, to: ReplicaId, bytes: Bytes): void;
+  /** [CFT-S-5] A slow frame is still arriving. */
+  arrivePartly?(from: ReplicaId, to: ReplicaId): void;
   frameOf(signed: SignedMessage<ReplicaMessage>): Bytes;
   isUp(id: ReplicaId): boolean;
 }
@@ -239,7 +242,20 @@ export class SimNetwork {
     }
     const channel = connection.channels[channelOf(signed.message.kind)];
     const leaves = (ms: number) => this.#travel(connection, signed, ms, channel);
-    uplink.send(channel, { kind: signed.message.kind, bytes: wireBytes(signed.payload.length), leaves });
+    const advances = this.#slowFrameReporter(connection);
+    uplink.send(channel, { kind: signed.message.kind, bytes: wireBytes(signed.payload.length), leaves, advances });
+  }
+
+  /** Returns a function that tells the receiver of one frame's progress, as often as the daemon's transport does. */
+  #slowFrameReporter({ from, to }: SimConnection): () => void {
+    let dueAt: number | undefined;
+    return () => {
+      const { now } = this.#timeline;
+      dueAt ??= now + SLOW_FRAME_MS;
+      if (now < dueAt || this.isCut(from, to)) return;
+      dueAt = now + SLOW_FRAME_MS;
+      this.#receiver.arrivePartly?.(from, to);
+    };
   }
 
   /** Delivers a message that leaves its host in `ms`. `channel` is null if the uplink has no limit. */

@@ -492,6 +492,12 @@ export class SimReplica {
     } else this.#enqueue(from, signed, this.world.newKeyOf(this, from, signed));
   }
 
+  /** [CFT-S-5] Tells a core in crash-fault mode that a slow frame of this node is still arriving. */
+  arrivePartly(node: ReplicaId): void {
+    const peer = this.core === null || isByzantine(this.epoch.protocol) ? null : memberIn(this.epoch, node);
+    if (peer !== null) this.input({ type: 'receiving', peer });
+  }
+
   /** Ignores a node that is a member only of another epoch. It retransmits in that epoch. */
   #enqueue(node: ReplicaId, frame: SimFrame, key?: Bytes): void {
     const from = memberIn(this.epoch, node);

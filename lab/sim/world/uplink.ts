@@ -33,6 +33,8 @@ export interface Parcel {
   bytes: number;
   /** Called when the last byte enters that queue. It leaves the host after `ms` whole milliseconds. */
   leaves(ms: number): void;
+  /** Called when some bytes enter that queue, and others still wait. */
+  advances?(): void;
 }
 
 export class Uplink {
@@ -109,6 +111,7 @@ export class Uplink {
         this.#freeAt += bytes / this.bytesPerMs;
         this.#meter.set(parcel.kind, (this.#meter.get(parcel.kind) ?? 0) + bytes / this.bytesPerMs);
         if (parcel.bytes === 0) parcels.shift()?.leaves(Math.floor(this.#freeAt - now));
+        else parcel.advances?.();
       }
       this.#flows.delete(flow);
       if (parcels.length > 0) this.#flows.set(flow, parcels);

@@ -358,7 +358,7 @@ t.test('CFT-E-1: a candidate gives up after T, whoever it hears, and then waits 
 
 t.test('CFT-E-1: a failed candidate waits according to its own number, so ties do not repeat forever', async (t) => {
   // The cast is safe: the election reads no other field.
-  const state = (self: number) => ({ self, now: 0, ...genesis.initial }) as unknown as CrashState;
+  const state = (self: number) => ({ self, now: 0, suspicion: {}, ...genesis.initial }) as unknown as CrashState;
   const elections = [0, 1, 2].map(() => new Election(asMillis(0)));
   const dueAt = (round: number) => elections.map((one, id) => one.dueAt(state(id), { rank: 0, round, first: false }));
   const { viewTimeoutMs } = genesis.initial.parameters;
