@@ -392,9 +392,13 @@ function maybeRelayLostBatch(s: PbftState, peer: ReplicaId, binding: readonly Re
   if (binding.length === 0 || binding.includes(s.self)) return;
 
   const isLost = ({ owner, openBundles, relayedAt, storedAt }: HeldBatch) =>
-    owner === s.self && openBundles.size > 0 && !relayedAt.has(peer) && isOlderThanTimeouts(s, storedAt, LOST_TIMEOUTS);
+    owner === s.self && openBundles.size > 0 && isOlderThanTimeouts(s, relayedAt.get(peer) ?? storedAt, LOST_TIMEOUTS);
   const lost = batchesWantedBy(s, peer).find(isLost);
-  if (lost !== undefined && hasBudgetOrSchedule(s, peer, 'answer')) sendRelay(s, peer, lost, 'answer');
+  if (lost === undefined || !hasBudgetOrSchedule(s, peer, 'answer')) return;
+
+  // An earlier relay was lost too.
+  lost.relayedAt.delete(peer);
+  sendRelay(s, peer, lost, 'answer');
 }
 
 /** [LANE-4] Sends the relays that the budget allows: first for ordered batches, and then the binding lanes in turn. */

@@ -262,7 +262,7 @@ t.test('[LANE-2] [LANE-4] an owner relays a lost batch, although two liars go on
   checkNoHarm(t, stage);
 });
 
-t.test('[LANE-4] an owner relays a lost batch, although a withheld lane always needs relays', async (t) => {
+t.test('[LANE-4] an owner relays a lost batch twice, although a withheld lane always needs relays', async (t) => {
   const stage = withFaultyBackups(4);
   const { cluster } = stage;
   const owner = 2;
@@ -275,11 +275,16 @@ t.test('[LANE-4] an owner relays a lost batch, although a withheld lane always n
   cluster.run(T / 2);
   cluster.network.partition = null;
 
+  // The first relay to each peer is lost too.
+  const unserved = new Set(stage.honest);
+  cluster.network.intercepts = (from, to, { message, sender }) =>
+    from === owner && sender === owner && message.kind === 'batch' && message.bundles.length > 0 && unserved.delete(to);
+
   // So the owner cannot tell by the number of holders that the batch is lost.
   const held = [...stage.stateOf(owner).lanes.all[owner]!.names];
   stage.every(T, () => stage.report(3, [owner], { held }));
-  cluster.run(20 * T);
-  t.ok(stage.longestWait < 12, `the payment waits for ${stage.longestWait} T`);
+  cluster.run(24 * T);
+  t.ok(stage.longestWait < 16, `the payment waits for ${stage.longestWait} T`);
 });
 
 t.test('[EPO-22] a batch that arrives while the last block of an epoch is written is not lost', async (t) => {
