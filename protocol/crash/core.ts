@@ -221,6 +221,7 @@ export abstract class CrashCore extends Shell implements Core {
       case 'read':
         return s.reads.enqueue(s, input.id, this.readContext);
       case 'connected':
+        s.peerConnectedAt = s.now;
         s.reads.onPeerConnected(input.peer);
         if (input.peer === s.forwarded.to) s.forwarded.to = null;
         this.#sendStatus(input.peer);

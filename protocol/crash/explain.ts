@@ -73,6 +73,13 @@ interface WaitDetails {
 export const describeLeaderWait = (s: CrashState, view: View, since: Millis): Wait =>
   describeWait(s, view, { what: 'leader', height: nextHeightOf(s), have: leaderlessReplicas(s), since });
 
+/** Returns a candidate's wait. An election may last long, so a peer that has just connected is not late yet. */
+export const describeElectionWait = (
+  s: CrashState,
+  view: View,
+  { what, have, since }: Pick<Wait, 'what' | 'since'> & { readonly have: readonly ReplicaId[] },
+): Wait => describeWait(s, view, { what, height: nextHeightOf(s), have, since: latestTime(since, s.peerConnectedAt) });
+
 /** Returns a follower's wait for its leader, if the mempool holds a bundle. */
 export function describeProposalWait(s: CrashState, view: View, leader: ReplicaId, since: Millis): Wait[] {
   if (s.mempool.oldestAt === null) return [];

@@ -40,6 +40,8 @@ export interface CrashState extends EngineState {
   readonly peers: Map<ReplicaId, SharedPeer>;
   /** Reads of local clients and, at a leader, of followers. */
   readonly reads: Reads;
+  /** When a peer last connected. It is then asked again for its promise or vote. */
+  peerConnectedAt: Millis;
   resentAt: Millis;
   /** When there was last nothing to retransmit. Keeps a new message from being retransmitted at once. */
   idleAt: Millis;
@@ -83,6 +85,7 @@ export function newState(
     forwarded: { to: null, repeatAt: 0 },
     peers: new Map(shared.members.filter(({ id }) => id !== shared.self).map(({ id }) => [id, newPeer()])),
     reads: new Reads(),
+    peerConnectedAt: now,
     resentAt: now,
     idleAt: now,
   };

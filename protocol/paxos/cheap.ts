@@ -140,7 +140,8 @@ export class CheapPaxos extends MultiPaxos {
       if (working !== null && (latest === null || working.ballot > latest.ballot)) latest = working;
 
     if (latest === null || latest.members.some((member) => promises.has(member))) return true;
-    this.#unreachableSet = { members: latest.members, since: this.#unreachableSet?.since ?? this.s.now };
+    if (!this.isLeader)
+      this.#unreachableSet = { members: latest.members, since: this.#unreachableSet?.since ?? this.s.now };
     return false;
   }
 
@@ -267,7 +268,9 @@ export class CheapPaxos extends MultiPaxos {
       return this.#isDisconnected(main) || heardAt === null || s.now - heardAt > timeout;
     };
     const isUnanswered = s.now - this.#requestedAt > timeout + inFlightAllowanceMs(s);
-    const nextSlotAcceptors = () => this.acceptancesAt(plus.height(s.chainState.height, 1)).flatMap(({ by }) => by);
+    // An acceptance from an earlier ballot does not count for this working set.
+    const nextSlotAcceptors = () =>
+      this.learner.votesAt(nextHeightOf(s)).flatMap(([by, { ballot }]) => (ballot === this.proposer.ballot ? by : []));
 
     const missing = !this.#inForce
       ? members.filter((member) => !confirmedBy.has(member) && (isUnanswered || this.#isDisconnected(member)))

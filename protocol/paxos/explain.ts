@@ -8,10 +8,10 @@
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
 import {
+  describeElectionWait,
   describeLeaderWait,
   describeProposalWait,
   describeWait,
-  nextHeightOf,
   pendingSince,
 } from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';
@@ -39,7 +39,7 @@ export function describePaxosWaits(
     waits.push(describeWait(s, ballot, { what: 'block', height, missing: holders, since }));
   const { phase, promisers: have } = proposer;
   if (phase === 'preparing')
-    waits.push(describeWait(s, ballot, { what: 'promise', height: nextHeightOf(s), have, since: election.since }));
+    waits.push(describeElectionWait(s, ballot, { what: 'promise', have, since: election.since }));
   if (!active) waits.push(describeLeaderWait(s, ballot, election.leaderlessSince));
   else if (phase === 'idle') waits.push(...describeProposalWait(s, ballot, leader, election.since));
   else

@@ -55,6 +55,7 @@ import { describeAcceptanceWait, describePaxosWaits } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { type Acceptance, type IsQuorum, Learner } from './learner.ts';
 import {
+  type BindingRules,
   ownBallotAbove,
   type PromisedValue,
   type Promises,
@@ -79,6 +80,8 @@ export class MultiPaxos extends CrashCore {
   protected readonly learner = new Learner();
   /** The highest ballot seen in any message. */
   #highestBallot: View = asView(0);
+  /** [PXS-M-8] True while a leader prepares its next ballot, as in Cheap and Fast Paxos. */
+  #isRenewingBallot = false;
   protected readonly election: Election;
   readonly #lease: Lease;
 
@@ -135,14 +138,12 @@ export class MultiPaxos extends CrashCore {
   }
 
   protected get active(): boolean {
-    return this.isLeader || this.election.hasLiveLeader(this.s);
+    return this.currentLeader !== null;
   }
 
-  /** [CFT-S-7] Cheap and Fast Paxos start new ballots while they lead, and that must restart no suspicion. */
   protected get currentLeader(): ReplicaId | null {
     const { s, election } = this;
-    const renewsBallot = this.proposer.phase === 'preparing' && s.suspicion.leader === s.self;
-    if (this.isLeader || renewsBallot) return s.self;
+    if (this.isLeader || this.#isRenewingBallot) return s.self;
     return election.hasLiveLeader(s) ? this.ownerOf(election.leader) : null;
   }
 
@@ -199,6 +200,7 @@ export class MultiPaxos extends CrashCore {
   }
 
   #resign(): void {
+    this.#isRenewingBallot = false;
     this.proposer.resign();
     this.dropPredictedChain();
     this.election.onLeaderLost(this.s);
@@ -233,6 +235,7 @@ export class MultiPaxos extends CrashCore {
 
     const ballot = ownBallotAbove(Math.max(this.#highestBallot, this.acceptor.promised), this.s.self, this.memberCount);
     this.#highestBallot = ballot;
+    this.#isRenewingBallot = this.isLeader;
     this.election.begin(this.s);
     this.dropPredictedChain();
     this.proposer.beginBallot(ballot);
@@ -276,7 +279,7 @@ export class MultiPaxos extends CrashCore {
       case 'take-over':
         return this.ownerOf(message.ballot) === sender;
       case 'promise':
-        return this.proposer.phase === 'preparing' && message.ballot === this.proposer.ballot;
+        return this.proposer.needsPromise(message.ballot);
       case 'accept': {
         return this.ownerOf(message.ballot) === sender && this.isSlotInRange(message.value.header.height);
       }
@@ -301,6 +304,7 @@ export class MultiPaxos extends CrashCore {
         if (isOwner && message.active) {
           this.onBallotSeen(message.view);
           this.onLeaderMessage(message.view);
+          if (message.view < this.acceptor.promised) this.sendReject(sender); // CFT-E-2
         }
         // The leader reports that it has stepped down.
         else if (isOwner && this.election.leader === message.view && message.view !== 0)
@@ -365,14 +369,19 @@ export class MultiPaxos extends CrashCore {
     this.election.postpone(this.s);
   }
 
+  readonly #bindingRules: BindingRules = {
+    isQuorum: (promises) => this.isPromiseQuorum(promises),
+    pick: (reports, asked) => this.pickRequiredValue(reports, asked),
+    findValue: (hash) => this.findValue(hash),
+  };
+
   #onPromise(promise: PaxosPromise, from: ReplicaId): void {
-    const isQuorum = (promises: Promises) => this.isPromiseQuorum(promises);
-    const bounds = this.proposer.onPromise(promise, from, isQuorum, (reports, asked) =>
-      this.pickRequiredValue(reports, asked),
-    );
+    const { isQuorum, pick } = this.#bindingRules;
+    const bounds = this.proposer.onPromise(promise, from, isQuorum, pick);
     if (bounds === null) return;
 
     this.proposer.bounds = bounds;
+    this.#isRenewingBallot = false;
     this.election.onWon(this.s, promise.ballot);
     this.s.out.events.push({ type: 'view-entered', view: promise.ballot, primary: this.s.self });
     this.scheduleStatusNow();
@@ -387,12 +396,12 @@ export class MultiPaxos extends CrashCore {
     this.onBallotSeen(ballot);
     if (this.acceptor.hasAcceptedOtherValue(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
 
+    this.cacheValue(value); // LINK-11: a later ballot may propose the value by its hash
     const entered = ballot > this.election.leader;
     const result = this.acceptor.accept(this.s, ballot, value);
     if (result === 'passed') return this.sendReject(sender);
 
     if (entered) this.s.out.events.push({ type: 'view-entered', view: ballot, primary: sender });
-    this.cacheValue(value);
     this.onLeaderMessage(ballot);
     if (result === 'again') this.acceptor.retransmitAcceptances(this.s, sender);
   }
@@ -428,18 +437,16 @@ export class MultiPaxos extends CrashCore {
     if (bounds === null) return;
 
     let complete = true;
-    for (let at = Math.max(bounds.decided, this.s.chainState.height) + 1; at <= bounds.top; at++) {
+    for (let at = this.s.chainState.height + 1; at <= bounds.top; at++) {
       const slot = asHeight(at);
       if (this.proposer.proposals.has(slot)) continue;
 
-      const bound = bounds.slots.get(slot);
-      const value = bound === undefined ? this.#makeNoOp(slot) : this.findValue(bound.hash);
-      if (value !== undefined) this.proposeValue(value);
-      else {
-        complete = false;
-        // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
-        this.s.catchUp.requestBlockByHash(this.s, slot, bound!.hash, bound!.holders);
-      }
+      const binding = this.proposer.bindSlot(slot, this.#bindingRules);
+      if (binding.kind === 'decided') at = bounds.decided;
+      else if (binding.kind === 'missing') {
+        complete &&= slot <= bounds.decided;
+        for (const { hash, holders } of binding.values) this.s.catchUp.requestBlockByHash(this.s, slot, hash, holders);
+      } else this.proposeValue(binding.kind === 'required' ? binding.value : this.#makeNoOp(slot));
       if (!this.isLeader) return;
     }
 
@@ -502,7 +509,7 @@ export class MultiPaxos extends CrashCore {
 
     // [PXS-M-4] Step down if no majority is reachable, or if the promises do not arrive.
     const isCutOff = this.countActiveWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
-    const isUnanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
+    const isUnanswered = this.proposer.phase === 'preparing' && !this.#isRenewingBallot && this.election.isOverdue(s);
     // [PXS-M-7] A required value or a decided block cannot be fetched. The next ballot's acceptors may have it.
     const isFetchOverdue =
       this.proposer.bounds !== null &&
@@ -523,7 +530,12 @@ export class MultiPaxos extends CrashCore {
   }
 
   protected get hasPendingWork(): boolean {
-    return this.proposer.phase === 'preparing' || this.proposer.proposals.size > 0 || this.acceptor.openSlotCount > 0;
+    return this.#awaitsPromises || this.proposer.proposals.size > 0 || this.acceptor.openSlotCount > 0;
+  }
+
+  /** [PXS-P-4] True while this replica prepares, and while further promises could free it from a missing value. */
+  get #awaitsPromises(): boolean {
+    return this.proposer.phase !== 'idle' && !this.canProposeNewValues;
   }
 
   /** This replica's proposals for undecided slots. */
@@ -533,8 +545,8 @@ export class MultiPaxos extends CrashCore {
 
   protected retransmit(to: ReplicaId | 'all'): void {
     const { out, epoch } = this.s;
-    const { ballot, phase, promisers } = this.proposer;
-    if (phase === 'preparing' && promisers.includes(this.s.self))
+    const { ballot, promisers } = this.proposer;
+    if (this.#awaitsPromises && promisers.includes(this.s.self))
       out.sendTo(to, { kind: 'paxos-prepare', epoch, ballot });
     retransmitProposals(this.s, to, this.proposals);
     this.acceptor.retransmitAcceptances(this.s, to);
@@ -565,16 +577,26 @@ export class MultiPaxos extends CrashCore {
       proposer: this.proposer.dump(),
       learner: this.learner.dump(),
       highestBallot: this.#highestBallot,
+      isRenewingBallot: this.#isRenewingBallot,
       election: this.election.dump(),
       lease: this.#lease.dump(),
     };
   }
 
-  load({ acceptor, proposer, learner, highestBallot, election, lease }: ReturnType<MultiPaxos['dump']>): void {
+  load({
+    acceptor,
+    proposer,
+    learner,
+    highestBallot,
+    isRenewingBallot,
+    election,
+    lease,
+  }: ReturnType<MultiPaxos['dump']>): void {
     this.acceptor.load(acceptor);
     this.proposer.load(proposer);
     this.learner.load(learner);
     this.#highestBallot = highestBallot;
+    this.#isRenewingBallot = isRenewingBallot;
     this.election.load(election);
     this.#lease.load(lease);
   }

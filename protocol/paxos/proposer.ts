@@ -7,9 +7,13 @@
 // proposer must propose the reported value with the highest ballot (`requiredValuesOf`). Only in a slot without a
 // report may it propose a value of its own. basic.ts explains why that is enough.
 //
+// A promise names a value only by its hash, and the value's only holder may be unable to send it. Any quorum may bind a
+// slot, so the proposer keeps late promises, and then looks for a quorum without that holder (`bindSlot`).
+//
 // The proposer stores nothing on disk. After a restart it takes a ballot above its own acceptor's promise, and so never
 // uses a ballot twice (section 2.5).
 
+import { assert } from '../base/assert.ts';
 import { asHeight, asView, type Epoch, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Accept, AcceptedValue, PaxosPromise } from '../wire/replica-messages.ts';
@@ -27,6 +31,22 @@ export interface SlotBindings {
   /** The highest slot of any promise; at least `decided`. */
   readonly top: Height;
   readonly slots: ReadonlyMap<Height, RequiredValue>;
+}
+
+/** What the promises allow in one slot. */
+export type SlotBinding =
+  | { readonly kind: 'free' }
+  | { readonly kind: 'required'; readonly value: Block }
+  /** Any one of these values would let the proposer go on. */
+  | { readonly kind: 'missing'; readonly values: readonly RequiredValue[] }
+  /** The block must come by catch-up. */
+  | { readonly kind: 'decided' };
+
+/** A variant's rules for phase 1, and the values that its replica holds. */
+export interface BindingRules {
+  isQuorum(promises: Promises): boolean;
+  readonly pick: PickValue;
+  findValue(hash: Hash): Block | undefined;
 }
 
 /** [GEN-3] The state of one ballot. A new ballot replaces the whole object, so no promise carries over. */
@@ -99,7 +119,12 @@ export class Proposer {
     return [...this.#attempt.promises.keys()].sort((a, b) => a - b);
   }
 
-  /** [PXS-P-2] Returns the bounds if this promise completes a quorum, otherwise null. */
+  /** [PXS-P-4] True if a promise for this ballot may still bind a slot. */
+  needsPromise(ballot: View): boolean {
+    return ballot === this.ballot && (this.phase === 'preparing' || this.bounds !== null);
+  }
+
+  /** [PXS-P-2] Keeps the promise. Returns the bounds if this promise completes the first quorum, otherwise null. */
   onPromise(
     promise: PaxosPromise,
     from: ReplicaId,
@@ -107,12 +132,35 @@ export class Proposer {
     pick: PickValue = pickHighestBallot,
   ): SlotBindings | null {
     const { ballot, phase, promises } = this.#attempt;
-    if (phase !== 'preparing' || promise.ballot !== ballot) return null;
+    if (phase === 'idle' || promise.ballot !== ballot) return null;
 
     promises.set(from, promise);
-    if (!isQuorum(promises)) return null;
+    if (phase !== 'preparing' || !isQuorum(promises)) return null;
     this.#attempt.phase = 'proposing';
     return requiredValuesOf(promises, pick);
+  }
+
+  /**
+   * [PXS-P-2] [PXS-P-4] Returns what may be proposed in a slot that has no proposal in this ballot.
+   * The first quorum binds the slot. If that would make the proposer wait, another quorum may bind it instead.
+   */
+  bindSlot(slot: Height, rules: BindingRules): SlotBinding {
+    const { bounds, promises } = this.#attempt;
+    assert(bounds !== null, 'a quorum has promised');
+    const first = bindingOf(bounds, slot, rules);
+    if (first.kind === 'free' || first.kind === 'required') return first;
+
+    // An acceptor reports no value for a slot that it has decided, so its promise must not make that slot look free.
+    const others = new Map([...promises].filter(([, { decided }]) => decided < slot));
+    const missing = first.kind === 'missing' ? [...first.values] : [];
+    while (rules.isQuorum(others)) {
+      const binding = bindingOf(requiredValuesOf(others, rules.pick), slot, rules);
+      if (binding.kind !== 'missing') return binding;
+
+      missing.push(...binding.values);
+      for (const holder of binding.values.flatMap(({ holders }) => holders)) others.delete(holder);
+    }
+    return missing.length > 0 ? { kind: 'missing', values: missing } : first;
   }
 
   discardUpTo(upTo: Height): void {
@@ -126,6 +174,15 @@ export class Proposer {
   load(attempt: ReturnType<Proposer['dump']>): void {
     this.#attempt = attempt;
   }
+}
+
+function bindingOf({ decided, slots }: SlotBindings, slot: Height, { findValue }: BindingRules): SlotBinding {
+  if (slot <= decided) return { kind: 'decided' };
+  const required = slots.get(slot);
+  if (required === undefined) return { kind: 'free' };
+
+  const value = findValue(required.hash);
+  return value === undefined ? { kind: 'missing', values: [required] } : { kind: 'required', value };
 }
 
 export type Promises = ReadonlyMap<ReplicaId, PaxosPromise>;

@@ -6,6 +6,7 @@
 import { type Height, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
 import {
+  describeElectionWait,
   describeLeaderWait,
   describeProposalWait,
   describeWait,
@@ -36,8 +37,7 @@ export function describeRaftWaits(
   { view, active, leader, votes, election, last, holders }: RaftStatus,
 ): Wait[] {
   const waits: Wait[] = [];
-  if (votes !== null)
-    waits.push(describeWait(s, view, { what: 'vote', height: nextHeightOf(s), have: votes, since: election.since }));
+  if (votes !== null) waits.push(describeElectionWait(s, view, { what: 'vote', have: votes, since: election.since }));
   if (!active) return [...waits, describeLeaderWait(s, view, election.leaderlessSince)];
   if (last === null) return describeProposalWait(s, view, leader, election.since);
   const since = latestTime(pendingSince(s), election.since);

@@ -189,7 +189,11 @@ for (const protocol of ['basic-paxos', 'multi-paxos'] as const) {
       const proposer = candidate();
       t.equal(proposer.wanted(1, 'promise 3', 'promise 6', 'reject 3'), 'promise 3; reject 3');
       proposer.hear(1, 'promise 3');
-      t.equal(proposer.wanted(2, 'promise 3'), '');
+      t.equal(
+        proposer.wanted(2, 'promise 3'),
+        protocol === 'multi-paxos' ? 'promise 3' : '',
+        'a leader keeps late ones',
+      );
     },
   );
 

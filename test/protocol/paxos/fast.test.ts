@@ -176,7 +176,7 @@ t.test('FST-A-1: a leader opens its ballot above all that it has proposed in it'
 t.test('FST-A-1: the fast round begins above the last slot of the classic round', async (t) => {
   const r = candidate();
   t.equal(r.hear([1, 2], 'promise 5 a1@3'), 'fetch a1 to 1', 'it is still bound');
-  t.equal(r.connect(3), '');
+  t.equal(r.connect(3), 'prepare 5 to 3');
   t.equal(r.hear(1, 'block-data a1'), 'accept 5 a1; open-round 5 from=2; accepted 5 a1');
   t.equal(r.waits, 'commit 1: 1/3 without 1,2,3,4');
 });

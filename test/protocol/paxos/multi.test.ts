@@ -213,6 +213,7 @@ t.test('PXS-M-6: a leader transfers leadership only when all that binds it is ch
 
 t.test('PXS-M-7: a leader resigns if it cannot fetch a block that a promise reports as decided', async (t) => {
   const r = leader('promise 3 decided=1');
+  r.alive(r.others, 'status 3 active');
   t.equal(r.until(isLeaderless(r)), 4 * T + HEARTBEAT);
 });
 

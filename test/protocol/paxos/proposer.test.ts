@@ -3,12 +3,25 @@
 
 import t from 'tap';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { StickyUsers } from '../../../lab/sim/users/sticky-users.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { Proposer, requiredValuesOf } from '../../../protocol/paxos/proposer.ts';
 import type { PaxosPromise } from '../../../protocol/wire/replica-messages.ts';
 import { begin, leaderOf, orders, promiseOf, valueIn } from '../../support/core/paxos-kit.ts';
-import { follower, four, HEARTBEAT, isLeaderless, leader, one, peer, two } from '../../support/core/paxos-solo.ts';
+import {
+  follower,
+  four,
+  HEARTBEAT,
+  isLeaderless,
+  leader,
+  one,
+  peer,
+  RETRANSMIT,
+  two,
+} from '../../support/core/paxos-solo.ts';
 import { epoch, other, T } from '../../support/core/solo.ts';
+import { LATE_PROMISE_FORK } from '../../support/planted/paxos.ts';
 
 t.setTimeout(0);
 
@@ -136,5 +149,56 @@ t.test('PXS-P-2: promises bind once, and in no slot that one of them has decided
 
 t.test('PXS-P-2: a leader resigns if it cannot fetch a bound value', async (t) => {
   const r = leader('promise 3 b1@1');
+  r.alive(r.others, 'status 3 active');
   t.equal(r.until(isLeaderless(r)), 4 * T + HEARTBEAT);
+});
+
+t.test('PXS-P-4: a late promise frees a slot whose value nobody sends', async (t) => {
+  const r = leader('promise 3 b1@1');
+  t.match(r.wait(RETRANSMIT), /prepare 3/, 'the others are asked again');
+  t.equal(r.hear(2, 'promise 3'), 'accept 3 _1; accepted 3 _1');
+  t.notMatch(r.hear(1, 'block-data b1'), /accept/, 'a slot keeps its proposal');
+});
+
+t.test('PXS-P-4: a late promise frees nothing if it has the value, an older one, or the block', async (t) => {
+  t.equal(leader('promise 3 b1@1').hear(2, 'promise 3 b1@1'), '');
+  t.equal(leader('promise 3 b1@1').hear(2, 'promise 3 decided=1'), '');
+
+  const r = leader('promise 3 b1@2');
+  t.equal(r.hear(2, 'promise 3 c1@1'), 'fetch c1 to 2');
+  t.equal(r.hear(2, 'block-data c1'), 'accept 3 c1; accepted 3 c1');
+});
+
+t.test('PXS-P-4: a quorum of others completes a slot whose block only one acceptor has decided', async (t) => {
+  const r = leader('promise 3 decided=1');
+  t.equal(r.hear(2, 'promise 3 b1@1'), 'fetch b1 to 2');
+  t.equal(r.hear(2, 'block-data b1'), 'accept 3 b1; accepted 3 b1');
+});
+
+t.test('PXS-P-4: the simulator catches the fork that follows if a late decided slot counts as free', async (t) => {
+  const play = () => {
+    const cluster = begin();
+    const users = new StickyUsers(cluster, standInKey('users'));
+    cluster.run(T);
+
+    // node-0 and node-2 choose a value, and only node-0 learns that.
+    cluster.tamper = (from, to, message) =>
+      from === 0 && (to === 1 || message.kind === 'accepted' || message.kind === 'status') ? null : message;
+    users.writeOnce(0);
+    t.ok(cluster.until(() => cluster.height(0) === 1, T));
+
+    // node-1 gets the promise of node-2 but not its value, and then the promise of node-0.
+    const isLeading = () => cluster.events.some(({ type, at }) => type === 'view-entered' && at === 1);
+    cluster.events.length = 0;
+    cluster.tamper = (from, _, message) => {
+      const isLost = from === 0 ? message.kind !== 'promise' || !isLeading() : message.kind === 'block-data';
+      return isLost ? null : message;
+    };
+    cluster.until(isLeading, 4 * T);
+    cluster.run(3 * T);
+  };
+
+  t.doesNotThrow(play);
+  t.teardown(LATE_PROMISE_FORK.plant!());
+  t.throws(play, /two certificates for different blocks/);
 });

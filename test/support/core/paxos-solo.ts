@@ -287,7 +287,13 @@ export class PaxosSolo {
       case 'read-reply':
         return { kind, epoch, ballot, round: this.#readRound, height: height('height') };
       case 'status':
-        return { ...this.status!, view: ballot, active: rest.includes('active'), time: asWallTime(this.now) };
+        return {
+          ...this.status!,
+          view: ballot,
+          active: rest.includes('active'),
+          suspects: false,
+          time: asWallTime(this.now),
+        };
       default:
         throw new Error(`no such message: ${line}`);
     }

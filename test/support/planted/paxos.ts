@@ -3,7 +3,7 @@
 
 import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
-import { asEpoch, asView } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { Learner } from '../../../protocol/paxos/learner.ts';
 import { Proposer } from '../../../protocol/paxos/proposer.ts';
@@ -61,8 +61,23 @@ const EVERYWHERE: readonly PlantedPaxosBug[] = (['basic-paxos', 'multi-paxos'] a
   },
 ]);
 
+/** [PXS-P-4] */
+export const LATE_PROMISE_FORK: PlantedPaxosBug = {
+  name: 'a slot that a late promise has decided counts as free',
+  Replica: SimReplica,
+  plant: patched(Proposer, {
+    onPromise(this: Proposer, promise, ...rest) {
+      const isLate = this.phase === 'proposing' && !this.promisers.includes(rest[0]);
+      return onPromise.call(this, isLate ? { ...promise, decided: asHeight(0) } : promise, ...rest);
+    },
+  }),
+  seedsMax: 200,
+  by: ['one-block-per-height', 'one-certificate-per-position', 'no-invariant-breaks'],
+};
+
 export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
   ...EVERYWHERE,
+  LATE_PROMISE_FORK,
   {
     name: 'a restart forgets promises and acceptances',
     Replica: Amnesia,
