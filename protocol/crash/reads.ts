@@ -228,6 +228,11 @@ export class Reads {
     });
   }
 
+  /** True if a read that began before this time has its read point, and still waits for a block. */
+  isWaitingForBlockSince(before: number): boolean {
+    return this.#localReads.some(({ since, height }) => height !== null && since < before);
+  }
+
   /** Drops the query from a peer's old connection, because the peer may have restarted. */
   onPeerConnected(peer: ReplicaId): void {
     this.#followerQueries.delete(peer);

@@ -21,7 +21,7 @@
 // the bundle to node-2. After 2 T more node-2 suspects too. node-0 steps down, and node-1 wins the election.
 
 import { transferMs } from '../base/send-window.ts';
-import type { Hash, Millis, ReplicaId } from '../base/types.ts';
+import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { batchBytes } from '../engine/paths.ts';
 import { inFlightAllowanceMs } from './flow-control.ts';
@@ -64,6 +64,9 @@ interface SuspicionClocks {
   /** The oldest orderable bundle, and since when its wait counts. */
   oldestDigest: Hash | null;
   oldestSince: Millis;
+  /** A height that the proposer has reported, and since when. It moves on when this replica has reached it. */
+  missingHeight: Height;
+  missingSince: Millis;
   /** At a leader: when it last had no work. */
   idleAt: Millis;
   /** At a leader: since when its disk has been slow. */
@@ -76,6 +79,8 @@ const newClocks = (now: Millis): SuspicionClocks => ({
   leaderSince: now,
   oldestDigest: null,
   oldestSince: now,
+  missingHeight: asHeight(0),
+  missingSince: now,
   idleAt: now,
   diskSlowSince: now,
   reportedSince: now,
@@ -106,7 +111,7 @@ export function judgeLeader(s: CrashState, leader: ReplicaId | null, hasOpenSlot
   if (leader !== suspicion.leader) onLeaderChanged(s, leader);
   if (leader === null) return false;
 
-  const lateness = leader === self ? measureOwnLateness(s, hasOpenSlots) : measureFollowerLateness(s, leader);
+  const lateness = leader === self ? measureOwnLateness(s, hasOpenSlots) : measureOldestBundle(s, leader);
   if (lateness > 1) suspicion.troubledAt = now;
   // [CFT-S-7]
   if (now - suspicion.troubledAt > CALM_TIMEOUTS * s.parameters.viewTimeoutMs) {
@@ -171,28 +176,38 @@ function measureOwnLateness(s: CrashState, hasOpenSlots: boolean): number {
   return Math.max(work, (now - clocks.diskSlowSince) / patienceMs(s));
 }
 
-/** [CFT-S-1] [CFT-S-4] Returns the lateness of a follower's oldest bundle. */
-function measureFollowerLateness(s: CrashState, leader: ReplicaId): number {
-  // A follower that gets no blocks cannot know whether its bundle is decided.
-  const lacksBlocks = (s.peers.get(leader)?.status?.height ?? 0) > s.chainState.height && isChainStill(s);
-  return measureOldestBundle(s, { isExcused: lacksBlocks });
+/**
+ * [CFT-S-4] True if this replica has lacked a block of the proposer for T. Then it cannot know whether its bundle is
+ * decided. A replica that only trails a busy chain still learns that in time.
+ */
+function updateAndCheckLag(s: CrashState, proposer: ReplicaId): boolean {
+  const { clocks } = s.suspicion;
+  if (clocks.missingHeight <= s.chainState.height) {
+    clocks.missingHeight = s.peers.get(proposer)?.status?.height ?? s.chainState.height;
+    clocks.missingSince = s.now;
+  }
+  return s.now - clocks.missingSince > s.parameters.viewTimeoutMs;
 }
 
 /**
- * Times the oldest bundle that the next block could hold, and returns its lateness; 0 if there is no such bundle.
- * Call it once in a heartbeat. If `isExcused`, the wait begins again.
+ * [CFT-S-1] Times the oldest bundle that the next block could hold, and returns its lateness; 0 if there is no such
+ * bundle. Call it once in a heartbeat.
+ * @param proposer the replica that should order the bundle
+ * @param extraMs how much longer than usual the bundle may wait
  */
-export function measureOldestBundle(s: CrashState, { isExcused }: { readonly isExcused: boolean }): number {
+export function measureOldestBundle(s: CrashState, proposer: ReplicaId, extraMs = 0): number {
   const { clocks } = s.suspicion;
   const bundle = s.mempool.oldestOrderableBundle(s.chainState);
   // The mempool returns the same object for as long as it holds the bundle.
   const isSame = bundle !== undefined && bundle === timedBundle(s);
-  if (!isSame || isExcused || s.catchUp.active || isWaitExplained(s)) clocks.oldestSince = s.now;
+  const lacksBlocks = updateAndCheckLag(s, proposer);
+  if (!isSame || lacksBlocks || isWaitExplained(s)) clocks.oldestSince = s.now;
   clocks.oldestDigest = bundle?.digest ?? null;
   if (bundle === undefined) return 0;
 
   // The bundle travels to the proposer, and from there to all others.
-  return (s.now - clocks.oldestSince) / (patienceMs(s) + transferMs(batchBytes([bundle]) * s.members.length));
+  const allowedMs = patienceMs(s) + transferMs(batchBytes([bundle]) * s.members.length) + extraMs;
+  return (s.now - clocks.oldestSince) / allowedMs;
 }
 
 function timedBundle({ suspicion, mempool }: CrashState): SignedBundle | undefined {

@@ -29,7 +29,9 @@
 //   4. Promises and acceptances are pledges, which leave only when they are durable. So a crash does not break step 2.
 //
 // Progress is not guaranteed: two proposers can preempt each other for ever (section 2.4). So the loser backs off for a
-// growing, pseudo-random time.
+// growing, pseudo-random time, and a replica that sees another's ballot *yields* for a moment. A busy proposer would
+// then never let the others go first. So a replica that waits gives that proposer its bundles, and stops yielding if
+// they are not decided.
 //
 // Example: node-0 gets the value A accepted by itself and node-1 in ballot 3, and crashes. A is chosen, but no learner
 // knows that yet. node-2 starts ballot 5 for its value B. The promise of node-1 reports A, so node-2 proposes A. B
@@ -48,6 +50,7 @@
 import { assert } from '../base/assert.ts';
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { LayoutWriter } from '../base/layout.ts';
+import { transferMs } from '../base/send-window.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asMillis, asView, plus } from '../base/types.ts';
 import { CrashCore } from '../crash/core.ts';
@@ -56,6 +59,7 @@ import { describeWait } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { pickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
+import { measureOldestBundle } from '../crash/suspicion.ts';
 import { isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
@@ -64,11 +68,13 @@ import { Acceptor } from './acceptor.ts';
 import { describeAcceptanceWait } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { Learner } from './learner.ts';
-import { ownBallotAbove, Proposer } from './proposer.ts';
+import { type BindingRules, ownBallotAbove, Proposer, pickHighestBallot } from './proposer.ts';
 import { resolveOrRequestProposal, retransmitProposals, sendMissingValue, sendProposal } from './retransmit.ts';
 
 /** [PXS-B-3] A proposer backs off for up to this many heartbeats, doubled with each failure at most so many times. */
 const BACK_OFF = { heartbeats: 4, doublingsMax: 6 } as const;
+/** [PXS-B-2] A backlog lets the oldest bundle wait at most this many T longer. */
+const BACKLOG_TIMEOUTS_MAX = 5;
 
 export class BasicPaxos extends CrashCore {
   readonly #acceptor = new Acceptor();
@@ -79,8 +85,12 @@ export class BasicPaxos extends CrashCore {
   #begunAt: Millis;
   /** When this replica last sent its prepare. */
   #preparedAt: Millis;
-  /** [PXS-B-3] No ballot starts before this time. */
+  /** [PXS-B-3] The end of the pause after a failed ballot. */
   #backoffUntil: Millis;
+  /** [PXS-B-2] Until this time another proposer goes first. */
+  #yieldUntil: Millis;
+  /** [PXS-B-2] The proposer that has left this replica's oldest bundle waiting for too long. */
+  #blamedProposer: ReplicaId | null = null;
   /** This replica's superseded or unanswered ballots since the last decision. */
   #failureCount = 0;
   #ballotCount = 0;
@@ -96,6 +106,7 @@ export class BasicPaxos extends CrashCore {
     this.#begunAt = now;
     this.#preparedAt = now;
     this.#backoffUntil = now;
+    this.#yieldUntil = now;
   }
 
   // ---- nobody leads -------------------------------------------------------------------------------------------------
@@ -113,8 +124,37 @@ export class BasicPaxos extends CrashCore {
     return null;
   }
 
+  /** [PXS-B-2] Times the oldest bundle. A backlog may explain a longer wait, and a new proposer would get it all again. */
+  protected override onHeartbeat(): void {
+    const { s } = this;
+    const proposer = this.ownerOf(this.#highestBallot);
+    const backlogMs = Math.min(
+      transferMs(s.mempool.bytes * this.memberCount),
+      BACKLOG_TIMEOUTS_MAX * s.parameters.viewTimeoutMs,
+    );
+    const isLate = measureOldestBundle(s, proposer, backlogMs) > 1;
+    this.#blamedProposer = isLate ? (this.#blamedProposer ?? proposer) : null;
+  }
+
+  /** [PXS-B-2] Gives this proposer time to finish. Unless it is the blamed one, it also gets a fresh chance. */
+  #yieldTo(proposer: ReplicaId, heartbeats: number): void {
+    const { s } = this;
+    this.#yieldUntil = asMillis(Math.max(this.#yieldUntil, s.now + heartbeats * s.parameters.heartbeatMs));
+    if (this.#blamedProposer === null || this.#blamedProposer === proposer) return;
+
+    this.#blamedProposer = null;
+    s.suspicion.clocks.oldestSince = s.now;
+  }
+
+  /** [PXS-B-2] [PXS-B-3] No ballot starts before this time. */
+  get #waitUntil(): Millis {
+    return asMillis(Math.max(this.#backoffUntil, this.#blamedProposer === null ? this.#yieldUntil : 0));
+  }
+
+  /** [PXS-B-2] A replica that lets another proposer go first gives it its bundles. */
   protected get forwardTo(): ReplicaId | null {
-    return null;
+    const proposer = this.ownerOf(this.#highestBallot);
+    return proposer !== this.s.self && this.s.now < this.#waitUntil ? proposer : null;
   }
 
   /**
@@ -148,11 +188,12 @@ export class BasicPaxos extends CrashCore {
   /** [PXS-B-1] Starts a ballot for the next slot, to order pooled bundles or to finish an abandoned instance. */
   protected propose(): void {
     const { s } = this;
-    if (this.#proposer.phase !== 'idle' || s.now < this.#backoffUntil || !this.active) return;
+    if (this.#proposer.phase !== 'idle' || s.now < this.#waitUntil || !this.active) return;
     if (this.#nextSlot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
 
     const isAbandoned = this.#acceptor.openSlotCount > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
-    if (!isAbandoned && s.mempool.pick([], s.chainState, s.parameters).length === 0) return;
+    const hasWork = isAbandoned || this.#isReadStuck || s.mempool.pick([], s.chainState, s.parameters).length > 0;
+    if (!hasWork) return;
 
     // PXS-P-1
     const ballot = ownBallotAbove(Math.max(this.#highestBallot, this.#acceptor.promised), s.self, this.memberCount);
@@ -163,23 +204,40 @@ export class BasicPaxos extends CrashCore {
     assert(this.#acceptor.prepare(s, ballot, s.self), 'a number above all that were promised');
   }
 
+  /** [PXS-B-1] True if a read waits for a slot that only a failed or sick replica could finish. */
+  get #isReadStuck(): boolean {
+    const { reads, now, decidedAt, parameters } = this.s;
+    const before = now - parameters.viewTimeoutMs / 2;
+    return decidedAt < before && reads.isWaitingForBlockSince(before);
+  }
+
+  readonly #bindingRules: BindingRules = {
+    isQuorum: ({ size }) => size >= this.s.quorums.quorum,
+    pick: pickHighestBallot,
+    findValue: (hash) => this.findValue(hash),
+  };
+
   /** [PXS-P-2] Phase 2a: proposes the value that the promises require, or else bundles from the mempool. */
   #proposeValue(): void {
     const { s } = this;
-    const { bounds } = this.#proposer;
-    if (bounds === null) return;
-    // A peer has decided the slot, so catch-up will fetch it.
-    if (bounds.decided >= this.#nextSlot) return this.#resignAndBackOff();
+    if (this.#proposer.bounds === null) return;
 
     const slot = this.#nextSlot;
-    const bound = bounds.slots.get(slot);
-    const bundles = bound === undefined ? pickBundles(s) : [];
-    // The bundles were ordered in the meantime.
-    if (bound === undefined && bundles.length === 0) return this.#resignAndBackOff();
+    const binding = this.#proposer.bindSlot(slot, this.#bindingRules);
+    if (binding.kind === 'decided') {
+      // Catch-up will fetch the block. Late promises may still help, but the others must not yield any longer.
+      if (s.now >= this.#resendPrepareAt) this.#resignAndBackOff();
+      return;
+    }
+    if (binding.kind === 'missing') {
+      for (const { hash, holders } of binding.values) s.catchUp.requestBlockByHash(s, slot, hash, holders);
+      return;
+    }
 
-    const value = bound === undefined ? this.makeValue(slot, bundles) : this.findValue(bound.hash);
-    // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
-    if (value === undefined) return s.catchUp.requestBlockByHash(s, slot, bound!.hash, bound!.holders);
+    const bundles = binding.kind === 'free' ? pickBundles(s) : [];
+    // The bundles were ordered in the meantime.
+    if (binding.kind === 'free' && bundles.length === 0 && !this.#isReadStuck) return this.#resignAndBackOff();
+    const value = binding.kind === 'free' ? this.makeValue(slot, bundles) : binding.value;
 
     this.#proposer.bounds = null;
     this.#proposer.proposals.set(slot, value);
@@ -226,7 +284,7 @@ export class BasicPaxos extends CrashCore {
       case 'value-missing':
         return true;
       case 'promise':
-        return this.#proposer.phase === 'preparing' && message.ballot === this.#proposer.ballot;
+        return this.#proposer.needsPromise(message.ballot);
       case 'accepted':
         return message.positions.some(({ slot }) => slot > height && this.#learner.chosenAt(slot) === undefined);
       case 'reject':
@@ -243,11 +301,7 @@ export class BasicPaxos extends CrashCore {
         const isRepeated = message.ballot === this.#acceptor.promised;
         this.#onBallotSeen(message.ballot);
         if (!this.#acceptor.prepare(this.s, message.ballot, sender)) return this.#sendReject(sender);
-
-        // [PXS-B-2] Give the other proposer time to finish.
-        const pause = plus.millis(this.s.now, (isRepeated ? 2 : 1) * this.s.parameters.heartbeatMs);
-        if (this.#backoffUntil < pause) this.#backoffUntil = pause;
-        return;
+        return this.#yieldTo(sender, isRepeated ? 2 : 1);
       }
       case 'promise':
         return this.#onPromise(message, sender);
@@ -289,7 +343,7 @@ export class BasicPaxos extends CrashCore {
   }
 
   #onPromise(promise: PaxosPromise, from: ReplicaId): void {
-    const bounds = this.#proposer.onPromise(promise, from, ({ size }) => size >= this.s.quorums.quorum);
+    const bounds = this.#proposer.onPromise(promise, from, this.#bindingRules.isQuorum);
     if (bounds !== null) this.#proposer.bounds = bounds;
   }
 
@@ -300,9 +354,9 @@ export class BasicPaxos extends CrashCore {
     this.#onBallotSeen(ballot);
     if (this.#acceptor.hasAcceptedOtherValue(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
 
+    this.cacheValue(value); // LINK-11: a later ballot may propose the value by its hash
     const result = this.#acceptor.accept(this.s, ballot, value);
     if (result === 'passed') return this.#sendReject(sender);
-    this.cacheValue(value);
     if (result === 'again') this.#acceptor.retransmitAcceptances(this.s, sender);
   }
 
@@ -345,6 +399,10 @@ export class BasicPaxos extends CrashCore {
     this.#learner.discardUpTo(height);
     this.#proposer.resign();
     this.#failureCount = 0;
+
+    // [PXS-B-3] The duel is over. The proposer that has won may now fail.
+    const { now, parameters } = this.s;
+    this.#backoffUntil = asMillis(Math.min(this.#backoffUntil, now + BACK_OFF.heartbeats * parameters.heartbeatMs));
   }
 
   // ---- timers -------------------------------------------------------------------------------------------------------
@@ -373,7 +431,7 @@ export class BasicPaxos extends CrashCore {
     const { s } = this;
     const at =
       this.#proposer.phase === 'idle'
-        ? this.#backoffUntil
+        ? this.#waitUntil
         : asMillis(Math.min(this.#ballotDeadline, this.#resendPrepareAt));
     return at > s.now ? at : plus.millis(s.now, s.parameters.heartbeatMs);
   }
@@ -421,6 +479,8 @@ export class BasicPaxos extends CrashCore {
       begunAt: this.#begunAt,
       preparedAt: this.#preparedAt,
       backoffUntil: this.#backoffUntil,
+      yieldUntil: this.#yieldUntil,
+      blamedProposer: this.#blamedProposer,
       failureCount: this.#failureCount,
       ballotCount: this.#ballotCount,
     };
@@ -434,6 +494,8 @@ export class BasicPaxos extends CrashCore {
     this.#begunAt = fields.begunAt;
     this.#preparedAt = fields.preparedAt;
     this.#backoffUntil = fields.backoffUntil;
+    this.#yieldUntil = fields.yieldUntil;
+    this.#blamedProposer = fields.blamedProposer;
     this.#failureCount = fields.failureCount;
     this.#ballotCount = fields.ballotCount;
   }

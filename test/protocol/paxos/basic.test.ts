@@ -3,6 +3,8 @@
 
 import t from 'tap';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { StickyUsers } from '../../../lab/sim/users/sticky-users.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { begin, orders } from '../../support/core/paxos-kit.ts';
 import { HEARTBEAT, type Options, PaxosSolo } from '../../support/core/paxos-solo.ts';
 import { T, text } from '../../support/core/solo.ts';
@@ -14,7 +16,10 @@ const basic = (options: Options = {}) => new PaxosSolo('basic-paxos', options);
 t.test('PXS-B-1 PXS-B-2: without a leader any replica orders what it has, slot by slot', async (t) => {
   const cluster = begin({ protocol: 'basic-paxos' });
   const clients = [0, 1, 2].map((id) => new SimClient(cluster.genesis, `client-${id}`));
-  for (const [id, client] of clients.entries()) t.ok(orders(cluster, client, { at: id, ms: 2 * T }), `at node-${id}`);
+  for (const [id, client] of clients.entries()) {
+    t.ok(orders(cluster, client, { at: id, ms: 2 * T }), `at node-${id}`);
+    cluster.run(HEARTBEAT);
+  }
   t.same(
     cluster.delivered[0]!.map(({ block }) => block.header.proposer),
     [0, 1, 2],
@@ -69,12 +74,42 @@ t.test('PXS-B-1: a replica begins only while it hears a majority', async (t) => 
   t.equal(r.connect(1), 'promise 3 to self; prepare 3');
 });
 
-t.test('PXS-B-2: a replica that has answered a prepare waits for a heartbeat', async (t) => {
+t.test(
+  'PXS-B-2: a replica that has answered a prepare gives away its bundles, and waits for a heartbeat',
+  async (t) => {
+    const r = basic();
+    r.wait(30);
+    r.hear(1, 'prepare 4');
+    t.equal(r.submit('a'), 'batch a to 1');
+    t.equal(r.until(/prepare 6/), HEARTBEAT);
+  },
+);
+
+t.test('PXS-B-2: a replica stops yielding to a proposer that does not get its bundle decided', async (t) => {
   const r = basic();
-  r.wait(30);
-  r.hear(1, 'prepare 4');
-  t.equal(r.submit('a'), '');
-  t.equal(r.until(/prepare 6/), HEARTBEAT);
+  r.alive();
+  r.hear(1, 'prepare 1');
+  r.submit('a');
+
+  // Replica 1 starts one ballot after another.
+  let ms = 0;
+  while (ms < 10 * T && !/prepare/.test(r.hear(1, `prepare ${3 * ms + 4}`) + r.wait(HEARTBEAT / 2)))
+    ms += HEARTBEAT / 2;
+  t.ok(ms > 2 * T && ms < 3 * T, `${ms} ms`);
+});
+
+t.test('PXS-B-2: five busy nodes all serve their users', async (t) => {
+  const cluster = begin({ protocol: 'basic-paxos', n: 5 });
+  const users = new StickyUsers(cluster, standInKey('users'));
+  const served = cluster.nodes.map(() => 0);
+  const write = (node: number) =>
+    users.write(node, 8, () => {
+      served[node]! += 1;
+      write(node);
+    });
+  for (const node of served.keys()) write(node);
+  cluster.run(6 * T);
+  t.ok(Math.min(...served) > Math.max(...served) / 3, `${served}`);
 });
 
 t.test('PXS-B-3: section 2.4, duels end', async (t) => {
