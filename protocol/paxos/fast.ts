@@ -35,6 +35,7 @@ import { pendingSince } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
+import { isReceivingSlowFrame } from '../crash/suspicion.ts';
 import { buildBlockFromValue, isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
@@ -156,7 +157,7 @@ export class FastPaxos extends MultiPaxos {
     if (from === null) return super.propose();
 
     const { s } = this;
-    this.#predictChainFromAccepted();
+    this.#predictChainFromAccepted(from);
     for (;;) {
       const slot = asHeight(s.chainState.height + s.chain.length + 1);
       const bundles = slot < from ? null : maybePickBundles(s, slot);
@@ -169,16 +170,22 @@ export class FastPaxos extends MultiPaxos {
       this.cacheValue(value);
       const result = this.acceptor.accept(s, ballot, value, { fast: true });
       assert(result === 'accepted', 'nothing was accepted in this slot');
-      this.#predictChainFromAccepted();
+      this.#predictChainFromAccepted(from);
     }
   }
 
   /**
    * Updates `s.chain` to the blocks that the accepted values would become. The mempool picks bundles on top of these.
    */
-  #predictChainFromAccepted(): void {
+  #predictChainFromAccepted(from: Height): void {
     const { s } = this;
-    const at = (index: number) => this.acceptor.acceptedIn(asHeight(s.chainState.height + 1 + index))?.value;
+    const at = (index: number) => {
+      const slot = asHeight(s.chainState.height + 1 + index);
+      const held = this.acceptor.acceptedIn(slot);
+      // In an open slot, the value of an earlier ballot was not chosen, and nobody will propose it again.
+      const isAbandoned = slot >= from && (held?.ballot ?? 0) < roundOf(this.acceptor.promised, true);
+      return isAbandoned ? undefined : held?.value;
+    };
     if (s.chainValueHashes.some((hash, index) => toHex(hash) !== toHex(at(index)?.hash ?? ZERO_HASH)))
       this.dropPredictedChain();
 
@@ -207,10 +214,11 @@ export class FastPaxos extends MultiPaxos {
     const slot = value.header.height;
     if (!this.isSlotInRange(slot)) return;
     if (!isValue(value)) return this.s.out.refuse(sender, message.kind, 'not-a-value');
+
+    this.cacheValue(value); // LINK-11: a later ballot may propose the value by its hash
     if (ballot < this.acceptor.promised) return this.sendReject(sender);
     if (this.#openBallot?.ballot !== ballot || slot < this.#openBallot.from) return; // the proposer will retransmit
 
-    this.cacheValue(value);
     if (this.acceptor.accept(this.s, ballot, value, { fast: true }) === 'again')
       this.acceptor.retransmitAcceptances(this.s, sender);
   }
@@ -275,7 +283,7 @@ export class FastPaxos extends MultiPaxos {
     }
 
     if (s.now - this.#openedAt > CALM_TIMEOUTS * timeout) this.#closings = 0;
-    if (this.acceptor.openSlotCount === 0) this.#busySince = s.now;
+    if (!this.#hasUndecidedAcceptance || isReceivingSlowFrame(s)) this.#busySince = s.now;
 
     const why = this.#reasonToClose(hasFastQuorum);
     if (why !== null) {
@@ -285,6 +293,14 @@ export class FastPaxos extends MultiPaxos {
     }
 
     if (s.now - this.#openSentAt >= heartbeatMs) this.#sendOpenRound('all');
+  }
+
+  /**
+   * [FST-C-2] True if any acceptor has accepted a value of this ballot that is not decided. The value may have reached
+   * only a few acceptors before its proposer failed, and reads wait for its slot (FST-R-1).
+   */
+  get #hasUndecidedAcceptance(): boolean {
+    return this.proposer.proposals.size > 0 || this.learner.hasVotesFrom(roundOf(this.proposer.ballot, true));
   }
 
   /** [FST-C-2] Returns why the leader must close its open ballot, or null. `hasFastQuorum`: a fast quorum is alive. */

@@ -71,6 +71,11 @@ export class Learner {
     return [...(this.#slots.get(slot)?.entries() ?? [])];
   }
 
+  /** True if an open slot has an acceptance with this number or a higher one. */
+  hasVotesFrom(lowest: View): boolean {
+    return [...this.#slots.keys()].some((slot) => this.votesAt(slot).some(([, { ballot }]) => ballot >= lowest));
+  }
+
   chosenAt(slot: Height): Chosen | undefined {
     return this.#chosen.get(slot);
   }

@@ -69,6 +69,7 @@ import type {
   ReplicaMessage,
   ReplicaPledge,
   RequestVote,
+  Status,
   Verified,
 } from '../wire/replica-messages.ts';
 import { describeRaftWaits } from './explain.ts';
@@ -264,19 +265,8 @@ export class Raft extends CrashCore {
   protected onConsensusMessage(signed: Verified<ReplicaMessage>): void {
     const { kind, message, sender } = signed;
     switch (kind) {
-      case 'status': {
-        if (message.view === 0 || this.ownerOf(message.view) !== sender) return;
-        if (message.active && message.view >= this.#term.number * this.memberCount)
-          this.#election.onLeaderMessage(this.s, message.view);
-        // The leader reports that it has stepped down.
-        else if (!message.active && this.#election.leader === message.view) this.#election.onLeaderLost(this.s);
-
-        // Commit up to the height in the leader's status. Its commit index may wait behind large entries, and
-        // catch-up would meanwhile fetch what this log holds. [LINK-16]
-        if (message.active && message.view === this.#viewOf(this.#term.number, sender))
-          this.#commitUpTo(asHeight(Math.min(message.height, this.#term.matched)));
-        return;
-      }
+      case 'status':
+        return this.#onStatus(message, sender);
       case 'request-vote':
         return this.#onRequestVote(signed);
       case 'vote':
@@ -294,6 +284,26 @@ export class Raft extends CrashCore {
       default:
         return;
     }
+  }
+
+  /** Takes a leader's status as its heartbeat. */
+  #onStatus({ view, active, height }: Status, sender: ReplicaId): void {
+    if (view === 0 || this.ownerOf(view) !== sender) return;
+    if (!active) {
+      // The leader reports that it has stepped down.
+      if (this.#election.leader === view) this.#election.onLeaderLost(this.s);
+      return;
+    }
+
+    const term = asView(Math.floor(view / this.memberCount));
+    if (term < this.#term.number) return this.#sendReject(sender, this.#log.last); // CFT-E-2
+    this.#maybeEnterTerm(term);
+    this.#becomeFollower();
+    this.#election.onLeaderMessage(this.s, view);
+
+    // Commit up to the height in the leader's status. Its commit index may wait behind large entries, and catch-up
+    // would meanwhile fetch what this log holds. [LINK-16]
+    this.#commitUpTo(asHeight(Math.min(height, this.#term.matched)));
   }
 
   protected onOwnPledge(signed: Verified<ReplicaPledge>): void {

@@ -142,7 +142,7 @@ t.test('REQ-1: a follower forwards a bundle to each new leader, and a leader pro
   t.same(solo.wait(HEARTBEAT, leading(1, 2)), ['1: batch']);
   const proposed = ['self: holds 2 in term 2', '0,1: entry 2'];
   t.same(leader().take(heard(0, solo.sent('batch')[0]!)), proposed);
-  t.same(leader().take(leading(0, 3), submit(solo)), proposed, 'a leader forwards nothing');
+  t.same(leader().take(submit(solo)), proposed, 'a leader forwards nothing');
 });
 
 t.test(

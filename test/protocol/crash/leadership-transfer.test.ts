@@ -257,14 +257,15 @@ t.test('CFT-H-3: a take-over message that is lost, late or of another ballot', a
     if (protocol !== 'raft') cluster.inject(third, other, { kind: 'take-over', epoch, ballot: view });
     cluster.run(T);
     if (protocol !== 'raft') t.equal(started(cluster).length, before);
-    t.ok(started(cluster).length <= before + 1, 'at most the term that is the running one');
+    // That candidate fails, and its term then makes the leader step down (CFT-E-2).
+    t.ok(started(cluster).length <= before + 2, 'at most the term that is the running one');
   }
 });
 
 t.test('CFT-H-3: only the leader of the present term can tell a follower to start an election', async (t) => {
   t.same(raftFollower().take(timeoutNow(1, 1)), []);
   t.same(raftFollower().take(reject(1, 2, 0), timeoutNow(0, 1)), []);
-  t.same(candidate().take(leading(1, 2), timeoutNow(1, 2)), []);
+  t.same(candidate().take(timeoutNow(1, 2)), []);
 });
 
 t.test('CFT-H-3: a take-over counts only from the last leader, and only if nothing higher was promised', async (t) => {
