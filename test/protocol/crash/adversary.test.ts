@@ -431,7 +431,7 @@ t.test('A32 RAFT-L-3 PXS-L-1: if the disk of a leader hangs, a majority of the o
       protocol,
     );
     cluster.run(8 * T + 300);
-    t.equal(elections(cluster), before, 'and nobody is elected for it');
+    t.equal(elections(cluster), before + 1, 'and then the leader is replaced (CFT-S-3)');
     t.ok(everybodyHas(cluster, bundle));
   }
 });

@@ -2,11 +2,11 @@
 // The tests play the peers of one Raft replica, node 2 of three.
 
 import t from 'tap';
-import { asReplicaId } from '../../../protocol/base/types.ts';
+import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import { admitForwardedBundles } from '../../../protocol/crash/forward.ts';
 import { peerQuotaFraction } from '../../../protocol/engine/send-queue.ts';
 import { batch, sized, submitted } from '../../support/core/batches.ts';
-import { type CrashSolo, connected, heard, plain, stateOf } from '../../support/core/crash-solo.ts';
+import { type CrashSolo, connected, heard, plain, stateOf, status } from '../../support/core/crash-solo.ts';
 import {
   append,
   bundleOf,
@@ -17,6 +17,7 @@ import {
   leading,
   submit,
   usual,
+  viewOf,
 } from '../../support/core/raft-solo.ts';
 import { epoch, T } from '../../support/core/solo.ts';
 
@@ -60,8 +61,10 @@ t.test('[LINK-2] bundles wait for the send window, and leave again at a sixteent
   t.same(sentBy(solo), first);
   acknowledge(solo);
   t.same(sentBy(solo), all, 'a bundle on its way is not repeated');
+  // The follower lacks a block, so it does not suspect the leader, and sends nothing to all.
+  const ahead = status(0, { view: viewOf(0, 1), active: true, height: asHeight(1) });
   for (let ms = 0; ms < 4 * T; ms += HEARTBEAT) {
-    solo.wait(HEARTBEAT, leading(0, 1));
+    solo.wait(HEARTBEAT, ahead);
     acknowledge(solo);
   }
   const again = sentBy(solo).slice(all.length);
