@@ -6,9 +6,6 @@
 //   3. In some PBFT runs, the lanes lose at will, and a change gets through. trials/lossy-lanes.ts
 //   4. In some runs, one member becomes sick for ever.                       trials/sticky.ts
 //   5. After one more fault, each node serves a user on a quiet chain.       trials/sticky.ts
-//
-// Paxos and Raft have known faults in trials 1, 4 and 5 (test/sim/known-faults.test.ts), and SECURITY.md promises them
-// no bound. So in crash-fault mode these trials run only on request.
 
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';

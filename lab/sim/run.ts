@@ -76,8 +76,6 @@ import { keyPair, standInKey } from './world/signatures.ts';
 export interface SimulationOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
   /** Numbers of the faults that happen; null: all that were drawn. */
   readonly only?: readonly number[] | null;
-  /** True also checks progress in crash-fault mode: the waits of the oldest bundles, and the trials of ending.ts. */
-  readonly crashFaultBound?: boolean;
   /** Called with each line of a readable trace. */
   readonly onLine?: (line: string) => void;
   /** A planted bug. */
@@ -305,7 +303,7 @@ class Simulation {
   /** Runs the safety phase, and then the liveness phase. */
   #live(injector: Injector): void {
     const cluster = this.#cluster;
-    const { seed, ms, crashFaultBound = false } = this.#options;
+    const { seed, ms } = this.#options;
     const clients = this.#clients('client', this.#plan.habits);
     const readers = this.#readers();
     const silence = () => {
@@ -317,7 +315,7 @@ class Simulation {
     cluster.remark('the safety phase is over');
     if (this.#isSabotaged) return cluster.run(AFTER_SABOTAGE_MS);
     this.#healedAt = cluster.now;
-    watchWaits(cluster, this.#faulty, this.#coverage, { hasCrashFaultBound: crashFaultBound });
+    watchWaits(cluster, this.#faulty, this.#coverage);
     this.#laneChecks.push(watchPasses(cluster, this.#faulty, cluster.now + blockedMs));
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? blockedMs + MAINS_WELL_MS : 0));
     // A quarantine ends through client traffic, or else through no-ops (REC-13).
@@ -438,8 +436,8 @@ class Simulation {
 
   #tryEnding(injector: Injector): void {
     const cluster = this.#cluster;
-    const { seed, coreOnly, crashFaultBound } = this.#options;
-    if (coreOnly === true || !(isByzantine(cluster.latestEpoch.protocol) || crashFaultBound === true)) return;
+    const { seed, coreOnly } = this.#options;
+    if (coreOnly === true) return;
 
     new LastTrials({
       cluster,

@@ -24,6 +24,8 @@ const BLOCK_SHARE_MIN = 1 / 128;
 
 /** 5 Mbit/s. */
 const CRASH_FAULT_BYTES_PER_MS = 625;
+/** In crash-fault mode, the timers that an outage has doubled run out within this many T. */
+const CRASH_FAULT_BACKOFF_TIMEOUTS = 64;
 
 /** Returns the allowance that follows from a round trip, in ms. */
 export const allowanceMs = (T: number, tripMs: number): number => Math.max(0.6 * T, T / 4 + 3.5 * tripMs);
@@ -65,9 +67,8 @@ export type ProgressBounds = ReturnType<typeof boundsOf>;
 /**
  * Returns the bound on the wait of a member's oldest bundle, by the number of faulty or sick leaders in a row, in ms.
  *
- * Under PBFT that is bound 1. SECURITY.md promises no bound for crash-fault mode, so the simulator checks this one only
- * on request: 10 T, and twice the time of the bundle's copies to all members at 5 Mbit/s. Each sick leader after the
- * first doubles the bound.
+ * Under PBFT that is bound 1. In crash-fault mode it is 10 T, and twice the time of the bundle's copies to all members
+ * at 5 Mbit/s. Each sick leader after the first doubles the bound.
  */
 export function waitBoundOf(epoch: EpochDocument, tripMs: number, bytes: number): (leaders: number) => number {
   if (isByzantine(epoch.protocol)) return boundsOf(epoch, tripMs, bytes).waitMs;
@@ -75,6 +76,19 @@ export function waitBoundOf(epoch: EpochDocument, tripMs: number, bytes: number)
   const copiesMs = ((epoch.members.length - 1) * bytes) / CRASH_FAULT_BYTES_PER_MS;
   const oneLeaderMs = Math.ceil(10 * epoch.parameters.viewTimeoutMs + 2 * copiesMs);
   return (leaders) => oneLeaderMs * 2 ** Math.max(0, leaders - 1);
+}
+
+/**
+ * Returns the bound on a standstill, by the number of leaders that are tried and by their timeout, in ms.
+ *
+ * Under PBFT that is bound 5. In crash-fault mode it is the bound on a wait, after the longest backoff that an outage
+ * can leave behind.
+ */
+export function standstillBoundOf(epoch: EpochDocument, tripMs: number, bytes: number): ProgressBounds['standstillMs'] {
+  if (isByzantine(epoch.protocol)) return boundsOf(epoch, tripMs, bytes).standstillMs;
+
+  const backoffMs = CRASH_FAULT_BACKOFF_TIMEOUTS * epoch.parameters.viewTimeoutMs;
+  return (leaders) => backoffMs + waitBoundOf(epoch, tripMs, bytes)(leaders);
 }
 
 /** The service to one member's users in `ms`. */

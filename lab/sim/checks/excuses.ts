@@ -20,7 +20,6 @@
 /** Each excuse, with what it allows. */
 export const EXCUSES = {
   // trials/waits.ts
-  'crash-fault-mode': 'bound 5 rests, and so does bound 1 unless the run asks for it, because only PBFT promises them',
   'too-many-away': 'bounds 1 and 5 rest while more than f members are faulty or away',
   'catching-up': 'after an outage or a start, a member is away until it has reached the head once',
   'left-behind': 'a member is away if its epoch has ended, and the members of a later one have pruned its next block',

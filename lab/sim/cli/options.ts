@@ -8,7 +8,7 @@ import { protocols } from '../../../protocol/base/modes.ts';
 const SEED_MAX = 0xffff_ffff;
 const FAULT_NUMBER_MAX = 100_000;
 /** The options that shape a seeded run. An attack brings its own setting. */
-const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes crashFaultBound faults record svg'.split(' ');
+const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record svg'.split(' ');
 
 export const defineSimCommand = () =>
   new Command('npm run sim --')
@@ -46,11 +46,6 @@ export const defineSimCommand = () =>
     .option('--changes', 'include reconfigurations in every run (default: in 1 of every 3 runs)')
     .option('--no-changes', 'include no reconfigurations')
     .option(
-      '--crash-fault-bound',
-      'under Paxos and Raft, also demand that every healthy node serves its users within 10 view timeouts: under ' +
-        'load, beside a sick leader, and on a quiet chain; these protocols do not promise that, and some seeds fail',
-    )
-    .option(
       '--faults <list>',
       "with --seed: inject only these of the seed's faults, by the numbers that a failure report prints, such as " +
         '2,5,9; `none` injects no fault',
@@ -76,7 +71,7 @@ export const defineSimCommand = () =>
       new Option(
         '--script <url|file>',
         'instead of seeds, run a scenario from `npm run playground`: give its URL, or a file that contains the URL',
-      ).conflicts('seed seeds protocol n f ms realSignatures changes crashFaultBound faults record'.split(' ')),
+      ).conflicts('seed seeds protocol n f ms realSignatures changes faults record'.split(' ')),
     )
     .addOption(
       new Option(

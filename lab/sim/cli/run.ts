@@ -48,7 +48,6 @@ export async function runSim(options: SimOptions): Promise<number> {
     ms: options.ms,
     realSignatures: options.realSignatures ?? null,
     changes: options.changes ?? null,
-    crashFaultBound: options.crashFaultBound === true,
     only: options.faults ?? null,
   };
   if (options.seed !== undefined) {
@@ -170,14 +169,13 @@ async function findingOf(setup: SimulationOptions, result: RunResult, mayShrink:
 }
 
 export function replayOf(setup: SimulationOptions): string {
-  const { seed, n, f, ms, realSignatures, changes, crashFaultBound, only, protocol = 'pbft' } = setup;
+  const { seed, n, f, ms, realSignatures, changes, only, protocol = 'pbft' } = setup;
   const parts = ['npm run sim -- --seed', seed, '--ms', ms];
   if (protocol !== 'pbft') parts.push('--protocol', protocol);
   if (n !== null) parts.push('--n', n);
   if (f != null) parts.push('--f', f);
   if (realSignatures === true) parts.push('--real-signatures');
   if (changes != null) parts.push(changes ? '--changes' : '--no-changes');
-  if (crashFaultBound === true) parts.push('--crash-fault-bound');
   if (only != null) parts.push('--faults', only.length === 0 ? 'none' : only.join(','));
   return parts.join(' ');
 }

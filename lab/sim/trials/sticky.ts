@@ -14,11 +14,13 @@
 // on. If that leader never learns of the higher term, the candidate has no leader, and its user gets no answer.
 
 import { isByzantine } from '../../../protocol/base/modes.ts';
+import { isExcused } from '../checks/excuses.ts';
 import { type CheckName, fail } from '../failure.ts';
 import type { Fault } from '../faults/faults.ts';
 import type { Random } from '../random.ts';
 import type { StickyUsers, UserRequest } from '../users/sticky-users.ts';
 import type { Cluster } from '../world/cluster.ts';
+import { isLeftBehind } from './waits.ts';
 
 export interface StickyTrial {
   readonly cluster: Cluster;
@@ -50,7 +52,8 @@ function awaitService(trial: StickyTrial, requests: readonly UserRequest[], chec
   const { cluster } = trial;
   for (const request of requests) {
     const msMax = trial.waitMsMax(FEW_KB);
-    if (!cluster.until(() => request.isServed, request.since + msMax - cluster.now))
+    const isStranded = () => isExcused('left-behind', isLeftBehind(cluster, request.node, trial.serving()));
+    if (!cluster.until(() => request.isServed || isStranded(), request.since + msMax - cluster.now))
       fail(check, `node-${request.node} ${problem}: nothing in ${msMax} ms`);
   }
 }

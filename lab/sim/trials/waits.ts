@@ -10,12 +10,18 @@
 // themselves. So only their links can excuse a wait.
 // checks/excuses.ts lists all excuses.
 //
-// On request, the second check also runs in crash-fault mode, with a bound of its own (`waitBoundOf`).
+// Both checks also run in crash-fault mode, with bounds of their own (`waitBoundOf`, `standstillBoundOf`).
 
 import { toHex } from '../../../crypto/bytes.ts';
-import { isByzantine, mainMemberIds, quorumsOf } from '../../../protocol/base/modes.ts';
+import { mainMemberIds, quorumsOf } from '../../../protocol/base/modes.ts';
 import { type EpochDocument, primaryOfView } from '../../../protocol/epoch/document.ts';
-import { boundsOf, type Harm, harmOfTime, SETTLED_TIMEOUTS, waitBoundOf } from '../checks/bounds-of-progress.ts';
+import {
+  type Harm,
+  harmOfTime,
+  SETTLED_TIMEOUTS,
+  standstillBoundOf,
+  waitBoundOf,
+} from '../checks/bounds-of-progress.ts';
 import { addRest, type Coverage, emptyCoverage } from '../checks/coverage.ts';
 import { type Excuse, isExcused } from '../checks/excuses.ts';
 import { type CheckName, fail } from '../failure.ts';
@@ -61,12 +67,10 @@ interface Sample {
 interface Watched {
   readonly cluster: Cluster;
   readonly faulty: ReadonlySet<number>;
-  /** True if the check also runs in crash-fault mode. */
-  readonly hasCrashFaultBound: boolean;
 }
 
 /** Calls `onSample` now, and then twice in each T. */
-function sampleCluster({ cluster, faulty, hasCrashFaultBound }: Watched, onSample: (sample: Sample) => void): void {
+function sampleCluster({ cluster, faulty }: Watched, onSample: (sample: Sample) => void): void {
   /** By node: how often it had crashed when it caught up. */
   const caughtUp = new Map<number, number>();
   let head = Number.POSITIVE_INFINITY;
@@ -91,8 +95,7 @@ function sampleCluster({ cluster, faulty, hasCrashFaultBound }: Watched, onSampl
     });
     head = Math.max(...honest.map((id) => cluster.height(id)));
 
-    const hasBound = isByzantine(epoch.protocol) || hasCrashFaultBound;
-    const rest = isExcused('crash-fault-mode', !hasBound) ? 'crash-fault-mode' : reasonToRest(cluster, epoch, working);
+    const rest = reasonToRest(cluster, epoch, working);
     const serving = rest === null ? working.filter((id) => mains.includes(id)) : [];
     const waiters = serving.flatMap((id) => waiterAt(cluster, id) ?? []);
     const delayMs = cluster.network.slowestDelayMs(working);
@@ -104,7 +107,7 @@ function sampleCluster({ cluster, faulty, hasCrashFaultBound }: Watched, onSampl
 }
 
 /** [EPO-19] True if the member can leave its ended epoch only as an observer, because its next block is pruned. */
-function isLeftBehind(cluster: Cluster, id: number, honest: readonly number[]): boolean {
+export function isLeftBehind(cluster: Cluster, id: number, honest: readonly number[]): boolean {
   const { epoch } = cluster.nodes[id]!.epoch;
   const ahead = honest.map((peer) => cluster.nodes[peer]!).filter((peer) => peer.epoch.epoch > epoch);
   return ahead.length > 0 && ahead.every(({ disk }) => disk.lowest > cluster.height(id) + 1);
@@ -162,8 +165,7 @@ export function watchStandstills(
   coverage: Coverage = emptyCoverage(),
 ): void {
   let still: Standstill | null = null;
-  const watched = { cluster, faulty, hasCrashFaultBound: false };
-  sampleCluster(watched, ({ epoch, elapsedMs, rest, waiters, working, awayCount, slowLinkMs }) => {
+  sampleCluster({ cluster, faulty }, ({ epoch, elapsedMs, rest, waiters, working, awayCount, slowLinkMs }) => {
     const { now, chain, network } = cluster;
     if (rest === null) coverage.checkedMs.standstill += elapsedMs;
 
@@ -184,8 +186,8 @@ export function watchStandstills(
     }
 
     const tried = countTriedPrimaries(still);
-    const bounds = boundsOf(epoch, network.longestTripMsAmong(working), Math.max(...sizes));
-    const msMax = bounds.standstillMs(tried, still.timeoutMs) + tried * still.slowLinkMs;
+    const standstillMs = standstillBoundOf(epoch, network.longestTripMsAmong(working), Math.max(...sizes));
+    const msMax = standstillMs(tried, still.timeoutMs) + tried * still.slowLinkMs;
     judge(harmOfTime(`under ${tried} primaries the chain stays at height ${chain.size} for`, now - still.since, msMax));
   });
 }
@@ -251,16 +253,7 @@ export function failIfBroken(check: CheckName, { share, sentence }: Harm): void 
  * From now on, fails the run if either bound is broken, and adds the checked time to `coverage`.
  * `faulty` may change while the run goes on.
  */
-export function watchWaits(
-  cluster: Cluster,
-  faulty: ReadonlySet<number>,
-  coverage = emptyCoverage(),
-  { hasCrashFaultBound = false } = {},
-): void {
+export function watchWaits(cluster: Cluster, faulty: ReadonlySet<number>, coverage = emptyCoverage()): void {
   watchStandstills(cluster, faulty, (harm) => failIfBroken('standstill-ends', harm), coverage);
-  watchOldestBundles(
-    { cluster, faulty, hasCrashFaultBound },
-    (harm) => failIfBroken('nobody-waits-long', harm),
-    coverage,
-  );
+  watchOldestBundles({ cluster, faulty }, (harm) => failIfBroken('nobody-waits-long', harm), coverage);
 }

@@ -125,20 +125,6 @@ const STANDSTILL = /^standstill-ends/;
 // ---- bounds 1 and 5 -------------------------------------------------------------------------------------------------
 
 const REST_SCENES = {
-  'crash-fault-mode': {
-    fault: 'a Raft chain stops again after it has recovered',
-    caughtBy: /^keeps-ordering/,
-    play(isPlanted) {
-      const stage = new Stage({ protocol: 'raft' });
-      stage.judgeWaits();
-      stage.partition = [];
-      stage.keepSubmitting([1], 0.2);
-      stage.pass(10);
-      stage.partition = null;
-      if (isPlanted) stage.stallAfter(20, 10);
-      checkProgress(stage, stage.live());
-    },
-  },
   'too-many-away': {
     fault: 'the chain still stands when only f members are away',
     caughtBy: STANDSTILL,
