@@ -71,6 +71,7 @@ export const LATE_PROMISE_FORK: PlantedPaxosBug = {
       return onPromise.call(this, isLate ? { ...promise, decided: asHeight(0) } : promise, ...rest);
     },
   }),
+  seed: 27,
   seedsMax: 200,
   by: ['one-block-per-height', 'one-certificate-per-position', 'no-invariant-breaks'],
 };
