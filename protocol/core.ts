@@ -70,6 +70,12 @@ import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wi
  */
 export type StepObserver = (signed: Verified<ReplicaMessage>, isRequested: boolean) => () => void;
 
+/**
+ * [CHP-9] Where an auxiliary's live mains are: all in its epoch (`here`), some in a later one (`split`), or all in a
+ * later one (`ahead`). `silent`: no main is live.
+ */
+export type MainsPosition = 'here' | 'split' | 'ahead' | 'silent';
+
 export interface Core {
   // ---- running ------------------------------------------------------------------------------------------------------
 
@@ -128,6 +134,9 @@ export interface Core {
 
   /** [SES-11] If the session table is full, the decided height, for which the caller submits a no-op. Else null. */
   readonly noOpHeight: Height | null;
+
+  /** [CHP-9] Null or absent, unless this replica is an auxiliary of Cheap Paxos. */
+  readonly mainsPosition?: MainsPosition | null;
 
   /** The time of the last decided block, in ms. */
   readonly chainTime: number;

@@ -26,7 +26,7 @@ import { Command } from 'commander';
 import { chainFactsOf } from '../../daemon/app/host.ts';
 import { modulePath, resolveAppModule } from '../../daemon/process/project-files.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
-import { mainMembers } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { appSettingsOption, loadDriverParameters, probeAppCode, resolveGenesisApp } from '../genesis/app-option.ts';
 import { describeExit, END_SIGNALS, formatLogEntry, LocalCluster } from '../shared/cluster.ts';
 import { checkDriver, loadDriverSetup } from '../shared/drivers.ts';
@@ -146,8 +146,7 @@ async function runReplicas(
   const { genesis } = findGenesis({ network: directory });
   const { settings = '{}' } = chainFactsOf(genesis);
   // An auxiliary has no blocks to execute (CHP-1).
-  const auxiliaries = genesis.initial.members.filter((each) => !mainMembers(genesis.initial).includes(each));
-  const executing = module === undefined ? [] : names.filter((name) => auxiliaries.every((each) => each.name !== name));
+  const executing = module === undefined ? [] : names.filter((name) => !isAuxiliaryIn(genesis.initial, name));
   const given = executing.map((_, index) => appArgumentsFor(index, args));
   const local = setup === undefined ? given : await assignRpcPorts(setup, settings, given, replicas);
   const debugTarget = await chooseDebugTarget(options, names, executing);

@@ -56,7 +56,7 @@ import { isBoundToChain } from '../../keys/guard/sign-state.ts';
 import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Party } from '../../keys/party.ts';
-import { mainMembers, membersMin } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
@@ -386,7 +386,7 @@ function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'addr
     .filter(({ name, address }) => name !== own.name && usableAddress(address) !== undefined)
     .map(({ name, address }) => [name, address]);
 
-  const isAuxiliary = members.slice(mainMembers(initial).length).some(({ name }) => name === own.name);
+  const isAuxiliary = isAuxiliaryIn(initial, own.name);
   const config: NodeConfigDocument = {
     $schema: `./${SCHEMA_FILE}`,
     genesis: GENESIS_FILE,

@@ -25,6 +25,7 @@
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
+import { gapAt, isBlockMissing } from '../../protocol/chain/gaps.ts';
 import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { controlVerdict } from '../../protocol/verify/verify.ts';
 import type {
@@ -104,6 +105,8 @@ export interface GatewayParts {
   readonly finality: RefusalFinality | undefined;
   /** Returns the members of the latest known epoch. */
   latestMembers(): readonly { readonly publicKey: Bytes }[];
+  /** True if this node is an auxiliary in the epoch that goes on from this height. */
+  isAuxiliaryAt(height: number): boolean;
   isDraining(): boolean;
   /** Returns one connection's share of the limit on waiting bundles. */
   bundleLimitPerConnection(): number;
@@ -711,10 +714,17 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   /**
    * [FINAL-1] True if this client should ask again for a missing block.
    * A member must not wait for that block, because a quorum may need its vote. It takes a checkpoint instead.
+   * [CHP-11] But nobody may skip a block only because this node has skipped it as an auxiliary.
    */
   #shouldRetryMissingBlock(height: number): boolean {
+    const { replica, finality, isAuxiliaryAt } = this.#gateway;
+    const { log } = replica;
+    if (isBlockMissing(log, log.head) && isAuxiliaryAt(log.head)) return true;
+
     const isMember = this.#gateway.latestMembers().some(({ publicKey }) => equalBytes(publicKey, this.#socket.readsAs));
-    return !isMember && this.#gateway.finality?.isFetchingBlocks({ from: height, to: height }) === true;
+    const gap = gapAt(log.gaps, height);
+    const mayWait = !isMember || (gap !== undefined && isAuxiliaryAt(gap.to));
+    return mayWait && finality?.isFetchingBlocks({ from: height, to: height }) === true;
   }
 
   /** Called when new blocks are available. */

@@ -79,6 +79,8 @@ export interface GatewayOptions {
   readonly named?: ReadonlySet<string>;
   /** Default: every key may read. */
   readonly mayRead?: (reader: Reader) => boolean;
+  /** True if this node is an auxiliary in the epoch that goes on from this height. Default: never. */
+  readonly isAuxiliaryAt?: (height: number) => boolean;
   /** Default: every refusal is final. */
   readonly finality?: RefusalFinality;
   readonly limits?: Partial<GatewayLimits>;
@@ -148,6 +150,7 @@ export class Gateway {
       log: replica.log,
       sha256,
       wire: stored,
+      isAuxiliaryAt: options.isAuxiliaryAt,
     });
     this.reader = new LogReader({ log: replica.log, sha256, epochs: options.epochs });
 
@@ -195,6 +198,7 @@ export class Gateway {
       time: options.time,
       finality: options.finality,
       latestMembers: () => (options.epochs?.documents?.at(-1) ?? replica.document).members,
+      isAuxiliaryAt: options.isAuxiliaryAt ?? (() => false),
       mayRead: options.mayRead ?? (() => true),
       encodedReport: options.report ?? (() => new Uint8Array()),
       replica,

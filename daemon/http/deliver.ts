@@ -26,7 +26,7 @@ import {
 } from '../../client/position.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
-import { mainMemberIds } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
 import { isBlockMissing, nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -268,8 +268,7 @@ export class DeliverRoute {
   }
 }
 
-export const isAuxiliary = ({ self, document }: ReplicaPort): boolean =>
-  self < document.members.length && !mainMemberIds(document).includes(self);
+export const isAuxiliary = ({ self, document }: ReplicaPort): boolean => isAuxiliaryIn(document, self);
 
 const retryableStartProblem = (code: ProblemCode): Problem =>
   standardProblem(code, { field: 'from', retryAfterSeconds: 1 });

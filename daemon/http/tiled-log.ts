@@ -5,7 +5,8 @@
 // its own proofs from the tiles and compares them with the checkpoint, so tiles need no signature.
 
 import { concat } from '../../crypto/bytes.ts';
-import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
+import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
+import { isBlockMissing, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { type EpochChain, exportCheckpointNote } from '../../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import { TILE_WIDTH, type Tile } from '../../storage/log-tree.ts';
@@ -20,7 +21,7 @@ const lookupsPer = { leaf: 1 / 4, node: 2 } as const;
 
 /** [WIRE-50] Returns the newest stable checkpoint as a signed note, unless its epoch has ended (EPO-30). */
 export async function serveCheckpointNote(
-  { log, crypto, genesis }: ReplicaPort,
+  { log, crypto, genesis, document, self }: ReplicaPort,
   epochs: EpochChain,
 ): Promise<Reply<never> | Problem> {
   const none = httpProblem('checkpoint-not-found');
@@ -31,6 +32,7 @@ export async function serveCheckpointNote(
   if (isRefusal(checkpoint)) throw new Error(`log: a checkpoint is not what was written: ${checkpoint.refused}`);
   const { epoch, members } = epochs.last;
   if (checkpoint.epoch !== epoch) return none;
+  if (isAuxiliaryIn(document, self) && isBlockMissing(log, checkpoint.height)) return none; // CHP-11
 
   const body = exportCheckpointNote(checkpoint, { crypto, chainId: genesis.chainId, members });
   return { status: 200, contentType: 'text/plain; charset=utf-8', body };

@@ -17,6 +17,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { MerkleTree } from '../../crypto/tree.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
+import { type Extent, isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock, StoredCheckpoint } from '../../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
 import type { WireContext } from '../../protocol/wire/codec.ts';
@@ -52,7 +53,7 @@ const TAIL_BYTES_MAX = 32 << 10;
 const TREES_MAX = 8;
 
 /** The part of a log that the server reads (storage/port.ts). */
-export interface ServedLog {
+export interface ServedLog extends Extent {
   readBlock(height: Height, hash: Hash): MaybePromise<BlockBytes | undefined>;
   readDecidedRange(query: {
     readonly from: Height;
@@ -69,14 +70,24 @@ export interface ServedLog {
 /** A member's number, or the address or key of a client. */
 type Requester = number | string;
 
+interface FetchServerParts {
+  readonly log: ServedLog;
+  readonly sha256: Sha256;
+  readonly wire: WireContext;
+  /** True if this node counts as an auxiliary for a checkpoint at this height. Default: never. */
+  readonly isAuxiliaryAt?: ((height: Height) => boolean) | undefined;
+}
+
 export class FetchServer {
+  readonly #isAuxiliaryAt: (height: Height) => boolean;
   readonly #log: ServedLog;
   readonly #sha256: Sha256;
   readonly #wire: WireContext;
   /** The state trees of the most recently requested checkpoints. A transfer requests all chunks of one. */
   readonly #trees = new Map<Height, MaybePromise<MerkleTree | null>>();
 
-  constructor({ log, sha256, wire }: { log: ServedLog; sha256: Sha256; wire: WireContext }) {
+  constructor({ log, sha256, wire, isAuxiliaryAt = () => false }: FetchServerParts) {
+    this.#isAuxiliaryAt = isAuxiliaryAt;
     this.#log = log;
     this.#sha256 = sha256;
     this.#wire = wire;
@@ -109,6 +120,7 @@ export class FetchServer {
       case 'fetch-checkpoint':
         return yield* this.#readCheckpointProof(asker);
       case 'fetch-state':
+        if (this.#withholdsCheckpointAt(request.height)) return null;
         if (asker !== undefined) this.#log.pin(asker, request.height);
         return yield* this.#readProvedChunk(request);
     }
@@ -171,9 +183,15 @@ export class FetchServer {
     };
   }
 
+  /** [CHP-11] True at an auxiliary that lacks the checkpoint's block. The asker would skip blocks that a main has. */
+  #withholdsCheckpointAt(height: Height): boolean {
+    return this.#isAuxiliaryAt(height) && isBlockMissing(this.#log, height);
+  }
+
   *#readCheckpointProof(asker: Requester | undefined): ReadSteps<CheckpointProof | null> {
     const stored = yield* awaitRead(this.#log.readCheckpoint());
     if (stored === undefined || stored.certificate === null || stored.header === null) return null;
+    if (this.#withholdsCheckpointAt(stored.height)) return null;
     if (asker !== undefined) this.#log.pin(asker, stored.height);
 
     const checkpoint = decodeCheckpointCertificate(stored.certificate);

@@ -31,6 +31,7 @@
 //   fetch-server.ts, read-steps.ts  answer catch-up requests from the log, when the core's budget allows it
 //   next-epoch.ts                   what goes on into the next epoch; carry-over-queue.ts takes the bundles there
 //   role.ts                         decides whether a node runs this loop as a member, or only observes
+//   auxiliary.ts                    decides when an auxiliary of Cheap Paxos leaves its epoch, and how it enters the next
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';

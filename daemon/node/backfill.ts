@@ -23,7 +23,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { StreamVerifier } from '../../client/follow/stream-verifier.ts';
 import { ClientError, type FollowedBlock } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
-import { quorumsOf } from '../../protocol/base/modes.ts';
+import { mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import { gapAt } from '../../protocol/chain/gaps.ts';
@@ -127,14 +127,14 @@ export class Backfill {
     if (unavailableBlocks) unavailableBlocks.gaps = isUnavailable ? gaps : [];
   }
 
-  /** True for f+1 members, for one source, or for all nodes that can be asked. A former member is not a source. */
+  /** True for f+1 members, one source, or all nodes. An auxiliary or a former member is neither (CHP-11). */
   #areDenialsCredible(deniers: readonly KnownNode[]): boolean {
     const { epochs, all } = this.#parts.nodes;
     const names = new Set(deniers.map(({ name }) => name));
     const wasMember = (name: string) =>
       epochs.documents.some(({ members }) => members.some((each) => each.name === name));
 
-    const members = epochs.last.members.filter(({ name }) => names.has(name));
+    const members = mainMembers(epochs.last).filter(({ name }) => names.has(name));
     const includesSource = ![...names].every(wasMember);
     const includesAll = deniers.length >= Math.max(1, all.length);
     return members.length >= quorumsOf(epochs.last).oneHonest || includesSource || includesAll;

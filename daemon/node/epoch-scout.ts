@@ -10,6 +10,8 @@
 //     15 s. If the epoch has ended and the height stands still, the member is left behind.
 //   - Connected: the scout asks every 30 s. If the epoch has ended, the peers get a minute to lead this member to the
 //     last block. After that the member is left behind.
+// An auxiliary of Cheap Paxos never decides a last block. Its scout therefore also watches the statuses of the mains,
+// and asks all addresses as soon as the mains have left (daemon/loop/auxiliary.ts).
 // A member that is behind stops voting, and catches up as an observer (lifecycle.ts). The scout also reports what only
 // the operator can resolve: a forked history, unknown rules, or a recovery that is not accepted here.
 //
@@ -22,10 +24,12 @@ import type { EpochSyncResult } from '../../client/net/epochs.ts';
 import { native } from '../../crypto/native.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { MainsPosition } from '../../protocol/core.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
+import { MainsWatch } from '../loop/auxiliary.ts';
 import type { Logger } from '../ports.ts';
 import { RemoteNodes } from '../remote/remote-nodes.ts';
 import { readEpochs, writeEpochs } from './epoch-files.ts';
@@ -47,6 +51,8 @@ export interface ScoutParts {
   readonly addresses: () => readonly string[];
   /** True if too few peers are connected to be sure that one is honest. */
   readonly hasTooFewPeers: () => boolean;
+  /** [CHP-9] Returns where the live mains are. Null or absent, unless this replica is an auxiliary. */
+  readonly mainsPosition?: () => MainsPosition | null;
   /** The last decided block; at height 0 that of the genesis document. */
   readonly head: () => { readonly height: Height; readonly hash: Hash };
   /** Called when more epochs are known. */
@@ -74,16 +80,48 @@ export class EpochScout {
   #compareAt = 0;
   /** When the end of the epoch was first known while enough others were connected. */
   #epochEndKnownAt: number | null = null;
+  #mainsTimer: NodeJS.Timeout | undefined;
 
   constructor(parts: ScoutParts) {
     this.#parts = parts;
     this.#nodes = remoteNodesAt(parts.addresses, parts.epochs, this.#closing.signal);
     this.#scheduleCheck(Math.max(pauseMsMin, 2 * parts.own.parameters.viewTimeoutMs));
+    if (parts.mainsPosition?.()) this.#watchMains(parts.mainsPosition);
   }
 
   close(): void {
     this.#closing.abort();
     clearTimeout(this.#timer);
+    clearInterval(this.#mainsTimer);
+  }
+
+  /** [CHP-9] Ends an auxiliary's role when the mains have left its epoch, and a proof confirms that. */
+  #watchMains(mainsPosition: () => MainsPosition | null): void {
+    const { own, epochs, onEpochsLearnt, onLeftBehind, logger } = this.#parts;
+    const { viewTimeoutMs, heartbeatMs } = own.parameters;
+    const hasEnded = () => epochs.last.epoch > own.epoch;
+    const watch = new MainsWatch({ viewTimeoutMs, hasReturned: hasEnded(), now: performance.now() });
+    const backoff = new Backoff({ firstMs: pauseMsMin, maxMs: pauseMsMax });
+    let askAt = 0;
+
+    const checkMains = async () => {
+      const now = performance.now();
+      if (!watch.recordAndCheckDue(mainsPosition() ?? 'here', now)) return;
+
+      if (hasEnded()) {
+        clearInterval(this.#mainsTimer);
+        logger.info({ epoch: own.epoch, latest: epochs.last.epoch }, 'the mains have left this epoch');
+        // The observer reads the proof from the file.
+        await onEpochsLearnt();
+        return onLeftBehind();
+      }
+
+      if (now < askAt) return;
+      askAt = now + backoff.takePauseMs();
+      // All are asked at once, because a dead main would use up its whole timeout.
+      await Promise.all(this.#nodes.all.map(() => this.#fetchEpochsFromNextNode()));
+    };
+    this.#mainsTimer = setInterval(() => void checkMains(), heartbeatMs).unref();
   }
 
   #scheduleCheck(ms: number): void {
@@ -99,7 +137,9 @@ export class EpochScout {
     if (epochs.rulesOutEpoch(own)) return onFork(own.start.height);
     if (epochs.beyond !== null) return this.#parts.onUnknownRules(epochs.beyond);
 
-    if (!hasTooFewPeers()) {
+    // Mains with new keys may stay connected to an auxiliary, which cannot read their statuses (EPO-23).
+    const hearsNoMain = this.#parts.mainsPosition?.() === 'silent';
+    if (!hasTooFewPeers() && !hearsNoMain) {
       this.#backoff.reset();
       this.#stuckAt = null;
       return this.#checkEpochsWhileConnected();

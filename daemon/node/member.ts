@@ -289,7 +289,7 @@ export class MemberNode {
   /** Watches for the end of the current epoch, in this replica and among the other members. */
   #watchForEpochEnd(): void {
     const { config, genesis, guards, epochs, logger } = this.#parts;
-    const { own, replica } = this.#epochRun;
+    const { own, core, replica } = this.#epochRun;
     replica.subscribe({
       onEpochEnded: (end, written) => {
         this.#scout?.close();
@@ -302,6 +302,7 @@ export class MemberNode {
       epochs,
       addresses: () => knownAddresses(epochs, config.peers.values()),
       hasTooFewPeers: () => this.#services.transport.connectedPeers().length < quorumsOf(own).oneHonest,
+      mainsPosition: () => core.mainsPosition ?? null,
       head: () => this.#replica.head(),
       onFork: (height) => this.#failRole(historyForkError(own.epoch, height)),
       onEpochsLearnt: () => writeEpochs(config.epochsFile, epochs, genesis),

@@ -15,6 +15,8 @@
 //   4. Follow the blocks. The SDK's stream leaves a slow source by itself, and the relay needs the same client.
 //      Now and then, fetch the certificate of a checkpoint, which this node can then serve to others.
 //
+// An auxiliary of Cheap Paxos takes a checkpoint in place of steps 2 to 4 (daemon/loop/auxiliary.ts).
+//
 // A broken connection only starts the steps again. If nodes show two histories and nothing here can choose between
 // them, the observer throws (history-error.ts).
 //
@@ -27,19 +29,24 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError, connect } from '../../client/index.ts';
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
+import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Decided } from '../../protocol/core.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
+import type { LogStore } from '../../storage/log-store.ts';
 import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
+import { needsOnlyCheckpoint } from '../loop/auxiliary.ts';
 import { isObserverAtGoal, mayGiveUp, type ObserverGoal } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
 import { listOtherMembers, RemoteNodes } from '../remote/remote-nodes.ts';
@@ -63,6 +70,10 @@ const progressMs = 2_000;
 const pauseMs = 1_000;
 /** The pause before a key that may not read is tried again. */
 const grantPauseMs = 3_000;
+/** The pause between the questions of an auxiliary that waits for the next epoch. */
+const epochPauseMs = 3_000;
+/** An auxiliary asks this often for a checkpoint before it gives up. A main certifies one soon after its epoch begins. */
+const checkpointRoundsMax = 3;
 /** The interval for comparing epochs again. Nodes with a different history may have been unreachable before. */
 const compareEveryMs = 60_000;
 /** The least time between two stable checkpoints. Each question keeps the asked node from pruning for ten seconds. */
@@ -149,7 +160,7 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
         continue;
       }
 
-      const isIdle = await followChain(following);
+      const isIdle = await (skipsBlocks(following) ? skipToLatestEpoch(following) : followChain(following));
       if (isIdle && observer.height === height) return false;
     }
 
@@ -221,11 +232,22 @@ interface ObserverContext extends ObserveOptions {
 
 /** [LOG-18] Fills the gaps of a member's or an observer's log, from the members and the sources. */
 export function startBackfill(
-  parts: NodeContext & Pick<BackfillParts, 'log' | 'disk'> & Pick<ObserverContext, 'epochs' | 'keys'>,
+  parts: NodeContext & { readonly log: LogStore } & Pick<BackfillParts, 'disk'> &
+    Pick<ObserverContext, 'epochs' | 'keys'>,
 ): Backfill {
-  const { config, epochs, keys } = parts;
+  const { config, epochs, keys, log, damage } = parts;
   return new Backfill({
     ...parts,
+    log: {
+      fill: (blocks) => log.fill(blocks),
+      get gaps() {
+        if (!isAuxiliaryIn(epochs.last, config.member)) return log.gaps;
+
+        // An auxiliary leaves the skipped blocks out, and only repairs those that it has kept (CHP-10).
+        if (!damage.has('log')) return [];
+        return log.damaged.length > 0 ? log.damaged : log.gaps.filter(({ to }) => to < log.head);
+      },
+    },
     nodes: RemoteNodes.withFormerMembers(config, epochs, () => chooseReadingKey(keys, epochs.last)),
   });
 }
@@ -236,6 +258,38 @@ export function startBackfill(
  */
 const isRecovering = ({ observer, epochs }: ObserverContext): boolean =>
   epochs.lastRecovered === epochs.last.epoch && observer.document.epoch < epochs.last.epoch;
+
+/** [CHP-10] True if this node needs no blocks. The repair of a log may await a block between two checkpoints. */
+function skipsBlocks({ observer, epochs, config, keys, until, healer }: ObserverContext): boolean {
+  const listingIn = (document: EpochDocument) => {
+    const status = membershipStatusIn(document, config, keys);
+    return { ...status, isAuxiliary: status.isMember && isAuxiliaryIn(document, config.member) };
+  };
+  const awaitsBlock = healer?.awaited?.height !== undefined;
+  return !awaitsBlock && needsOnlyCheckpoint(until, listingIn(observer.document), listingIn(epochs.last));
+}
+
+/**
+ * [CHP-10] Installs a checkpoint of the latest epoch. Returns true if no node serves one, and the caller may give up.
+ * A main may still need this node's vote in the old epoch, so even a node with `--observe` gives up.
+ */
+async function skipToLatestEpoch(following: ObserverContext): Promise<boolean> {
+  const { observer, epochs, config, keys, healer, logger, signal } = following;
+  for (let round = 0; round < checkpointRoundsMax; round++) {
+    await fetchAndCompareEpochs(following);
+    if (signal.aborted || !skipsBlocks(following)) return false;
+
+    // A node that has lost its promises waits here for the next epoch (DMG-7).
+    const isInLatestEpoch = observer.document.epoch >= epochs.last.epoch;
+    if (!isInLatestEpoch && (await tryInstallCheckpoint(following, FIRST_ANSWER_MS))) return false;
+    await sleepUnlessAborted(isInLatestEpoch ? epochPauseMs : pauseMs, signal);
+    if (isInLatestEpoch) return false;
+  }
+
+  logger.warn({ latest: epochs.last.epoch }, 'no main serves a checkpoint of the latest epoch');
+  const isVoter = membershipStatusIn(observer.document, config, keys).isMember;
+  return isVoter && !healer?.awaited && epochs.lastRecovered <= observer.document.epoch;
+}
 
 /**
  * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the
@@ -369,13 +423,15 @@ async function followChain(following: ObserverContext): Promise<boolean> {
 
   try {
     // The listener misses a stop that came while the client was connecting.
-    if (signal.aborted) return false;
+    if (signal.aborted || skipsBlocks(following)) return false;
     port.recordSeenHeight(client.head().height);
 
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
     // Skip blocks that would be pruned at once, unless an application needs them.
-    const isFar = !hasApp(config) && client.head().height - observer.height > retain;
+    // A node that will replace an auxiliary keeps none (CHP-10).
+    const distance = client.head().height - observer.height;
+    const isFar = isAuxiliaryIn(epochs.last, config.member) ? distance > 0 : !hasApp(config) && distance > retain;
     if (isFar && (await tryInstallCheckpoint(following)) && (isRecovering(following) || awaited)) return false;
     await applyAndStoreBlocks(following, client);
   } catch (error) {
@@ -469,6 +525,9 @@ async function applyAndStoreBlocks(following: ObserverContext, client: Client): 
           : undefined;
       } else if (leaveTimer !== undefined) return;
       if (height >= awaitedHeight) return;
+
+      // A change has made this node an auxiliary while it was catching up (CHP-10).
+      if (document.epoch < epochs.last.epoch && isBehind() && skipsBlocks(following)) return await saveEpochs();
     }
   } finally {
     clearTimeout(leaveTimer);
@@ -480,10 +539,10 @@ async function applyAndStoreBlocks(following: ObserverContext, client: Client): 
  * [EPO-20] Installs a checkpoint above the head, from any node or else from a recovery (REC-33).
  * False if there is none.
  */
-async function tryInstallCheckpoint(following: ObserverContext): Promise<boolean> {
+async function tryInstallCheckpoint(following: ObserverContext, answerMs?: number): Promise<boolean> {
   const { observer, port, nodes, writeRecords, saveEpochs, config, epochs, logger } = following;
   const folder = checkpointDownloadDir(config);
-  let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger });
+  let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger, ...(answerMs && { answerMs }) });
   if (isRecovering(following))
     state ??= verifyRecoveryState(await readRecoveryState(config), epochs, epochs.last.epoch - 1);
   if (state === null || state.certificate.height <= observer.height) return false;

@@ -11,6 +11,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import { isAuxiliaryAt, isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
 import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import { lastAgreedEpoch } from '../../protocol/epoch/document.ts';
@@ -118,6 +119,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       service: reporter.service,
       finality: new RefusalFinality({ log: replica.log, unavailableBlocks, report: () => reporter.report() }),
       detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.explainProgress(topic, account)),
+      isAuxiliaryAt: (height) => isAuxiliaryAt(epochs.documents, config.member, height),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,
@@ -209,7 +211,9 @@ type AppHooks = Pick<ConstructorParameters<typeof AppService>[0], 'submitter' | 
 /** Returns the application, if the node has one, and the chain's time. */
 function openApp({ config, logger, metrics, resources, damage }: NodeContext, role: RoleParts, hooks: AppHooks) {
   const { replica, epochs } = role;
-  const host = createAppHost(config);
+  // An auxiliary has no blocks to execute, and must not fetch a state instead (CHP-10).
+  const votingEpoch = role.transport.self === null ? epochs.last : replica.document;
+  const host = isAuxiliaryIn(votingEpoch, config.member) ? null : createAppHost(config);
   const closing = new AbortController();
   const peers = new AppPeers(RemoteNodes.fromConfig(config, epochs, () => nodeKeyOf(role), closing.signal));
   const time = new ChainTime(replica, role.submitNoOp ?? (() => peers.askForTime()));

@@ -29,7 +29,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
@@ -192,6 +192,7 @@ export class Replica implements PeerEvents {
       log: parts.log,
       sha256,
       wire: { sha256, parameters: storedParameters },
+      isAuxiliaryAt: () => isAuxiliaryIn(this.document, self),
     });
   }
 

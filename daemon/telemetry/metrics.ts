@@ -9,6 +9,7 @@
 
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';
+import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
 import { isPeerResponsive } from '../inspect/why/diagnosis.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -108,11 +109,13 @@ export class Metrics implements Meter {
       const { log } = this.#replica;
       const names = this.#replica.document.members.map(({ name }) => name);
       this.#removeGaugesOfFormerMembers(names);
-      this.#setCoreGauges(this.#replica.explain(), names);
+      const explanation = this.#replica.explain();
+      this.#setCoreGauges(explanation, names);
 
       this.gauge('synod_log_lowest_height', log.lowest);
       this.gauge('synod_log_sealing_backlog_blocks', log.sealingBacklog);
-      const missing = log.gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+      const gaps = isAuxiliaryIn(this.#replica.document, explanation.self) ? [] : log.gaps; // CHP-10
+      const missing = gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
       this.gauge('synod_log_missing_blocks', missing);
       this.gauge('synod_backup_age_ms', this.backupAgeMs());
 

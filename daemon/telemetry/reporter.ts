@@ -25,7 +25,7 @@
 
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { quorumsOf } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { CoreEvent } from '../../protocol/core.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -274,7 +274,8 @@ export class Reporter {
       ...this.report(),
       lowest: replica.log.lowest,
       sealingBacklog: replica.log.sealingBacklog,
-      gaps: replica.log.gaps.slice(0, GAPS_MAX),
+      // An auxiliary fetches no old blocks, so it misses none (CHP-10).
+      gaps: isAuxiliaryIn(replica.document, replica.self) ? [] : replica.log.gaps.slice(0, GAPS_MAX),
       wallClock: Date.now(),
       version,
       disk: disk?.outlook ?? null,

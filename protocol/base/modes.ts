@@ -56,6 +56,33 @@ export function mainMembers(of: OfProtocol & { readonly members: readonly Member
   return of.members.filter(({ id }) => mains.includes(id));
 }
 
+/** [CHP-1] True if the member with this number or name is an auxiliary. False for a main, and for a stranger. */
+export function isAuxiliaryIn(
+  { protocol, members }: OfProtocol & { readonly members: readonly Member[] },
+  member: ReplicaId | string,
+): boolean {
+  if (protocol !== 'cheap-paxos') return false;
+  return members
+    .slice(quorumsOf({ protocol, members }).quorum)
+    .some(({ id, name }) => id === member || name === member);
+}
+
+/**
+ * [CHP-11] True if the member is an auxiliary in the epoch that goes on from this height.
+ * A gap of its log that ends there may hide blocks that only one main has.
+ */
+export function isAuxiliaryAt(
+  epochs: readonly (OfProtocol & {
+    readonly members: readonly Member[];
+    readonly start: { readonly height: number };
+  })[],
+  member: string,
+  height: number,
+): boolean {
+  const document = epochs.findLast(({ start }) => start.height <= height);
+  return document !== undefined && isAuxiliaryIn(document, member);
+}
+
 /**
  * [CHP-7] Returns how many signatures make a checkpoint stable. In Cheap Paxos one is enough, as for a block:
  * auxiliaries have no state to sign, and only one main may be working.

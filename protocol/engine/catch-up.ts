@@ -41,7 +41,7 @@ import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { isByzantine } from '../base/modes.ts';
+import { isAuxiliaryIn, isByzantine } from '../base/modes.ts';
 import type { Quorums } from '../base/quorum.ts';
 import { OpenRequests, RAISE_FACTOR_MAX, SLOW_FACTOR } from '../base/requests.ts';
 import { transferMs } from '../base/send-window.ts';
@@ -448,8 +448,8 @@ export class CatchUp {
     }
 
     // [PBFT-CU-6] The next block is scarce if an honest peer has pruned it, or if nothing has arrived for a long time.
-    const isScarce =
-      highestHonestClaim(host, 'lowest') > from || isNextBlockOverdue(host, this.#progressAt ?? host.now);
+    const isPruned = peersThatPruned(host, from).filter(({ connected }) => connected).length >= host.quorums.oneHonest;
+    const isScarce = isPruned || isNextBlockOverdue(host, this.#progressAt ?? host.now);
     if (!isScarce) this.#shortfall = 0;
 
     const isAsked = this.#findRangeStart(from) !== undefined;
@@ -605,12 +605,12 @@ export class CatchUp {
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
   #mayTakeCheckpoint(host: CatchUpHost): boolean {
     // A peer's statement counts after its connection has closed, so that a transfer is not lost.
-    const { height } = host.chainState;
-    const prunedPeers = [...host.peers.values()].filter(({ status }) => (status?.lowest ?? 0) > height + 1);
-    if (prunedPeers.length >= host.quorums.oneHonest) return true;
+    if (peersThatPruned(host, host.chainState.height + 1).length >= host.quorums.oneHonest) return true;
 
     // Otherwise a checkpoint must have proved that the block exists, and nobody has delivered the block in time.
-    return this.#nextBlockProved?.at === height && isNextBlockOverdue(host, this.#nextBlockProved.since);
+    return (
+      this.#nextBlockProved?.at === host.chainState.height && isNextBlockOverdue(host, this.#nextBlockProved.since)
+    );
   }
 
   #requestCheckpoint(host: CatchUpHost, peer: ReplicaId): void {
@@ -1006,6 +1006,10 @@ function rotated(peers: readonly ReplicaId[], rotation: number): ReplicaId[] {
   return [...peers.slice(first), ...peers.slice(0, first)];
 }
 
+/** Returns the peers that have said that they have pruned this block. [CHP-11] An auxiliary does not count. */
+const peersThatPruned = ({ peers, chainState: { document } }: CatchUpHost, height: number) =>
+  [...peers].flatMap(([id, peer]) => ((peer.status?.lowest ?? 0) > height && !isAuxiliaryIn(document, id) ? peer : []));
+
 /** True unless the peer has said that it has pruned this block. */
 const retainsBlock = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolean =>
   (peers.get(peer)?.status?.lowest ?? 0) <= height;
@@ -1022,7 +1026,7 @@ const isNextBlockOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Mi
   now - since >= (DELIVERY_TIMEOUTS + quorums.f) * parameters.viewTimeoutMs;
 
 /** Returns the highest value that the status of at least one honest, connected peer reaches. */
-function highestHonestClaim({ peers, quorums }: RequestHost, field: 'height' | 'stable' | 'lowest'): number {
+function highestHonestClaim({ peers, quorums }: RequestHost, field: 'height' | 'stable'): number {
   const claims = [...peers.values()].map(({ status, connected }) => (connected && status !== null ? status[field] : 0));
   return claims.sort((a, b) => b - a)[quorums.oneHonest - 1] ?? 0;
 }

@@ -9,10 +9,11 @@
 
 import type { Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
+import { checkpointQuorum, isAuxiliaryIn, quorumsOf } from '../base/modes.ts';
 import type { Quorums } from '../base/quorum.ts';
 import { SendWindow } from '../base/send-window.ts';
 import {
+  asHash,
   asHeight,
   type Epoch,
   type Height,
@@ -144,7 +145,12 @@ export function newSharedState(options: CoreOptions, inherited: ChainState | nul
 /** Returns the heartbeat message, with the fields that only the protocol knows. */
 export function buildStatus(s: SharedState, own: Pick<Status, 'view' | 'active' | 'voting' | 'suspects'>): Status {
   const { epoch, lowest, diskLow } = s;
-  const { height, head } = s.chainState;
-  const stable = s.checkpoints.stableHeight;
-  return { kind: 'status', epoch, height, hash: head.hash, stable, lowest, time: ownWallTime(s), diskLow, ...own };
+  const { height, head, document } = s.chainState;
+
+  // A main would take an auxiliary's skipped blocks for pruned ones, and skip them too (CHP-11).
+  const hasSkippedHead = height > 0 && lowest > height && isAuxiliaryIn(document, s.self);
+  const log = hasSkippedHead ? EMPTY_LOG : { height, hash: head.hash, stable: s.checkpoints.stableHeight, lowest };
+  return { kind: 'status', epoch, ...log, time: ownWallTime(s), diskLow, ...own };
 }
+
+const EMPTY_LOG = { height: asHeight(0), hash: asHash(new Uint8Array(32)), stable: asHeight(0), lowest: asHeight(1) };

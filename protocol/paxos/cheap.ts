@@ -21,6 +21,8 @@
 // promise of a member, and every member holds all that the set has chosen. The price: if the set has shrunk to one main
 // and that main fails, the chain waits for it.
 //
+// An auxiliary decides no block, so it changes its epoch in another way than a main (daemon/loop/auxiliary.ts).
+//
 // In the paper a command in the log changes the working set. Here the replicas record the set instead, because a block
 // has no room for such a command.
 //
@@ -30,7 +32,7 @@
 
 import { mainMemberIds } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
-import type { Audience, Input, Ready } from '../core.ts';
+import type { Audience, Input, MainsPosition, Ready } from '../core.ts';
 import { describeWait, nextHeightOf } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { isPeerHealthy } from '../crash/leadership-transfer.ts';
@@ -124,6 +126,24 @@ export class CheapPaxos extends MultiPaxos {
 
   protected override countAcceptance(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
     if (!this.#isAuxiliary) super.countAcceptance(slot, ballot, hash, from);
+  }
+
+  /** [CHP-9] At an auxiliary: where the live mains are, by their statuses. Null at a main. */
+  get mainsPosition(): MainsPosition | null {
+    if (!this.#isAuxiliary) return null;
+
+    const { peers, now, parameters, epoch } = this.s;
+    let isAnyHere = false;
+    let isAnyAhead = false;
+    for (const [replica, { connected, heardAt, status }] of peers) {
+      if (!connected || heardAt === null || now - heardAt > parameters.viewTimeoutMs) continue;
+      if (status === null || status.epoch <= epoch) isAnyHere ||= this.#mains.includes(replica);
+      // Another auxiliary names no height, and has no checkpoint to give (CHP-11).
+      else isAnyAhead ||= status.height > 0;
+    }
+
+    if (isAnyAhead) return isAnyHere ? 'split' : 'ahead';
+    return isAnyHere ? 'here' : 'silent';
   }
 
   // ---- quorums ------------------------------------------------------------------------------------------------------

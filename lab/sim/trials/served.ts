@@ -41,8 +41,21 @@ export function checkTruthfulLiar(
   if (!wasFaulty) faulty.delete(liar);
 }
 
+/** [CHP-11] Fails if a running auxiliary serves a checkpoint without having its block. */
+function checkAuxiliaries(cluster: Cluster): void {
+  for (const node of cluster.nodes.filter(({ core, isAuxiliary }) => core !== null && isAuxiliary)) {
+    const answer = node.answer({ kind: 'fetch-checkpoint' });
+    if (answer?.kind === 'checkpoint-proof' && !node.disk.decided.has(answer.checkpoint.height))
+      fail(
+        'blocks-are-served',
+        `node-${node.id} serves the checkpoint at ${answer.checkpoint.height} without its block`,
+      );
+  }
+}
+
 /** Fails unless every running, honest node serves each block that it keeps, with a proof that fits into a frame. */
 export function checkServed(cluster: Cluster): void {
+  checkAuxiliaries(cluster);
   for (const node of cluster.nodes.filter(({ id, isUp }) => isUp && !cluster.byzantine.has(id)))
     for (const height of [...node.disk.decided.keys()].map(asHeight)) {
       const answer = node.answer({ kind: 'fetch-blocks', from: height, to: height });

@@ -302,10 +302,12 @@ export class Cluster {
         }
         return [];
       },
-      checkpointFor: (replica, above) => {
+      checkpointFor: (replica, above, skipsTo) => {
         for (const node of this.#inReach(replica)) {
+          // A node that wants blocks takes a checkpoint only on the word of a node that has pruned them.
+          if (skipsTo === null && this.epochs.hasSkippedAsAuxiliary(node, above + 1)) continue;
           const state = node.disk.stable > above ? this.epochs.certifiedState(node) : null;
-          if (state !== null) return state;
+          if (state !== null && state.certificate.epoch >= (skipsTo ?? 0)) return state;
         }
         return null;
       },

@@ -9,7 +9,9 @@ import { toHex } from '../../../crypto/bytes.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
 import { verifyContextOf } from '../../../daemon/loop/frame-decoder.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
+import { isAuxiliaryAt } from '../../../protocol/base/modes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
+import { gapAt } from '../../../protocol/chain/gaps.ts';
 import { STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
@@ -56,6 +58,13 @@ export class KnownEpochs {
   /** Undefined if no replica has reached the epoch. */
   contextOf(epoch: number): VerifyContext | undefined {
     return this.#epochs.get(epoch)?.context;
+  }
+
+  /** [CHP-11] True if the node has skipped this block as an auxiliary. It never calls that block pruned. */
+  hasSkippedAsAuxiliary({ id, disk }: SimReplica, height: number): boolean {
+    const gap = gapAt(disk.gaps, height);
+    const documents = [...this.#epochs.values()].map(({ context }) => context.document);
+    return gap !== undefined && isAuxiliaryAt(documents, `node-${id}`, gap.to);
   }
 
   /** Registers a future key of a replica. */

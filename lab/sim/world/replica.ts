@@ -22,6 +22,7 @@
 import { ascii, type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
+import { type AuxiliaryMembership, MainsWatch, needsOnlyCheckpoint } from '../../../daemon/loop/auxiliary.ts';
 import { CarryOverQueue } from '../../../daemon/loop/carry-over-queue.ts';
 import { FetchServer } from '../../../daemon/loop/fetch-server.ts';
 import { type FrameDecoder, PeerInbox, type ReceivedFrame } from '../../../daemon/loop/inbox.ts';
@@ -32,7 +33,6 @@ import { nextCoreStart, type Predecessor, readdressFrames } from '../../../daemo
 import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending-write.ts';
 import { Persister, type PersisterParts, type StoredIn } from '../../../daemon/loop/persister.ts';
 import {
-  type EpochMembership,
   isObserverAtGoal,
   mayGiveUp,
   nextRole,
@@ -43,7 +43,7 @@ import {
 } from '../../../daemon/loop/role.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import { undecidedMax } from '../../../protocol/base/bounds.ts';
-import { isByzantine } from '../../../protocol/base/modes.ts';
+import { isAuxiliaryIn, isByzantine } from '../../../protocol/base/modes.ts';
 import { asReplicaId, type Epoch, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -114,8 +114,11 @@ export interface Surroundings {
   blocksFor(replica: SimReplica, from: number): readonly CertifiedBlock[];
   /** Reports that the replica has verified and stored such a block. */
   followed(replica: SimReplica, block: Block): void;
-  /** Returns a stable checkpoint above this height, with its state. Null if no reachable node has one. */
-  checkpointFor(replica: SimReplica, above: number): FetchedState | null;
+  /**
+   * Returns a stable checkpoint above this height, with its state. Null if no reachable node has one.
+   * @param skipsTo the epoch that an auxiliary must reach; null if the replica would prefer blocks
+   */
+  checkpointFor(replica: SimReplica, above: number, skipsTo: Epoch | null): FetchedState | null;
   /** Returns the latest epoch that this replica or a reachable node can prove. */
   latestEpochFor(replica: SimReplica): EpochDocument;
   /** Reports that the replica has a new core. It needs new connections, except to the nodes of `kept`. */
@@ -219,12 +222,18 @@ export class SimReplica {
       log: this.disk,
       sha256,
       wire: { sha256, parameters: storedParameters },
+      isAuxiliaryAt: () => this.isAuxiliary,
     });
   }
 
   /** True if the process runs, as a member or an observer. */
   get isUp(): boolean {
     return this.core !== null || this.#isObserving;
+  }
+
+  /** True if the node is an auxiliary in the epoch from which it has last started. */
+  get isAuxiliary(): boolean {
+    return this.#listingIn(this.epoch).isAuxiliary;
   }
 
   // ---- start and crash ----------------------------------------------------------------------------------------------
@@ -262,7 +271,9 @@ export class SimReplica {
     this.#runs(this.core, this.member);
     this.wake();
     // Without operators no epoch ends.
-    if (this.world.genesis.initial.members[0]?.operatorKey !== undefined) this.#scout(null);
+    if (this.world.genesis.initial.members[0]?.operatorKey === undefined) return;
+    this.#scout(null);
+    if (this.isAuxiliary) this.#watchMains();
   }
 
   /** [EPO-35] Returns the goal if the next role is that of an observer, and null if the node is a member now. */
@@ -283,8 +294,13 @@ export class SimReplica {
     return nextRole(situation);
   }
 
-  #listingIn(document: EpochDocument): EpochMembership {
-    return { epoch: document.epoch, isMember: memberIn(document, this.id) !== null };
+  #listingIn(document: EpochDocument): AuxiliaryMembership {
+    const member = memberIn(document, this.id);
+    return {
+      epoch: document.epoch,
+      isMember: member !== null,
+      isAuxiliary: member !== null && isAuxiliaryIn(document, member),
+    };
   }
 
   /** [EPO-18] Asks the reachable nodes for later epochs, and returns the latest that is known. */
@@ -412,15 +428,22 @@ export class SimReplica {
     let progressAt = this.world.timeline.now;
     const pull = () => {
       const { now } = this.world.timeline;
-      const blocks = this.world.blocksFor(this, observer.height + 1);
-      const state = blocks.length === 0 ? this.world.checkpointFor(this, observer.height) : null;
+      const own = this.#listingIn(observer.document);
+      const latest = this.#listingIn(this.disk.latestEpoch ?? this.epoch);
+      const skipsBlocks = needsOnlyCheckpoint(goal, own, latest); // CHP-10
+      const needsState = !skipsBlocks || own.epoch < latest.epoch;
+      const blocks = skipsBlocks ? [] : this.world.blocksFor(this, observer.height + 1);
+      const state =
+        blocks.length === 0 && needsState
+          ? this.world.checkpointFor(this, observer.height, skipsBlocks ? latest.epoch : null)
+          : null;
       if (state !== null) this.disk.write(observer.install(state)); // EPO-20
       if (blocks.length > 0)
         this.disk.write(blocks.flatMap(({ block, certificate }) => observer.take(block, certificate)));
       for (const { block } of blocks) this.world.followed(this, block);
       if (blocks.length > 0 || state !== null) progressAt = now;
       if (isObserverAtGoal(goal, this.#listingIn(observer.document), this.#learnEpochs())) this.#goOn('arrived');
-      else if (mayGiveUp(goal) && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
+      else if ((skipsBlocks ? own.isMember : mayGiveUp(goal)) && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
       else return this.#soon(OBSERVE_MS, pull);
       this.world.began(this);
     };
@@ -434,6 +457,21 @@ export class SimReplica {
       if (stuckAt !== this.disk.head) return this.#scout(this.disk.head);
       this.#goOn('behind');
     });
+  }
+
+  /** [CHP-9] Ends an auxiliary's role when the mains have left its epoch, as daemon/node/epoch-scout.ts does. */
+  #watchMains(): void {
+    const { timeline } = this.world;
+    const { epoch, parameters } = this.epoch;
+    const hasReturned = (this.disk.latestEpoch?.epoch ?? 0) > epoch;
+    const watch = new MainsWatch({ viewTimeoutMs: parameters.viewTimeoutMs, hasReturned, now: timeline.now });
+
+    const checkMains = () => {
+      const isDue = watch.recordAndCheckDue(this.core?.mainsPosition ?? 'here', timeline.now);
+      if (isDue && this.#learnEpochs() > epoch) return this.#goOn('behind');
+      this.#soon(parameters.heartbeatMs, checkMains);
+    };
+    this.#soon(parameters.heartbeatMs, checkMains);
   }
 
   /** [REC-1] Makes the log's traces of this key's votes durable before catch-up overwrites them, as the daemon does. */

@@ -38,6 +38,27 @@ t.test('a missing block is pruned only when no other node has it', async (t) => 
   t.has(await errorAt(`${url}/v1/blocks/321`), { code: 'catching-up' }, 'nobody has denied the new gap');
 });
 
+t.test('CHP-11: a member is not told to skip the blocks that this node has skipped as an auxiliary', async (t) => {
+  const unavailableBlocks: UnavailableBlocks = { gaps: [] };
+  let auxiliaryTo = Number.POSITIVE_INFINITY;
+  const { replica, client } = await world(t, { unavailableBlocks, isAuxiliaryAt: (height) => height <= auxiliaryTo });
+  const endOfStream = async () => {
+    const member = await client(fixture.replicas[2]);
+    member.send(FOLLOW);
+    return (await member.next('follow-end')).code;
+  };
+
+  await replica.resetTo(320);
+  unavailableBlocks.gaps = replica.log.gaps;
+  t.equal(await endOfStream(), 'draining', 'an auxiliary never calls them pruned');
+
+  auxiliaryTo = 320;
+  await replica.decide([[bundleOf(321)]]);
+  t.equal(await endOfStream(), 'pruned', 'a new main does, if no node has them');
+  unavailableBlocks.gaps = [];
+  t.equal(await endOfStream(), 'draining', 'but not while it may still get them');
+});
+
 for (const cause of [null, 'observer-cut-off', 'catching-up'])
   t.test(`refusals that follow from the chain, at a node that is ${cause ?? 'ready'}`, async (t) => {
     const { replica, url, client } = await world(t, {

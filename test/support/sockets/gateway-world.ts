@@ -398,6 +398,7 @@ interface WorldOptions {
   readonly detail?: GatewayOptions['detail'];
   readonly access?: Pick<Access, 'authorize'>;
   readonly mayRead?: GatewayOptions['mayRead'];
+  readonly isAuxiliaryAt?: GatewayOptions['isAuxiliaryAt'];
   readonly evidence?: EvidenceSource;
   /** The clock of the gateway and its budget. */
   readonly now?: () => number;
@@ -442,6 +443,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     onError: (error) => errors.push(error),
     report: () => feed.encodedReport(),
     app: options.app,
+    isAuxiliaryAt: options.isAuxiliaryAt ?? (() => false),
     finality: new RefusalFinality({
       log: replica.log,
       unavailableBlocks: options.unavailableBlocks ?? replica.log,
