@@ -46,6 +46,7 @@ import { type NodeFiles, withCheckedLog } from '../shared/node-files.ts';
 import {
   describeBlocks,
   describeOutcomes,
+  isAuxiliaryBackup,
   markSegmentsProved,
   openBackup,
   readManifest,
@@ -145,7 +146,7 @@ type OpenedHistory = History & {
 /** Restores the snapshot beside any running state, and executes the blocks above it. */
 async function checkAppStateRestores(history: OpenedHistory, scratch: string): Promise<string> {
   const { genesis, log, callMsMax } = history;
-  const host = createAppHost({ ...history, dataDir: scratch });
+  const host = isAuxiliaryBackup(history.dataDir, genesis) ? null : createAppHost({ ...history, dataDir: scratch });
   if (host === null) return verifyAndExecuteBlocks(history, null).then(() => '');
 
   const saved = readSavedState(join(history.dataDir, STATE_FOLDER));

@@ -21,12 +21,15 @@ import { z } from 'zod';
 import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import type { SavedState } from '../../daemon/app/saved-state.ts';
+import { dataPaths } from '../../daemon/config.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
+import { isAuxiliaryAt, isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { listFolderContent } from '../../storage/files.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError } from '../shared/errors.ts';
 import { loadNodeConfigAsOwner } from '../shared/network.ts';
 import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
@@ -170,6 +173,21 @@ export async function openBackupData(path: string, genesis: Genesis): Promise<st
     throw notABackupError(`${path} is of another chain`, 'Give a backup of a member of this network.');
   await verifyBackupFiles(data, (name) => !name.startsWith('../'));
   return data;
+}
+
+/**
+ * [CHP-10] True if this folder `data` is of an auxiliary: in the latest epoch that the backup knows, or in the epoch
+ * of a head that it has skipped to.
+ */
+export function isAuxiliaryBackup(data: string, genesis: Genesis): boolean {
+  const manifest = readManifest(data);
+  if (manifest === null) return false;
+
+  const { member, log } = manifest;
+  const { epochsFile } = dataPaths(data);
+  const { last, documents } = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
+  const lacksHead = log !== null && log.from > log.to;
+  return isAuxiliaryIn(last, member) || (lacksHead && isAuxiliaryAt(documents, member, log.to));
 }
 
 /**

@@ -53,6 +53,7 @@ import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-store.ts';
 import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { createQuarantinedSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
+import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
@@ -338,7 +339,9 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
     return { offer, segments: await copySegments({ nodeLogDir: config.logDir, logDir, names, previous, requireRoom }) };
   };
 
-  const host = createAppHost(config);
+  // An auxiliary runs no application (CHP-10).
+  const isAuxiliary = isAuxiliaryIn(loadNodeEpochs(files).last, config.member);
+  const host = isAuxiliary ? null : createAppHost(config);
   const { offer, segments } = await (host === null
     ? copySnapshotAndLog('empty')
     : withAppSnapshot(files, host, copySnapshotAndLog));
@@ -362,7 +365,7 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
     segments.copied,
   );
 
-  if (host === null && listFolderContent(join(config.dataDir, 'app')).length > 0)
+  if (host === null && !isAuxiliary && listFolderContent(join(config.dataDir, 'app')).length > 0)
     printNotice(
       `the application's state is left out: ${config.file} names no application, and the last start had none`,
     );

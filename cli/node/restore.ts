@@ -53,6 +53,7 @@ import {
   describeBlocks,
   describeOutcomes,
   findNewestBackup,
+  isAuxiliaryBackup,
   isInsideDirectory,
   MANIFEST_FILE,
   openBackup,
@@ -231,7 +232,15 @@ async function chooseNewerBackupData(
 ): Promise<string> {
   const { genesis, config } = own;
   const other = await openBackupData(history, genesis);
-  const headOf = (data: string) => readManifest(data)?.log?.to ?? 0;
+  if (isAuxiliaryBackup(other, genesis))
+    throw new CommandError({
+      code: 'backup-of-auxiliary',
+      sentence: `${history} is the backup of an auxiliary, which keeps no log`,
+      remedy: 'Give --history the backup of a main or of an observer.',
+    });
+
+  // The head of an auxiliary's log is only a checkpoint, so any log with blocks reaches further.
+  const headOf = (data: string) => (isAuxiliaryBackup(data, genesis) ? 0 : (readManifest(data)?.log?.to ?? 0));
   if (headOf(other) <= headOf(config.dataDir)) {
     printNotice(
       "--history is not used, because the backup's own log reaches as far; a backup without a log always takes it",

@@ -100,6 +100,7 @@ export const commandErrors = {
   'grant-ended': [usage, "the allowlist entry has already expired by the chain's time; give a later `--until`"],
   'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
   'no-log': [failure, "the node's data directory has no log; check `dataDir` in its config"],
+  'backup-of-auxiliary': [usage, 'the backup is of an auxiliary of `cheap-paxos`, which has no history to give'],
   'not-a-backup': [usage, 'the directory was not written by `synod backup`, so restoring it could double-sign'],
   'backup-damaged': [usage, 'a file of the backup is missing or changed; copy it again, or take an older backup'],
   'backup-without-state': [failure, 'the log is pruned, and the application gives no state; see `synod why`'],
