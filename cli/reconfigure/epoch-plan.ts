@@ -22,7 +22,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
 import { LONE_LIMIT_REMEDY } from '../../daemon/inspect/reports/lone-operators.ts';
-import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
 import { countOwnEpochs, hasReachedLoneLimit } from '../../protocol/epoch/lone-changes.ts';
 import { soleChangedMember } from '../../protocol/epoch/successor.ts';
@@ -161,6 +161,7 @@ export function planEpochChange(
         ? refusedWarnings(refusals)
         : [
             ...nextEpochWarnings(epoch, successor, f, live),
+            ...auxiliaryWarnings(epoch, successor),
             ...(loneLimit === null ? [] : [loneLimit]),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
             ...control.body.changes.flatMap((change) => appWarnings(epoch, change, reported)),
@@ -379,6 +380,26 @@ function nextEpochWarnings(epoch: EpochDocument, successor: Successor, f: number
 
   const old = settingWarnings(epoch);
   return [...warnings, ...settingWarnings(successor).filter((warning) => !old.includes(warning))];
+}
+
+/** [CHP-1] The order of the members and the protocol decide who is an auxiliary, so a change of either can swap roles. */
+function auxiliaryWarnings(epoch: EpochDocument, successor: Successor): string[] {
+  return successor.members.flatMap(({ name }) => {
+    const isAuxiliary = isAuxiliaryIn(successor, name);
+    if (isAuxiliary === isAuxiliaryIn(epoch, name)) return [];
+
+    if (!isAuxiliary)
+      return (
+        `${name} is an auxiliary now, and becomes a main: it will fetch the log, so it needs the disk, memory and ` +
+        'application of a main; keep the other mains running until `synod status` shows that it misses no blocks'
+      );
+    if (epoch.members.some((member) => member.name === name))
+      return (
+        `${name} is a main now, and becomes an auxiliary: it will store no new blocks, run no application and serve ` +
+        'no users, so move its clients and the backups of the log to a main'
+      );
+    return `${name} joins as an auxiliary: it will store no new blocks, run no application and serve no users`;
+  });
 }
 
 function rulesWarnings(change: Change, f: number): string[] {

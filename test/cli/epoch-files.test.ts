@@ -167,6 +167,27 @@ t.test('a plan shows the result of a change before anybody signs', async (t) => 
   t.match(slow.warnings, [/viewTimeoutMs is 600000, above/]);
 });
 
+t.test('CHP-1: a plan warns if a change makes an auxiliary a main, or a main an auxiliary', async (t) => {
+  const { epoch: byzantine } = new EpochWorld();
+  const cheap = { ...byzantine, protocol: 'cheap-paxos' } as const;
+  const warningsOf = (epoch: typeof byzantine, ...changes: Parameters<typeof controlFor>[1]['changes']) =>
+    planEpochChange(epoch, opened(controlFor(epoch, { changes, by: abc })), asHeight(1), null)
+      .warnings.filter((warning) => warning.includes('auxiliary'))
+      .map((warning) => warning.split(':')[0]);
+
+  const promotion = 'd is an auxiliary now, and becomes a main';
+  t.same(warningsOf(cheap, { change: 'set-parameter', parameter: 'window', value: 4 }), []);
+  t.same(warningsOf(cheap, { change: 'set-protocol', protocol: 'raft' }), [promotion]);
+  t.same(warningsOf(cheap, { change: 'remove-member', name: 'a' }, adding('e')), [
+    promotion,
+    'e joins as an auxiliary',
+  ]);
+  t.same(warningsOf(cheap, { change: 'remove-member', name: 'd' }), ['c is a main now, and becomes an auxiliary']);
+  t.same(warningsOf(byzantine, { change: 'set-protocol', protocol: 'cheap-paxos' }), [
+    'd is a main now, and becomes an auxiliary',
+  ]);
+});
+
 t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses', async (t) => {
   const { epoch } = new EpochWorld();
   const adds = opened(controlFor(epoch, { changes: [adding('e')], by: abc }));
