@@ -15,6 +15,9 @@
 // A member that is behind stops voting, and catches up as an observer (lifecycle.ts). The scout also reports what only
 // the operator can resolve: a forked history, unknown rules, or a recovery that is not accepted here.
 //
+// In crash-fault mode a recovery must stop the member soon, because the old members may be a majority (REC-35). There
+// the scout asks all addresses at once, and reports a recovery without any delay.
+//
 // Example: node-3 is cut off for an hour, and meanwhile the other members change their keys. Afterwards no handshake
 // with a peer succeeds. The scout asks node-0 as a client, verifies the proof of the next epoch, and ends the role.
 
@@ -22,15 +25,17 @@ import { mkdir } from 'node:fs/promises';
 import { Backoff, withJitter } from '../../client/net/backoff.ts';
 import type { EpochSyncResult } from '../../client/net/epochs.ts';
 import { native } from '../../crypto/native.ts';
+import { isByzantine } from '../../protocol/base/modes.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { MainsPosition } from '../../protocol/core.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { EpochChain } from '../../protocol/verify/verify.ts';
+import { EpochChain, type UnacceptedRecovery } from '../../protocol/verify/epoch-chain.ts';
 import type { NodeConfig } from '../config.ts';
 import { MainsWatch } from '../loop/auxiliary.ts';
 import type { Logger } from '../ports.ts';
+import type { KnownNode } from '../remote/node-connection.ts';
 import { RemoteNodes } from '../remote/remote-nodes.ts';
 import { readEpochs, writeEpochs } from './epoch-files.ts';
 import { unknownRulesError } from './history-error.ts';
@@ -65,6 +70,8 @@ export interface ScoutParts {
   readonly onUnknownRules: (epoch: EpochDocument) => void;
   /** [REC-23] Called if operators have signed a recovery that this replica has not accepted. */
   readonly onUnknownRecovery: () => void;
+  /** [REC-35] Called once in crash-fault mode, if a recovery that is accepted here has ended this epoch or a later one. */
+  readonly onAcceptedRecovery: () => void;
   readonly logger: Logger;
 }
 
@@ -137,6 +144,10 @@ export class EpochScout {
     if (epochs.rulesOutEpoch(own)) return onFork(own.start.height);
     if (epochs.beyond !== null) return this.#parts.onUnknownRules(epochs.beyond);
 
+    // Other parts of the node add proofs to the same epochs.
+    this.#reportRecovery();
+    if (this.#closing.signal.aborted) return;
+
     // Mains with new keys may stay connected to an auxiliary, which cannot read their statuses (EPO-23).
     const hearsNoMain = this.#parts.mainsPosition?.() === 'silent';
     if (!hasTooFewPeers() && !hearsNoMain) {
@@ -146,7 +157,7 @@ export class EpochScout {
     }
 
     this.#epochEndKnownAt = null;
-    if (epochs.last.epoch === own.epoch) await this.#fetchEpochsFromNextNode();
+    if (epochs.last.epoch === own.epoch) await this.#fetchEpochs();
     if (this.#closing.signal.aborted) return;
 
     if (epochs.last.epoch > own.epoch) {
@@ -182,28 +193,44 @@ export class EpochScout {
       }
     } else if (now >= this.#compareAt) {
       this.#compareAt = now + compareEveryMs;
-      await this.#fetchEpochsFromNextNode();
+      await this.#fetchEpochs();
     }
 
     this.#scheduleCheck(pauseMsMin);
   }
 
-  /** Asks one address per call. */
-  async #fetchEpochsFromNextNode(): Promise<void> {
-    const { epochs, onEpochsLearnt, logger } = this.#parts;
+  /** Asks the next address, or in crash-fault mode all addresses. */
+  async #fetchEpochs(): Promise<void> {
     const { all } = this.#nodes;
-    const node = all[this.#next++ % all.length];
-    if (node === undefined) return;
+    const next = this.#next++ % all.length;
+    const asked = isByzantine(this.#parts.own.protocol) ? all.slice(next, next + 1) : all;
+    await Promise.all(asked.map((node) => this.#fetchEpochsFrom(node)));
+  }
 
+  async #fetchEpochsFrom(node: KnownNode): Promise<void> {
+    const { epochs, onEpochsLearnt, logger } = this.#parts;
     const { url } = node;
     const answer = await this.#nodes.fetchEpochsFrom(node);
     if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node reports a different end of an epoch');
     maybeLogUnknownRecovery(url, answer, logger);
-    if (answer.code === 'recovery-unknown') this.#parts.onUnknownRecovery();
 
-    if (answer.epochs === 0) return logger.debug({ url, code: answer.code }, 'asked for later epochs');
-    logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
-    await onEpochsLearnt();
+    if (answer.epochs === 0) logger.debug({ url, code: answer.code }, 'asked for later epochs');
+    else {
+      logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
+      await onEpochsLearnt();
+    }
+    this.#reportRecovery(answer.code === 'recovery-unknown');
+  }
+
+  /** Reports a recovery that the epochs show, or that a node has just answered with. */
+  #reportRecovery(wasRefused = false): void {
+    const { own, epochs, onUnknownRecovery, onAcceptedRecovery } = this.#parts;
+    if (this.#closing.signal.aborted) return;
+
+    if (!isByzantine(own.protocol) && epochs.lastRecovered > own.epoch) {
+      this.close();
+      onAcceptedRecovery();
+    } else if (wasRefused || epochs.unacceptedRecovery !== null) onUnknownRecovery();
   }
 }
 
@@ -212,7 +239,7 @@ function remoteNodesAt(addresses: () => readonly string[], epochs: EpochChain, s
 }
 
 /** [REC-23] Logs a recovery that this replica does not follow until its own operator accepts it. */
-function maybeLogUnknownRecovery(url: string, { code }: EpochSyncResult, logger: Logger): void {
+export function maybeLogUnknownRecovery(url: string, { code }: EpochSyncResult, logger: Logger): void {
   if (code === 'recovery-unknown')
     logger.error(
       { url, code },
@@ -222,9 +249,13 @@ function maybeLogUnknownRecovery(url: string, { code }: EpochSyncResult, logger:
 
 /**
  * [EPO-32] Asks every known address for later epochs before this replica trusts its peers.
- * Stores the result in the epochs file.
+ * Stores the result in the epochs file. Returns a recovery of the last of those epochs that is not accepted here.
  */
-export async function fetchEpochsBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
+export async function fetchEpochsBeforeStart(
+  config: NodeConfig,
+  genesis: Genesis,
+  logger: Logger,
+): Promise<UnacceptedRecovery | null> {
   const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = epochs.last.epoch;
 
@@ -232,9 +263,11 @@ export async function fetchEpochsBeforeStart(config: NodeConfig, genesis: Genesi
   for (const [url, answer] of await nodes.fetchEpochsFromAll()) maybeLogUnknownRecovery(url, answer, logger);
   if (epochs.beyond !== null) throw unknownRulesError(epochs.beyond);
 
-  if (epochs.last.epoch === before) return;
-  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
-  await writeEpochs(config.epochsFile, epochs, genesis);
+  if (epochs.last.epoch > before) {
+    await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+    await writeEpochs(config.epochsFile, epochs, genesis);
+  }
+  return epochs.unacceptedRecovery;
 }
 
 /**

@@ -1,10 +1,13 @@
 // The errors after which a node cannot go on without its operator: [EPO-30] two histories of one epoch are signed,
-// [EPO-38] an epoch is forged, or [VER-8] an epoch has rules that this version does not know.
+// [EPO-38] an epoch is forged, [REC-35] a recovery has ended the member's epoch, or [VER-8] an epoch has rules that this
+// version does not know.
 //
 // A restart repairs none of these, and a node that guessed could vote on the wrong history. So the node stops, and each
 // error carries a remedy for the operator.
 
+import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
+import type { Hash } from '../../protocol/base/types.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
@@ -12,7 +15,7 @@ import type { DamageRecord } from '../shared/damage-record.ts';
 
 export class HistoryError extends Error {
   override readonly name = 'HistoryError';
-  readonly code: 'history-fork' | 'epoch-fork' | 'epoch-forged' | 'rules-unknown';
+  readonly code: 'history-fork' | 'epoch-fork' | 'epoch-forged' | 'epoch-recovered' | 'rules-unknown';
   /** Advice for the operator. */
   readonly remedy: string;
 
@@ -29,6 +32,26 @@ export const historyForkError = (epoch: number, height: number): HistoryError =>
     'history-fork',
     `the log has another history than the one that ended epoch ${epoch}: see block ${height}`,
     'Somebody signed both with keys of that epoch. Keep this log for `synod audit forks` (`synod audit export --offline`), and start again with an empty dataDir.',
+  );
+
+/** The error for a log that has decided a block which an accepted recovery leaves out. */
+export const blocksLeftOutError = (epoch: number, height: number): HistoryError =>
+  new HistoryError(
+    'history-fork',
+    `the recovery that ended epoch ${epoch} leaves out blocks of this log: see block ${height}`,
+    `To give up those blocks, ${GIVE_UP_BLOCKS}, and start again. An observer can start with an empty dataDir instead.`,
+  );
+
+/** How a node whose log does not fit a recovery gets an empty one. */
+export const GIVE_UP_BLOCKS =
+  'run `synod node repair --log`, which keeps the old log in another folder, and `synod app set-aside --force` if the node has an application';
+
+/** The error for a member that has frozen its key, because it has seen a recovery of its epoch. */
+export const epochRecoveredError = (epoch: number, hash: Hash): HistoryError =>
+  new HistoryError(
+    'epoch-recovered',
+    `a quorum of the operators has ended epoch ${epoch} with the recovery ${toHex(hash)}, so this member never votes in that epoch again`,
+    "Get the recovery's file from the operators, and run `synod recover accept FILE --network NODE`. That command says how this node can go on.",
   );
 
 /** The error for a node that received two ends of one epoch, and cannot choose between them. */

@@ -26,12 +26,13 @@
 //   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, scrubber.ts, check-setup.ts, last-write.ts
-//   recovery    accepted-chain.ts, recovery-state.ts
+//   recovery    accepted-chain.ts, recovery-state.ts, recovered-epoch.ts
 
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { GuardError, type KeyError } from '../../keys/errors.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { UnacceptedRecovery } from '../../protocol/verify/epoch-chain.ts';
 import { isDamage } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import { forcedObserverGoal, type ObserverGoal, type RoleHistory } from '../loop/role.ts';
@@ -59,6 +60,8 @@ export class NodeLifecycle {
   readonly #logger: Logger;
   readonly #healer: LogHealer;
   #hasFetchedEpochs = false;
+  /** [REC-35] Set if a node has shown it at the start. */
+  #recovery: UnacceptedRecovery | null = null;
   readonly #stopping = new AbortController();
   /** Ends the current role. Null between roles, when there is nothing to finish. */
   #stopCurrentRole: (() => Promise<unknown>) | null = null;
@@ -107,12 +110,12 @@ export class NodeLifecycle {
 
     const until = forcedObserverGoal(course);
     if (until === null && !this.#hasFetchedEpochs) {
-      await fetchEpochsBeforeStart(this.#config, genesis, this.#logger);
+      this.#recovery = await fetchEpochsBeforeStart(this.#config, genesis, this.#logger);
       this.#hasFetchedEpochs = true;
     }
 
-    const start =
-      until === null ? await MemberNode.start(this.#config, keys, this.#logger, { ...course, healer }) : { until };
+    const known = { ...course, healer, recovery: this.#recovery };
+    const start = until === null ? await MemberNode.start(this.#config, keys, this.#logger, known) : { until };
     if ('refused' in start) return start;
     return start instanceof MemberNode ? this.#runAsMember(start) : this.#runAsObserver(keys, start.until);
   }

@@ -37,7 +37,7 @@ import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/addre
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { lastLoggedPosition } from '../../protocol/pbft/quarantine.ts';
-import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { EpochChain, UnacceptedRecovery } from '../../protocol/verify/epoch-chain.ts';
 import { isDamage } from '../../storage/errors.ts';
 import { memberKeysBefore } from '../access/access.ts';
 import type { NodeConfig } from '../config.ts';
@@ -76,6 +76,7 @@ import {
 } from './node-keys.ts';
 import { startBackfill } from './observer.ts';
 import { openNodeLog } from './own-log.ts';
+import { stopIfEpochRecovered } from './recovered-epoch.ts';
 import { openServices, type Services } from './services.ts';
 import { watchLeadershipTransferRequests } from './transfer-leadership.ts';
 
@@ -84,6 +85,13 @@ export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
 
 /** The result of a start, if the files give the node another role than that of a member. */
 type NoMember = { readonly until: ObserverGoal } | { readonly refused: KeyError };
+
+/** The things that the process has learnt before a member starts. */
+interface MemberStart extends RoleHistory {
+  readonly healer?: LogHealer;
+  /** A recovery that another node has shown. */
+  readonly recovery?: UnacceptedRecovery | null;
+}
 
 /** After a fatal error, how long to wait until evidence and the recording are written. */
 const FINAL_WRITES_MS_MAX = 2_000;
@@ -143,12 +151,12 @@ export class MemberNode {
     config: NodeConfig,
     keys: readonly OwnKey[],
     logger: Logger,
-    { mayObserve, last, healer }: RoleHistory & { readonly healer?: LogHealer },
+    { mayObserve, last, healer, recovery = null }: MemberStart,
     testHooks: TestHooks = {},
   ): Promise<MemberNode | NoMember> {
     const context = await openNodeContext(config, logger, healer);
     try {
-      const node = await MemberNode.#openFiles({ ...context, keys, mayObserve, testHooks }, last);
+      const node = await MemberNode.#openFiles({ ...context, keys, mayObserve, testHooks }, last, recovery);
       if (node instanceof MemberNode) {
         await node.#openPorts();
         node.#startReplica();
@@ -161,7 +169,11 @@ export class MemberNode {
   }
 
   /** Opens the node's files, and makes the core from them. */
-  static async #openFiles(context: MemberContext, last: RoleHistory['last']): Promise<MemberNode | NoMember> {
+  static async #openFiles(
+    context: MemberContext,
+    last: RoleHistory['last'],
+    recovery: UnacceptedRecovery | null,
+  ): Promise<MemberNode | NoMember> {
     const { config, keys, genesis, metrics, logger, resources } = context;
     // The guard gives the position that the log must have reached, and the log gives the guard's epoch.
     const latest = await openLatestGuard(config, keys, genesis.chainId);
@@ -179,6 +191,7 @@ export class MemberNode {
     if (!('refused' in membership)) guards.current = await findOrOpenGuard([latest], membership.key, config, own);
     const guard = guards.current;
     if (latest !== guard) await latest.close();
+    await stopIfEpochRecovered(recovery, { config, keys, epochs, own }, { openGuards: [guard] });
 
     const role = roleInEpoch({ ...context, epochs }, last, own, guard);
     if (role.kind === 'observer') return role;
@@ -288,7 +301,7 @@ export class MemberNode {
 
   /** Watches for the end of the current epoch, in this replica and among the other members. */
   #watchForEpochEnd(): void {
-    const { config, genesis, guards, epochs, logger } = this.#parts;
+    const { config, genesis, keys, guards, epochs, logger } = this.#parts;
     const { own, core, replica } = this.#epochRun;
     replica.subscribe({
       onEpochEnded: (end, written) => {
@@ -296,6 +309,11 @@ export class MemberNode {
         this.#entering = this.#enterEpoch(end, written).catch(this.#failRole);
       },
     });
+
+    const stopVoting = () => {
+      this.#scout?.close();
+      replica.stop();
+    };
 
     this.#scout = new EpochScout({
       own,
@@ -310,6 +328,13 @@ export class MemberNode {
       onLeftBehind: () => this.#endRole('behind'),
       onUnknownRecovery: () => {
         this.#services.transport.lacksRecovery = true;
+        const running = { openGuards: [guards.current, guards.spare], stopVoting };
+        stopIfEpochRecovered(epochs.unacceptedRecovery, { config, keys, epochs, own }, running).catch(this.#failRole);
+      },
+      onAcceptedRecovery: () => {
+        stopVoting();
+        // The stored proof keeps every later role and start out of this epoch (REC-34).
+        writeEpochs(config.epochsFile, epochs, genesis).then(() => this.#endRole('behind'), this.#failRole);
       },
       logger,
     });

@@ -54,6 +54,7 @@ import { Backfill, type BackfillParts } from './backfill.ts';
 import { fetchCheckpoint, fetchCheckpointProof } from './checkpoint-fetch.ts';
 import { DiskWatch } from './disk.ts';
 import { loadAndUpdateEpochs, writeEpochs } from './epoch-files.ts';
+import { maybeLogUnknownRecovery } from './epoch-scout.ts';
 import { epochForkError, historyForkError, unknownRulesError } from './history-error.ts';
 import type { LogHealer } from './log-healer.ts';
 import { type NodeContext, openNodeContext } from './node-context.ts';
@@ -61,6 +62,7 @@ import { chooseReadingKey, membershipStatusIn, type OwnKey, probeGuard, withSign
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { ObserverWriter } from './observer-writer.ts';
 import { openNodeLog } from './own-log.ts';
+import { stopIfEpochRecovered } from './recovered-epoch.ts';
 import { readRecoveryState, verifyRecoveryState } from './recovery-state.ts';
 import { openServices } from './services.ts';
 
@@ -161,6 +163,7 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
       }
 
       const isIdle = await (skipsBlocks(following) ? skipToLatestEpoch(following) : followChain(following));
+      await stopIfRecovered(following);
       if (isIdle && observer.height === height) return false;
     }
 
@@ -335,15 +338,8 @@ const warnOfFork = (logger: Logger, source: string): void =>
  * history of it. Throws if nodes report different ends and this node cannot choose. That is so if it has stored nothing
  * yet, or [EPO-31] if at least as many configured nodes disagree as agree.
  */
-async function fetchAndCompareEpochs({
-  observer,
-  nodes,
-  saveEpochs,
-  config,
-  epochs,
-  logger,
-  signal,
-}: ObserverContext): Promise<void> {
+async function fetchAndCompareEpochs(following: ObserverContext): Promise<void> {
+  const { observer, nodes, saveEpochs, config, epochs, logger, signal } = following;
   const before = epochs.last.epoch;
   const named = new Set([...config.peers.values(), ...config.sources.map(({ url }) => url)]);
   const answers = [...(await nodes.fetchEpochsFromAll())];
@@ -359,7 +355,13 @@ async function fetchAndCompareEpochs({
   if (disagreeing > 0 && disagreeing >= agreeing) throw epochForkError(config.epochsFile);
 
   if (epochs.last.epoch > before) await saveEpochs();
+  for (const [url, answer] of answers) maybeLogUnknownRecovery(url, answer, logger);
+  await stopIfRecovered(following);
 }
+
+/** [REC-35] A member that only catches up must not vote afterwards in an epoch that a recovery has ended. */
+const stopIfRecovered = ({ config, keys, epochs, observer }: ObserverContext): Promise<void> =>
+  stopIfEpochRecovered(epochs.unacceptedRecovery, { config, keys, epochs, own: observer.document });
 
 /**
  * Returns null at once if the observer is stopped, because dead nodes use up every timeout.

@@ -24,7 +24,7 @@ import type { Logger } from '../ports.ts';
 import { acceptedBlocksUpTo } from './accepted-chain.ts';
 import { ENGINE_START_BYTES, pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
-import { historyForkError, unknownRulesError } from './history-error.ts';
+import { blocksLeftOutError, historyForkError, unknownRulesError } from './history-error.ts';
 import { readLastWrite } from './last-write.ts';
 import type { NodeContext } from './node-context.ts';
 
@@ -112,7 +112,10 @@ async function applyAcceptedRecovery(
   const observer = new Observer({ crypto: native, genesis }, recovered);
   const { height, hash } = observer;
   const { epoch } = document;
-  if (epochs.rulesOutBlock({ epoch, height, hash })) throw historyForkError(epoch, height);
+  if (epochs.rulesOutBlock({ epoch, height, hash })) {
+    const isRecovered = epochs.endBlockOf(epoch)?.recovery !== undefined;
+    throw isRecovered ? blocksLeftOutError(epoch, height) : historyForkError(epoch, height);
+  }
 
   // A later epoch is known, so this one has an end and a proof.
   const blocks = acceptedBlocksUpTo(epochs.endBlockOf(epoch)!, own);

@@ -89,7 +89,7 @@ export function stateAfterLogLoss(state: SignState): SignState {
 }
 
 /** The abstained view of a frozen epoch. No core reaches this view. */
-const FROZEN = asView(Number.MAX_SAFE_INTEGER);
+export const FROZEN_VIEW = asView(Number.MAX_SAFE_INTEGER);
 
 /**
  * [REC-20] Returns a state that signs nothing binding in this epoch.
@@ -97,11 +97,11 @@ const FROZEN = asView(Number.MAX_SAFE_INTEGER);
  */
 export function withFrozenEpoch(state: SignState, epoch: Epoch): SignState {
   const { marks, ...rest } = epoch > state.marks.epoch ? stateForNewEpoch(state, epoch) : state;
-  return { ...rest, marks: { ...marks, abstainedView: FROZEN } };
+  return { ...rest, marks: { ...marks, abstainedView: FROZEN_VIEW } };
 }
 
 export const isFrozen = ({ abstained }: { readonly abstained: { readonly view: View | null } }): boolean =>
-  abstained.view === FROZEN;
+  abstained.view === FROZEN_VIEW;
 
 /** True if this state shows that the key has signed anything binding. */
 export function hasSigned({ marks, lock, floor }: SignState): boolean {

@@ -129,8 +129,7 @@ export function verifyControl(
 export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Control): Successor | ControlRefusal {
   const recovery = recoveryIn(control.body);
   const base = recovery === null ? undefined : decodeHeader(recovery.header);
-  if (recovery === null || base === undefined || !isByzantine(epoch.protocol))
-    return refuse('control-recovery', 'changes.0', 'not a recovery of an epoch in Byzantine mode');
+  if (recovery === null || base === undefined) return refuse('control-recovery', 'changes.0', 'not a recovery');
 
   const isOfEpoch = base.epoch === epoch.epoch && equalBytes(base.memberSetHash, epoch.hash);
   // [REC-31] No quorum has certified the genesis block.

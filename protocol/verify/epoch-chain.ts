@@ -80,6 +80,12 @@ export function signersOf(document: EpochDocument, crypto: Crypto, seen?: Signat
 /** A shared, mutable span. When the epoch's end becomes known, every holder of the span sees it. */
 type GrowingSpan = { -readonly [Field in keyof Span]: Span[Field] };
 
+/** A valid recovery, signed by a quorum of the operators, whose hash the caller has not named. */
+export interface UnacceptedRecovery {
+  readonly ended: EpochDocument;
+  readonly hash: Hash;
+}
+
 /**
  * [EPO-11] All known epochs, each proved by the previous one. Grows by one verified epoch proof at a time. A new chain
  * knows only epoch 0.
@@ -95,6 +101,7 @@ export class EpochChain {
   readonly #proofs: Bytes[] = [];
   readonly #spans: GrowingSpan[] = [];
   #beyond: EpochDocument | null = null;
+  #unacceptedRecovery: UnacceptedRecovery | null = null;
 
   constructor({ genesis, crypto, seen }: { genesis: Genesis; crypto: Crypto; seen?: SignatureCache | undefined }) {
     this.#crypto = crypto;
@@ -113,6 +120,11 @@ export class EpochChain {
   /** [VER-8] The epoch after `last`, if it is proved but has rules that this build does not know. */
   get beyond(): EpochDocument | null {
     return this.#beyond;
+  }
+
+  /** [REC-35] A recovery of `last` that this chain has refused with `recovery-unknown`. Null if there is none. */
+  get unacceptedRecovery(): UnacceptedRecovery | null {
+    return this.#unacceptedRecovery;
   }
 
   /** The encoded epoch proofs, in order. The genesis document is enough to verify them. */
@@ -251,6 +263,7 @@ export class EpochChain {
 
   #appendEpoch(next: EpochDocument, proof: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
     this.#documents.push(next);
+    this.#unacceptedRecovery = null;
     this.#proofs.push(proof);
     this.#spans[next.epoch - 1]!.end = { ...next.start, logRoot, recovery }; // epochs are added without gaps
     this.#spans.push({ start: next.start.height, end: null });
@@ -283,6 +296,8 @@ export class EpochChain {
     // Check acceptance last, so that users are never asked about a recovery that no quorum of operators signed.
     const { digest } = recovery.control;
     if ('refused' in next || this.#acceptedRecoveries.some((accepted) => equalBytes(accepted, digest))) return next;
+
+    if (epoch === this.last) this.#unacceptedRecovery = { ended: epoch, hash: digest };
     return verificationRefusal('recovery-unknown', 'epoch-link', 'control');
   }
 }

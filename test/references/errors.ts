@@ -32,6 +32,8 @@ const histories: Record<HistoryError['code'], string> = {
   'epoch-fork': 'old keys have signed two histories; take the epochs of a replica that you trust',
   'epoch-forged':
     "an epoch began with a change that the operators had not signed; keep the node's folder, and see SECURITY.md",
+  'epoch-recovered':
+    'in crash-fault mode, the member has seen a signed recovery of its epoch, and never votes there again; run `synod recover accept`',
   'rules-unknown': 'the network has switched to later rules; upgrade, and the data needs no repair',
 };
 
