@@ -88,6 +88,7 @@ import {
   describeOutcomes,
   findNewestBackup,
   listNumberedBackups,
+  openBackup,
   readManifest,
   STATE_FOLDER,
   writeManifest,
@@ -96,6 +97,7 @@ import { pinLog } from './backup-log.ts';
 import { copySegments, type PreviousBackup, removeUnusedSegments } from './backup-segments.ts';
 import { type SnapshotConsumer, withAppSnapshot } from './backup-state.ts';
 import { recordBackup } from './doctor/backup.ts';
+import { describeRestoreNeeds } from './restore-advice.ts';
 
 /** The file's name in a backup. */
 const NEXT_KEY_FILE = 'next.key';
@@ -165,7 +167,9 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
   const isCheckOnly = typeof check === 'string' && (out ?? keep ?? node) === undefined;
   if (isCheckOnly) {
     const from = findNewestBackup(check);
-    return writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket })}`);
+    await writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket })}`);
+    for (const line of describeRestoreNeeds(await openBackup(from))) await writeLine(line);
+    return;
   }
 
   if (out === undefined || typeof check === 'string' || appSocket !== undefined)
@@ -205,6 +209,7 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
   await writeLine(
     `${directory}: ${config.member}, ${content}, in quarantine${check === true ? '; it would restore' : ''}`,
   );
+  if (check === true) for (const line of describeRestoreNeeds(await openBackup(directory))) await writeLine(line);
 
   try {
     recordBackup(config, withLog);

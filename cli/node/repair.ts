@@ -19,6 +19,7 @@
 //   - `--readmit` first checks that a quorum of the other members can vote meanwhile (shared/quorum-check.ts).
 //   - If a node has two keys, `--readmit` treats both: if one sign-state is lost, the other may be outdated.
 //   - Paxos and Raft have no quarantine, so `--log` and `--readmit` are refused there. The member needs a new key.
+//     Only a member whose epoch a recovery ends may use `--log`.
 // The command cannot check the operator's claim behind `--moved`. If the original has voted since the copy, the replica
 // may vote twice.
 //
@@ -79,7 +80,8 @@ const define = () =>
         'prevent double-signing; a replica refuses to start from a copy of that file. Without an option, the ' +
         'command reads all stored data, and reports what is wrong and which option to use. ' +
         'Only pbft allows --log and --readmit; with the ' +
-        'other protocols, give the member a new key with `synod change member rotate`.',
+        'other protocols, give the member a new key with `synod change member rotate`. They allow --log only if a ' +
+        'recovery leaves out blocks of the log.',
     )
     .addArgument(nodeArgument())
     .option(
@@ -132,7 +134,8 @@ have the names that --readmit gave them.
 once, the copied sign-state is outdated and the replica could double-sign. In that case use --readmit.
 
 With every protocol except pbft, --log and --readmit are refused, because nothing can replace the lost data. Give
-such a replica a new key with \`synod change member rotate\`.
+such a replica a new key with \`synod change member rotate\`. Only a frozen member, or one that has accepted a
+recovery and has not voted since, may use --log.
 
 The exit code is 1 if a problem remains.
 
@@ -156,7 +159,12 @@ async function repairNode(node: string | undefined, options: Options): Promise<v
   // If the log is in another epoch than the latest known one, `synod start` reports any problem.
   const isCrashFaultMode = !isByzantine(loadNodeEpochs(files).last.protocol);
   // Paxos and Raft have no quarantine, so a replica that has lost data must never vote with this key again (CFT-R-1).
-  if (isCrashFaultMode && (options.readmit === true || options.log === true)) throw memoryLostError;
+  const refuseIfMemoryIsNeeded = async (repairs: readonly string[]) => {
+    if (!isCrashFaultMode) return;
+    if (repairs.some((repair) => repair !== '--log' && repair !== '--signed-states')) throw memoryLostError;
+    if (repairs.includes('--log') && !(await hasLeftEpochByRecovery(files))) throw memoryLostError;
+  };
+  await refuseIfMemoryIsNeeded([options.readmit ? '--readmit' : [], options.log ? '--log' : []].flat());
 
   const damage = new DamageRecord(files.config.dataDir);
   if (options.readmit === true) await quarantineKeys(files, damage, options.force === true);
@@ -181,9 +189,26 @@ async function repairNode(node: string | undefined, options: Options): Promise<v
 
   process.exitCode = EXIT.failure;
   if (advice.length === 0) return writeLine(next);
-  if (isCrashFaultMode && advice.some((option) => option !== '--signed-states')) throw memoryLostError;
+  await refuseIfMemoryIsNeeded(advice);
   for (const question of questions) await writeLine(`first: ${question}`);
   await writeLine(`next: synod node repair${where} ${advice.join(' ')}`);
+}
+
+/**
+ * [REC-38] True if the key that signed last is frozen, or has not voted since an accepted recovery.
+ * The promises in its log then bind nobody.
+ */
+async function hasLeftEpochByRecovery(files: NodeFiles): Promise<boolean> {
+  const { lastRecovered } = loadNodeEpochs(files);
+  const states: SignStateSummary[] = [];
+  for (const key of files.keys) {
+    const state = await readValidSignState(key);
+    if (state === null || state.quarantined) return false;
+    states.push(state);
+  }
+
+  const latestEpoch = Math.max(...states.map(({ epoch }) => epoch));
+  return latestEpoch < lastRecovered || states.some(({ epoch, frozen }) => frozen && epoch === latestEpoch);
 }
 
 interface Diagnosis {

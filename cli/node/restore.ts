@@ -22,7 +22,7 @@ import { chmodSync, cpSync, existsSync, readdirSync, statSync, writeFileSync } f
 import { isIP } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { toHex } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { httpListenersOf, roles } from '../../daemon/access/roles.ts';
@@ -62,6 +62,7 @@ import {
   STATE_FOLDER,
   verifyBackupFiles,
 } from './backup-folder.ts';
+import { describeRecoveryNeeds, isMember, needsNewKey } from './restore-advice.ts';
 import { replaceSignedStatesIfLost } from './signed-states.ts';
 
 /** This file records a sign-state's location. A restored copy records its own at the first start. */
@@ -114,7 +115,7 @@ While this replica does not vote, a quorum of the other members must vote, so th
 one member, wait until its quarantine has ended, and only then restore the next one.
 If you have only a plain copy of a node's directory, put the copy in place without the file data/sign-state, and run
 \`synod node repair CONFIG --readmit\`.
-With every protocol except pbft, a restored backup is only for reading: a replica that has lost its sign-state never votes with that key again.
+With every protocol except pbft, give --new-key: a replica that has lost its sign-state never votes with that key again.
 The backup itself is not changed.
 
 Examples:
@@ -213,12 +214,18 @@ async function restoreNode(
 
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
-    return writeLine(
+    await writeLine(
       `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod change member rotate\` with that file as --key`,
     );
+    return writeLine(describeRecoveryNeeds(files));
   }
 
   await writeLine(`${to}: ${config.member}, in quarantine`);
+  if (needsNewKey(files)) {
+    await writeLine(`next: delete ${to}, and restore again with --new-key, because this key can never vote again`);
+    return writeLine(describeRecoveryNeeds(files));
+  }
+
   const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).encrypted);
   const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}synod start ${file}${isMember(files) ? '' : ' --observe'}`;
   await writeLine(`next: ${suggestStartCommand(file, start)}, once no other process with this key runs, anywhere`);
@@ -325,12 +332,4 @@ function makePrivate(directory: string): void {
     const path = join(directory, name);
     chmodSync(path, statSync(path).isDirectory() ? 0o700 : 0o600);
   }
-}
-
-/** True if the replica is a member in the backup's last epoch. */
-function isMember(files: NodeFiles): boolean {
-  const { config, keys } = files;
-  const { last } = loadNodeEpochs(files);
-  const self = last.members.find(({ name }) => name === config.member);
-  return self !== undefined && keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
 }

@@ -163,6 +163,7 @@ export function planEpochChange(
             ...nextEpochWarnings(epoch, successor, f, live),
             ...auxiliaryWarnings(epoch, successor),
             ...(loneLimit === null ? [] : [loneLimit]),
+            ...(isRecovery && !isByzantine(epoch.protocol) ? CRASH_FAULT_RECOVERY_WARNINGS : []),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
             ...control.body.changes.flatMap((change) => appWarnings(epoch, change, reported)),
           ],
@@ -401,6 +402,11 @@ function auxiliaryWarnings(epoch: EpochDocument, successor: Successor): string[]
     return `${name} joins as an auxiliary: it will store no new blocks, run no application and serve no users`;
   });
 }
+/** [REC-35] [REC-37] */
+const CRASH_FAULT_RECOVERY_WARNINGS = [
+  'a signed recovery can stop the network, also in a rehearsal: each member that sees it never votes in this epoch again',
+  'every node, observer, SDK and verifier must be upgraded to a release after 0.5.1: older ones refuse this recovery, and all later receipts, with `epoch-control`',
+];
 
 function rulesWarnings(change: Change, f: number): string[] {
   if (change.change !== 'set-rules') return [];

@@ -2,8 +2,8 @@
 // (memory-file.ts). recover.ts explains the whole recovery.
 //
 // A frozen key never votes in this epoch again, and nothing can undo that. So the command first refuses every case in
-// which a recovery is needless or impossible: a quorum still votes, the protocol is not PBFT, too few members have
-// operators, or the chain has no block.
+// which a recovery is needless or impossible: the network still orders, too few members have operators, or the chain has
+// no block.
 //
 // The freeze is durable in the sign-state before the file is written (REC-20). In the other order, the member could
 // vote again after a crash, and the file would lack its latest certificate.
@@ -17,7 +17,7 @@ import { loadAndUpdateEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { packRecoveryState, readRecoveryState, verifyRecoveryState } from '../../daemon/node/recovery-state.ts';
 import { bindSignState, freezeEpoch, openSignState } from '../../keys/guard/sign-state-file.ts';
-import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, mainMembers } from '../../protocol/base/modes.ts';
 import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import type { EpochDocument } from '../../protocol/verify/verify.ts';
@@ -27,7 +27,8 @@ import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
 import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
+import { describeRecoverySigners, findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
+import { findSignOfProgress } from '../shared/read-point-check.ts';
 import { collectLatestCertificates, writeMemoryFile } from './memory-file.ts';
 import { startBlockOfEpoch } from './recovery-plan.ts';
 
@@ -63,14 +64,7 @@ export async function freezeMember(
   announceDefaultTarget({ network: node });
   const { config, genesis } = files;
 
-  const known = loadNodeEpochs(files).last;
-  const isMember = known.members.some(({ name }) => name === config.member);
-  const othersHaveQuorum = isMember && isByzantine(known.protocol) && (await findQuorumLossError(files)) === null;
-  if (othersHaveQuorum)
-    throw recoveryUnneededError(
-      'a quorum of the other members vote',
-      '`synod node repair CONFIG` says what this member needs.',
-    );
+  await refuseIfNetworkGoesOn(files);
 
   const hadLog = hasNodeEverRun(config);
   await withNodeLog(files, null, async (own) => {
@@ -85,11 +79,6 @@ export async function freezeMember(
         `${config.epochsFile} does not lead to epoch ${document.epoch}`,
         "Replace that file with a copy of another member's data/epochs.",
       );
-    if (!isByzantine(last.protocol))
-      throw recoveryImpossibleError(
-        `a recovery needs pbft, not ${last.protocol}`,
-        'Start the members that have their sign-state. While a quorum runs, `synod change member rotate` gives the others new keys.',
-      );
 
     const signers = describeSignersOrThrow(last);
     const key = await findVotingKey(files, last);
@@ -98,7 +87,9 @@ export async function freezeMember(
         'this member has accepted a recovery, and has not begun its epoch',
         'Start the node.',
       );
-    const isVoterWithoutBlocks = key !== null && last.epoch === 0 && log.head === 0 && !key.hasLock;
+    // An auxiliary of Cheap Paxos never has blocks of its own (CHP-1).
+    const keepsLog = mainMembers(last).some(({ name }) => name === config.member);
+    const isVoterWithoutBlocks = key !== null && keepsLog && last.epoch === 0 && log.head === 0 && !key.hasLock;
     if (isVoterWithoutBlocks)
       throw recoveryImpossibleError(
         'this log has no block',
@@ -140,15 +131,32 @@ export async function freezeMember(
   });
 }
 
+/** [REC-36] Throws if the other members can go on without a recovery. An observer has nothing to freeze. */
+async function refuseIfNetworkGoesOn(files: NodeFiles): Promise<void> {
+  const { protocol, members } = loadNodeEpochs(files).last;
+  if (!members.some(({ name }) => name === files.config.member)) return;
+
+  if (isByzantine(protocol)) {
+    if ((await findQuorumLossError(files)) !== null) return;
+    throw recoveryUnneededError(
+      'a quorum of the other members vote',
+      '`synod node repair CONFIG` says what this member needs.',
+    );
+  }
+
+  const sign = await findSignOfProgress(files);
+  if (sign !== null)
+    throw recoveryUnneededError(
+      sign,
+      'Start this member. If it has lost its log or its sign-state, `synod change member rotate` gives it a new key. To recover all the same, stop the other members first.',
+    );
+}
+
 /** Returns in words who must sign a recovery of this epoch. Throws if too few can. */
 function describeSignersOrThrow(epoch: EpochDocument): string {
-  const { quorum } = quorumsOf(epoch);
-  const operators = epoch.members.flatMap(({ name, operatorKey }) => (operatorKey === undefined ? [] : name));
-  if (operators.length >= quorum) return `the operator keys of ${quorum} among ${operators.join(', ')}`;
-  throw recoveryImpossibleError(
-    `${quorum} operators must sign, and epoch ${epoch.epoch} has ${operators.length}`,
-    'Only the lost sign-states can bring this network back.',
-  );
+  const { words, areEnough } = describeRecoverySigners(epoch);
+  if (areEnough) return words;
+  throw recoveryImpossibleError(words, 'Only the lost sign-states can bring this network back.');
 }
 
 /** Returns null if this replica has no vote in the epoch, or has forgotten its votes. */

@@ -1,9 +1,9 @@
-// `synod recover`: disaster recovery for a PBFT network in which too many members have lost their sign-state.
+// `synod recover`: disaster recovery for a network in which too many members have lost their sign-state.
 // docs/explain/adr/0013-recovery.md has the reasons.
 //
-// A member that has forgotten its votes must not vote with the same key, until a quorum of the others readmits it. If
-// more than f members have forgotten, no such quorum exists, and the network cannot even order a change of its keys. So
-// the operators end the epoch by hand:
+// A member that has forgotten its votes must not vote with the same key, until a quorum of the others readmits it or
+// gives it a new key. If more than f members have forgotten, no such quorum exists, and the network cannot order
+// anything. So the operators end the epoch by hand:
 //   1. Freeze: each surviving member stops voting in this epoch for ever, and writes its latest certificates to a file.
 //   2. Draft: from these files, one operator chooses the last block of the epoch, the base (recovery-plan.ts). The
 //      draft also gives new keys to the members that have forgotten.
@@ -11,11 +11,14 @@
 //   4. Accept: each node, client and verifier records the recovery's hash. The recovery then counts as an epoch proof
 //      there. It is never ordered in a block.
 //
-// With n members and a quorum of q, `draft` demands n - q + 1 frozen members, unless it is forced. Then:
+// Under PBFT with n members and a quorum of q, `draft` demands n - q + 1 frozen members, unless it is forced. Then:
 //   - No decided block is lost, if the frozen members tell the truth. q members have voted to commit a decided block,
 //     so one of them is frozen and has reported a certificate that is at least as late.
 //   - The old epoch cannot continue, because at most q - 1 members are not frozen.
 // In any case the operators cannot invent blocks: the base needs a certificate of the old replica keys.
+//
+// In crash-fault mode one member alone may know that a block is decided, so `draft` demands that all are frozen. Members
+// that were not frozen may return as a majority. They stop when they see the recovery (daemon/node/recovered-epoch.ts).
 //
 // Example: of four members, node-2 and node-3 lose their disks. node-0 and node-1 are frozen, which is enough: 4 - 3 +
 // 1 = 2. node-0 has decided block 500, and node-1 also holds a prepared certificate for block 501. That block may have
@@ -25,15 +28,18 @@ import { mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { stateConfirmersNeeded } from '../../daemon/app/peers.ts';
 import { recoveriesFile } from '../../daemon/config.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
+import { GIVE_UP_BLOCKS } from '../../daemon/node/history-error.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { recoveryStatePath, verifyRecoveryState } from '../../daemon/node/recovery-state.ts';
+import { GuardError } from '../../keys/errors.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -90,18 +96,18 @@ export function recoverCommand() {
   const recover = new Command('recover')
     .summary('restart a network that has permanently lost its quorum')
     .description(
-      'Disaster recovery for a pbft network that has permanently lost its quorum, because too many members have ' +
+      'Disaster recovery for a network that has permanently lost its quorum, because too many members have ' +
         'lost their sign-state. Run `recover freeze` on every surviving or restored ' +
-        'node, including observers. To rule out a loss of blocks, more members than the network tolerates as faulty ' +
-        '(2 of 4) must be frozen with an intact sign-state. Then run `recover draft` once. A quorum of the ' +
+        'node, including observers. To rule out a loss of blocks under pbft, more members than the network tolerates as faulty ' +
+        '(2 of 4) must be frozen with an intact sign-state; under Paxos or Raft, all members must be. Then run `recover draft` once. A quorum of the ' +
         'operators signs the draft with `synod change sign`. Each new replica key also signs the draft, with ' +
         '`synod change member promote`. Finally, run `recover accept` on every node and client.',
     )
     .addHelpText(
       'after',
       `
-Use a recovery only if the network cannot continue otherwise. While a quorum still votes, \`synod node repair --readmit\`
-brings back one member at a time.
+Use a recovery only if the network cannot continue otherwise. While a quorum still votes, bring back one member at a
+time: with \`synod change member rotate\`, or under pbft with \`synod node repair --readmit\`.
 
 The steps:
   0. Make sure that a quorum of the operators still have their keys. \`recover freeze --plan\` names them, and changes
@@ -273,14 +279,20 @@ function planCatchUpToBase(
   if (members.length === 0)
     lines.push(`first: name ${name} in \`sources\` of each member: only it has the last blocks`);
 
-  // The other members need a checkpoint, and f + 1 members must confirm the snapshot of an application (APP-8).
+  // The other members need a checkpoint, and several members must confirm the snapshot of an application (APP-8).
   const from = Math.min(...suppliers.map(({ log }) => log.from));
   const near = evidence.flatMap(({ memory }) => (memory && memory.log.to + 1 >= from ? memory.member : []));
-  const far = epoch.members.flatMap((member) => (near.includes(member.name) ? [] : member.name));
+  const mains = mainMembers(epoch);
+  const far = mains.flatMap((member) => (near.includes(member.name) ? [] : member.name));
   const lacksSnapshotConfirmers =
-    suppliers.some(({ hasApp }) => hasApp) && epoch.members.length - far.length < quorumsOf(epoch).oneHonest;
+    suppliers.some(({ hasApp }) => hasApp) && mains.length - far.length < stateConfirmersNeeded(epoch);
   const needsRestore = from > 1 && far.length > 0 && (state === undefined || lacksSnapshotConfirmers);
-  if (needsRestore)
+  // In crash-fault mode one backup is enough, so the far members may have none of their own to restore.
+  if (needsRestore && state !== undefined && !isByzantine(epoch.protocol))
+    lines.push(
+      `before the start: ${far.join(', ')} cannot fetch the application's state: after \`recover accept\`, run \`synod app set-aside --from BACKUP\` there, with a \`backup --with-log\` of ${name}; add --force if no quorum has signed that state`,
+    );
+  else if (needsRestore)
     lines.push(
       `first: ${far.join(', ')} cannot fetch what ${name} has pruned: restore them again with --history, from a \`backup --with-log\` of ${name}, and draft again`,
     );
@@ -289,7 +301,7 @@ function planCatchUpToBase(
 
 function describeRecovery(
   { base, refused, frozen, frozenMin, lost }: RecoveryPlan & { readonly base: RecoveryBase },
-  { epoch, members }: EpochDocument,
+  { epoch, members, protocol }: EpochDocument,
   evidence: readonly FileCertificates[],
 ): string[] {
   const forgotten = members.filter(({ name }) => !frozen.includes(name)).map(({ name }) => name);
@@ -300,12 +312,16 @@ function describeRecovery(
     at && at.epoch < epoch && forgotten.includes(at.member) ? at : [],
   );
 
+  // In crash-fault mode a member gives a receipt before its log has the decision (CFT-PR-1).
+  const condition = isByzantine(protocol)
+    ? 'the frozen members have told the truth'
+    : 'each log is whole, and no member has crashed just after it acknowledged a block';
   const losses: string[] = [];
   if (frozen.length < frozenMin)
     losses.push(
       `beware: with fewer than ${frozenMin} members frozen, any blocks above ${height} are lost, and the members that know them might go on without you`,
     );
-  else if (lost.length === 0) losses.push('no decided block is lost, if the frozen members have told the truth');
+  else if (lost.length === 0) losses.push(`no decided block is lost, if ${condition}`);
 
   return [
     ...refused.map(({ file, code }) => `ignored: a certificate in ${file} is invalid [${code}]`),
@@ -378,11 +394,12 @@ async function acceptRecovery(file: string, where: NetworkSelection): Promise<vo
   // The recovery names the hash of its epoch, so it vouches for the earlier recoveries that lead there (REC-32).
   const recoveries = [...(genesis.recoveries ?? []), ...links.flatMap(recoveryHashIn), control.digest];
   const epochs = loadEpochs({ ...genesis, recoveries }, config === null ? undefined : ownEpochsFile(config));
-  const isForked = (code: string) => config !== null && code === 'epoch-fork';
   for (const proof of [...links, recoveryToEpochProof(file, control)]) {
     const added = proof instanceof Uint8Array ? epochs.add(proof) : epochs.addEnd(proof);
     if ('refused' in added)
-      throw isForked(added.refused) ? historyLostError(file) : invalidRecoveryError(file, added.refused, added.field);
+      throw files !== null && added.refused === 'epoch-fork'
+        ? historyLostError(file, files, epochs.at(control.body.epoch), 'epochs')
+        : invalidRecoveryError(file, added.refused, added.field);
   }
 
   let isMember = false;
@@ -408,31 +425,57 @@ async function acceptRecovery(file: string, where: NetworkSelection): Promise<vo
 async function checkNodeCanStart(file: string, files: NodeFiles, epochs: EpochChain): Promise<boolean> {
   const { config, genesis, keys } = files;
   const self = epochs.last.members.find(({ name }) => name === config.member);
-  if (self !== undefined && !keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey)))
+  const key = self && keys.find(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
+  if (self !== undefined && key === undefined)
     throw new CommandError({
       code: 'recovery-other-key',
       sentence: `${file} gives ${self.name} the key ${toHex(self.publicKey)}, and ${config.file} names another`,
       remedy: `Name that key's file as \`key\` there. If it is lost, accept only the hash of the recovery; \`synod change member rotate\` replaces the key once the others run.`,
     });
 
+  // A restored key is in quarantine, which never ends in crash-fault mode (CFT-R-1).
+  const isQuarantined = key !== undefined && (await inspectSignState(key.signState, key.owner))?.quarantined === true;
+  if (isQuarantined && !isByzantine(epochs.last.protocol))
+    throw new GuardError('guard-memory-lost', { member: config.member });
+
   if (hasNodeEverRun(config))
     await withNodeLog(files, null, ({ recovered }) => {
       const { document, height, hash } = new Observer({ crypto: native, genesis }, recovered);
       const known = epochs.at(document.epoch) ?? document;
-      const contradictsRecovery =
-        !equalBytes(known.hash, document.hash) || epochs.rulesOutBlock({ epoch: document.epoch, height, hash });
-      if (contradictsRecovery) throw historyLostError(file);
+      if (!equalBytes(known.hash, document.hash)) throw historyLostError(file, files, document, 'epochs');
+      if (epochs.rulesOutBlock({ epoch: document.epoch, height, hash }))
+        throw historyLostError(file, files, document, 'blocks');
     });
   return self !== undefined;
 }
 
-const historyLostError = (file: string): CommandError =>
-  new CommandError({
+/** The error for a node that knows more than the recovery keeps. `epoch` is the one in which the node was last. */
+function historyLostError(
+  file: string,
+  { keys }: NodeFiles,
+  epoch: EpochDocument | undefined,
+  leftOut: 'blocks' | 'epochs',
+): CommandError {
+  // In crash-fault mode a member's promises are in its log, so the log must not simply be moved away (CFT-R-1).
+  const hasVoted = epoch?.members.some(({ publicKey }) =>
+    keys.some(({ owner }) => equalBytes(owner.publicKey, publicKey)),
+  );
+  const hasPromisesInLog = hasVoted && !isByzantine(epoch?.protocol);
+  const remedies = {
+    blocks: `run \`synod recover freeze --out FILE\` all the same. Then ${GIVE_UP_BLOCKS}, and run this again`,
+    // The key may have voted under the number of the recovered epoch.
+    epochs: 'replace this node by an empty one with a new key (`synod change member rotate`), once the others run',
+  };
+  const giveUp = hasPromisesInLog
+    ? remedies[leftOut]
+    : 'move data/epochs, data/log and the state of the application aside, and run this again';
+
+  return new CommandError({
     code: 'recovery-loses',
     sentence: `this node knows blocks or epochs that ${file} leaves out`,
-    remedy:
-      'If no member has accepted it yet, run `synod recover freeze` here, and draft again with that file. To give them up, move data/epochs, data/log and the state of the application aside, and run this again.',
+    remedy: `If no member has accepted it yet, run \`synod recover freeze\` here, and draft again with that file. To give them up, ${giveUp}.`,
   });
+}
 
 function recoveryHashIn(link: Bytes): Hash[] {
   const proof = decodeEpochProof(native.sha256, link);

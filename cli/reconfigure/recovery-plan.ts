@@ -5,6 +5,9 @@
 // have been decided is never replaced in a later view, so the latest certificate's chain contains it. A certificate
 // counts only if its signatures are valid. It can be the base only if some log also leads to its block.
 //
+// In crash-fault mode only decided blocks have certificates, all in view 0, so the base is the highest decided block.
+// Values that are only accepted are dropped, because no survivor knows whether they were chosen.
+//
 // Example: the logs end at block 500, but a client's receipt proves block 503. The base is block 500, and block 503 is
 // listed as lost. `recover draft` then refuses, unless it is forced.
 
@@ -12,7 +15,7 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
 import { type EpochChain, signersOf } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
@@ -41,7 +44,7 @@ export interface RecoveryPlan {
   readonly refused: readonly { readonly file: string; readonly code: string }[];
   /** Members that remember what they have signed, and sign nothing more in this epoch. */
   readonly frozen: readonly string[];
-  /** If this many members are frozen, every decision involved one of them, and the others cannot form a quorum. */
+  /** If this many members are frozen, one of them knows of each decision, and the others cannot form a quorum. */
   readonly frozenMin: number;
   /** Certified blocks above or beside the base that no available log leads to. */
   readonly lost: readonly { readonly file: string; readonly height: number; readonly hash: string }[];
@@ -84,7 +87,8 @@ export function planRecovery(
     base: base?.header ? { certificate: base.certificate, header: base.header } : fallback,
     refused,
     frozen: [...new Set(evidence.flatMap(({ frozen }) => (frozen?.epoch === epoch.epoch ? frozen.member : [])))],
-    frozenMin: n - quorum + 1,
+    // [REC-37] In crash-fault mode, a member that has accepted a value may never learn that the value was decided.
+    frozenMin: isByzantine(epoch.protocol) ? n - quorum + 1 : n,
     lost: valid.filter(isLost).map(({ file, certificate: { height, hash } }) => ({ file, height, hash: toHex(hash) })),
   };
 }

@@ -136,7 +136,10 @@ export async function loadReaderKey(
 }
 
 /** Returns a key with the passes of the directory's node if it can, and otherwise a temporary key. */
-export async function loadNodeReaderKey({ config, epochs }: Network, passphraseFile?: string): Promise<SecretKey> {
+export async function loadNodeReaderKey(
+  { config, epochs }: Pick<Network, 'config' | 'epochs'>,
+  passphraseFile?: string,
+): Promise<SecretKey> {
   const written = config && readOwnReaderKey(config);
   if (written !== null || config === null || !hasIssuers(epochs.last)) return written ?? SecretKey.generate();
 

@@ -131,7 +131,7 @@ export const commandErrors = {
   ],
   'recovery-unneeded': [
     failure,
-    'the network can continue without a recovery; if a quorum still votes, use `synod node repair`',
+    'the network can continue without a recovery; while it still orders, use `synod node repair` or `synod change member rotate`',
   ],
   'recovery-without-base': [
     notProved,
@@ -139,7 +139,7 @@ export const commandErrors = {
   ],
   'recovery-impossible': [
     failure,
-    'nothing was frozen, because a recovery needs pbft, a quorum of operators, and at least one block',
+    'nothing was frozen, because a recovery needs a quorum of operators, and at least one block',
   ],
   'recovery-other-key': [failure, 'the config names a key that the recovery does not give to this member'],
   'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
@@ -278,7 +278,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-frozen': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
   'guard-behind': 'Stop any second process with this key. Then run `synod node repair CONFIG`, which names the repair.',
   'guard-memory-lost':
-    'Do not start this replica with this key again. Give it a new one (`synod change member rotate`), start it with `--observe`, and let the other operators sign.',
+    'Do not start this replica with this key again. Give it a new one (`synod change member rotate`), start it with `--observe`, and let the other operators sign. If the network has lost its majority: `synod recover --help`.',
   'guard-locked':
     'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
   'guard-lock-unavailable': 'On Linux, install the flock command (util-linux).',

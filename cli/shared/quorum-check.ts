@@ -15,6 +15,7 @@ import { openWebSocket } from '../../client/net/socket.ts';
 import { native } from '../../crypto/native.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { openClient } from './clients.ts';
 import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
 import { CommandError } from './errors.ts';
@@ -81,6 +82,15 @@ const votesUnknownError = (member: string, silent: readonly string[], quorum: nu
     remedy:
       'Start them first, and run this command again. If you know that they have their sign-state files, and that no other member is being restored, add --force. If several sign-states are lost: `synod recover --help`.',
   });
+
+/** [REC-21] Returns in words who must sign a recovery of this epoch, and whether the epoch has that many operators. */
+export function describeRecoverySigners(epoch: EpochDocument): { readonly words: string; readonly areEnough: boolean } {
+  const { quorum } = quorumsOf(epoch);
+  const operators = epoch.members.flatMap(({ name, operatorKey }) => (operatorKey === undefined ? [] : name));
+  return operators.length >= quorum
+    ? { words: `the operator keys of ${quorum} among ${operators.join(', ')}`, areEnough: true }
+    : { words: `${quorum} operators must sign, and epoch ${epoch.epoch} has ${operators.length}`, areEnough: false };
+}
 
 export const loadNodeEpochs = ({ config, genesis }: NodeFiles) => loadEpochs(genesis, ownEpochsFile(config));
 

@@ -35,6 +35,12 @@ import { deferred } from '../shared/deferred.ts';
 export const decodeJsonAs = <Value>(schema: z.core.$ZodType<Value>, bytes: Bytes | null): Value | null =>
   bytes && tryParseJsonAs(schema, Buffer.from(bytes).toString());
 
+/** [APP-8] Returns how many members must confirm a snapshot: one is honest, and no other state can get a quorum. */
+export function stateConfirmersNeeded(document: EpochDocument): number {
+  const { n, quorum, oneHonest } = quorumsOf(document);
+  return Math.max(oneHonest, n - quorum + 1);
+}
+
 export class AppPeers {
   readonly nodes: RemoteNodes;
 
@@ -54,12 +60,11 @@ export class AppPeers {
   async fetchConfirmedState(height: number): Promise<StateAtHeight | null> {
     const answers = await this.nodes.withConnectionToEach((line) => line.askApp('statement', height));
     const { last } = this.nodes.epochs;
-    const { n, quorum, oneHonest } = quorumsOf(last);
     const statements = answers.flatMap((bytes) => decodeJsonAs(statementSchema, bytes) ?? []);
 
     const isConfirmed = (state: StateAtHeight) => {
       const equal = statements.filter(({ hash }) => hash === state.hash);
-      return filterValidStatements(native, last, state, equal).length >= Math.max(oneHonest, n - quorum + 1);
+      return filterValidStatements(native, last, state, equal).length >= stateConfirmersNeeded(last);
     };
     return statements.find((state) => state.height === height && isConfirmed(state)) ?? null;
   }

@@ -4,6 +4,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { describeRestoreNeeds } from '../../cli/node/restore-advice.ts';
+import { loadNodeFiles } from '../../cli/shared/node-files.ts';
 import { native } from '../../crypto/native.ts';
 import { ReceiptMaker } from '../../daemon/gateway/receipt-maker.ts';
 import { transactionReceipts } from '../../daemon/http/committed.ts';
@@ -38,9 +40,15 @@ t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raf
   t.notMatch(stdout, 'ignored');
 });
 
-t.test('a crash-fault network is told that it has no recovery', async (t) => {
+t.test('[REC-21] a network with too few operators is told that it has no recovery', async (t) => {
   const cwd = testdir(t);
   await synod(['init', 'net', '--unencrypted', '--protocol', 'raft'], { cwd });
-  const { stderr } = await synod(['recover', 'freeze', 'net/node-0', '--plan'], { cwd });
-  t.match(stderr, /needs pbft, not raft \[recovery-impossible\]/);
+  await synod(['backup', 'net/node-0', '--out', 'backup'], { cwd });
+  const files = await loadNodeFiles(join(cwd, 'backup'));
+  t.match(describeRestoreNeeds(files), [/--new-key/, /needs the operator keys of 2 among/]);
+
+  const [first, ...others] = files.genesis.initial.members;
+  const members = [first!, ...others.map(({ operatorKey: _, ...member }) => member)];
+  const genesis = { ...files.genesis, initial: { ...files.genesis.initial, members } };
+  t.match(describeRestoreNeeds({ ...files, genesis }), [/--new-key/, /no recovery is possible: 2 .* has 1$/]);
 });
