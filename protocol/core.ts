@@ -58,6 +58,7 @@ import type {
   Explanation,
   HeightExplanation,
   MempoolExplanation,
+  StepDownReason,
   UplinkLoad,
 } from './explanation.ts';
 import type { EpochProof } from './verify/epoch-proof.ts';
@@ -387,6 +388,8 @@ export type CoreEvent =
   | { readonly type: 'view-entered'; readonly view: View; readonly primary: ReplicaId }
   /** This replica is transferring leadership. The lead may pass other members on its way (PLACE-4). */
   | { readonly type: 'transferring-leadership'; readonly to: ReplicaId }
+  /** Crash-fault mode: this replica has stopped leading this view. */
+  | { readonly type: 'stepped-down'; readonly view: View; readonly reason: StepDownReason }
   | { readonly type: 'prepared'; readonly view: View; readonly height: Height }
   | { readonly type: 'checkpoint-stable'; readonly height: Height }
   /** The state of a certified checkpoint was fetched from peers. `deliver` continues above this height. */

@@ -1,10 +1,12 @@
 // The data with which a core explains itself to `synod why`, /readyz, the dashboard and the metrics.
 //
 // A core reports only facts: its height, its view, and each `Wait`, which names the missing messages and their senders.
-// daemon/inspect/why/ turns the facts into a diagnosis. All protocols use PBFT's words here, so a ballot or a term is a
-// view, and a leader is a primary. All times are on the core's monotonic clock: subtract them from `Explanation.at`.
+// daemon/inspect/why/ turns the facts into a diagnosis. The common fields use PBFT's words, so a leader is a primary,
+// and its ballot is a view. Under Raft a view is term * n + leader. `ConsensusView` has the state of Paxos and Raft in
+// their own words. All times are on the core's monotonic clock: subtract them from `Explanation.at`.
 
 import type { Bytes } from '../crypto/bytes.ts';
+import type { Protocol } from './base/modes.ts';
 import type { Epoch, Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 
 /** A replica's status and waits, as data. daemon/inspect/why/ turns them into a diagnosis. */
@@ -53,6 +55,73 @@ export interface Explanation {
   readonly disks: { readonly low: readonly ReplicaId[]; readonly lowMax: number };
   /** All other replicas, by rising id. */
   readonly peers: readonly PeerView[];
+  /** Absent under PBFT, at an observer, and in a report of release 0.5. */
+  readonly consensus?: ConsensusView | undefined;
+}
+
+export const consensusRoles = ['proposer', 'acceptor', 'learner'] as const;
+/** The last three are the states of a proposer of Basic Paxos, which has no leader. */
+export const consensusStates = ['leader', 'follower', 'candidate', 'idle', 'preparing', 'proposing'] as const;
+
+/** [WHY-29] A replica's state under Paxos or Raft. */
+export interface ConsensusView {
+  readonly protocol: Protocol;
+  /** The roles that this replica plays now. Under Raft the leader is the proposer. */
+  readonly roles: readonly (typeof consensusRoles)[number][];
+  readonly state: (typeof consensusStates)[number];
+  /** This replica, or the leader that it has heard within a view timeout. Null if there is none. */
+  readonly leader: ReplicaId | null;
+  /** Paxos: the highest ballot that the acceptor has promised; 0 if none. */
+  readonly promised?: number | undefined;
+  /** Raft: `currentTerm` and `votedFor`. */
+  readonly term?: number | undefined;
+  readonly votedFor?: ReplicaId | null | undefined;
+  /** The highest slot with an accepted or decided value. Under Raft, the last index of the log. */
+  readonly accepted: Height;
+  /** This replica knows that all slots up to here are chosen. Under Raft, the commit index. */
+  readonly decided: Height;
+  /** The time since the last decision at this replica, or since its start. */
+  readonly decidedMsAgo: number;
+  readonly suspectsLeader: boolean;
+  /** The members that suspect this replica's leader, which may include this replica and that leader. */
+  readonly suspectedBy: readonly ReplicaId[];
+  readonly lastStepDown: StepDownView | null;
+  /** Cheap Paxos: the latest working set that this replica has recorded. Null before the first one. */
+  readonly workingSet?: { readonly ballot: number; readonly members: readonly ReplicaId[] } | null | undefined;
+  /** Fast Paxos. `collisions` counts the slots that this replica has settled as the leader after a collision. */
+  readonly fastRound?: { readonly isOpen: boolean; readonly collisions: number } | undefined;
+}
+
+/**
+ * Why a leader has stopped leading (crash/step-down.ts). If members give different reasons, the earlier one here
+ * says more. For example, a paused leader is `silent` to its followers, and later finds itself `superseded`.
+ */
+export const stepDownReasons = [
+  'transferred',
+  'suspected',
+  'no-majority',
+  /** The leader lacks blocks or values that others have. */
+  'behind',
+  /** Cheap Paxos: the leader's own acceptance is late, and it cannot leave itself out of the working set. */
+  'own-write-late',
+  /** A follower has heard nothing from the leader for a view timeout. */
+  'silent',
+  /** The leader has seen a higher ballot or term. */
+  'superseded',
+  /** A follower has read in the leader's status that it no longer leads. */
+  'resigned',
+  /** A follower has heard another leader. */
+  'replaced',
+] as const;
+export type StepDownReason = (typeof stepDownReasons)[number];
+
+/** The end of a leadership, as one replica has seen it. */
+export interface StepDownView {
+  readonly leader: ReplicaId;
+  readonly view: View;
+  /** A `StepDownReason`. The report of a later release may have another code. */
+  readonly reason: string;
+  readonly msAgo: number;
 }
 
 /** The time in blocks (engine/wall-clock.ts). */

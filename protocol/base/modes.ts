@@ -42,9 +42,12 @@ export function mainMemberIds({
   protocol,
   members,
 }: OfProtocol & { readonly members: readonly Member[] }): ReplicaId[] {
-  const { quorum } = quorumsOf({ protocol, members });
-  return members.slice(0, protocol === 'cheap-paxos' ? quorum : members.length).map(({ id }) => id);
+  return members.filter((_, index) => !isAuxiliary(protocol, members.length, index)).map(({ id }) => id);
 }
+
+/** [CHP-1] True if the member at this position among `n` is an auxiliary of Cheap Paxos. */
+export const isAuxiliary = (protocol: Protocol | undefined, n: number, index: number): boolean =>
+  index >= quorumsAmong(protocol, n).quorum && protocol === 'cheap-paxos';
 
 /**
  * [CHP-1] Returns the members that serve clients. An auxiliary takes no bundles and has no blocks.

@@ -29,7 +29,7 @@
 //   leadership-transfer.ts       how a leader steps down in favour of a successor
 //   propose.ts, flow-control.ts  which bundles a value holds, and how many bytes may be in flight
 //   reads.ts, lease.ts           linearizable reads
-//   explain.ts                   what the replica waits for
+//   explain.ts, step-down.ts     the replica's state and waits; why the last leader has stepped down
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../base/assert.ts';
@@ -57,12 +57,13 @@ import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad, Wai
 import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
-import { explainHeight, explainReplica } from './explain.ts';
+import { explainConsensus, explainHeight, explainReplica, type ProtocolState } from './explain.ts';
 import { discardSentUpTo, recordValueChosen, uplinkLoadOf } from './flow-control.ts';
 import { admitForwardedBundles, forwardBundles } from './forward.ts';
 import { beginTransfer, maybeFinishTransfer, type TransferHooks } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
 import { type CrashState, countActiveWithin, getOrAddPeer, horizonOf, newState } from './state.ts';
+import { recordOwnStepDown, trackLeader } from './step-down.ts';
 import { extendSuspicionTimers, judgeLeader } from './suspicion.ts';
 import { buildBlockFromValue, makeValue } from './value.ts';
 
@@ -95,7 +96,9 @@ export abstract class CrashCore extends Shell implements Core {
   protected stepDown(): void {}
   /** Called before each status to all. */
   protected onHeartbeat(): void {
-    if (judgeLeader(this.s, this.currentLeader, this.hasPendingWork)) this.stepDown();
+    if (!judgeLeader(this.s, this.currentLeader, this.hasPendingWork)) return;
+    recordOwnStepDown(this.s, 'suspected');
+    this.stepDown();
   }
   /** The replica to which bundles are forwarded. Null if there is none, or if this replica proposes them itself. */
   protected abstract get forwardTo(): ReplicaId | null;
@@ -122,6 +125,7 @@ export abstract class CrashCore extends Shell implements Core {
   /** Returns the next time at which the protocol's own timers need a step. */
   protected abstract nextDeadline(): Millis;
   protected abstract explainWaits(): Wait[];
+  protected abstract explainState(): ProtocolState;
   protected abstract get elections(): number;
   protected abstract acceptancesAt(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
   /**
@@ -174,6 +178,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   protected endStep(): Millis {
     const { s } = this;
+    trackLeader(s, this.#activeLeader, this.ballot);
     return Math.min(s.heartbeatAt, this.nextDeadline(), s.reads.dueAt(s.now)) as Millis; // the least of branded numbers
   }
 
@@ -418,15 +423,18 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
 
+  /** Like `currentLeader`, but null at a leader that waits for the promises of its next ballot. */
+  get #activeLeader(): ReplicaId | null {
+    const leader = this.currentLeader;
+    return leader !== null && this.active ? leader : null;
+  }
+
   explain(): Explanation {
-    const { ballot, active, elections } = this;
-    return explainReplica(this.s, {
-      ballot,
-      primary: this.ownerOf(ballot),
-      active,
-      elections,
-      waits: this.explainWaits(),
-    });
+    const { s, ballot, active, elections } = this;
+    return {
+      ...explainReplica(s, { ballot, primary: this.ownerOf(ballot), active, elections, waits: this.explainWaits() }),
+      consensus: explainConsensus(s, this.#activeLeader, this.explainState()),
+    };
   }
 
   override uplinkLoad(): UplinkLoad {

@@ -1,5 +1,6 @@
 // Reports what a crash-fault replica waits for, in the terms that all protocols share (protocol/explanation.ts). Those
 // are PBFT's terms, so an election is a 'view-change', a proposal is a 'pre-prepare', and an acceptance is a 'commit'.
+// `explainConsensus` adds the state in the protocol's own words.
 //
 // crash/core.ts calls these functions, and paxos/explain.ts and raft/explain.ts build their waits with them.
 // They only read the state, so asking cannot affect the protocol.
@@ -8,9 +9,11 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { hexOf, plus } from '../base/types.ts';
 import { explainSharedState, latestTime } from '../engine/explain.ts';
 import { explainClock } from '../engine/wall-clock.ts';
-import type { CandidateBlock, Explanation, HeightExplanation, Wait } from '../explanation.ts';
+import type { CandidateBlock, ConsensusView, Explanation, HeightExplanation, Wait } from '../explanation.ts';
 import { leaderlessReplicas } from './election.ts';
 import type { CrashState } from './state.ts';
+import { explainLastStepDown } from './step-down.ts';
+import { doesPeerSuspect } from './suspicion.ts';
 
 export interface CrashStatus {
   readonly ballot: View;
@@ -35,6 +38,32 @@ export function explainReplica(s: CrashState, { ballot, primary, active, electio
     proven: [],
   };
 }
+
+/** The fields of a `ConsensusView` that each protocol supplies. */
+export type ProtocolState = Omit<
+  ConsensusView,
+  'protocol' | 'leader' | 'decidedMsAgo' | 'suspectsLeader' | 'suspectedBy' | 'lastStepDown'
+>;
+
+/** [WHY-29] Returns the replica's state in its protocol's words. `leader` is null if the replica has none. */
+export function explainConsensus(s: CrashState, leader: ReplicaId | null, own: ProtocolState): ConsensusView {
+  const suspectsLeader = leader !== null && s.suspicion.leader === leader && s.suspicion.suspects;
+  const isSuspecting = (id: ReplicaId) =>
+    id === s.self ? suspectsLeader : leader !== null && doesPeerSuspect(s, id, leader);
+  return {
+    protocol: s.chainState.document.protocol,
+    ...own,
+    leader,
+    decidedMsAgo: s.now - s.decidedAt,
+    suspectsLeader,
+    suspectedBy: s.members.map(({ id }) => id).filter(isSuspecting),
+    lastStepDown: explainLastStepDown(s),
+  };
+}
+
+/** Returns the roles of a replica that keeps the log. */
+export const rolesOf = (isProposer: boolean): ConsensusView['roles'] =>
+  isProposer ? ['proposer', 'acceptor', 'learner'] : ['acceptor', 'learner'];
 
 function phaseOf(s: CrashState, active: boolean, undecided: number): Explanation['phase'] {
   if (s.catchUp.active) return 'catching-up';

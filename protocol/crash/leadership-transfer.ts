@@ -12,6 +12,7 @@
 import { asReplicaId, type ReplicaId } from '../base/types.ts';
 import { trailingBlocksMax } from '../engine/pacing.ts';
 import type { CrashState } from './state.ts';
+import { recordOwnStepDown } from './step-down.ts';
 
 /** The protocol-specific part of a transfer. */
 export interface TransferHooks {
@@ -48,7 +49,9 @@ export function maybeFinishTransfer(s: CrashState, lead: TransferHooks | null): 
 
   s.transfer = null;
   s.mayPropose = true;
-  if (lead !== null && !isLate) lead.transferTo(to);
+  if (lead === null || isLate) return;
+  recordOwnStepDown(s, 'transferred');
+  lead.transferTo(to);
 }
 
 /** True if the peer is connected, recently active and not far behind, so that it will accept without delay. */

@@ -14,6 +14,7 @@ import type { CoreOptions } from '../engine/start.ts';
 import { type EngineState, newPeer, newSharedState, type SharedPeer } from '../engine/state.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { Reads } from './reads.ts';
+import type { Leaderships } from './step-down.ts';
 import { newSuspicion, type Suspicion } from './suspicion.ts';
 
 export interface CrashState extends EngineState {
@@ -35,6 +36,8 @@ export interface CrashState extends EngineState {
   transfer: LeadershipTransfer | null;
   readonly feed: ProposerFeed;
   readonly suspicion: Suspicion;
+  /** Only for diagnostics. */
+  readonly leaderships: Leaderships;
 
   // ---- mempool and timers
   readonly peers: Map<ReplicaId, SharedPeer>;
@@ -82,6 +85,7 @@ export function newState(
     transfer: null,
     feed: newFeed(shared.chainState.document, shared.self, now),
     suspicion: newSuspicion(now),
+    leaderships: { latest: null, previous: null },
     forwarded: { to: null, repeatAt: 0 },
     peers: new Map(shared.members.filter(({ id }) => id !== shared.self).map(({ id }) => [id, newPeer()])),
     reads: new Reads(),

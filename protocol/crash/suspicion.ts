@@ -241,7 +241,8 @@ function recentStatusOf({ peers, now, epoch, parameters }: CrashState, peer: Rep
   return isRecent && status?.epoch === epoch ? status : undefined;
 }
 
-function doesPeerSuspect(s: CrashState, peer: ReplicaId, leader: ReplicaId): boolean {
+/** True if the peer's recent status says that it suspects this leader. */
+export function doesPeerSuspect(s: CrashState, peer: ReplicaId, leader: ReplicaId): boolean {
   const status = recentStatusOf(s, peer);
   return status?.suspects === true && status.view % s.members.length === leader;
 }

@@ -55,7 +55,7 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asMillis, asView, plus } from '../base/types.ts';
 import { CrashCore } from '../crash/core.ts';
 import { ballotTimeoutMs } from '../crash/election.ts';
-import { describeWait } from '../crash/explain.ts';
+import { describeWait, type ProtocolState, rolesOf } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { pickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
@@ -65,7 +65,7 @@ import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type { Accept, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
-import { describeAcceptanceWait } from './explain.ts';
+import { describeAcceptanceWait, explainSlots } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { Learner } from './learner.ts';
 import { type BindingRules, ownBallotAbove, Proposer, pickHighestBallot } from './proposer.ts';
@@ -450,6 +450,14 @@ export class BasicPaxos extends CrashCore {
   }
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
+
+  protected explainState(): ProtocolState {
+    return {
+      roles: rolesOf(true),
+      state: this.#proposer.phase,
+      ...explainSlots(this.s, this.#acceptor, this.#learner),
+    };
+  }
 
   protected explainWaits(): Wait[] {
     const { s } = this;

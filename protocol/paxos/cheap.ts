@@ -33,10 +33,11 @@
 import { mainMemberIds } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Audience, Input, MainsPosition, Ready } from '../core.ts';
-import { describeWait, nextHeightOf } from '../crash/explain.ts';
+import { describeWait, nextHeightOf, type ProtocolState } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { isPeerHealthy } from '../crash/leadership-transfer.ts';
 import type { ReadContext } from '../crash/reads.ts';
+import { recordOwnStepDown } from '../crash/step-down.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Explanation, Wait } from '../explanation.ts';
 import { PROMISED_SLOTS_MAX } from '../wire/limits.ts';
@@ -300,6 +301,7 @@ export class CheapPaxos extends MultiPaxos {
 
     // A leader cannot leave itself out of the working set, so it steps down instead.
     const isSelfLate = missing.includes(s.self) || (isLate && this.#inForce && !nextSlotAcceptors().includes(s.self));
+    if (isSelfLate) recordOwnStepDown(s, 'own-write-late');
     if (isSelfLate) return this.abandonBallot();
 
     for (const member of missing) this.#suspendMain(member);
@@ -360,6 +362,12 @@ export class CheapPaxos extends MultiPaxos {
   protected override retransmit(to: ReplicaId | 'all'): void {
     super.retransmit(to);
     if (this.isLeader) this.#sendConfigure();
+  }
+
+  protected override explainState(): ProtocolState {
+    const { working } = this.acceptor;
+    const workingSet = working && { ballot: working.ballot, members: working.members };
+    return { ...super.explainState(), ...(this.#isAuxiliary && { roles: ['acceptor'] }), workingSet };
   }
 
   protected override explainWaits(): Wait[] {

@@ -1,11 +1,11 @@
-// Reports the waits of the Paxos variants that have a leader, in the terms of crash/explain.ts.
+// Reports the slots of all Paxos variants, and the waits of those that have a leader, in the terms of crash/explain.ts.
 // It only reads the state.
 //
 // A candidate waits for promises, and a replica without a leader waits for a majority that has none either. A follower
 // waits for its leader to propose its pooled bundles. A leader waits for the acceptances of each proposed slot. Any
 // replica may also wait for a value that it is fetching.
 
-import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, type Hash, type Height, type Millis, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
 import {
   describeElectionWait,
@@ -17,7 +17,17 @@ import {
 import type { CrashState } from '../crash/state.ts';
 import { latestTime } from '../engine/explain.ts';
 import type { Wait } from '../explanation.ts';
+import type { Acceptor } from './acceptor.ts';
+import type { Learner } from './learner.ts';
 import type { Proposer } from './proposer.ts';
+
+/** Returns the acceptor's promise, and how far the acceptor and the learner have come. */
+export function explainSlots({ chainState: { height } }: CrashState, acceptor: Acceptor, learner: Learner) {
+  // The learner may know of a choice before the value has arrived.
+  let decided = height;
+  while (learner.chosenAt(next.height(decided)) !== undefined) decided = next.height(decided);
+  return { promised: acceptor.promised, accepted: asHeight(Math.max(height, acceptor.highestAcceptedSlot())), decided };
+}
 
 export interface PaxosStatus {
   readonly ballot: View;

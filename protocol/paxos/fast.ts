@@ -31,7 +31,7 @@ import { assert } from '../base/assert.ts';
 import { fastQuorum } from '../base/quorum.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asMillis, asView, plus } from '../base/types.ts';
-import { pendingSince } from '../crash/explain.ts';
+import { type ProtocolState, pendingSince, rolesOf } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import { maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
@@ -67,6 +67,8 @@ export class FastPaxos extends MultiPaxos {
   /** At the leader: since when each slot could have been settled in the classic round. */
   #recoverableSince = new Map<Height, Millis>();
   #collisions = 0;
+  /** All collisions that this replica has settled. Only for diagnostics. */
+  #collisionCount = 0;
   #closings = 0;
   /** No ballot is opened before this time. */
   #closedUntil: Millis;
@@ -263,6 +265,7 @@ export class FastPaxos extends MultiPaxos {
       if (value === undefined) s.catchUp.requestBlockByHash(s, slot, bound.hash, bound.holders);
       else {
         if (collided) this.#collisions += 1;
+        if (collided) this.#collisionCount += 1;
         this.proposeValue(value);
       }
     }
@@ -331,6 +334,11 @@ export class FastPaxos extends MultiPaxos {
     if (this.#openBallot === null || this.#openBallot.ballot !== this.proposer.ballot) return;
     if (to === 'all') this.#openSentAt = this.s.now;
     this.s.out.sendTo(to, { kind: 'open-round', epoch: this.s.epoch, ...this.#openBallot });
+  }
+
+  protected override explainState(): ProtocolState {
+    const fastRound = { isOpen: this.#openFrom !== null, collisions: this.#collisionCount };
+    return { ...super.explainState(), ...(fastRound.isOpen && { roles: rolesOf(true) }), fastRound };
   }
 
   /** In an open ballot each slot waits for a fast quorum, not for the leader. */
@@ -424,6 +432,7 @@ export class FastPaxos extends MultiPaxos {
       openBallot: this.#openBallot,
       recoverableSince: this.#recoverableSince,
       collisions: this.#collisions,
+      collisionCount: this.#collisionCount,
       closings: this.#closings,
       closedUntil: this.#closedUntil,
       openedAt: this.#openedAt,
@@ -437,6 +446,7 @@ export class FastPaxos extends MultiPaxos {
     this.#openBallot = fields.openBallot;
     this.#recoverableSince = fields.recoverableSince;
     this.#collisions = fields.collisions;
+    this.#collisionCount = fields.collisionCount;
     this.#closings = fields.closings;
     this.#closedUntil = fields.closedUntil;
     this.#openedAt = fields.openedAt;

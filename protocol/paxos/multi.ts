@@ -41,17 +41,19 @@ import { asHeight, asView, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isMajorityLeaderless } from '../crash/election.ts';
+import { type ProtocolState, rolesOf } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import type { TransferHooks } from '../crash/leadership-transfer.ts';
 import { Lease } from '../crash/lease.ts';
 import { extendPredictedChain, maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
+import { recordOwnStepDown, recordTakeOver } from '../crash/step-down.ts';
 import { isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type { PaxosPrepare, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
-import { describeAcceptanceWait, describePaxosWaits } from './explain.ts';
+import { describeAcceptanceWait, describePaxosWaits, explainSlots } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { type Acceptance, type IsQuorum, Learner } from './learner.ts';
 import {
@@ -200,6 +202,7 @@ export class MultiPaxos extends CrashCore {
   }
 
   #resign(): void {
+    recordOwnStepDown(this.s, 'superseded'); // unless the caller has recorded another reason
     this.#isRenewingBallot = false;
     this.proposer.resign();
     this.dropPredictedChain();
@@ -266,8 +269,9 @@ export class MultiPaxos extends CrashCore {
   /** [CFT-H-3] Starts an election without a pre-vote, at the request of the latest leader. */
   #onTakeOver(ballot: View): void {
     if (this.proposer.phase !== 'idle' || !this.mayLead(this.s.self)) return;
-    if (ballot === this.election.followed && ballot === this.ballot)
-      this.startElection('the leader transfers leadership');
+    if (ballot !== this.election.followed || ballot !== this.ballot) return;
+    recordTakeOver(this.s);
+    this.startElection('the leader transfers leadership');
   }
 
   // ---- incoming messages --------------------------------------------------------------------------------------------
@@ -515,6 +519,8 @@ export class MultiPaxos extends CrashCore {
       this.proposer.bounds !== null &&
       !this.canProposeNewValues &&
       s.now - this.election.since > FETCH_TIMEOUTS * timeout + inFlightAllowanceMs(s);
+    if (isCutOff || isUnanswered) recordOwnStepDown(s, 'no-majority');
+    else if (isFetchOverdue) recordOwnStepDown(s, 'behind');
     if (isCutOff || isUnanswered || isFetchOverdue) this.abandonBallot();
   }
 
@@ -553,6 +559,12 @@ export class MultiPaxos extends CrashCore {
   }
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
+
+  protected explainState(): ProtocolState {
+    const { phase } = this.proposer;
+    const state = ({ idle: 'follower', preparing: 'candidate', proposing: 'leader' } as const)[phase];
+    return { roles: rolesOf(phase !== 'idle'), state, ...explainSlots(this.s, this.acceptor, this.learner) };
+  }
 
   protected explainWaits(): Wait[] {
     const { s, ballot, active, proposer, election } = this;

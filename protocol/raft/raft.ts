@@ -55,11 +55,13 @@ import type { Block, BlockHeader } from '../chain/block.ts';
 import type { Audience } from '../core.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isMajorityLeaderless } from '../crash/election.ts';
+import { type ProtocolState, rolesOf } from '../crash/explain.ts';
 import { inFlightAllowanceMs, recordValueSent, selectRecipients } from '../crash/flow-control.ts';
 import type { TransferHooks } from '../crash/leadership-transfer.ts';
 import { extendPredictedChain, maybePickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import type { CrashState } from '../crash/state.ts';
+import { recordOwnStepDown, recordTakeOver } from '../crash/step-down.ts';
 import { buildBlockFromValue, isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
@@ -148,6 +150,7 @@ export class Raft extends CrashCore {
   /** [RAFT-E-1] Section 5.1: a server that sees a higher term becomes a follower. */
   #maybeEnterTerm(term: View): void {
     if (term <= this.#term.number) return;
+    recordOwnStepDown(this.s, 'superseded');
     this.#becomeFollower();
     this.#raftState.term = newTerm(term);
     this.#raftState.dirty = true;
@@ -241,7 +244,9 @@ export class Raft extends CrashCore {
   #onTimeoutNow(term: View, sender: ReplicaId): void {
     if (this.#term.role !== 'follower' || term !== this.#term.number || this.#raftState.unsure > this.#log.decided)
       return;
-    if (this.#election.followed === this.#viewOf(term, sender)) this.#startElection('the leader transfers leadership');
+    if (this.#election.followed !== this.#viewOf(term, sender)) return;
+    recordTakeOver(this.s);
+    this.#startElection('the leader transfers leadership');
   }
 
   // ---- incoming messages --------------------------------------------------------------------------------------------
@@ -478,6 +483,7 @@ export class Raft extends CrashCore {
     // A leader has every entry committed before its term (Raft, section 5.4). So if the leader of this term made the
     // entry, or kept it, a later one has been elected.
     const isOver = this.isLeader || this.#term.matched >= height;
+    recordOwnStepDown(this.s, 'superseded');
     this.#becomeFollower();
     if (isOver) this.#maybeEnterTerm(next.view(this.#term.number)); // RAFT-L-6
     this.#log.dropUndecided(); // `discardUpTo` follows, and marks the hard state as changed
@@ -489,6 +495,7 @@ export class Raft extends CrashCore {
    */
   protected override onCheckpointFetched(header: BlockHeader): void {
     const entry = this.#log.at(header.height);
+    recordOwnStepDown(this.s, 'behind');
     // [LINK-16] A leader's status must not count a checkpoint that may have replaced its entries.
     if (this.isLeader) this.#becomeFollower();
 
@@ -551,6 +558,7 @@ export class Raft extends CrashCore {
     const isOverdue = this.#election.isOverdue(s);
     // [RAFT-E-5] Check-quorum: step down if no majority answers.
     if (!isOverdue || (this.isLeader && this.countActiveWithin(timeout) >= s.quorums.quorum)) return;
+    recordOwnStepDown(s, 'no-majority');
     this.#becomeFollower();
     this.#election.onFailed(s);
   }
@@ -588,6 +596,12 @@ export class Raft extends CrashCore {
   }
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
+
+  protected explainState(): ProtocolState {
+    const { role: state, number: term, votedFor } = this.#term;
+    const { committed: decided } = this.#raftState;
+    return { roles: rolesOf(this.isLeader), state, term, votedFor, accepted: this.#log.last, decided };
+  }
 
   protected explainWaits(): Wait[] {
     const isCandidate = this.#term.role === 'candidate';
