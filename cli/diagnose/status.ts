@@ -1,11 +1,14 @@
 // `synod status`: prints a table with each member's view, height, mempool and version. A second table has each
 // node's oldest block and the forecast for its disk. Below them is the health status of `synod why`.
+// Under Paxos and Raft the output begins with the protocol's own state, which replaces the view.
 //
 // The rows come from the members' signed reports (shared/check-health.ts). Observers sign no reports, so they appear
 // only if their HTTP API is known. Unlike `why`, this command exits with 0 even if the network is unhealthy, as long as
 // one node answers.
 
+import { vocabularyOfOverview } from '../../daemon/inspect/reports/consensus-table.ts';
 import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
+import { formatPhase, isCrashFault } from '../../daemon/inspect/why/vocabulary.ts';
 import { pluralize } from '../../daemon/inspect/why/words.ts';
 import { describeBuild } from '../../daemon/process/version.ts';
 import { printable } from '../../protocol/base/printable.ts';
@@ -16,15 +19,16 @@ import { CommandError } from '../shared/errors.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
 import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
-import { formatHealthStatus } from './why.ts';
+import { consensusSummaryOf, formatConsensus, formatHealthStatus, formatWarning } from './why.ts';
 
 const define = () =>
   readerCommand('status')
-    .summary("show each member's height, view and version in a table")
+    .summary("show who leads, and each member's height and version")
     .description(
-      "Print a table with each member's height, view (leader term), mempool size, peers and version, and say " +
-        "whether the network is healthy. A second table has each node's oldest block, and the days until its disk " +
-        'is full.',
+      "Print a table with each member's height, mempool size, peers and version, and say whether the network is " +
+        'healthy. Under PBFT the table has the view and the primary. Under Paxos and Raft, the output first says who ' +
+        "leads in which ballot or term, and who is behind. A last table has each node's oldest block, and the days " +
+        'until its disk is full.',
     )
     .option('--json', 'print JSON')
     .addOption(timeoutOption("how long to wait for each member's answer", '3s'))
@@ -33,6 +37,7 @@ const define = () =>
       `
 The command asks all members for signed reports, as \`synod why\` does. It also shows the observers (non-voting nodes)
 whose HTTP APIs are known.
+docs/reference/consensus-state.md explains the columns for Paxos and Raft.
 The exit code is 4 if no node answers.
 
 Examples:
@@ -66,7 +71,10 @@ async function printStatus(options: OptionsOf<typeof define>): Promise<void> {
       ...own,
       height: own ? status.height : undefined,
     }));
-    await writeLine(JSON.stringify({ healthy: level === 'well', words: headline, service, replicas, observers }));
+    const consensus = consensusSummaryOf(health.overview);
+    await writeLine(
+      JSON.stringify({ healthy: level === 'well', words: headline, service, consensus, replicas, observers }),
+    );
   } else {
     const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
     for (const line of [...formatStatus(health, observers), ...watching]) await writeLine(line);
@@ -122,9 +130,25 @@ export function formatStorageTable(nodes: readonly StorageStatus[]): string[] {
   return ['', paletteFor(process.stdout).dim(head), ...lines, ''];
 }
 
+const COLUMNS = [
+  'replica',
+  'view',
+  'primary',
+  'phase',
+  'height',
+  'stable',
+  'mempool',
+  'peers',
+  'votes',
+  'address',
+  'version',
+];
+const PBFT_COLUMNS = ['view', 'primary', 'votes'];
+
 function formatStatus({ overview, answers }: HealthCheck, observers: readonly StorageStatus[]): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
-  const { members, chain } = overview;
+  const { members, chain, warnings } = overview;
+  const vocabulary = vocabularyOfOverview(overview);
 
   const rowOf = ({ name, own, view, height, hears, votes, version }: MemberStatus) => {
     const { build, url = '-' } = answers.get(name) ?? {};
@@ -132,25 +156,38 @@ function formatStatus({ overview, answers }: HealthCheck, observers: readonly St
     if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', url, runs];
     const share = votes?.of ? `${Math.round((100 * votes.heard) / votes.of)} %` : '-';
     const peers = `${hears?.length}/${members.length - 1}`;
-    return [name, view, own.primary, own.phase, height, own.stable, own.mempool, peers, share, url, runs].map(String);
+    return [
+      name,
+      view,
+      own.primary,
+      formatPhase(own.phase, vocabulary),
+      height,
+      own.stable,
+      own.mempool,
+      peers,
+      share,
+      url,
+      runs,
+    ].map(String);
   };
   const colourOf = ({ own }: MemberStatus) => {
     if (own === null) return red;
     return own.ready ? green : yellow;
   };
 
-  const [head = '', ...rows] = formatTable([
-    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'mempool', 'peers', 'votes', 'address', 'version'],
-    ...members.map(rowOf),
-  ]);
+  const isShown = (_: string, index: number) => !isCrashFault(vocabulary) || !PBFT_COLUMNS.includes(COLUMNS[index]!);
+  const [head = '', ...rows] = formatTable([COLUMNS, ...members.map(rowOf)].map((row) => row.filter(isShown)));
+  const consensus = formatConsensus(overview);
 
   const reporting = members.flatMap(({ name, height, own }) => (own === null ? [] : { name, height, ...own }));
   return [
+    ...(consensus.length > 0 ? [...consensus, ''] : []),
     dim(head),
     ...members.map((member, index) => colourOf(member)(rows[index]!)),
     ...formatStorageTable([...reporting, ...observers]),
     ...formatAppCodes(members).map(dim),
     ...formatHealthStatus(overview),
+    ...warnings.filter(({ code }) => code === 'one-disk').flatMap(formatWarning),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>
       own?.gaps.length ? `${name}: ${describeGaps(own.gaps)}; the node asks the others for them` : [],

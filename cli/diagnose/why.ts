@@ -7,7 +7,8 @@
 //   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
 //   2. If there is a fault: the members that gave no report, and what the user's own node waits for.
 //   3. Warnings that leave the network healthy, such as an operator that enlarges everybody's proofs.
-//   4. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
+//   4. Under Paxos and Raft: who leads, and each member's state in the protocol's words.
+//   5. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
 //      with the names of its sources.
 //
 // If the reports could not be fetched and one node's HTTP API supplied the result, the output says that it was not
@@ -19,6 +20,7 @@
 // The other files: status.ts prints the same reports as a table, console.ts shows them in a browser, and explain.ts
 // follows one block or transaction.
 
+import { buildConsensusTable } from '../../daemon/inspect/reports/consensus-table.ts';
 import type { Finding, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
@@ -33,12 +35,13 @@ import {
   formatDuration,
   pluralize,
 } from '../../daemon/inspect/why/words.ts';
-import { quorumsOf } from '../../protocol/base/modes.ts';
+import { isProtocol, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
+import { printableUpTo } from '../../protocol/base/printable.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { type OptionsOf, parseDuration, timeoutOption } from '../shared/options.ts';
-import { paletteFor, writeLine } from '../shared/output.ts';
+import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
 import { fetchJsonOrProblem } from '../shared/replica-http.ts';
 import { isSystemdNodeConfig, unitAdvice } from '../shared/systemd-advice.ts';
 import { explainSubject, parseSubject } from './explain.ts';
@@ -102,12 +105,14 @@ async function printDiagnosis(subject: string | undefined, options: OptionsOf<ty
 
   const past = options.since === undefined ? null : await fetchRecentIncidents(health, options.since, options.timeout);
   if (options.json === true) return writeLine(JSON.stringify({ ...healthToJson(health), ...past }));
+  const consensus = formatConsensus(health.overview);
   for (const line of [
     ...formatHealthStatus(health.overview),
     ...formatLocalRefusals(health),
     ...formatSystemdAdvice(health),
     ...formatMemberDetails(health),
     ...health.overview.warnings.flatMap(formatWarning),
+    ...(consensus.length > 0 ? ['', ...consensus] : []),
     ...(past ? formatIncidents(past) : []),
   ])
     await writeLine(line);
@@ -159,12 +164,34 @@ export function formatHealthStatus({ level, headline, causes, action, source }: 
   ];
 }
 
+/** Returns the sentences and the table about a Paxos or Raft network. Empty under PBFT. */
+export function formatConsensus(overview: NetworkOverview): string[] {
+  const table = buildConsensusTable(overview);
+  if (table === null) return [];
+
+  // An overview may come from a node's HTTP API, which signs nothing.
+  const clean = printableUpTo(1_000);
+  const [head = '', ...rows] = formatTable([table.columns, ...table.rows].map((row) => row.map(clean)));
+  return [...table.sentences.map(clean), '', paletteFor(process.stdout).dim(head), ...rows];
+}
+
+/** Returns the field `consensus` of `--json`. Undefined under PBFT. */
+export function consensusSummaryOf(overview: NetworkOverview) {
+  const table = buildConsensusTable(overview);
+  return table === null
+    ? undefined
+    : { leader: table.leader, lastStepDown: table.lastStepDown, words: table.sentences };
+}
+
+const protocolOf = ({ chain: { protocol } }: NetworkOverview): Protocol | undefined =>
+  isProtocol(protocol) ? protocol : undefined;
+
 /** Returns the line for a warning that never becomes a cause. The console shows the other warnings. */
-function formatWarning({ code, words }: Finding): string[] {
+export function formatWarning({ code, words }: Finding): string[] {
   if (code === 'healed') return [`  earlier: ${words}`];
 
-  const isOfLoneOperator = ['proofs-swell', 'own-changes-limit', 'address-invalid'].includes(code);
-  return isOfLoneOperator ? [paletteFor(process.stdout).yellow(`  warning: ${words} [${code}]`)] : [];
+  const isPrinted = ['proofs-swell', 'own-changes-limit', 'address-invalid', 'one-disk'].includes(code);
+  return isPrinted ? [paletteFor(process.stdout).yellow(`  warning: ${words} [${code}]`)] : [];
 }
 
 /** Returns a line if the user's own node only refuses requests, which the successes at other nodes would hide. */
@@ -185,7 +212,8 @@ function formatSystemdAdvice({ overview, localNode = '', reader }: HealthCheck):
 }
 
 /** Returns the members without a report, and what the user's own node waits for. */
-function formatMemberDetails({ overview: { level, members }, answers, localNode }: HealthCheck): string[] {
+function formatMemberDetails({ overview, answers, localNode }: HealthCheck): string[] {
+  const { level, members } = overview;
   if (level === 'well') return [];
 
   const silent = members.flatMap(({ name, problem }) =>
@@ -200,6 +228,7 @@ function formatMemberDetails({ overview: { level, members }, answers, localNode 
   const formatter = createFormatter(
     explanation,
     members.map(({ name }) => name),
+    protocolOf(overview),
   );
   const work = `${pluralize(mempool.bundles, 'bundle')} in the mempool, ${pluralize(inFlight, 'block')} in flight`;
   return [
@@ -214,7 +243,7 @@ function formatMemberDetails({ overview: { level, members }, answers, localNode 
 function healthToJson({ overview, answers }: HealthCheck) {
   const { level, service, state, phase, headline, causes, members, mayFail, source, warnings } = overview;
   const names = members.map(({ name }) => name);
-  const reportToJson = (report: SelfReport) => diagnosisToJson(report, names, (id) => names[id]);
+  const reportToJson = (report: SelfReport) => diagnosisToJson(report, names, (id) => names[id], protocolOf(overview));
 
   return {
     healthy: level === 'well',
@@ -232,9 +261,17 @@ function healthToJson({ overview, answers }: HealthCheck) {
     },
     source,
     warnings,
-    replicas: members.map(({ name, words, problem }) => {
+    consensus: consensusSummaryOf(overview),
+    replicas: members.map(({ name, words, problem, own }) => {
       const report = answers.get(name)?.report;
-      return { replica: name, reached: problem === null, problem, words, ...(report && reportToJson(report)) };
+      return {
+        replica: name,
+        reached: problem === null,
+        problem,
+        words,
+        consensus: own?.consensus,
+        ...(report && reportToJson(report)),
+      };
     }),
   };
 }

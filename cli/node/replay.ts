@@ -31,6 +31,7 @@ import {
   type StepName,
 } from '../../daemon/inspect/replay/replay.ts';
 import { type Description, describeEffects, describeInput, type NameOf } from '../../daemon/inspect/replay/words.ts';
+import { vocabularyOfExplanation } from '../../daemon/inspect/why/vocabulary.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
@@ -226,10 +227,12 @@ class ReplayRun {
     if (this.#options.json !== true && this.#options.quiet !== true) await writeLine(`-- ${text}`);
   }
 
-  async #printStep(step: ReplayedStep, { view, height }: Explanation, nameOf: NameOf): Promise<void> {
+  async #printStep(step: ReplayedStep, explanation: Explanation, nameOf: NameOf): Promise<void> {
+    const { view, height, consensus } = explanation;
+    const vocabulary = vocabularyOfExplanation(explanation);
     const { name, now, ready, threw } = step;
     const inputs = step.inputs.map((input) => describeInput(input, nameOf));
-    const causes = ready === null ? [] : describeEffects(ready, nameOf);
+    const causes = ready === null ? [] : describeEffects(ready, nameOf, vocabulary);
     const wakeInMs = ready === null ? null : ready.wakeAt - now;
 
     if (this.#options.json === true) {
@@ -243,7 +246,7 @@ class ReplayRun {
     const next = wakeInMs === null ? '' : ` (next in ${wakeInMs} ms)`;
     await writeLine(
       toPrintableAscii(
-        `${formatStepName(name)} ${formatTimeOfDay(now)} view ${view} height ${height}: ${inputText}${effect}${next}`,
+        `${formatStepName(name)} ${formatTimeOfDay(now)} ${vocabulary.period} ${consensus?.term ?? consensus?.promised ?? view} height ${height}: ${inputText}${effect}${next}`,
       ),
     );
   }
@@ -321,9 +324,10 @@ class ReplayRun {
     else {
       const seconds = ((last.at - first.at) / 1000).toFixed(3);
       lines.push(`${what}: ${formatIsoTime(first.at)} to ${formatIsoTime(last.at)}, ${seconds} s`);
+      const { period, numberOf } = vocabularyOfExplanation(this.#explanation!); // a replayed step has left one
       lines.push(
         toPrintableAscii(
-          `view ${this.#firstAndLast('view')?.join(' to ')}, height ${this.#firstAndLast('height')?.join(' to ')}`,
+          `${period} ${this.#firstAndLast('view')?.map(numberOf).join(' to ')}, height ${this.#firstAndLast('height')?.join(' to ')}`,
         ),
       );
     }

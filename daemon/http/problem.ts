@@ -85,7 +85,7 @@ export const problems = {
   draining: [503, 'this replica is shutting down'],
   'no-quorum': [503, 'too few members answer'],
   'observer-cut-off': [503, 'this observer reaches too few members, and no source that reaches them'],
-  'view-change': [503, 'no view is active'],
+  'view-change': [503, 'no view is active, or no leader is elected'],
   'catching-up': [503, 'this node is behind, and is fetching the blocks that it lacks'],
   behind: [503, 'this replica is behind, and makes no progress'],
   'block-missing': [503, 'this replica lacks a certified block'],

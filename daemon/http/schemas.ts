@@ -16,8 +16,9 @@ import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
-import { storageFields } from '../inspect/reports/feed.ts';
+import { storageFields, VIEW_DESCRIPTION } from '../inspect/reports/feed.ts';
 import { actionCodes } from '../inspect/why/causes.ts';
+import { namedConsensusSchema } from '../inspect/why/consensus.ts';
 import { notReadyCodes } from '../inspect/why/diagnosis.ts';
 import { reportSchema } from '../inspect/why/schema.ts';
 import { type ProblemCode, problems } from './problem.ts';
@@ -257,6 +258,8 @@ export const rules = z
   .object({ active: int.nullable(), statement: z.object({ publicKey, known: int.min(1), signature: hexOf(64) }) })
   .describe("The epoch's rules, null without its proof; and the node's signed statement of the highest that it knows.");
 
+export const consensus = namedConsensusSchema(named);
+
 export const status = z.object({
   node: z.object({
     replica: int.describe("The node's number in the current epoch. For an observer, a number that no member has."),
@@ -280,8 +283,9 @@ export const status = z.object({
   ready: z.boolean(),
   reason: z.object({ code: text, message: text }).nullable(),
   epoch: count,
-  view: count,
-  primary: member,
+  view: count.describe(VIEW_DESCRIPTION),
+  primary: member.describe('The member to which the view belongs. Under Paxos and Raft, use `consensus.leader`.'),
+  consensus: consensus.optional(),
   phase: explanation.phase,
   height: count,
   hash: hash.describe('Hash of the last decided block.'),
@@ -315,6 +319,7 @@ const causeCodes = [
   'checkpoint-missing',
   'primary-silent',
   'primary-slow',
+  'leader-suspected',
   'stalled',
   'two-proposals',
   'proven-faulty',

@@ -8,6 +8,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { consensusToJson } from '../inspect/why/consensus.ts';
 import { diagnose, findNotReadyCause } from '../inspect/why/diagnosis.ts';
 import { marginToJson } from '../inspect/why/margin.ts';
 import type { Report } from '../inspect/why/schema.ts';
@@ -68,6 +69,7 @@ export function statusToJson(replica: ReplicaPort, node: NodeInfo, report: Repor
     epoch,
     view,
     primary: withMemberName(explanation.primary),
+    consensus: explanation.consensus && consensusToJson(explanation.consensus, document.members.length, withMemberName),
     phase,
     height,
     hash: toHex(hash),

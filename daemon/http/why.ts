@@ -290,6 +290,7 @@ export class DiagnosisRoutes {
     return createFormatter(
       replica.explain(),
       replica.document.members.map(({ name }) => name),
+      replica.document.protocol,
     );
   }
 

@@ -10,6 +10,7 @@ import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import { describeMissingBlock, type Gap } from '../../protocol/chain/gaps.ts';
 import type { CandidateBlock, HeightExplanation, PooledBundleView } from '../../protocol/explanation.ts';
 import type { Diagnosis } from './why/diagnosis.ts';
+import { formatView, isCrashFault } from './why/vocabulary.ts';
 import { describeCause, type Formatter, formatDuration, joinMemberNames, pluralize } from './why/words.ts';
 
 /** A decided block, as read from the log. */
@@ -75,6 +76,7 @@ export type BundleStage =
 export function describeHeight(facts: HeightFacts, formatter: Formatter): string {
   const { explanation, decided, head, lowest, gaps = [], trusted } = facts;
   const { height, stage, candidates, view } = explanation;
+  const { vocabulary } = formatter;
   switch (stage) {
     case 'pruned':
       return `block ${height} is decided, but no longer stored: ${describeMissingBlock({ lowest, gaps }, height)}`;
@@ -83,7 +85,7 @@ export function describeHeight(facts: HeightFacts, formatter: Formatter): string
     case 'committed':
       return `block ${height} ${trusted ? 'is accepted by a majority' : 'has a commit certificate'}, and is not decided here: it, or a block below it, has not come; the last decided one is ${head}${describeBlockingCause(facts, formatter)}`;
     case 'unknown':
-      return `block ${height} is not proposed in view ${view}: the last decided one is ${head}${describeBlockingCause(facts, formatter)}`;
+      return `block ${height} is not proposed${vocabulary.hasLeader ? ` in ${formatView(view, vocabulary)}` : ''}: the last decided one is ${head}${describeBlockingCause(facts, formatter)}`;
     case 'proposed':
     case 'prepared': {
       const each = candidates.map((candidate) => describeCandidate(facts, candidate, formatter));
@@ -101,7 +103,9 @@ function describeDecided(
 ) {
   const own = certified.height === height ? '' : `, by the certificate of block ${certified.height}`;
   const contents = `${pluralize(transactions, 'transaction')} in ${pluralize(bundles, 'bundle')}`;
-  return `block ${height} is decided${own}: ${joinMemberNames(certified.signers, formatter)} signed in view ${certified.view}; ${contents}, proposed by ${formatter.nameOf(proposer)} at ${new Date(time).toISOString()}`;
+  // In crash-fault mode a proof names no ballot or term.
+  const when = isCrashFault(formatter.vocabulary) ? 'that a majority has decided it' : `in view ${certified.view}`;
+  return `block ${height} is decided${own}: ${joinMemberNames(certified.signers, formatter)} signed ${when}; ${contents}, proposed by ${formatter.nameOf(proposer)} at ${new Date(time).toISOString()}`;
 }
 
 function describeCandidate(
@@ -164,11 +168,15 @@ function describeForwarding(
   { forwardedAt }: PooledBundleView,
   formatter: Formatter,
 ): string {
-  if (primary === null) return 'no view is active, so there is no primary';
+  const { vocabulary } = formatter;
+  const { leader } = vocabulary;
+  if (!vocabulary.hasLeader) return 'there is no leader, so this member proposes it';
+  if (primary === null)
+    return isCrashFault(vocabulary) ? 'there is no leader' : 'no view is active, so there is no primary';
   const name = formatter.nameOf(primary);
-  if (primary === self) return `${name} is the primary and has not proposed it`;
-  if (forwardedAt === null) return `not sent to ${name}, the primary`;
-  return `sent to ${name}, the primary, ${formatDuration(formatter.at - forwardedAt)} ago`;
+  if (primary === self) return `${name} is the ${leader} and has not proposed it`;
+  if (forwardedAt === null) return `not sent to ${name}, the ${leader}`;
+  return `sent to ${name}, the ${leader}, ${formatDuration(formatter.at - forwardedAt)} ago`;
 }
 
 const describeRefusalAge = (refused: BundleFacts['refused'], formatter: Formatter): string =>

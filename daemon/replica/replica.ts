@@ -58,6 +58,7 @@ import { runReads, withStepTiming } from '../loop/read-steps.ts';
 import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../loop/shares.ts';
 import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents } from '../ports.ts';
 import type { Clock } from './clock.ts';
+import { logLineOf } from './event-log.ts';
 import type { EvidenceStore } from './evidence-store.ts';
 import { createFrameInbox, type FrameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
@@ -327,12 +328,6 @@ export class Replica implements PeerEvents {
     this.#transport?.banPeer(from, code, what === 'message');
   }
 
-  /** Returns the event with names for the log, because a member's number is valid for one epoch only. */
-  #withMemberNames(event: Ready['events'][number]) {
-    if (event.type === 'view-entered') return { ...event, primary: this.#memberName(event.primary) };
-    return event.type === 'transferring-leadership' ? { ...event, to: this.#memberName(event.to) } : { ...event };
-  }
-
   /** Reports the results of a turn to subscribers, metrics and the logger. */
   #publishResults(ready: Ready): void {
     for (const admission of ready.admissions) this.#publishAdmission(admission);
@@ -345,9 +340,10 @@ export class Replica implements PeerEvents {
 
     for (const event of ready.events) {
       this.#parts.meter.count('synod_events_total', { type: event.type });
+      if (event.type === 'stepped-down') this.#parts.meter.count('synod_step_downs_total', { reason: event.reason });
       if (event.type === 'transferring-leadership') this.#isTransferring = true;
       if (event.type === 'prepared') this.#phaseMeter.recordPrepared(event.height);
-      else this.#parts.logger.info(this.#withMemberNames(event), event.type);
+      else this.#parts.logger.info(...logLineOf(event, this.document, this.view.self));
       for (const subscriber of this.#subscribers) subscriber.onCoreEvent?.(event);
     }
 

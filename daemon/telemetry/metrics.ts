@@ -10,12 +10,19 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';
 import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
-import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
+import {
+  type ConsensusView,
+  consensusRoles,
+  consensusStates,
+  type Explanation,
+  phases,
+  waitKinds,
+} from '../../protocol/explanation.ts';
 import { isPeerResponsive } from '../inspect/why/diagnosis.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { LoopDelays } from '../process/event-loop-delay.ts';
 import { FastHistogram, LabelledCells, type Labels } from './fast-histogram.ts';
-import { type SeriesShape, seriesTable, slowSeconds } from './series.ts';
+import { consensusGauges, type SeriesShape, seriesTable, slowSeconds } from './series.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -65,13 +72,16 @@ export class Metrics implements Meter {
   readonly #series = new Map<string, Series>();
   readonly #loopDelay = new LoopDelays();
   #replica: ScrapedReplica | null = null;
-  #viewChanges = 0;
+  /** The last values of the core's own counts, by series. */
+  readonly #coreCounts = new Map<string, number>();
 
   constructor() {
     for (const [name, shape] of Object.entries<SeriesShape>(seriesTable)) {
       const scale = internalSeriesName(name, shape) === name ? 1 : 0.001;
       this.#series.set(internalSeriesName(name, shape), { ...this.#createSeries(name, shape), scale });
     }
+
+    this.#removeConsensusGauges();
 
     // The library's own timer for the event loop cannot be switched off. Make it rare, and drop its series.
     collectDefaultMetrics({ register: this.registry, eventLoopMonitoringPrecision: DAY_MS });
@@ -156,7 +166,10 @@ export class Metrics implements Meter {
     this.gauge('synod_quorum', now.quorum);
     this.gauge('synod_view', now.view);
     this.gauge('synod_epoch', now.epoch);
-    this.gauge('synod_is_primary', now.primary === now.self ? 1 : 0);
+    this.gauge(
+      'synod_is_primary',
+      Number((now.consensus === undefined ? now.primary : now.consensus.leader) === now.self),
+    );
     this.gauge('synod_height', now.height);
     this.gauge('synod_stable_height', now.stable);
     this.gauge('synod_highest_seen_height', now.highestSeen);
@@ -184,10 +197,53 @@ export class Metrics implements Meter {
     for (const what of waitKinds)
       this.gauge('synod_waits', now.waits.filter((wait) => wait.what === what).length, { what });
 
-    // The core's count restarts with each epoch.
-    const hasRestarted = now.viewChanges < this.#viewChanges;
-    this.count('synod_view_changes_total', {}, hasRestarted ? now.viewChanges : now.viewChanges - this.#viewChanges);
-    this.#viewChanges = now.viewChanges;
+    this.#followCoreCount('synod_view_changes_total', now.viewChanges);
+    this.#followCoreCount('synod_paxos_collisions_total', now.consensus?.fastRound?.collisions ?? 0);
+
+    this.#removeConsensusGauges();
+    if (now.consensus !== undefined) this.#setConsensusGauges(now.consensus, names);
+  }
+
+  /** Adds the growth of one of the core's counts to a counter. The core's count restarts with each epoch. */
+  #followCoreCount(name: string, count: number): void {
+    const before = this.#coreCounts.get(name) ?? 0;
+    this.count(name, {}, count < before ? count : count - before);
+    this.#coreCounts.set(name, count);
+  }
+
+  /** Labels such as the leader change, and an epoch can change the protocol. So no old value may stay. */
+  #removeConsensusGauges(): void {
+    for (const [name, { labels }] of Object.entries<SeriesShape>(consensusGauges)) {
+      const { metric } = this.#getSeries(name, 'gauge');
+      if (labels === undefined) metric.remove();
+      else metric.reset();
+    }
+  }
+
+  #setConsensusGauges(consensus: ConsensusView, names: readonly string[]): void {
+    const { roles, leader, promised, term, votedFor, lastStepDown, workingSet, fastRound } = consensus;
+    const nameOf = (id: number) => names[id] ?? String(id);
+    for (const role of consensusRoles) this.gauge('synod_consensus_role', Number(roles.includes(role)), { role });
+    for (const state of consensusStates)
+      this.gauge('synod_consensus_state', Number(state === consensus.state), { state });
+    this.gauge('synod_consensus_accepted_height', consensus.accepted);
+    this.gauge('synod_consensus_decided_height', consensus.decided);
+
+    this.gauge('synod_consensus_suspects_leader', Number(consensus.suspectsLeader));
+    if (leader !== null) this.gauge('synod_consensus_leader', 1, { leader: nameOf(leader) });
+    if (lastStepDown !== null)
+      this.gauge('synod_consensus_last_step_down', 1, {
+        leader: nameOf(lastStepDown.leader),
+        reason: lastStepDown.reason,
+      });
+
+    if (term !== undefined) this.gauge('synod_raft_term', term);
+    if (typeof votedFor === 'number') this.gauge('synod_raft_voted_for', 1, { candidate: nameOf(votedFor) });
+
+    if (promised !== undefined) this.gauge('synod_paxos_promised_ballot', promised);
+    if (fastRound !== undefined) this.gauge('synod_paxos_fast_round_open', Number(fastRound.isOpen));
+    if (workingSet !== undefined) this.gauge('synod_paxos_one_disk', Number(workingSet?.members.length === 1));
+    for (const main of workingSet?.members ?? []) this.gauge('synod_paxos_working_set', 1, { main: nameOf(main) });
   }
 
   /** Passes the counts since the last scrape to prom-client. */

@@ -33,7 +33,7 @@ import { encodeCertificate } from '../../protocol/wire/codec.ts';
 import type { NetworkOverview } from '../inspect/reports/feed.ts';
 import { FeedRing } from '../inspect/reports/feed-ring.ts';
 import type { IncidentList, IncidentTracker } from '../inspect/reports/incidents.ts';
-import { blockFeedEntry } from '../inspect/reports/network-overview.ts';
+import { blockFeedEntry, viewFeedEntry } from '../inspect/reports/network-overview.ts';
 import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
 import { serviceCodes } from '../inspect/why/health-types.ts';
@@ -101,6 +101,8 @@ export class Reporter {
   #commits: SelfReport['commits'] = [];
   #header: Bytes | null = null;
   #epoch: number;
+  /** The view of the last entry of the ring. Null after an election or an epoch has begun. */
+  #enteredView: number | null = null;
   #measured: ServiceFigures;
   #timer: NodeJS.Timeout | undefined;
   #readAt = Number.NEGATIVE_INFINITY;
@@ -205,6 +207,7 @@ export class Reporter {
     const now = performance.now();
     this.#recordEpochChange();
     const overview = this.#watch.refreshOverview(this.#pollIntervalMs(now));
+    this.#recordIdleLeader(overview);
     // An observer hears no members, so without their reports it knows nothing.
     if (this.#isMember && (overview.level !== 'well' || this.#watch.overview.isSettling)) this.#keepPollingMembers();
     return overview;
@@ -311,15 +314,31 @@ export class Reporter {
   #onCoreEvent(event: CoreEvent): void {
     this.#recordEpochChange();
     if (event.type === 'checkpoint-installed') this.#sampledBundles.clear();
-    if (event.type === 'view-change-started') this.ring.add({ ...event, type: 'view-change', at: Date.now() });
-    if (event.type !== 'view-entered') return;
-    const primary = this.#parts.replica.document.members[event.primary]?.name ?? '';
-    this.ring.add({ type: 'view', at: Date.now(), view: event.view, primary });
+    if (event.type === 'view-entered')
+      this.#recordView(event.view, this.#parts.replica.document.members[event.primary]?.name ?? '');
+    if (event.type !== 'view-change-started') return;
+    this.#enteredView = null;
+    this.ring.add({ ...event, type: 'view-change', at: Date.now() });
+  }
+
+  /** A Paxos follower has no event for a leader that it knows only from statuses, such as that of an idle chain. */
+  #recordIdleLeader({ members }: NetworkOverview): void {
+    const { own, view = null } = members.find(({ name }) => name === this.#parts.name) ?? {};
+    const leader = own?.consensus?.leader;
+    if (leader && leader === own.primary && view !== null) this.#recordView(view, leader);
+  }
+
+  #recordView(view: number, primary: string): void {
+    if (view === this.#enteredView) return;
+    this.#enteredView = view;
+    this.ring.add(viewFeedEntry(view, primary, this.#parts.replica.document));
   }
 
   #recordEpochChange(): void {
     const { epoch } = this.#parts.replica.document;
-    if (epoch !== this.#epoch) this.ring.add({ type: 'epoch', at: Date.now(), epoch });
+    if (epoch === this.#epoch) return;
+    this.ring.add({ type: 'epoch', at: Date.now(), epoch });
     this.#epoch = epoch;
+    this.#enteredView = null;
   }
 }

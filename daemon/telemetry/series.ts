@@ -17,18 +17,80 @@ export const slowSeconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 
 const bytes = [256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576, 4_194_304, 16_777_216];
 const counts = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096];
 
+/** The state of Paxos and Raft. A node has only the series of its protocol, and an observer has none. */
+export const consensusGauges = {
+  synod_consensus_role: {
+    type: 'gauge',
+    help: 'Paxos and Raft: is 1 for each role that this replica plays now: `proposer`, `acceptor` or `learner`.',
+    labels: ['role'],
+  },
+  synod_consensus_state: {
+    type: 'gauge',
+    help:
+      "Paxos and Raft: is 1 for this replica's state: `leader`, `follower` or `candidate`. Under Basic Paxos the " +
+      'state is `idle`, `preparing` or `proposing`.',
+    labels: ['state'],
+  },
+  synod_consensus_leader: {
+    type: 'gauge',
+    help: 'Paxos and Raft: is 1 for the leader that this replica is or hears. It is absent while there is none.',
+    labels: ['leader'],
+  },
+  synod_consensus_accepted_height: {
+    type: 'gauge',
+    help: "Paxos: the highest slot with an accepted or decided value. Raft: the last index of this replica's log.",
+  },
+  synod_consensus_decided_height: {
+    type: 'gauge',
+    help: 'Paxos: this replica knows that all slots up to here are chosen. Raft: the commit index.',
+  },
+  synod_consensus_suspects_leader: {
+    type: 'gauge',
+    help: 'Paxos and Raft: is 1 while this replica suspects its leader, which may be the replica itself.',
+  },
+  synod_consensus_last_step_down: {
+    type: 'gauge',
+    help: 'Paxos and Raft: is 1 for the last leader that has stopped leading, and the reason that this replica knows.',
+    labels: ['leader', 'reason'],
+  },
+  synod_paxos_promised_ballot: { type: 'gauge', help: 'Paxos: the highest ballot that this acceptor has promised.' },
+  synod_paxos_working_set: {
+    type: 'gauge',
+    help: 'Cheap Paxos: is 1 for each member of the latest working set that this replica has recorded.',
+    labels: ['main'],
+  },
+  synod_paxos_one_disk: {
+    type: 'gauge',
+    help: 'Cheap Paxos: is 1 while the working set has one member, so that acknowledged blocks lie on one disk.',
+  },
+  synod_paxos_fast_round_open: {
+    type: 'gauge',
+    help: 'Fast Paxos: is 1 while the fast round is open, and 0 while only the leader proposes.',
+  },
+  synod_raft_term: { type: 'gauge', help: "Raft: this replica's current term." },
+  synod_raft_voted_for: {
+    type: 'gauge',
+    help: "Raft: is 1 for the candidate that has this replica's vote in the current term. It is absent without a vote.",
+    labels: ['candidate'],
+  },
+} as const satisfies Readonly<Record<string, SeriesShape>>;
+
 /** Every series but prom-client's own about the process (process_*, nodejs_*). */
 export const seriesTable = {
   // Read from explain() at each scrape.
-  synod_view: { type: 'gauge', help: 'The view that this replica is in. It rises with each view change.' },
+  synod_view: {
+    type: 'gauge',
+    help: 'The view that this replica is in. It rises with each view change. For Paxos and Raft, see synod_paxos_promised_ballot and synod_raft_term.',
+  },
   synod_epoch: {
     type: 'gauge',
     help: 'The epoch that this replica is in. It rises with each epoch change.',
   },
   synod_is_primary: {
     type: 'gauge',
-    help: 'Is 1 if this replica is the primary (leader) of its view, and 0 otherwise.',
+    help: 'Is 1 if this replica is the primary (leader) of its view, and 0 otherwise. Basic Paxos has no leader.',
   },
+  ...consensusGauges,
   synod_height: {
     type: 'gauge',
     help: 'The height of the last block that this replica has decided. It stands still on a chain without users.',
@@ -140,7 +202,16 @@ export const seriesTable = {
     type: 'counter',
     help:
       'Counts the view changes that this replica has begun, except those that move the primary nearer to the ' +
-      'users.',
+      'users. Under Paxos and Raft, it counts the ballots or elections that this replica has begun.',
+  },
+  synod_step_downs_total: {
+    type: 'counter',
+    help: 'Paxos and Raft: counts how often this replica has stopped leading, by reason.',
+    labels: ['reason'],
+  },
+  synod_paxos_collisions_total: {
+    type: 'counter',
+    help: 'Fast Paxos: counts the slots in which values have collided, and which this replica has settled as the leader.',
   },
   synod_primary_late_seconds: {
     type: 'gauge',

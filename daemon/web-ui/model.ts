@@ -35,6 +35,8 @@ export interface SeatView {
 export interface ViewSpan {
   readonly at: number;
   readonly view: number;
+  /** Under Raft, the term that the view encodes. */
+  readonly term?: number | undefined;
   readonly primary: number | null;
 }
 

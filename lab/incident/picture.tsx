@@ -8,6 +8,7 @@
 import { isBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
 import { replicaColour } from '../../daemon/web-ui/format.ts';
 import '../course/page/playground.css';
+import { formatPhase, isCrashFault, type Vocabulary } from '../../daemon/inspect/why/vocabulary.ts';
 import { useWidth } from '../../daemon/web-ui/views/time-axis.tsx';
 import { Ring } from '../course/page/ring.tsx';
 import { along, type Point, positionsOf } from '../course/play/circle.ts';
@@ -27,7 +28,16 @@ const pointsOf = (count: number, width: number) =>
   });
 
 /** `names` determines the colours. */
-export function Picture({ moment, names, isPbft }: { moment: Moment; names: readonly string[]; isPbft: boolean }) {
+export function Picture({
+  moment,
+  names,
+  vocabulary,
+}: {
+  moment: Moment;
+  names: readonly string[];
+  vocabulary: Vocabulary;
+}) {
+  const isPbft = !isCrashFault(vocabulary);
   const { seats, frame, frames, member } = moment;
   const [ref, pixels] = useWidth();
   const width = Math.max(pixels, seats.length > 4 ? 520 : 340);
@@ -62,8 +72,8 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
           const prepares = block?.prepares ?? [];
           const commits = block?.commits ?? [];
           const votes = isPbft ? `prepares ${prepares.length}, commits ${commits.length}` : `votes ${commits.length}`;
-          const phase = own ? `${own.explanation.phase}`.replace('-', ' ') : 'not recorded';
-          const leads = own?.explanation.primary === id && !isBetweenViews(own.explanation);
+          const phase = own ? formatPhase(`${own.explanation.phase}`, vocabulary).replace('-', ' ') : 'not recorded';
+          const leads = vocabulary.hasLeader && own?.explanation.primary === id && !isBetweenViews(own.explanation);
           const y = points[id]![1] < HEIGHT / 2 ? -74 : 68;
           return (
             <g
@@ -80,7 +90,7 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
                 {own ? `${(block ? own.next : own.explanation).height}` : '?'}
               </text>
               <text class="name" y={y}>
-                {leads ? `${name} · primary` : name}
+                {leads ? `${name} · ${vocabulary.leader}` : name}
               </text>
               <text class="soft" y={y + 16}>
                 {block ? votes : phase}

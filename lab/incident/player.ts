@@ -226,7 +226,10 @@ function frameOf(
   return {
     name: formatStepName(name),
     inputs: linesOf(inputs.map((input) => describeInput(input, formatter.nameOf))),
-    effects: ready === null ? [`the core throws: ${threw}`] : linesOf(describeEffects(ready, formatter.nameOf)),
+    effects:
+      ready === null
+        ? [`the core throws: ${threw}`]
+        : linesOf(describeEffects(ready, formatter.nameOf, formatter.vocabulary)),
     received: messages.slice(0, LINES_MAX).map(({ sender, message }) => ({ from: sender, kind: message.kind })),
     explanation,
     next,

@@ -16,6 +16,7 @@ import {
   isPeerResponsive,
   isStoppedByLowDisks,
 } from '../../daemon/inspect/why/diagnosis.ts';
+import { vocabularyOfExplanation } from '../../daemon/inspect/why/vocabulary.ts';
 import { createFormatter, describeCause } from '../../daemon/inspect/why/words.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../../daemon/web-ui/model.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
@@ -181,7 +182,8 @@ export class Survey {
     // Between views, this is the view that the replica waits for.
     const view = wait?.what === 'leader' ? explanation.view + 1 : (wait ?? explanation).view;
     const last = this.views.items.at(-1);
-    if (last?.view !== view || last.primary !== primary) this.views.add({ at, view, primary });
+    if (last?.view !== view || last.primary !== primary)
+      this.views.add({ at, view, primary, ...termOf(view, explanation) });
 
     const heard = heardBy(explanation);
     for (const peer of this.#heard) if (!heard.includes(peer)) this.losses.add({ at, peer });
@@ -222,4 +224,9 @@ function isQuiet({ inputs, ready }: ReplayedStep): boolean {
     ready.send.every(({ message }) => message.kind === 'status') &&
     [ready.events, ready.pledges, ready.resend, ready.deliver, ready.refusals].every(({ length }) => length === 0)
   );
+}
+
+function termOf(view: number, explanation: Explanation): Pick<ViewSpan, 'term'> {
+  const { period, numberOf } = vocabularyOfExplanation(explanation);
+  return period === 'term' ? { term: numberOf(view) } : {};
 }

@@ -7,11 +7,11 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { formatDuration, joinNames, toSentence } from '../../daemon/web-ui/format.ts';
+import { type Vocabulary, vocabularyOfEpoch } from '../../daemon/inspect/why/vocabulary.ts';
+import { capitalize, formatDuration, joinNames, toSentence } from '../../daemon/web-ui/format.ts';
 import { Headline } from '../../daemon/web-ui/views/headline.tsx';
 import { MemberLabel, Seats } from '../../daemon/web-ui/views/seats.tsx';
 import { TimeAxis } from '../../daemon/web-ui/views/time-axis.tsx';
-import { isByzantine } from '../../protocol/base/modes.ts';
 import { paced } from './browser.ts';
 import { type FileProblem, problemOf, type Track } from './load.ts';
 import { endOf, overviewOf, type TroubleSpan } from './overview.ts';
@@ -42,21 +42,18 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   if (moment === null) return <progress aria-label="Replaying to this moment" value={share ?? 0} />;
   const { frame, healthStatus } = moment;
   const seats = moment.seats.map((seat) => ({ ...seat, id: names.indexOf(seat.name) }));
+  const vocabulary = vocabularyOfEpoch(tracks[moment.position.track]!.origin.document);
   return (
     <>
       <div class="incident-health">
         <Headline {...healthStatus} />
         <Seats seats={seats} quorum={frame.explanation.quorum} />
       </div>
-      <Controls navigation={navigation} moment={moment} share={share} />
+      <Controls navigation={navigation} moment={moment} share={share} vocabulary={vocabulary} />
       <div class="incident-pair">
         {seats.length <= DRAWN_MAX && (
           <div class="sheet playground incident-picture">
-            <Picture
-              moment={moment}
-              names={names}
-              isPbft={isByzantine(tracks[moment.position.track]!.origin.document.protocol)}
-            />
+            <Picture moment={moment} names={names} vocabulary={vocabulary} />
           </div>
         )}
         <section
@@ -71,7 +68,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
           <Lines title="Inputs" lines={frame.inputs} empty="time passed" />
           <Lines title="Results" lines={frame.effects} empty="nothing to send or write" />
         </section>
-        <Replicas moment={moment} who={who} />
+        <Replicas moment={moment} who={who} vocabulary={vocabulary} />
       </div>
       <div class="incident-pair">
         <Troubles {...navigation} />
@@ -120,7 +117,17 @@ function useNavigation(tracks: readonly Track[]) {
 type Navigation = ReturnType<typeof useNavigation>;
 type Naming = (name: string) => ComponentChildren;
 
-function Controls({ navigation, moment, share }: { navigation: Navigation; moment: Moment; share: number | null }) {
+function Controls({
+  navigation,
+  moment,
+  share,
+  vocabulary,
+}: {
+  navigation: Navigation;
+  moment: Moment;
+  share: number | null;
+  vocabulary: Vocabulary;
+}) {
   const { player, position, names, timeline, outage, zoom, go, seek, jump } = navigation;
   const { from, to, at, sought, left, right, span } = navigation;
   const [skipQuiet, setSkipQuiet] = useState(true);
@@ -153,6 +160,7 @@ function Controls({ navigation, moment, share }: { navigation: Navigation; momen
       <TimeAxis
         timeline={timeline}
         names={names}
+        vocabulary={vocabulary}
         from={left}
         to={right}
         now={to}
@@ -172,7 +180,15 @@ function Controls({ navigation, moment, share }: { navigation: Navigation; momen
   );
 }
 
-function Replicas({ moment: { seats, frames }, who }: { moment: Moment; who: Naming }) {
+function Replicas({
+  moment: { seats, frames },
+  who,
+  vocabulary,
+}: {
+  moment: Moment;
+  who: Naming;
+  vocabulary: Vocabulary;
+}) {
   return (
     <section class="sheet incident-replicas" aria-label="Replicas">
       <h2>Each replica at this moment</h2>
@@ -180,7 +196,7 @@ function Replicas({ moment: { seats, frames }, who }: { moment: Moment; who: Nam
         <thead>
           <tr>
             <th>Replica</th>
-            <th>View</th>
+            <th>{capitalize(vocabulary.period)}</th>
             <th>Height</th>
             <th>Mempool</th>
             <th>Why</th>
@@ -198,7 +214,7 @@ function Replicas({ moment: { seats, frames }, who }: { moment: Moment; who: Nam
                   </td>
                 ) : (
                   <>
-                    <td>{`${own.explanation.view}`}</td>
+                    <td>{`${own.explanation.consensus?.term ?? own.explanation.consensus?.promised ?? own.explanation.view}`}</td>
                     <td>{`${own.explanation.height}`}</td>
                     <td>{`${own.explanation.mempool.bundles}`}</td>
                     <td>{toSentence(own.why)}</td>

@@ -165,7 +165,7 @@ t.test('an unanswered election: reports the candidate, its votes, and the missin
     const { words, causes, action } = own(cluster, 1);
     const votes = protocol === 'raft' ? 'votes' : 'promises';
     const pattern = new RegExp(
-      `^no leader is elected: node-1 is a candidate in view \\d+ and has 1 of 3 ${votes} for \\d+ ms, 2 are needed; node-2 answers and has not (promised|voted)$`,
+      `^no leader is elected: node-1 is a candidate in (ballot|term) \\d+ and has 1 of 3 ${votes} for \\d+ ms, 2 are needed; node-2 answers and has not (promised|voted)$`,
     );
     t.match(words[0], pattern);
     t.strictSame(codesOf(causes), ['view-change 2', 'member-away 0'], protocol);

@@ -18,6 +18,7 @@ import type { Action, Cause, CauseCode } from '../../daemon/inspect/why/causes.t
 import { actionForCause, diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../daemon/inspect/why/network.ts';
 import type { Report } from '../../daemon/inspect/why/schema.ts';
+import { PBFT_VOCABULARY } from '../../daemon/inspect/why/vocabulary.ts';
 import {
   createFormatter,
   describeAction,
@@ -49,7 +50,12 @@ const ids = (...numbers: number[]): ReplicaId[] => numbers.map(asReplicaId);
 const names = ['north', 'south', 'east', 'west'];
 const at = asMillis(1_000_000);
 const ago = (ms: number) => asMillis(at - ms);
-const formatter: Formatter = { at, nameOf: (id) => names[id]!, heardAt: (id) => (id === 3 ? null : ago(1_500 * id)) };
+const formatter: Formatter = {
+  at,
+  vocabulary: PBFT_VOCABULARY,
+  nameOf: (id) => names[id]!,
+  heardAt: (id) => (id === 3 ? null : ago(1_500 * id)),
+};
 const calm = (self = 0): Explanation => fx.calm(asReplicaId(self), at);
 const report = (change: Partial<Explanation> = {}, more: Partial<Report> = {}): Report => ({
   explanation: { ...calm(), ...change },
@@ -164,7 +170,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
         'noted',
         [1],
         1,
-        'nothing new is ordered before the working set of view 6 is noted by all its members, and by 3 of 4 replicas for 1.5 s: 1 has done so; south answers and has not noted it',
+        'nothing new is ordered before the working set of ballot 6 is noted by all its members, and by 3 of 4 replicas for 1.5 s: 1 has done so; south answers and has not noted it',
       ],
     ] as const
   ).map(([stage, who, have, words]): [Cause, string] => [
@@ -301,6 +307,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
       lateMsMax: 1_000,
     },
     'north, the primary of view 4, lets bundles wait too long: it was late for 600 ms, and at 1.0 s it is suspected',
+  ],
+  [
+    { code: 'leader-suspected', who: ids(0), since: null, view: asView(4), from: ids(0, 2), need: 3, stage: 'stuck' },
+    'north, the leader of view 4, is suspected by east and itself, because work waits too long; no block is decided, and it steps down if 3 other members suspect it',
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'disk', ms: 4_000 },
@@ -452,6 +462,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'checkpoint-missing': 'look',
     'primary-silent': 'wait',
     'primary-slow': 'wait',
+    'leader-suspected': 'look',
     stalled: 'disk',
     'member-away': 'start',
     throttled: 'look',

@@ -12,6 +12,7 @@ import {
 
 const overview = {
   at: 9000,
+  chain: { protocol: 'pbft' },
   epoch: 1,
   view: 3,
   primary: 'b',
@@ -81,4 +82,10 @@ t.test('after an epoch, the timeline names the view of the headline', async (t) 
     { at: 1, view: 9, primary: 0 },
     { at: 5, view: 3, primary: 1 },
   ]);
+});
+
+t.test('[WHY-29] under Raft, a view that is older than all entries gets its term', async (t) => {
+  const ofRaft = { ...overview, chain: { ...overview.chain, protocol: 'raft' } };
+  const history = applyFeedUpdate(null, { first: true, overview: ofRaft, entries: [] });
+  t.strictSame(timelineOf(history).timeline.views, [{ at: 9000, view: 3, primary: 1, term: 1 }]);
 });

@@ -13,6 +13,7 @@ import type { Receipt } from '../../../client/index.ts';
 import { fetchBounded } from '../../../client/net/fetch-bounded.ts';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { formatView, type Vocabulary } from '../../../daemon/inspect/why/vocabulary.ts';
 import { NO_DEBUGGER } from '../../../daemon/process/debugger.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
 import { blockHash } from '../../../protocol/chain/block.ts';
@@ -66,14 +67,15 @@ export function checkMerkleRoot({ transactions }: Follower, block: BitcoinBlock)
   };
 }
 
-export function checkViewChange({ replica, oldView, viewChange }: Crash): Check {
+export function checkViewChange({ replica, oldView, viewChange }: Crash, vocabulary: Vocabulary): Check {
+  const before = formatView(oldView, vocabulary);
   return {
-    name: 'the network went on under another primary',
+    name: `the network went on under another ${vocabulary.leader}`,
     passed: viewChange !== null && viewChange.view > oldView && viewChange.primary !== replica,
     detail:
       viewChange === null
-        ? `no replica left view ${oldView}`
-        : `view ${oldView} under ${replica}, then view ${viewChange.view} under ${viewChange.primary}`,
+        ? `no replica left ${before}`
+        : `${before} under ${replica}, then ${formatView(viewChange.view, vocabulary)} under ${viewChange.primary}`,
   };
 }
 

@@ -8,6 +8,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BundleReceipt, Client } from '../../../client/index.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
+import { formatView, vocabularyOfEpoch } from '../../../daemon/inspect/why/vocabulary.ts';
 import { deferred } from '../../../daemon/shared/deferred.ts';
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import { withTimeout } from '../../shared/clients.ts';
@@ -123,6 +124,7 @@ export async function crashPrimary(
   if (lead === null) throw new CommandError({ code: 'no-primary', sentence: 'no replica reports a primary' });
 
   const { primary: replica, view: oldView } = lead;
+  const vocabulary = vocabularyOfEpoch(genesis.initial);
   const committedThen = progress.committed;
   const pid = cluster.pidOf(replica);
   const heightThen = watch.statusOf(replica)?.height ?? 0;
@@ -130,7 +132,7 @@ export async function crashPrimary(
   await cluster.kill(replica);
   progress.killed.resolve();
   display.printTimed(
-    `${red(bold(`SIGKILL ${replica}`))} (pid ${pid})${hasLeader(genesis.initial) ? `, the primary of view ${oldView}` : ''}, with ${committedThen} transactions committed`,
+    `${red(bold(`SIGKILL ${replica}`))} (pid ${pid})${hasLeader(genesis.initial) ? `, the ${vocabulary.leader} of ${formatView(oldView, vocabulary)}` : ''}, with ${committedThen} transactions committed`,
   );
 
   const findViewChangeEvent = () =>

@@ -19,6 +19,7 @@ import { readFileSync } from 'node:fs';
 import { type Client, connect } from '../../../client/index.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { formatPhase, formatView, vocabularyOfEpoch } from '../../../daemon/inspect/why/vocabulary.ts';
 import { projectPath } from '../../../daemon/process/project-files.ts';
 import { deferred } from '../../../daemon/shared/deferred.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsOf } from '../../../protocol/base/modes.ts';
@@ -199,7 +200,9 @@ async function runScenario(
     const checks: readonly Check[] = [
       checkReceipts(progress.receipts, bundles),
       checkMerkleRoot(follower, block),
-      hasLeader(genesis.initial) ? checkViewChange(crash) : checkProgressDuringCrash(crash, progress.receipts),
+      hasLeader(genesis.initial)
+        ? checkViewChange(crash, vocabularyOfEpoch(genesis.initial))
+        : checkProgressDuringCrash(crash, progress.receipts),
       checkCatchUp(crash),
       await checkChains(stage),
       ...(trial === undefined ? [] : await checkReceiptOffline(trial, stage)),
@@ -218,6 +221,9 @@ const printedEventTypes = new Set(['view-change-started', 'view-entered', 'catch
 
 function printEvent(display: Display, { replica, type, entry }: LoggedEvent): void {
   if (!printedEventTypes.has(type)) return;
+  // Under Paxos and Raft, the message is a sentence in the protocol's words.
+  if (entry.msg !== type) return display.printTimed(`${display.palette.cyan(replica)} says: ${String(entry.msg)}`);
+
   const fields = ['view', 'reason', 'primary', 'from', 'to', 'height']
     .filter((name) => entry[name] !== undefined)
     .map((name) => `${name} ${String(entry[name])}`);
@@ -225,28 +231,33 @@ function printEvent(display: Display, { replica, type, entry }: LoggedEvent): vo
 }
 
 function renderPanel({ network, watch, cluster }: Stage, { palette }: Display, progress: DemoProgress, total: number) {
+  const vocabulary = vocabularyOfEpoch(network.genesis.initial);
+  const { hasLeader: isLed, leader, period } = vocabulary;
+  const describeView = (view: number | undefined) =>
+    view === undefined ? `${period} -` : formatView(view, vocabulary);
   const lead = watch.currentPrimary();
   const rows = formatTable(
     network.replicas.map(({ name }) => {
       const status = watch.statusOf(name);
       const pid = cluster.pidOf(name);
       const phase = pid === undefined ? 'killed' : (status?.phase ?? 'starting');
-      const role = status !== null && status.primary.name === name && status.phase !== 'view-change' ? 'primary' : '';
+      const leads = isLed && status !== null && status.primary.name === name && status.phase !== 'view-change';
       return [
         ` ${name}`,
-        `view ${status?.view ?? '-'}`,
-        role,
-        phase,
+        isLed ? describeView(status?.view) : '',
+        leads ? leader : '',
+        formatPhase(phase, vocabulary),
         `height ${status?.height ?? '-'}`,
         `pid ${pid ?? '-'}`,
       ];
     }),
   ).map((row) => {
     if (row.includes('killed')) return palette.red(row);
-    return row.includes('primary') ? palette.bold(row) : row;
+    return row.includes(leader) ? palette.bold(row) : row;
   });
 
-  const where = `height ${watch.highestHeight()}, view ${lead?.view ?? '-'} under ${lead?.primary ?? 'nobody'}`;
+  const leadership = isLed ? `, ${describeView(lead?.view)} under ${lead?.primary ?? 'nobody'}` : '';
+  const where = `height ${watch.highestHeight()}${leadership}`;
   return {
     rows,
     progress: `${palette.green(formatProgressBar(progress.committed / total, barWidth))} ${formatThousands(progress.committed)} of ${formatThousands(total)} transactions, ${where}`,

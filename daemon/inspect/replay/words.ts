@@ -9,6 +9,7 @@ import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import type { Audience, CoreEvent, Input, Ready } from '../../../protocol/core.ts';
 import { describeMessage, shortHash } from '../../../protocol/wire/describe.ts';
+import { formatView, isCrashFault, PBFT_VOCABULARY, type Vocabulary } from '../why/vocabulary.ts';
 
 export type NameOf = (replica: ReplicaId) => string;
 
@@ -83,7 +84,7 @@ function describeFields(name: string, value: object): string {
 }
 
 /** Describes the effects in the order in which a caller must perform them. */
-export function describeEffects(ready: Ready, nameOf: NameOf): Description[] {
+export function describeEffects(ready: Ready, nameOf: NameOf, vocabulary = PBFT_VOCABULARY): Description[] {
   const describeAudience = (whom: Audience) =>
     whom === 'all' ? 'to all' : `to ${(typeof whom === 'number' ? [whom] : whom).map(nameOf).join(', ')}`;
   const descriptions: Description[] = [];
@@ -103,7 +104,7 @@ export function describeEffects(ready: Ready, nameOf: NameOf): Description[] {
       words: `evidence against ${nameOf(culprit)}: ${describeMessage(first.message)} and ${describeMessage(second.message)}`,
     });
   for (const event of ready.events)
-    descriptions.push({ what: 'event', event: event.type, words: describeEvent(event, nameOf) });
+    descriptions.push({ what: 'event', event: event.type, words: describeEvent(event, nameOf, vocabulary) });
 
   for (const { block } of ready.deliver) {
     const { height, transactionCount } = block.header;
@@ -154,12 +155,15 @@ function describeRecords(records: readonly LogRecord[]): string {
   return [...counts].map(([type, count]) => (count === 1 ? type : `${count} ${type}`)).join(', ');
 }
 
-function describeEvent(event: CoreEvent, nameOf: NameOf): string {
+function describeEvent(event: CoreEvent, nameOf: NameOf, vocabulary: Vocabulary): string {
   switch (event.type) {
     case 'view-change-started':
-      return `asks for view ${event.view}: ${printable(event.reason)}`;
+      // Under Raft too, this event has the plain term.
+      return `${isCrashFault(vocabulary) ? 'is a candidate in' : 'asks for'} ${vocabulary.period} ${event.view}: ${printable(event.reason)}`;
     case 'view-entered':
-      return `enters view ${event.view} under ${nameOf(event.primary)}`;
+      return `enters ${formatView(event.view, vocabulary)} under ${nameOf(event.primary)}`;
+    case 'stepped-down':
+      return `stops leading ${formatView(event.view, vocabulary)}: ${event.reason}`;
     case 'transferring-leadership':
       return `transfers leadership to ${nameOf(event.to)}`;
     case 'prepared':

@@ -8,6 +8,7 @@
 import { z } from 'zod';
 import type { JsonOf } from '../../../protocol/base/types.ts';
 import { actionCodes } from '../why/causes.ts';
+import { namedConsensusSchema } from '../why/consensus.ts';
 import { serviceCodes } from '../why/health-types.ts';
 import { networkStates } from '../why/network.ts';
 import { codeSchema } from '../why/schema.ts';
@@ -17,6 +18,9 @@ const int = z.int();
 const text = z.string();
 const texts = z.array(text);
 const at = int.describe("Milliseconds since 1970, by the sender's clock.");
+
+export const VIEW_DESCRIPTION =
+  "Under Paxos a ballot, but 0 under Basic Paxos. Under Raft term * members + the leader's number. See `consensus`.";
 
 export const findingSchema = z.object({ code: text, who: texts, words: text });
 const findings = z.array(findingSchema);
@@ -76,6 +80,7 @@ const member = z
         lowest: int.optional().describe('The oldest block that the member keeps. Above its height if it has none.'),
         ...storageFields,
         app: app.optional(),
+        consensus: namedConsensusSchema(text).optional(),
       })
       .nullable()
       .describe("From the member's own report."),
@@ -91,9 +96,14 @@ const member = z
       .optional()
       .describe("From the member's own report, under PBFT."),
     view: int.nullable(),
+    isAuxiliary: z.boolean().optional().describe('True for an auxiliary of Cheap Paxos, whose height stands still.'),
     height: int.nullable(),
     hash: text.nullable(),
     behindMs: int.nullable().describe('For how long a higher block has been known. 0 at the head.'),
+    behindBlocks: int
+      .nullable()
+      .optional()
+      .describe('Under Paxos and Raft: the decided blocks that the member lacks. 0 while it keeps up with the others.'),
     heardMsAgo: int.nullable(),
     votes: z.object({ heard: int, of: int }).nullable().describe('Votes arrived for `heard` of `of` sampled blocks.'),
     version: text.nullable(),
@@ -134,13 +144,13 @@ export const networkOverviewSchema = z.object({
   mayFail: int,
   members: z.array(member).describe('In the order of their ids.'),
   epoch: int,
-  view: int,
-  primary: text.nullable().describe('Null between views.'),
+  view: int.describe(VIEW_DESCRIPTION),
+  primary: text.nullable().describe('Null between views. It means nothing under Basic Paxos, which has no leader.'),
   head: z.object({ height: int, hash: text }),
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the mempool.'),
   accusations: findings.describe('Codes: proven-faulty, accused, false-report, disputed-report, fork.'),
   warnings: findings.describe(
-    'Early warnings. Codes: disk, clock, versions, keys, proofs-swell, own-changes-limit, address-invalid.',
+    'Early warnings. Codes: disk, clock, versions, keys, one-disk, proofs-swell, own-changes-limit, address-invalid.',
   ),
   changes: z.array(change),
 });
@@ -149,7 +159,7 @@ const entry = z.discriminatedUnion('type', [
   z.object({ type: z.literal('block'), at, height: int, hash: text, proposer: text, transactions: int }),
   z.object({ type: z.literal('commit'), at, height: int, ms: int.describe('From submission of a sampled bundle.') }),
   z.object({ type: z.literal('view-change'), at, view: int, reason: text }),
-  z.object({ type: z.literal('view'), at, view: int, primary: text }),
+  z.object({ type: z.literal('view'), at, view: int, primary: text, term: int.optional().describe('Under Raft.') }),
   z.object({ type: z.literal('epoch'), at, epoch: int }),
 ]);
 

@@ -8,7 +8,7 @@
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { quorumsOf } from '../../../protocol/base/modes.ts';
+import { isAuxiliary, isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import { SeenSignatures, verifyCached } from '../../../protocol/base/signature-cache.ts';
 import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import type { BlockHeader } from '../../../protocol/chain/block.ts';
@@ -25,11 +25,14 @@ import {
   signaturesNeeded,
 } from '../../../protocol/verify/verify.ts';
 import { describeChange } from '../change.ts';
+import { consensusToJson } from '../why/consensus.ts';
 import { describeDamage } from '../why/damage.ts';
 import { diagnose, isBetweenViews, isPeerResponsive } from '../why/diagnosis.ts';
 import type { FailureMargin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
-import { createFormatter, formatDuration, pluralize, replicaHeadline } from '../why/words.ts';
+import { vocabularyOfEpoch } from '../why/vocabulary.ts';
+import { createFormatter, formatDuration, joinNames, pluralize, replicaHeadline } from '../why/words.ts';
+import { latestWorkingSetOf } from './consensus-table.ts';
 import type { ChangeUnderWay, FeedEntry, Finding, MemberStatus } from './feed.ts';
 import type { FeedRing } from './feed-ring.ts';
 import { loneOperatorWarnings } from './lone-operators.ts';
@@ -99,6 +102,11 @@ export const blockFeedEntry = (header: BlockHeader, hash: string, { members }: E
   transactions: header.transactionCount,
 });
 
+export function viewFeedEntry(view: number, primary: string, document: EpochDocument): FeedEntry {
+  const { period, numberOf } = vocabularyOfEpoch(document);
+  return { type: 'view', at: Date.now(), view, primary, ...(period === 'term' && { term: numberOf(view) }) };
+}
+
 /** Returns null unless the change would end this epoch. Only valid signatures count. */
 export function summarizePendingChange(
   from: ChangeUnderWay['from'],
@@ -146,21 +154,26 @@ function memberStatusOf({ id, name, publicKey }: Member, input: OverviewInput): 
   const first = epochs.documents.find(({ members }) =>
     members.some((each) => each.name === name && equalBytes(each.publicKey, publicKey)),
   );
-  const names = document.members.map((member) => member.name);
   const stateUnlessFaulty = margin.voting.includes(id) ? 'voting' : presence;
   const behindMsAt = (height: number) => (height >= head.height ? 0 : ring.behindMs(height, Date.now()));
+  const keepsLog = !isAuxiliary(document.protocol, document.members.length, id);
+  const hasPosition = position !== undefined && keepsLog;
 
   return {
     name,
     publicKey: toHex(publicKey),
     keyEpoch: (first ?? document).epoch,
     state: faulty.includes(id) ? 'faulty' : stateUnlessFaulty,
-    ...(own ? selfReportedStatus(own, names) : { words: null, own: null, hears: null }),
+    ...(own ? selfReportedStatus(own, document) : { words: null, own: null, hears: null }),
     problem: own ? null : input.problemOf(name),
     view: position?.view ?? null,
     height: position?.height ?? null,
     hash: own ? toHex(own.explanation.hash) : null,
-    behindMs: position ? behindMsAt(position.height) : null,
+    ...(!keepsLog && { isAuxiliary: true }),
+    behindMs: hasPosition ? behindMsAt(position.height) : null,
+    ...(!isByzantine(document.protocol) && {
+      behindBlocks: hasPosition ? countMissingBlocks(position.height, own, reports) : null,
+    }),
     heardMsAgo: own ? 0 : (median(views, ({ msAgo }) => msAgo)?.msAgo ?? null),
     votes: votes ? { heard: votes.heard, of: votes.of } : null,
     version: own?.version ?? null,
@@ -170,10 +183,28 @@ function memberStatusOf({ id, name, publicKey }: Member, input: OverviewInput): 
   };
 }
 
+/** A member that has decided a block within this time may seem behind only because its report is older than others. */
+const KEEPING_UP_MS = 1_000;
+
+/** [WHY-29] Returns how many blocks a member lacks, or 0 if it keeps up. `own` is its report, if it gave one. */
+function countMissingBlocks(height: number, own: SelfReport | undefined, reports: readonly SelfReport[]): number {
+  // The member with the highest block may give no report.
+  const heights = reports.flatMap(({ explanation }) => [explanation.height, explanation.highestSeen]);
+  const missing = Math.max(height, ...heights) - height;
+  if (own === undefined) return missing;
+
+  const { phase, highestSeen, window, consensus } = own.explanation;
+  const knowsOfGap = phase === 'catching-up' || highestSeen > height + window;
+  // Release 0.5 does not report the time of its last decision.
+  const standsStill = consensus === undefined ? !diagnose(own).ready : consensus.decidedMsAgo > KEEPING_UP_MS;
+  return knowsOfGap || standsStill ? missing : 0;
+}
+
 function selfReportedStatus(
   report: SelfReport,
-  names: readonly string[],
+  { members, protocol }: EpochDocument,
 ): Pick<MemberStatus, 'words' | 'own' | 'hears' | 'distance'> {
+  const names = members.map(({ name }) => name);
   const { explanation, gaps = [], state, app: trouble } = report;
   const isWorking = (!trouble || trouble.stage === 'starting') && state?.differsAt === undefined;
   const { code, settled, proved = 0 } = state ?? {};
@@ -182,9 +213,9 @@ function selfReportedStatus(
   const culprit = trouble?.failing?.transaction;
   const app = settled === undefined ? {} : { app: { code, settled, proved, differs, isWorking, pauseReason, culprit } };
 
-  const { primary, phase, stable, mempool, peers, distance } = explanation;
+  const { primary, phase, stable, mempool, peers, distance, consensus } = explanation;
   const diagnosis = diagnose(report);
-  const formatter = createFormatter(explanation, names);
+  const formatter = createFormatter(explanation, names, protocol);
   return {
     words: replicaHeadline(diagnosis, explanation, formatter, report.service),
     own: {
@@ -198,6 +229,7 @@ function selfReportedStatus(
       sealingBacklog: report.sealingBacklog,
       diskDaysToFull: report.disk?.daysToFull ?? null,
       ...app,
+      ...(consensus && { consensus: consensusToJson(consensus, names.length, formatter.nameOf) }),
     },
     hears: peers.filter((peer) => isPeerResponsive(explanation, peer)).map(({ replica }) => formatter.nameOf(replica)),
     ...(distance && {
@@ -233,6 +265,18 @@ function* listWarnings(statuses: readonly MemberStatus[], { reports, document }:
         who: [name],
         words: `the clock of ${name} is ${formatDuration(off)} off, and the limit is ${formatDuration(allowed)}`,
       };
+  }
+
+  // [WHY-29] A working set acknowledges a block when all its members have it.
+  const working = latestWorkingSetOf(statuses.map(({ own }) => own?.consensus))?.members ?? [];
+  if (working.length === 1) {
+    const others = statuses.filter(({ name, isAuxiliary }) => !isAuxiliary && name !== working[0]);
+    const mains = joinNames(
+      others.map(({ name }) => name),
+      'or',
+    );
+    const words = `acknowledged blocks lie on one disk: the working set is ${working[0]} alone; if that disk is lost before ${mains} is back in the set, they are lost too`;
+    yield { code: 'one-disk', who: [...working], words };
   }
 
   // [EPO-40] This warning follows from the epoch, so no report can cause or hide it.

@@ -26,12 +26,13 @@
 //   self-report.ts  the report of one member
 //   feed.ts         the schemas of an overview and of the event feed
 //   feed-ring.ts    the newest entries of that feed
+//   consensus-table.ts  the members of a Paxos or Raft network, in the protocol's words
 //   incidents.ts    the incidents of the last days
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
-import { quorumsOf } from '../../../protocol/base/modes.ts';
+import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
@@ -49,7 +50,7 @@ import type { Finding, NetworkOverview } from './feed.ts';
 import { FeedRing } from './feed-ring.ts';
 import { HeadlineDebouncer } from './headline-debouncer.ts';
 import { HealthChecker } from './health-checker.ts';
-import { blockFeedEntry, buildOverviewFacts } from './network-overview.ts';
+import { blockFeedEntry, buildOverviewFacts, viewFeedEntry } from './network-overview.ts';
 import { assessHealthAtObserver } from './own-observer.ts';
 import type { SelfReport } from './self-report.ts';
 
@@ -114,12 +115,13 @@ export class OverviewBuilder {
       }),
     );
     const ageMs = Math.max(0, ...[...answers.values()].map((answer) => (answer.report && answer.ageMs) || 0));
-    const { reports, findings } = this.#healthChecker.checkHealth(
+    const { reports: credible, findings } = this.#healthChecker.checkHealth(
       all,
       now,
       ageMs,
       memberIdsWhere(document.members, answers, isDown),
     );
+    const reports = isByzantine(document.protocol) ? credible.map(withoutConsensusState) : credible;
     const liars = document.members.flatMap(({ id, name }) =>
       findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
     );
@@ -237,7 +239,7 @@ export class OverviewBuilder {
       this.ring.add(
         primary === null
           ? { type: 'view-change', at, view, reason: causes[0]?.words ?? '' }
-          : { type: 'view', at, view, primary },
+          : viewFeedEntry(view, primary, document),
       );
 
     if (last !== null && head.height > last.head.height) {
@@ -264,6 +266,12 @@ const memberIdsWhere = (
   answers: Answers,
   matches: (answer: MemberAnswer) => boolean,
 ): ReplicaId[] => members.flatMap(({ id, name }) => (answers.has(name) && matches(answers.get(name)!) ? id : []));
+
+/** The state under Paxos or Raft is believed as it is, so a faulty member of a PBFT network must not bring one in. */
+const withoutConsensusState = (report: SelfReport): SelfReport => ({
+  ...report,
+  explanation: { ...report.explanation, consensus: undefined },
+});
 
 const isDown = ({ report, problem }: MemberAnswer): boolean =>
   report === null && classifyConnectionError(problem) === 'refused';

@@ -125,6 +125,16 @@ export type ReplicaCause =
       readonly lateMs: number;
       readonly lateMsMax: number;
     })
+  /**
+   * Crash-fault mode: the members `from` suspect the leader (`who`), which may be among them. `need` others can make it
+   * step down. Deciding: blocks are still decided. Stuck: none is.
+   */
+  | (CauseBase<'leader-suspected'> & {
+      readonly stage: 'deciding' | 'stuck';
+      readonly view: View;
+      readonly from: readonly ReplicaId[];
+      readonly need: number;
+    })
   /** The event loop or disk of this replica (`who`) stalled. `since`: the end of the stall. */
   | (CauseBase<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
   /**
@@ -233,6 +243,8 @@ export interface Action {
   readonly who: readonly ReplicaId[];
   readonly count: number;
   readonly reason?: ReasonCode;
+  /** With `look`, for a suspected leader. */
+  readonly leaderIs?: 'deciding' | 'stuck';
   /** With `answer`. */
   readonly answer?: string;
   /** With `repair`. */

@@ -4,6 +4,7 @@
 // The form shows what this one replica believes. Nothing in it is compared with other members' reports.
 
 import { toHex } from '../../../crypto/bytes.ts';
+import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import { diagnose, isFault } from './diagnosis.ts';
 import { marginToJson } from './margin.ts';
@@ -17,12 +18,17 @@ import {
   replicaHeadline,
 } from './words.ts';
 
-/** `memberToJson` gives the form of a member. */
-export function diagnosisToJson<Name>(report: Report, names: readonly string[], memberToJson: (id: ReplicaId) => Name) {
+/** `memberToJson` gives the form of a member. `protocol` is as for `createFormatter`. */
+export function diagnosisToJson<Name>(
+  report: Report,
+  names: readonly string[],
+  memberToJson: (id: ReplicaId) => Name,
+  protocol?: Protocol,
+) {
   const { explanation } = report;
   const diagnosis = diagnose(report);
   const { state, causes, ready, action, margin } = diagnosis;
-  const formatter = createFormatter(explanation, names);
+  const formatter = createFormatter(explanation, names, protocol);
   return {
     healthy: !causes.some(isFault),
     ready,

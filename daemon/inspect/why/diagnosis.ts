@@ -17,6 +17,7 @@ import { duplicateProcessCauses } from './duplicates.ts';
 import { type FailureMargin, failureMarginSeenBy, findNonVotingPeers } from './margin.ts';
 import type { Report } from './schema.ts';
 import { overdueMs } from './service.ts';
+import { suspicionCause } from './suspicion.ts';
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
 
@@ -197,6 +198,10 @@ function findConsensusCauses(report: Report): ReplicaCause[] {
   // Missing votes make the primary late too, so the waits come first.
   const slow = slowPrimaryCause(explanation);
   if (slow !== null) causes.push(slow);
+
+  // A missing proposal is why this replica suspects, so the suspicion says more.
+  const suspicion = suspicionCause(explanation);
+  if (suspicion !== null) causes = [...causes.filter(({ code }) => code !== 'proposal-missing'), suspicion];
 
   // [CHP-2] No election succeeds without the working set.
   const workingSetCause = causes.find(({ code }) => code === 'working-set');
@@ -509,6 +514,8 @@ function defaultActionFor(cause: Cause): Action | null {
       return cause.stage !== 'opening' && who.length > 0
         ? { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) }
         : actionOnAllMembers('wait');
+    case 'leader-suspected':
+      return { ...actionOnAllMembers('look'), leaderIs: cause.stage };
     case 'votes-missing':
     case 'checkpoint-missing':
       return { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) };

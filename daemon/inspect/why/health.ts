@@ -17,7 +17,7 @@
 //   diagnosis.ts  the causes that one replica's report shows
 //   network.ts    combines those causes, and finds the ones that only several reports show
 //   service.ts    the figures about users
-//   words.ts      the sentences
+//   words.ts      the sentences, with each protocol's terms from vocabulary.ts
 
 import { quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
@@ -38,7 +38,7 @@ export function assessHealth(input: HealthInput): HealthAssessment {
   const { protocol, names, asked, doubt } = input;
   const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
   const network = diagnoseNetwork({ members: names.length, quorum, asked, witnesses: doubt ? oneHonest : 1 });
-  const formatter = networkFormatter(asked, names);
+  const formatter = networkFormatter(asked, names, protocol);
 
   const witnesses = asked.flatMap(({ replica: id, report }, index): Witness[] => {
     const diagnosis = network.replicas[index]?.diagnosis;

@@ -8,6 +8,7 @@
 // A cause that blames another replica is only a claim, unless `witnesses` replicas report it or the blamed replica
 // admits it.
 
+import type { Protocol } from '../../../protocol/base/modes.ts';
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { appStateCauses, isSubsumedBy } from './app-states.ts';
@@ -30,6 +31,8 @@ import {
 import { confirmedDuplicates } from './duplicates.ts';
 import { areVotesTracked, computeFailureMargin, type FailureMargin } from './margin.ts';
 import type { Report } from './schema.ts';
+import { mergeSuspicions } from './suspicion.ts';
+import { vocabularyOf } from './vocabulary.ts';
 import { type Formatter, memberNameLookup } from './words.ts';
 
 /** A replica that was asked; null: it gave no answer. */
@@ -404,7 +407,7 @@ function mergeReplicaCauses(
     for (const reported of respondent.diagnosis.causes) {
       const cause = isFew ? asLoneViewChange(reported, respondent) : reported;
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
-      if (cause.code === 'app-split' || cause.code === 'batch-missing') continue;
+      if (['app-split', 'batch-missing', 'leader-suspected'].includes(cause.code)) continue;
       if (cause.code === 'working-set' && isLed) continue;
       if (isElection(cause) && followsFromOtherCause(cause, respondent, respondents, connections)) continue;
       if (cause.code === 'primary-slow' && countDelayedBackups(cause.who, respondents) > connections.spare) continue;
@@ -434,9 +437,12 @@ function mergeReplicaCauses(
     }
 
   const working = stopped ? [] : respondents.filter(({ replica }) => !unavailable.has(replica));
-  return [...mergeMissingBatches(working, witnesses), ...causesByKey.values()].sort(
-    (a, b) => b.by.length - a.by.length,
+  const merged = [...mergeMissingBatches(working, witnesses), ...causesByKey.values()];
+  // A suspicion follows from any other cause, such as the leader's slow disk, and so comes last.
+  const suspicions = mergeSuspicions(working.map(({ explanation }) => explanation)).filter(
+    ({ cause }) => !cause.who.some((id) => unavailable.has(id)),
   );
+  return [...merged.sort((a, b) => b.by.length - a.by.length), ...suspicions];
 }
 
 /** A request for a view that the others do not share says something about its sender only. */
@@ -566,11 +572,16 @@ function networkStateOf(main: readonly Respondent[], { spare }: Connectivity): '
  * Returns the Formatter for a network.
  * Ages count from the common moment, and use the latest contact that any replica had.
  */
-export function networkFormatter(asked: readonly PolledReplica[], names: readonly string[]): Formatter {
+export function networkFormatter(
+  asked: readonly PolledReplica[],
+  names: readonly string[],
+  protocol?: Protocol,
+): Formatter {
   const respondents = respondentsOf(asked);
   const at = respondents[0]?.explanation.at;
   return {
     nameOf: memberNameLookup(names),
+    vocabulary: vocabularyOf(protocol, names.length),
     at: at ?? (0 as Millis), // nobody answered: there is no age to tell
     heardAt: (id) =>
       at !== undefined && respondents.some(({ replica }) => replica === id) ? at : lastMessageTime(respondents, id),

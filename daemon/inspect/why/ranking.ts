@@ -17,6 +17,7 @@ export const symptomCodes: readonly string[] = [
   'asks-alone',
   'primary-silent',
   'primary-slow',
+  'leader-suspected',
   'proposal-missing',
   'votes-missing',
   'checkpoint-missing',

@@ -7,6 +7,7 @@
 import { z } from 'zod';
 import { NAME_PATTERN } from '../../../protocol/chain/genesis.ts';
 import { AWAITED_BATCHES_MAX, type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
+import { reportedConsensusSchema } from './consensus.ts';
 import { damagePartNames, damageSchema } from './damage.ts';
 import { HASHES_MAX } from './hash-samples.ts';
 import { serviceSchema } from './service.ts';
@@ -141,6 +142,7 @@ const explanationSchema = z.object({
       }),
     )
     .max(127),
+  consensus: reportedConsensusSchema(id).optional().describe('Under Paxos and Raft: the state in their own words.'),
 });
 
 export const reportSchema = z.object({

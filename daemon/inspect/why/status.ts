@@ -10,7 +10,7 @@
 // The trial also runs while there are users. Otherwise a node whose users ask only for receipts would not learn that it
 // can prove nothing.
 
-import { hasLeader } from '../../../protocol/base/modes.ts';
+import { hasLeader, isAuxiliary } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { combineActivity, hasRecentSuccess } from './activity.ts';
 import type { CauseCode, ReportedCause } from './causes.ts';
@@ -145,7 +145,7 @@ function statusIfDelayed(reports: MemberReports): ServiceStatus | null {
   const primary = medianExplanation(reports)?.primary;
   const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
   return !isOrdering && (state === 'view-change' || (isAway && hasLeader({ protocol })))
-    ? { code: 'slow', words: 'users must wait for a new primary' }
+    ? { code: 'slow', words: `users must wait for a new ${reports.formatter.vocabulary.leader}` }
     : null;
 }
 
@@ -182,7 +182,10 @@ function describeUsersOf(reports: MemberReports, some: Members): string {
 }
 
 function medianExplanation(reports: MemberReports): Explanation | undefined {
-  const all = reports.all.map(({ report }) => report.explanation);
+  // An auxiliary's height stands still.
+  const { protocol, names } = reports.input;
+  const mains = reports.all.filter(({ id }) => !isAuxiliary(protocol, names.length, id));
+  const all = (mains.length > 0 ? mains : reports.all).map(({ report }) => report.explanation);
   const led = all.filter((each) => !isBetweenViews(each));
   return median(led.length >= reports.oneHonest ? led : all, ({ view, height }) => view + 1 - 1 / (height + 1));
 }

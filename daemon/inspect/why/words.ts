@@ -4,9 +4,10 @@
 // A report is untrusted, and its text could hold control characters for a terminal. So names and kinds are made
 // printable here, and a list shows at most twelve names.
 
+import type { Protocol } from '../../../protocol/base/modes.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import { asReplicaId, type Millis, type ReplicaId } from '../../../protocol/base/types.ts';
-import type { Explanation, PeerView } from '../../../protocol/explanation.ts';
+import type { Explanation, PeerView, Wait } from '../../../protocol/explanation.ts';
 import { combineActivity, hasRecentSuccess } from './activity.ts';
 import type { Action, ActionCode, Cause } from './causes.ts';
 import type { Reason, ReasonCode } from './connection-failures.ts';
@@ -15,12 +16,17 @@ import type { Diagnosis, ReplicaState } from './diagnosis.ts';
 import { findViewChangeWait, isFault, isStoppedByLowDisks } from './diagnosis.ts';
 import type { FailureMargin } from './margin.ts';
 import { codeRemedies, pauseSentences } from './pauses.ts';
+import { formatDuration, joinNames, NAMES_MAX, pluralize } from './phrases.ts';
 import type { AppTrouble } from './schema.ts';
 import type { Activity, ServiceFigures } from './service.ts';
+import { formatView, isCrashFault, type Vocabulary, vocabularyOf } from './vocabulary.ts';
+
+export { formatDuration, joinNames, pluralize };
 
 /** The context for building sentences. */
 export interface Formatter {
   nameOf(replica: ReplicaId): string;
+  readonly vocabulary: Vocabulary;
   /** Ages are counted from here. */
   readonly at: Millis;
   /** Returns when the last message from this replica arrived; null if none has. */
@@ -34,13 +40,19 @@ export const memberNameLookup =
   (replica) =>
     printable(names[replica] ?? `replica ${replica}`);
 
-export function createFormatter(explanation: Explanation, names: readonly string[]): Formatter {
+/** `protocol` is needed only for another member's report, because release 0.5 does not name its protocol. */
+export function createFormatter(
+  explanation: Explanation,
+  names: readonly string[],
+  protocol: Protocol | undefined = explanation.consensus?.protocol,
+): Formatter {
   const { at, self, peers } = explanation;
   // An observer has no place among the members.
   const isObserver = peers.length === 0 && self >= names.length;
   return {
     at,
     isObserver,
+    vocabulary: vocabularyOf(protocol, isObserver ? names.length : peers.length + 1),
     nameOf: (replica) => (isObserver && replica === self ? 'this node' : memberNameLookup(names)(replica)),
     heardAt: (replica) => (replica === self ? at : (peers.find((peer) => peer.replica === replica)?.heardAt ?? null)),
   };
@@ -56,6 +68,9 @@ const states: Record<ReplicaState, string> = {
   draining: 'shutting down',
 };
 
+const describeState = (state: ReplicaState, { vocabulary }: Formatter): string =>
+  state === 'view-change' && isCrashFault(vocabulary) ? 'in an election' : states[state];
+
 /** The one line that says how a replica is: `healthy`, `idle`, or its first cause. */
 export function replicaHeadline(
   diagnosis: Diagnosis,
@@ -69,7 +84,7 @@ export function replicaHeadline(
   if (first !== undefined && isStoppedByLowDisks(first))
     return `nothing is ordered: ${describeCause(first, formatter)}`;
   if (first !== undefined && isFault(first))
-    return `${isAtWork ? 'degraded' : states[state]}: ${describeCause(first, formatter)}`;
+    return `${isAtWork ? 'degraded' : describeState(state, formatter)}: ${describeCause(first, formatter)}`;
 
   const position = formatter.isObserver
     ? `observing at height ${explanation.height}`
@@ -105,7 +120,7 @@ export function describeHealthy(
   margin: FailureMargin,
 ): string {
   const votes = explanation.peers.length === 0 ? '' : `${describeMargin(margin)}; `; // empty for a non-member
-  return `${votes}${states[state]} ${describePosition(explanation, formatter)}${describeChainAhead(explanation)}`;
+  return `${votes}${describeState(state, formatter)} ${describePosition(explanation, formatter)}${describeChainAhead(explanation)}`;
 }
 
 /** `4 of 4 vote; 1 more may fail`. */
@@ -126,11 +141,14 @@ function describeChainAhead(explanation: Explanation): string {
 /** Returns the replica's position: `at height 9 in view 2 under east`. */
 export function describePosition(explanation: Explanation, formatter: Formatter): string {
   const { height, view, primary } = explanation;
+  const { vocabulary, nameOf } = formatter;
+  if (!vocabulary.hasLeader) return `at height ${height}`;
+
   const between = findViewChangeWait(explanation);
-  if (between === undefined) return `at height ${height} in view ${view} under ${formatter.nameOf(primary)}`;
-  return between.what === 'leader'
-    ? `at height ${height}, without a leader`
-    : `at height ${height}, asking for view ${between.view}`;
+  if (between === undefined) return `at height ${height} in ${formatView(view, vocabulary)} under ${nameOf(primary)}`;
+  if (between.what === 'leader') return `at height ${height}, without a leader`;
+  const request = isCrashFault(vocabulary) ? 'as a candidate in' : 'asking for';
+  return `at height ${height}, ${request} ${formatView(between.view, vocabulary)}`;
 }
 
 /** A sentence gives at most this many reasons. */
@@ -230,8 +248,12 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
         : `${stuck}; ${joinMemberNames(cause.from, formatter)} ${ahead}`;
     }
     case 'block-missing': {
-      const signed = cause.from.length === 0 ? '' : `; ${joinMemberNames(cause.from, formatter)} signed for it`;
-      return `${memberNames()} lacks the certified block ${cause.height}${lasting}${signed}`;
+      const isValue = isCrashFault(formatter.vocabulary);
+      const signed =
+        cause.from.length === 0
+          ? ''
+          : `; ${joinMemberNames(cause.from, formatter)} ${isValue ? 'accepted' : 'signed for'} it`;
+      return `${memberNames()} lacks the ${isValue ? 'value of' : 'certified'} block ${cause.height}${lasting}${signed}`;
     }
     case 'batch-missing':
       return describeMissingBatch(cause, lasting, formatter);
@@ -279,10 +301,14 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     }
     case 'proposal-misdated':
       return `block ${cause.height}, as ${memberNames()} proposes it, is ${describeClockOffset(cause.offMs)} the clocks, so nobody votes for it`;
-    case 'votes-missing':
-      return `block ${cause.height} has ${cause.have} of ${cause.of} ${cause.phase}s${lasting}, ${cause.need} are needed; ${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not ${cause.phase === 'promise' ? 'promised' : 'voted'}`;
+    case 'votes-missing': {
+      const [votes, done] = describeVotes(cause.phase, formatter);
+      return `block ${cause.height} has ${cause.have} of ${cause.of} ${votes}${lasting}, ${cause.need} are needed; ${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not ${done}`;
+    }
+    case 'leader-suspected':
+      return describeSuspicion(cause, formatter);
     case 'proposal-missing':
-      return `${pluralize(cause.bundles, 'bundle')} ${cause.bundles === 1 ? 'waits' : 'wait'}, and block ${cause.height} has not come from ${memberNames()}, the primary,${lasting}`;
+      return `${pluralize(cause.bundles, 'bundle')} ${cause.bundles === 1 ? 'waits' : 'wait'}, and block ${cause.height} has not come from ${memberNames()}, the ${formatter.vocabulary.leader},${lasting}`;
     case 'checkpoint-missing':
       return `nothing is proposed before the checkpoint at ${cause.height}, which has ${cause.have} of ${cause.of} signatures${lasting}, ${cause.need} are needed; ${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not signed`;
     case 'primary-silent':
@@ -330,6 +356,27 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
   }
 }
 
+/** Returns the name of a phase's votes, and the verb for casting one. */
+function describeVotes(phase: 'prepare' | 'promise' | 'commit', { vocabulary }: Formatter): [string, string] {
+  if (phase === 'promise') return ['promises', 'promised'];
+  if (!isCrashFault(vocabulary)) return [`${phase}s`, 'voted'];
+  return vocabulary.period === 'term' ? ['acknowledgements', 'appended it'] : ['acceptances', 'accepted it'];
+}
+
+function describeSuspicion(
+  { who, from, need, view, stage }: Extract<Cause, { code: 'leader-suspected' }>,
+  formatter: Formatter,
+): string {
+  const leader = `${joinMemberNames(who, formatter)}, the leader of ${formatView(view, formatter.vocabulary)}`;
+  const others = from.filter((id) => !who.includes(id));
+  const suspecting = joinNames([...others.map(formatter.nameOf), ...(others.length < from.length ? ['itself'] : [])]);
+  const outlook =
+    stage === 'deciding'
+      ? 'blocks are still decided, so it may only be overloaded or far away'
+      : `no block is decided, and it steps down if ${need} other members suspect it`;
+  return `${leader}, is suspected by ${suspecting}, because work waits too long; ${outlook}`;
+}
+
 /** Names the batch by its first eight digits, with its owner if that is known. */
 function describeMissingBatch(
   { stage, who, batch, height, primary, owner, ownerClaimedBy }: Extract<Cause, { code: 'batch-missing' }>,
@@ -362,7 +409,7 @@ function describeElection(
       : `; ${joinMemberNames(who, formatter)} ${answersOrAnswer(who)} and ${hasOrHave(who)} not ${done}`;
   const owner = formatter.nameOf(asReplicaId(view % of)); // in crash-fault mode, member 0 owns view 0 of every epoch
   if (stage === 'noted')
-    return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${describeMissingStep('noted it')}`;
+    return `nothing new is ordered before the working set of ballot ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${describeMissingStep('noted it')}`;
   if (stage === 'leader') {
     const said = `${have} of ${of} replicas ${have === 1 ? 'says' : 'say'}`;
     if (who.length > 0)
@@ -371,7 +418,7 @@ function describeElection(
     return `no leader is reachable${lasting}: ${said} so, ${next}`;
   }
   const [votes, done] = stage === 'vote' ? ['votes', 'voted'] : ['promises', 'promised'];
-  return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${describeMissingStep(done)}`;
+  return `no leader is elected: ${owner} is a candidate in ${formatView(view, formatter.vocabulary)} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${describeMissingStep(done)}`;
 }
 
 const describeChunkProgress = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
@@ -410,11 +457,18 @@ const remedies: Record<ActionCode, string> = {
   wait: 'nothing yet: this will resolve itself, or another cause will appear',
 };
 
+const suspicionRemedies: Record<NonNullable<Action['leaderIs']>, string> = {
+  deciding:
+    'check the load of {all}, and its connections to the members that suspect it; if it is only overloaded, another leader would not help',
+  stuck: 'check the disk of {all}, and the MTU on the paths between it and the members that suspect it',
+};
+
 export function describeAction(action: Action, formatter: Formatter): string {
   const { code, who, count } = action;
   const all = joinMemberNames(who, formatter);
   const some = count === 1 ? joinMemberNames(who, formatter, 'or') : `any ${count} of ${all}`;
-  const text = remedies[code].replace('{how}', describeActionDetail(action));
+  const remedy = action.leaderIs === undefined ? remedies[code] : suspicionRemedies[action.leaderIs];
+  const text = remedy.replace('{how}', describeActionDetail(action));
   return text.replace(/{all}|{any}/g, (mark) => (mark === '{any}' && count < who.length ? some : all));
 }
 
@@ -434,10 +488,19 @@ export function describePeer(peer: PeerView, formatter: Formatter): string {
   const connection = connected ? share : ', not connected';
   if (heardAt === null) return `${formatter.nameOf(replica)}: no message was ever received${connection}`;
   const kind = printable(heard ?? 'a message');
-  return `${formatter.nameOf(replica)}: ${kind} ${formatDuration(formatter.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
+  const { vocabulary } = formatter;
+  const period = vocabulary.hasLeader ? ` in ${formatView(view, vocabulary)}` : '';
+  return `${formatter.nameOf(replica)}: ${kind} ${formatDuration(formatter.at - heardAt)} ago, at height ${height}${period}${connection}`;
 }
 
 const ofView: readonly string[] = ['view-change', 'new-view', 'lead', 'promise', 'vote', 'noted'];
+
+/** The kinds of wait that Paxos and Raft call differently. */
+const waitNames: Record<Vocabulary['period'], Partial<Record<Wait['what'], string>>> = {
+  view: {},
+  ballot: { 'pre-prepare': 'proposal', commit: 'acceptance', 'phase-1': 'promise' },
+  term: { 'pre-prepare': 'entry', commit: 'acknowledgement' },
+};
 
 export function describeWait(
   { what, height, view, have, need, missing, since }: Explanation['waits'][number],
@@ -449,25 +512,16 @@ export function describeWait(
     return `standing: ${have} of ${need} answers needed, missing ${joinMemberNames(missing, formatter)}, ${lasting}`;
   if (what === 'leader')
     return `leader: none is reachable, as ${have} say and ${need} must, missing ${joinMemberNames(missing, formatter)}, ${lasting}`;
-  const where = ofView.includes(what) ? `view ${view}` : `block ${height}`;
-  return `${what} for ${where}: ${have} of ${need} needed, missing ${joinMemberNames(missing, formatter)}, ${lasting}`;
+  const { vocabulary } = formatter;
+  const where = ofView.includes(what) ? formatView(view, vocabulary) : `block ${height}`;
+  return `${waitNames[vocabulary.period][what] ?? what} for ${where}: ${have} of ${need} needed, missing ${joinMemberNames(missing, formatter)}, ${lasting}`;
 }
-
-/** At most this many names are listed. */
-const NAMES_MAX = 12;
 
 export const joinMemberNames = (
   who: readonly ReplicaId[],
   { nameOf }: Pick<Formatter, 'nameOf'>,
   last?: 'or',
 ): string => joinNames(who.map(nameOf), last);
-
-export function joinNames(all: readonly string[], last = 'and'): string {
-  const names = all.slice(0, NAMES_MAX);
-  if (all.length > NAMES_MAX) names.push(`${all.length - NAMES_MAX} more`);
-  const end = names.pop() ?? 'nobody';
-  return names.length === 0 ? end : `${names.join(', ')} ${last} ${end}`;
-}
 
 /** A core reads its clock only when it takes a step, so a shorter silence has no reliable length. */
 const SILENCE_MS_MIN = 1_000;
@@ -487,22 +541,12 @@ function describeLastContact(who: readonly ReplicaId[], formatter: Formatter): s
   return texts.join(', ');
 }
 
-/** Formats a duration, rounded for people. */
-export function formatDuration(ms: number): string {
-  if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
-  if (ms < 120_000) return `${(ms / 1_000).toFixed(1)} s`;
-  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
-  if (ms < 172_800_000) return `${Math.round(ms / 3_600_000)} h`;
-  return `${Math.round(ms / 86_400_000)} days`;
-}
-
 const describeTimeAgo = (at: Millis | null, formatter: Formatter): string =>
   at === null ? '' : `, ${formatDuration(formatter.at - at)} ago`;
 const describeClockOffset = (offMs: number): string =>
   `${formatDuration(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'}`;
 const answersOrAnswer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
 const hasOrHave = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
-export const pluralize = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
 
 /** Names the one member whose application differs, or else lists the groups with equal hashes. */
 function describeSplit(

@@ -6,6 +6,7 @@
 // and the slowest commit are kept, so a busy network still shows ten minutes. The first update of a connection replaces
 // the history, because the server sends its recent entries again.
 
+import { vocabularyOfOverview } from '../../inspect/reports/consensus-table.ts';
 import type { FeedEntry, NetworkOverview, Update } from '../../inspect/reports/feed.ts';
 import type { Timeline, ViewSpan } from '../model.ts';
 
@@ -44,12 +45,14 @@ export function applyFeedUpdate(before: History | null, { first, overview, entri
   // The view may be older than all entries of the server's ring, and the first view of an epoch has no entry.
   const last = transitions.at(-1);
   const isUnnamed = last === undefined || (last.type === 'epoch' && last.epoch === overview.epoch);
+  const { period, numberOf } = vocabularyOfOverview(overview);
   if (overview.primary !== null && isUnnamed)
     transitions.push({
       type: 'view',
       at: last?.at ?? since,
       view: overview.view,
       primary: overview.primary,
+      ...(period === 'term' && { term: numberOf(overview.view) }),
     });
 
   return {
@@ -86,7 +89,9 @@ export function timelineOf({ overview, blocks, commits, transitions }: History):
     views: transitions.flatMap((transition): ViewSpan[] => {
       if (transition.type === 'epoch') return [];
       const { at, view } = transition;
-      return [{ at, view, primary: transition.type === 'view' ? getOrAssignId(transition.primary) : null }];
+      if (transition.type === 'view-change') return [{ at, view, primary: null }];
+      const { term, primary } = transition;
+      return [{ at, view, primary: getOrAssignId(primary), ...(term !== undefined && { term }) }];
     }),
     blocks: blocks.map((block) => ({ ...block, proposer: getOrAssignId(block.proposer) })),
     transactions: [

@@ -20,6 +20,7 @@
 
 import './console.css';
 import { useEffect, useState } from 'preact/hooks';
+import { vocabularyOfOverview } from '../../inspect/reports/consensus-table.ts';
 import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import { explorerAddress, formatDuration } from '../format.ts';
 import { type HealthStatus, TONES } from '../model.ts';
@@ -28,6 +29,7 @@ import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
 import { Card, Figures, Findings, PendingChanges, TokenForm } from './cards.tsx';
 import { ConnectivityCard } from './connectivity.tsx';
+import { ConsensusCard } from './consensus.tsx';
 import { Distances } from './distances.tsx';
 import { HISTORY_MS, type History, timelineOf } from './history.ts';
 import { IncidentsCard } from './incidents.tsx';
@@ -134,6 +136,7 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
         </Findings>
       </section>
       <Figures {...history} />
+      <ConsensusCard {...overview} />
       <ConnectivityCard {...overview} />
       <Members {...overview} noQuorum={noQuorum} />
       <Distances {...overview} />
@@ -165,7 +168,13 @@ function TimelineCard({ history, lost }: { history: History; lost: boolean }) {
           Pause
         </button>
       </div>
-      <TimeAxis {...timelineOf(shown)} from={to - span} to={to} {...clock} />
+      <TimeAxis
+        {...timelineOf(shown)}
+        vocabulary={vocabularyOfOverview(shown.overview)}
+        from={to - span}
+        to={to}
+        {...clock}
+      />
       {shown.since > to - span && (
         <p class="soft small">The record covers only the last {formatDuration(to - shown.since)}.</p>
       )}

@@ -5,6 +5,7 @@
 // the odd one stands out. If the network has no quorum, nobody's vote counts, and a member that answers is not marked
 // as failing. The oldest block and the forecast for the disk appear whenever the member reports them.
 
+import { buildConsensusTable } from '../../inspect/reports/consensus-table.ts';
 import type { MemberStatus, NetworkOverview } from '../../inspect/reports/feed.ts';
 import { formatDuration, pluralize, replicaColour } from '../format.ts';
 import { MemberLabel } from '../views/seats.tsx';
@@ -21,12 +22,12 @@ const LATE_MS = 1000;
 /** A row is hidden if its value is false or null. The card "Early warnings" warns of disks and clocks. */
 const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => string | number | false | null> = {
   Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
-  Height: ({ height, behindMs, state }, { head }) =>
-    height !== head.height && (state !== 'voting' || (behindMs ?? 0) >= LATE_MS) && height,
+  Height: ({ height, behindMs, state, isAuxiliary }, { head }) =>
+    !isAuxiliary && height !== head.height && (state !== 'voting' || (behindMs ?? 0) >= LATE_MS) && height,
   Head: ({ height, hash }, { members }) =>
     members.some((other) => other.height === height && (other.hash ?? hash) !== hash) && (hash?.slice(0, 8) ?? null),
   Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && formatDuration(ms),
-  View: ({ view }, overview) => view !== overview.view && view,
+  View: ({ view }, overview) => overview.chain.protocol === 'pbft' && view !== overview.view && view,
   'Last seen': ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${formatDuration(ms)} ago`,
   Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
   'Key since': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
@@ -36,6 +37,8 @@ const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => 
 
 export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum: boolean }) {
   const { members, primary } = overview;
+  const consensus = buildConsensusTable(overview);
+  const [leader, title] = consensus === null ? [primary, 'primary'] : [consensus.leader?.name, 'leader'];
   return (
     <div class="members">
       {members.map((member, id) => {
@@ -52,8 +55,9 @@ export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum:
                 <MemberLabel id={id} name={name} down={!isWell} />
               </h2>
               <p class={isWell ? 'soft' : 'alarm'}>
-                {name === primary && 'primary, '}
-                {waits ? 'answers' : STATES[state]}
+                {name === leader && `${title}, `}
+                {member.isAuxiliary && 'auxiliary, '}
+                {waits || (consensus !== null && state === 'voting') ? 'answers' : STATES[state]}
               </p>
             </div>
             <div class="share">

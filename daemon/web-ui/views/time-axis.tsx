@@ -5,12 +5,14 @@
 // ring. Marks on the same pixels are drawn once, so the size of the drawing depends on its width, and not on the load.
 
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { isCrashFault, type Vocabulary } from '../../inspect/why/vocabulary.ts';
 import { capitalize, formatDuration, pluralize, replicaColour } from '../format.ts';
 import type { Timeline } from '../model.ts';
 
 interface Props {
   readonly timeline: Timeline;
   readonly names: readonly string[];
+  readonly vocabulary: Vocabulary;
   readonly from: number;
   readonly to: number;
   /** The end of the known time; `to` by default. */
@@ -39,7 +41,7 @@ export function useWidth() {
   return [ref, width] as const;
 }
 
-export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, onSeek }: Props) {
+export function TimeAxis({ timeline, names, vocabulary, from, to, now = to, cursor, label, onSeek }: Props) {
   const [ref, width] = useWidth();
   const span = Math.max(1, to - from);
   const inner = width - LEFT - RIGHT;
@@ -74,7 +76,7 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
   const last = blocks.at(-1);
   const summary =
     last === undefined ? 'No blocks' : `Blocks up to ${last.height}, the last one ${formatDuration(now - last.at)} ago`;
-  const views = timeline.views
+  const views = (vocabulary.hasLeader ? timeline.views : [])
     .map((view, index) => ({ ...view, end: Math.min(now, timeline.views[index + 1]?.at ?? now) }))
     .filter(({ at, end }) => end > from && at <= Math.min(to, now));
 
@@ -83,13 +85,13 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
       <svg
         height={220}
         role="img"
-        aria-label={`Time axis of ${formatDuration(span)}. ${pluralize(new Set(views.map(({ view }) => view)).size, 'view')}. ${summary}. Longest wait: ${formatDuration(longest)}.`}
+        aria-label={`Time axis of ${formatDuration(span)}. ${pluralize(new Set(views.map(({ view }) => view)).size, vocabulary.period)}. ${summary}. Longest wait: ${formatDuration(longest)}.`}
       >
-        <text y={37}>Views</text>
+        {vocabulary.hasLeader && <text y={37}>{capitalize(vocabulary.period)}s</text>}
         <text y={86}>Blocks</text>
         <text y={146}>Time to</text>
         <text y={162}>commit</text>
-        <ViewBands views={views} names={names} timeToX={timeToX} />
+        <ViewBands views={views} names={names} vocabulary={vocabulary} timeToX={timeToX} />
         <Notes notes={timeline.notes.filter(isVisible)} width={width} timeToX={timeToX} />
         <path class="rule" d={`M${LEFT} 92.5h${inner}`} />
         {[...bars].map(([colour, path]) => (
@@ -144,11 +146,20 @@ function Notes({ notes, width, timeToX }: { notes: Timeline['notes']; width: num
 
 type Band = Timeline['views'][number] & { readonly end: number };
 
-function ViewBands({ views, names, timeToX }: { views: readonly Band[]; names: readonly string[]; timeToX: Scale }) {
-  return views.map(({ at, end, view, primary }) => {
+function ViewBands({
+  views,
+  names,
+  vocabulary,
+  timeToX,
+}: Pick<Props, 'names' | 'vocabulary'> & { views: readonly Band[]; timeToX: Scale }) {
+  const change = isCrashFault(vocabulary) ? 'election' : 'view change';
+  return views.map(({ at, end, view, term, primary }) => {
     const room = Math.max(1, timeToX(end) - timeToX(at) - 1);
-    const words = primary === null ? 'view change' : `view ${view} under ${names[primary] ?? primary}`;
-    const text = [words, primary === null ? '' : `view ${view}`].find(({ length }) => length * LETTER + 12 < room);
+    // A span from before a change of the protocol may lack a term.
+    const unit = vocabulary.period === 'term' ? 'view' : vocabulary.period;
+    const period = term === undefined ? `${unit} ${view}` : `term ${term}`;
+    const words = primary === null ? change : `${period} under ${names[primary] ?? primary}`;
+    const text = [words, primary === null ? '' : period].find(({ length }) => length * LETTER + 12 < room);
     return (
       <g key={`${at} ${words}`}>
         <title>{words}</title>

@@ -30,6 +30,12 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     t.equal(lines.stdout.trim().split('\n').length, 500, 'two of three order everything');
     // Basic Paxos has no leader, so the test uses member 0.
     if (protocol !== 'basic-paxos') await stage.leader(leader);
+    await eventually('[WHY-29] synod status says who leads, and who is behind', async () => {
+      const { stdout } = await synod('status', '--network', directory);
+      const who = protocol === 'basic-paxos' ? 'Basic Paxos has no leader.*' : 'node-\\d leads (ballot|term) \\d+';
+      const isTold = new RegExp(`^${who}\n${leader} gives no report, and is \\d+ blocks? behind`).test(stdout);
+      return isTold && !/\b(view|primary)\b/.test(stdout);
+    });
     stage.start(leader);
     await stage.allUp();
     t.equal((await submit('last')).code, 0);

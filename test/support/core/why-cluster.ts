@@ -52,7 +52,7 @@ export function network(cluster: Cluster) {
   const members = cluster.nodes.length;
   const quorum = cluster.nodes.find(({ core }) => core !== null)!.core!.explain().quorum;
   const diagnosis = diagnoseNetwork({ members, quorum, asked });
-  const formatter = networkFormatter(asked, namesOf(cluster));
+  const formatter = networkFormatter(asked, namesOf(cluster), cluster.genesis.initial.protocol);
   return {
     ...diagnosis,
     codes: codesOf(diagnosis.causes.map(({ cause }) => cause)),
