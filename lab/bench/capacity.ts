@@ -74,9 +74,7 @@ export async function measureCapacity(seconds: number): Promise<string> {
 type Sample = Readonly<Record<'seconds' | 'cpu' | 'memory' | 'log' | 'in' | 'out', number>>;
 
 async function sample(cluster: BenchCluster, name: string): Promise<Sample> {
-  const text = await (await fetch(`${cluster.api(name)}/metrics`)).text();
-  const total = (series: string) =>
-    [...text.matchAll(new RegExp(`^${series}\\b.* (\\S+)$`, 'gm'))].reduce((sum, [, value]) => sum + Number(value), 0);
+  const total = await cluster.scrape(name);
   const log = join(cluster.directory, name, 'data', 'log');
   const files = readdirSync(log, { recursive: true, encoding: 'utf8' });
   return {

@@ -1,5 +1,5 @@
-// Draws saved results as SVG: a line for each system of sweeps.ts, and a bar for each wait of distance.ts. It also
-// writes each result's table beside the figure.
+// Draws saved results as SVG: a line for each system of sweeps.ts, a bar for each wait of distance.ts, and a row of
+// bars for each protocol and load of trade-offs.ts. It also writes each result's table beside the figure.
 //
 // It reads only the JSON files that main.ts has saved, so `--draw` can redraw a figure without a new measurement. Every
 // figure carries a caption with the revision and the machine. If a sweep had several rounds, its line shows their
@@ -12,6 +12,14 @@ import { median } from './harness/histogram.ts';
 import { mean } from './harness/regions.ts';
 import { whole } from './report.ts';
 import { bestRate, captionOf, OBSERVER_LINE, SWEEPS, type SweepResult, sweepTable } from './sweeps.ts';
+import {
+  perTransaction,
+  remarkOn,
+  type TradeOff,
+  type TradeOffsResult,
+  tradeOffsCaption,
+  tradeOffsTable,
+} from './trade-offs.ts';
 
 const WIDTH = 760;
 const HEIGHT = 400;
@@ -37,7 +45,11 @@ export function drawResults(directory: string): string[] {
     writeFileSync(`${base}.svg`, drawingOf(result));
     return [`${base}.svg`];
   };
-  return [...SWEEPS.flatMap((part) => draw(part, sweepTable, figureOf)), ...draw('distance', distanceTable, barsOf)];
+  return [
+    ...SWEEPS.flatMap((part) => draw(part, sweepTable, figureOf)),
+    ...draw('distance', distanceTable, barsOf),
+    ...draw('protocols', tradeOffsTable, tradeOffsFigure),
+  ];
 }
 
 const text = (x: number, y: number, words: string, kind = '') =>
@@ -134,8 +146,88 @@ function barsOf(result: DistanceResult): string {
   return svgOf(title, parts);
 }
 
-function svgOf(title: string, parts: readonly string[]): string {
-  return `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img">
-<title>${title}</title><style>${STYLE}</style><rect width="${WIDTH}" height="${HEIGHT}" rx="8"/>
+/** The left edge of each column of the protocols' figure, and the length of the column's longest bar. */
+const COLUMNS = {
+  wait: { left: 160, width: 170 },
+  messages: { left: 455, width: 75 },
+  disk: { left: 595, width: 110 },
+} as const;
+const ROW_HEIGHT = 30;
+
+function tradeOffsFigure(result: TradeOffsResult): string {
+  const [title = '', ...notes] = tradeOffsCaption(result);
+  const parts = [
+    text(16, 28, title, 'title'),
+    text(COLUMNS.wait.left, 56, 'the wait: median / 99th percentile'),
+    text(COLUMNS.messages.left, 56, 'messages'),
+    text(COLUMNS.disk.left, 56, 'KB written, by member'),
+    text(COLUMNS.wait.left, 71, 'both loads on one scale', 'note'),
+    text(COLUMNS.messages.left, 71, 'per transaction', 'note'),
+    text(COLUMNS.disk.left, 71, 'per transaction', 'note'),
+  ];
+  // One long tail must not shrink all other bars, so the scale ends at twice the highest median.
+  const waits = result.points.map(({ latencyMs }) => latencyMs);
+  const longestMs = Math.min(Math.max(...waits.map(({ p99 }) => p99)), 2 * Math.max(...waits.map(({ p50 }) => p50)));
+
+  let y = 72;
+  for (const users of new Set(result.points.map((point) => point.users))) {
+    const points = result.points.filter((point) => point.users === users);
+    const load =
+      users === 1 ? 'A lone user, at a member that does not lead' : `A crowd of ${users} users, at all members`;
+    y += ROW_HEIGHT;
+    parts.push(`<path d="M16 ${y - 19}H${WIDTH - 16}" class="grid"/>`, text(16, y, load, 'head'));
+    for (const [i, point] of points.entries())
+      parts.push(...tradeOffRow(point, points, { y: y + 20 + i * ROW_HEIGHT, colour: COLOURS[i]!, longestMs }));
+    y += points.length * ROW_HEIGHT + 8;
+  }
+
+  parts.push(
+    ...notes.map((note, i) => text(16, y + 20 + 15 * i, note, 'note')),
+    '<style>.head{font-weight:600}</style>',
+  );
+  return svgOf(title, parts, y + 48);
+}
+
+/** Draws one protocol under one load. Messages and bytes are scaled to the largest value among `rivals`. */
+function tradeOffRow(
+  point: TradeOff,
+  rivals: readonly TradeOff[],
+  { y, colour, longestMs }: { y: number; colour: string; longestMs: number },
+): string[] {
+  const { wait, messages, disk } = COLUMNS;
+  const bar = (from: number, to: number, height = 14) =>
+    `<path d="M${from.toFixed(1)} ${y}H${to.toFixed(1)}" stroke="${colour}" stroke-width="${height}"/>`;
+  const label = (barEnd: number, words: string) => text(Math.round(barEnd) + 6, y + 4, words);
+  const largest = (counter: 'messages' | 'logBytes') =>
+    Math.max(...rivals.map((each) => perTransaction(each, counter)));
+  const remark = remarkOn(point);
+  const parts = [
+    text(wait.left - 10, y + (remark === '' ? 4 : 0), `${point.protocol}, n=${point.members.length}`, 'end'),
+  ];
+  if (remark !== '') parts.push(text(wait.left - 10, y + 12, remark, 'note end'));
+
+  const { p50, p99 } = point.latencyMs;
+  const xOfWait = (ms: number) => wait.left + wait.width * Math.min(1, ms / longestMs);
+  parts.push(
+    bar(wait.left, xOfWait(p50)),
+    bar(wait.left, xOfWait(p99), 3),
+    label(xOfWait(p99), `${p99 > longestMs ? '» ' : ''}${whole(p50)} / ${whole(p99)} ms`),
+  );
+
+  const messagesEnd = messages.left + (messages.width * perTransaction(point, 'messages')) / largest('messages');
+  parts.push(bar(messages.left, messagesEnd), label(messagesEnd, perTransaction(point, 'messages').toFixed(1)));
+
+  let diskEnd: number = disk.left;
+  for (const { logBytes } of point.members.filter(({ logBytes }) => logBytes > 0)) {
+    const width = (disk.width * logBytes) / point.transactions / largest('logBytes');
+    parts.push(bar(diskEnd, diskEnd + Math.max(0, width - 1.5)));
+    diskEnd += width;
+  }
+  return [...parts, label(diskEnd, (perTransaction(point, 'logBytes') / 1_000).toFixed(1))];
+}
+
+function svgOf(title: string, parts: readonly string[], height = HEIGHT): string {
+  return `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}" role="img">
+<title>${title}</title><style>${STYLE}</style><rect width="${WIDTH}" height="${height}" rx="8"/>
 ${parts.join('\n')}\n</svg>\n`;
 }

@@ -23,6 +23,7 @@
 //   failover.ts, epochs.ts, catch-up.ts       a crashed primary, an epoch change, and a new node
 //   siege.ts, attacks.ts, faulty-member.ts    the rate under attack
 //   delays.ts, distance.ts, sweeps.ts         slow and thin links, and comparisons with CometBFT and etcd
+//   trade-offs.ts                             the six protocols side by side, for a lone user and for a crowd
 //   payments.ts, execution.ts                 signed payments up to their proved outcomes, and their execution
 //   evm.ts, state.ts                          other costs of applications (state.ts is a program of its own)
 //   readers.ts                                the delivery of transactions by HTTP
@@ -60,6 +61,7 @@ import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts'
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
 import { SWEEPS, type SweepPlan, sweep, sweepTable } from './sweeps.ts';
 import { targetsOf } from './targets.ts';
+import { measureTradeOffs, tradeOffsTable } from './trade-offs.ts';
 
 const parts = [
   'throughput',
@@ -81,6 +83,7 @@ const parts = [
   'evm',
   'age',
   'distance',
+  'protocols',
   ...SWEEPS,
 ] as const;
 const skippedInHaste: readonly string[] = [
@@ -95,9 +98,22 @@ const skippedInHaste: readonly string[] = [
   'execution',
   'capacity',
   'distance',
+  'protocols',
   ...SWEEPS,
 ];
 type Part = (typeof parts)[number];
+const withOwnTable: readonly Part[] = [
+  'capacity',
+  'readers',
+  'payments',
+  'execution',
+  'member',
+  'evm',
+  'age',
+  'distance',
+  'protocols',
+  ...SWEEPS,
+];
 
 interface Options {
   readonly quick?: true;
@@ -138,7 +154,7 @@ const program = new Command('bench')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
   .option(
     '--seconds <n>',
-    'length of each measured phase (default: 10; quick: 3; distance: 15)',
+    'length of each measured phase (default: 10; quick: 3; distance, protocols: 15)',
     integerParser(1, 3600),
   )
   .addOption(
@@ -173,12 +189,12 @@ const program = new Command('bench')
   .option('--relay', 'links: use the relay in user space, even as root')
   .option(
     '--warmup <n>',
-    'links, users, distance: seconds of load before synod is first measured',
+    'links, users, distance, protocols: seconds of load before synod is first measured',
     integerParser(0, 600),
     15,
   )
   .option('--rounds <n>', 'links, users: how often each system gets its turn', integerParser(1, 99), 1)
-  .option('--results <dir>', 'links, users, distance: where their results are saved', 'bench-results')
+  .option('--results <dir>', 'links, users, distance, protocols: where their results are saved', 'bench-results')
   .option('--draw', 'measure nothing, and draw the saved results as SVG')
   .option('--json <file>', 'also write the results of the other parts to this file')
   .option('--profile <dir>', 'leave CPU profiles there, and print where the time went; slows the run')
@@ -192,7 +208,8 @@ await program.parseAsync();
 
 function draw({ results }: Options): void {
   const figures = drawResults(results);
-  if (figures.length === 0) program.error(`${results} holds no results; run --only links, users or distance first`);
+  if (figures.length === 0)
+    program.error(`${results} holds no results; run --only links, users, distance or protocols first`);
   process.stdout.write(`${figures.join('\n')}\n`);
 }
 
@@ -213,13 +230,7 @@ async function bench(options: Options): Promise<void> {
 
   await printOwnTables(options, seconds, wants);
   // Those tables need no baselines.
-  if (
-    only?.every((part) =>
-      ['capacity', 'readers', 'payments', 'execution', 'member', 'evm', 'age', 'distance', ...SWEEPS].includes(part),
-    ) &&
-    options.json === undefined
-  )
-    return;
+  if (only?.every((part) => withOwnTable.includes(part)) && options.json === undefined) return;
   say('baselines');
   const baselines = await inDirectory((directory) =>
     measureBaselines({
@@ -291,11 +302,16 @@ async function printOwnTables(options: Options, seconds: number, wants: (part: P
     process.stdout.write(`${sweepTable(result)}\n`);
     save(options.results, part, result);
   }
+  const times = { seconds: options.seconds ?? 15, warmupSeconds: options.warmup };
   if (wants('distance')) {
-    const times = { seconds: options.seconds ?? 15, warmupSeconds: options.warmup };
     const result = await measureDistance({ placements: options.placement ?? placements, ...times }, say);
     process.stdout.write(`${distanceTable(result)}\n`);
     save(options.results, 'distance', result);
+  }
+  if (wants('protocols')) {
+    const result = await measureTradeOffs({ protocols: options.protocol ?? protocols, ...times }, say);
+    process.stdout.write(`${tradeOffsTable(result)}\n`);
+    save(options.results, 'protocols', result);
   }
   if (wants('capacity')) {
     say('capacity');

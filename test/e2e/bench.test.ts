@@ -1,5 +1,5 @@
-// Runs the benchmarks `links`, `users` and `distance` at tiny sizes, and draws their results. A slow machine cannot
-// break the bounds that are asserted.
+// Runs the benchmarks `links`, `users`, `distance` and `protocols` at tiny sizes, and draws their results. A slow
+// machine cannot break the bounds that are asserted.
 // Suite: release.
 
 import { readFileSync } from 'node:fs';
@@ -9,6 +9,7 @@ import { modulePath } from '../../daemon/process/project-files.ts';
 import type { DistanceResult } from '../../lab/bench/distance.ts';
 import { SHAPE } from '../../lab/bench/harness/relay.ts';
 import { OBSERVER_LINE, type SweepResult } from '../../lab/bench/sweeps.ts';
+import { type TradeOffsResult, totalOf } from '../../lab/bench/trade-offs.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -84,3 +85,22 @@ t.test('distance: each pair of members has its own delay, and one command draws 
     t.match(read('svg'), name);
   }
 });
+
+t.test(
+  "protocols: the members' metrics show messages, writes and proposals, and the figure has both loads",
+  async (t) => {
+    const cwd = testdir(t);
+    const args = '--only protocols --protocol fast-paxos --seconds 2 --warmup 0'.split(' ');
+    const run = await synod(args, { main: modulePath('lab/bench/main.ts'), cwd });
+    t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
+    const read = (ending: string) => readFileSync(join(cwd, 'bench-results', `protocols.${ending}`), 'utf8');
+    const { points, delayMs }: TradeOffsResult = JSON.parse(read('json'));
+    for (const { users, latencyMs, members } of points) {
+      t.ok(latencyMs.p50 >= 2 * delayMs, `${users} users: a commit needs a round trip`);
+      for (const counter of ['messages', 'syncs', 'logBytes', 'cpuSeconds'] as const)
+        t.ok(totalOf(members, counter) > 0, `${users} users: ${counter}`);
+      t.ok(totalOf(members, 'fastBytes') + totalOf(members, 'classicBytes') > 0, `${users} users: proposals`);
+    }
+    t.match(read('svg'), /A lone user.*A crowd/s);
+  },
+);

@@ -1,4 +1,4 @@
-// Keeps the figures of the README true to the saved results, and checks the relay that imitates thin links.
+// Keeps the figures of the documents true to the saved results, and checks the relay that imitates thin links.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -12,11 +12,13 @@ import { drawResults } from '../../lab/bench/figures.ts';
 import { limitMs, REGIONS, roundTripMs } from '../../lab/bench/harness/regions.ts';
 import { relayTo, SHAPE, Uplink } from '../../lab/bench/harness/relay.ts';
 import { SWEEPS } from '../../lab/bench/sweeps.ts';
+import { fastShareOf, perTransaction, type TradeOff, type TradeOffsResult } from '../../lab/bench/trade-offs.ts';
+import type { Protocol } from '../../protocol/base/modes.ts';
 import { testdir } from '../support/testdir.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 
-for (const part of [...SWEEPS, 'distance'])
+for (const part of [...SWEEPS, 'distance', 'protocols'])
   t.test(`the figure of the part ${part} shows the saved results`, async (t) => {
     const saved = read(`docs/bench/${part}.json`);
     const directory = testdir(t, { [`${part}.json`]: saved });
@@ -27,11 +29,45 @@ for (const part of [...SWEEPS, 'distance'])
         readFileSync(join(directory, file), 'utf8'),
         `to redraw ${file}: npm run bench -- --draw --results docs/bench`,
       );
-    t.match(read('README.md'), `(docs/bench/${part}.svg)`);
-    // The page describes the machine of the sweeps, and quotes nothing of the other part.
-    const quoted = part === 'distance' ? '(../bench/distance.txt)' : `revision ${JSON.parse(saved).revision}`;
+    t.match(read(part === 'protocols' ? 'docs/explain/protocols.md' : 'README.md'), `/bench/${part}.svg)`);
+    // The page describes the machine of the sweeps, and quotes nothing of the other parts.
+    const isSweep = SWEEPS.some((sweep) => sweep === part);
+    const quoted = isSweep ? `revision ${JSON.parse(saved).revision}` : `(../bench/${part}.txt)`;
     t.match(read('docs/explain/benchmarks.md'), quoted);
   });
+
+t.test('the saved results support what docs/explain/protocols.md says about its figure', async (t) => {
+  const { points }: TradeOffsResult = JSON.parse(read('docs/bench/protocols.json'));
+  const lone = points.filter(({ users }) => users === 1);
+  const crowd = points.filter(({ users }) => users > 1);
+  const of = (load: readonly TradeOff[], name: Protocol) => load.find(({ protocol }) => protocol === name)!;
+  const ranking = (load: readonly TradeOff[], cost: (point: TradeOff) => number) =>
+    load.toSorted((a, b) => cost(a) - cost(b)).map(({ protocol }) => protocol);
+  const median = ({ latencyMs }: TradeOff) => latencyMs.p50;
+  const messages = (point: TradeOff) => perTransaction(point, 'messages');
+  const bytesOfFirstMember = ({ members, transactions }: TradeOff) => members[0]!.logBytes / transactions;
+
+  t.equal(ranking(lone, median)[0], 'fast-paxos', 'Fast Paxos is the fastest for a lone user');
+  t.ok(fastShareOf(of(lone, 'fast-paxos')) > 0.9 && fastShareOf(of(crowd, 'fast-paxos')) < 0.5, 'and falls back');
+  t.ok(of(crowd, 'fast-paxos').latencyMs.p99 > of(crowd, 'multi-paxos').latencyMs.p99, 'with a longer tail');
+
+  for (const load of [lone, crowd]) {
+    const auxiliaries = of(load, 'cheap-paxos').members.filter(({ isAuxiliary }) => isAuxiliary);
+    t.strictSame(
+      auxiliaries.map(({ logBytes, syncs }) => logBytes + syncs),
+      [0, 0],
+      'auxiliaries write nothing',
+    );
+    t.equal(ranking(load, messages)[0], 'cheap-paxos', 'Cheap Paxos sends the fewest messages');
+    t.equal(ranking(load, messages).at(-1), 'pbft', 'PBFT sends the most messages');
+    t.equal(ranking(load, bytesOfFirstMember)[0], 'pbft', 'a member of PBFT writes the fewest bytes');
+    t.ok(messages(of(load, 'raft')) < messages(of(load, 'multi-paxos')), 'Raft sends fewer than Multi-Paxos');
+    for (const slower of ['raft', 'basic-paxos'] as const)
+      t.ok(median(of(load, slower)) > median(of(load, 'multi-paxos')), `${slower} takes longer than Multi-Paxos`);
+  }
+  for (const point of crowd)
+    t.ok(messages(point) < messages(of(lone, point.protocol)), `${point.protocol}: a crowd shares messages`);
+});
 
 t.test('the physical limit is the mean round trip to the nearest quorum', async (t) => {
   t.equal(limitMs(['Frankfurt', 'London', 'Paris', 'Singapore']), (18 + 18 + 12 + 167) / 4);

@@ -200,6 +200,16 @@ export class BenchCluster {
     return await fetchStatus(this.api(name), 2_000);
   }
 
+  /** Reads the replica's metrics once. Returns a function that adds up all series whose beginning matches a pattern. */
+  async scrape(name: string): Promise<(pattern: string) => number> {
+    const text = await (await fetch(`${this.api(name)}/metrics`)).text();
+    return (pattern) =>
+      [...text.matchAll(new RegExp(`^${pattern}\\b.* (\\S+)$`, 'gm'))].reduce(
+        (sum, [, value]) => sum + Number(value),
+        0,
+      );
+  }
+
   /** Returns the URL of the replica's HTTP API. */
   api(name: string): string {
     const { http } = configSchema.parse(JSON.parse(readFileSync(join(this.directory, name, CONFIG_FILE), 'utf8')));
