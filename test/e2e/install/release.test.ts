@@ -2,12 +2,15 @@
 // The working tree plays a made-up next release, which knows one more wire format, and later rules.
 // A second network goes through every recorded release and to the newest rules, by docs/how-to/upgrade.md.
 // It changes its members while two builds run in it.
+// Then members of 0.5.1 and of the working tree order together under each protocol, with a leader of either build.
 // Suite: release.
 
+import { randomUUID } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../../daemon/process/project-files.ts';
+import { hasLeader, membersMin, type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { releases } from '../../frozen/releases.ts';
 import { blockOf, filled, pages } from '../../support/drill/pages.ts';
@@ -15,7 +18,8 @@ import { eventually } from '../../support/eventually.ts';
 import { buildRelease, constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
-import { synod } from '../../support/program.ts';
+import { program, synod } from '../../support/program.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -137,3 +141,84 @@ t.test(
     t.match(await net.synod('doctor', 'net/node-0', '--timeout', '60s'), { stdout: /^epoch +ok +epoch 3 is proved/m });
   },
 );
+
+/** The only member with its build. So every block that this member proposes needs a vote of the other build. */
+const LEADER = 'node-0';
+
+const statusOf = async (net: MixedNet, name: string) =>
+  JSON.parse(await (await fetch(`${net.api(name)}/v1/status`)).text());
+
+/** Submits a transaction at each of these members in turn. Returns true if all transactions were committed. */
+async function submitAtEach(net: MixedNet, names: readonly string[]): Promise<boolean> {
+  for (const name of names) {
+    const request = { method: 'POST', headers: { 'content-type': 'application/octet-stream' }, body: randomUUID() };
+    const answer = await fetch(`${net.api(name)}/v1/transactions`, request);
+    await answer.arrayBuffer();
+    if (answer.status !== 200) return false;
+  }
+  return true;
+}
+
+/** Waits until each of these members has had a transaction committed under `LEADER`, and all have the same head. */
+async function orderUnderLeader(net: MixedNet, protocol: Protocol, names: readonly string[]): Promise<void> {
+  await eventually(`${names} order under ${LEADER}`, async () => {
+    if (!hasLeader({ protocol })) return submitAtEach(net, names);
+
+    const { primary, view } = await statusOf(net, LEADER);
+    if (primary.name === LEADER) return (await submitAtEach(net, names)) && (await statusOf(net, LEADER)).view === view;
+
+    // The leader chooses its successor, so several transfers may be needed.
+    if (names.includes(primary.name)) await net.synod('node', 'transfer-leadership', join('net', primary.name));
+    else await submitAtEach(net, [LEADER]); // PBFT replaces a dead primary only if a transaction waits
+    return false;
+  });
+
+  await eventually(`${names} have the same head`, async () => {
+    const statuses = await Promise.all(names.map((name) => statusOf(net, name)));
+    return statuses.every(({ hash }) => hash === statuses[0].hash);
+  });
+}
+
+for (const protocol of protocols)
+  t.test(`VER-1: ${protocol}: members of 0.5.1 and of this build order together, whichever build leads`, async (t) => {
+    const net = new MixedNet(t, testdir(t));
+    const old = await buildRelease(builds, '0.5.1');
+    const names = net.names.slice(0, membersMin(protocol));
+    const mains = protocol === 'cheap-paxos' ? names.slice(0, 2) : names;
+    const operators = names.map((name) => `net/operators/${name}.key`);
+    await net.command(old, 'init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=2000');
+    net.forbidExits();
+
+    const mixtures = [
+      { title: 'an old leader', leader: old, others: program },
+      { title: 'a new leader', leader: program, others: old },
+    ];
+    for (const [epoch, { title, leader, others }] of mixtures.entries()) {
+      step(t, `${title}: all members order`);
+      for (const name of names) await net.run(name, name === LEADER ? leader : others);
+      await net.together(0, names);
+      const versions = await Promise.all(names.map(async (name) => (await statusOf(net, name)).node.version));
+      t.equal(new Set(versions).size, 2, `${versions}`);
+      await orderUnderLeader(net, protocol, mains);
+
+      step(t, `${title}: the members enter a new epoch`);
+      const change = ['change', 'param', 'set', `blockBundlesMax=${512 + epoch}`];
+      await net.submit(LEADER, await net.change(LEADER, operators, change));
+      await net.inEpoch(epoch + 1, names);
+      await orderUnderLeader(net, protocol, mains);
+
+      step(t, `${title}: a member crashes, so all others are needed, an auxiliary too`);
+      await net.kill(['node-1']);
+      await orderUnderLeader(
+        net,
+        protocol,
+        mains.filter((name) => name !== 'node-1'),
+      );
+
+      step(t, `${title}: the member returns, and catches up`);
+      await net.run('node-1', others);
+      await net.together(0, names);
+      await orderUnderLeader(net, protocol, mains);
+    }
+    t.strictSame(net.penalties, []);
+  });
