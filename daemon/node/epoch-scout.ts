@@ -125,8 +125,7 @@ export class EpochScout {
 
       if (now < askAt) return;
       askAt = now + backoff.takePauseMs();
-      // All are asked at once, because a dead main would use up its whole timeout.
-      await Promise.all(this.#nodes.all.map(() => this.#fetchEpochsFromNextNode()));
+      await this.#fetchEpochs();
     };
     this.#mainsTimer = setInterval(() => void checkMains(), heartbeatMs).unref();
   }
