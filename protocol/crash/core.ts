@@ -178,7 +178,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   protected endStep(): Millis {
     const { s } = this;
-    trackLeader(s, this.#activeLeader, this.ballot);
+    trackLeader(s, this.currentLeader, this.ballot);
     return Math.min(s.heartbeatAt, this.nextDeadline(), s.reads.dueAt(s.now)) as Millis; // the least of branded numbers
   }
 
@@ -423,17 +423,11 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- diagnostics --------------------------------------------------------------------------------------------------
 
-  /** Like `currentLeader`, but null at a leader that waits for the promises of its next ballot. */
-  get #activeLeader(): ReplicaId | null {
-    const leader = this.currentLeader;
-    return leader !== null && this.active ? leader : null;
-  }
-
   explain(): Explanation {
     const { s, ballot, active, elections } = this;
     return {
       ...explainReplica(s, { ballot, primary: this.ownerOf(ballot), active, elections, waits: this.explainWaits() }),
-      consensus: explainConsensus(s, this.#activeLeader, this.explainState()),
+      consensus: explainConsensus(s, this.currentLeader, this.explainState()),
     };
   }
 

@@ -15,7 +15,7 @@ import { type EngineState, newPeer, newSharedState, type SharedPeer } from '../e
 import type { EpochDocument } from '../epoch/document.ts';
 import { Reads } from './reads.ts';
 import type { Leaderships } from './step-down.ts';
-import { newSuspicion, type Suspicion } from './suspicion.ts';
+import { type LeaderSuspicion, newSuspicion } from './suspicion-state.ts';
 
 export interface CrashState extends EngineState {
   /** [LINK-2] The leader that has the sent bundles, and when they are checked next. Null sends them all again. */
@@ -35,7 +35,7 @@ export interface CrashState extends EngineState {
   /** Set during a leadership transfer. Nothing new is proposed meanwhile. */
   transfer: LeadershipTransfer | null;
   readonly feed: ProposerFeed;
-  readonly suspicion: Suspicion;
+  readonly suspicion: LeaderSuspicion;
   /** Only for diagnostics. */
   readonly leaderships: Leaderships;
 

@@ -21,11 +21,12 @@
 // the bundle to node-2. After 2 T more node-2 suspects too. node-0 steps down, and node-1 wins the election.
 
 import { transferMs } from '../base/send-window.ts';
-import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
+import type { Millis, ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { batchBytes } from '../engine/paths.ts';
 import { inFlightAllowanceMs } from './flow-control.ts';
 import type { CrashState } from './state.ts';
+import { newSuspicionClocks } from './suspicion-state.ts';
 
 /** Work may wait for this many T, besides its transfer time. */
 const PATIENCE_TIMEOUTS = 2;
@@ -35,69 +36,6 @@ const DOUBLINGS_MAX = 4;
 const CALM_TIMEOUTS = 16;
 /** The copies of a bundle that a follower sends to all take at most this part of a thin uplink. */
 const UPLINK_SHARE = 1 / 16;
-
-export interface Suspicion {
-  /** The replica that is being judged. Null without a leader. */
-  leader: ReplicaId | null;
-  /** Reported in the status. A leader may suspect itself. */
-  suspects: boolean;
-  /** All of these start again with each new leader. */
-  clocks: SuspicionClocks;
-  /** At an auxiliary, which keeps no bundles: the last main that has sent one. */
-  bundleSender: ReplicaId | null;
-  /** No bundle is sent to all before this time. */
-  broadcastAt: number;
-  /** The leaders that were replaced since the last calm period, while this replica suspected them. */
-  replacedCount: number;
-  /** True if this replica has stepped down under suspicion since the last calm period. */
-  wasDeposed: boolean;
-  /** When work was last late, or the leader last changed. */
-  troubledAt: Millis;
-  /** By peer: when a part of a slow frame last arrived. */
-  readonly receivingAt: Map<ReplicaId, Millis>;
-  /** By peer: when it last forwarded a bundle that this replica already had, or could not take. */
-  readonly redundantAt: Map<ReplicaId, Millis>;
-}
-
-interface SuspicionClocks {
-  readonly leaderSince: Millis;
-  /** The oldest orderable bundle, and since when its wait counts. */
-  oldestDigest: Hash | null;
-  oldestSince: Millis;
-  /** A height that the proposer has reported, and since when. It moves on when this replica has reached it. */
-  missingHeight: Height;
-  missingSince: Millis;
-  /** At a leader: when it last had no work. */
-  idleAt: Millis;
-  /** At a leader: since when its disk has been slow. */
-  diskSlowSince: Millis;
-  /** At a follower: since when another replica has reported trouble that this replica cannot test. */
-  reportedSince: Millis;
-}
-
-const newClocks = (now: Millis): SuspicionClocks => ({
-  leaderSince: now,
-  oldestDigest: null,
-  oldestSince: now,
-  missingHeight: asHeight(0),
-  missingSince: now,
-  idleAt: now,
-  diskSlowSince: now,
-  reportedSince: now,
-});
-
-export const newSuspicion = (now: Millis): Suspicion => ({
-  leader: null,
-  suspects: false,
-  clocks: newClocks(now),
-  bundleSender: null,
-  broadcastAt: now,
-  replacedCount: 0,
-  wasDeposed: false,
-  troubledAt: now,
-  receivingAt: new Map(),
-  redundantAt: new Map(),
-});
 
 const patienceMs = ({ parameters }: CrashState): number => PATIENCE_TIMEOUTS * parameters.viewTimeoutMs;
 
@@ -136,7 +74,7 @@ function onLeaderChanged({ suspicion, now }: CrashState, leader: ReplicaId | nul
   if (suspicion.suspects) suspicion.replacedCount += 1;
   suspicion.leader = leader;
   suspicion.suspects = false;
-  suspicion.clocks = newClocks(now);
+  suspicion.clocks = newSuspicionClocks(now);
   suspicion.bundleSender = null;
   suspicion.troubledAt = now;
 }

@@ -498,9 +498,8 @@ export class CatchUp {
     const signers = head !== null && head.height >= height ? head.signatures.map(({ replica }) => replica) : [];
 
     return [...host.peers].flatMap(([peer, { connected, status }]) => {
-      if (!connected || this.#isSkipped(host, peer)) return [];
       const hasDecided = (status?.height ?? 0) >= height || signers.includes(peer);
-      return hasDecided ? peer : [];
+      return connected && hasDecided && !this.#isSkipped(host, peer) ? peer : [];
     });
   }
 
@@ -605,12 +604,11 @@ export class CatchUp {
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
   #mayTakeCheckpoint(host: CatchUpHost): boolean {
     // A peer's statement counts after its connection has closed, so that a transfer is not lost.
-    if (peersThatPruned(host, host.chainState.height + 1).length >= host.quorums.oneHonest) return true;
+    const { height } = host.chainState;
+    if (peersThatPruned(host, height + 1).length >= host.quorums.oneHonest) return true;
 
     // Otherwise a checkpoint must have proved that the block exists, and nobody has delivered the block in time.
-    return (
-      this.#nextBlockProved?.at === host.chainState.height && isNextBlockOverdue(host, this.#nextBlockProved.since)
-    );
+    return this.#nextBlockProved?.at === height && isNextBlockOverdue(host, this.#nextBlockProved.since);
   }
 
   #requestCheckpoint(host: CatchUpHost, peer: ReplicaId): void {

@@ -562,7 +562,8 @@ export class MultiPaxos extends CrashCore {
 
   protected explainState(): ProtocolState {
     const { phase } = this.proposer;
-    const state = ({ idle: 'follower', preparing: 'candidate', proposing: 'leader' } as const)[phase];
+    const states = { idle: 'follower', preparing: 'candidate', proposing: 'leader' } as const;
+    const state = this.#isRenewingBallot ? 'leader' : states[phase];
     return { roles: rolesOf(phase !== 'idle'), state, ...explainSlots(this.s, this.acceptor, this.learner) };
   }
 
