@@ -62,6 +62,8 @@ const PING_MS_MIN = 1_000;
 export class QueryConnection {
   /** The build that the node named in the handshake, even if the builds refused each other. */
   build: Build | null = null;
+  /** The epoch of the node's log, as it said in the handshake. */
+  epoch: number | null = null;
   isOpen = true;
   /** Why the connection has ended: the argument of `end`, or the failure of the node or of the socket. */
   code = 'closed';
@@ -179,6 +181,7 @@ export class QueryConnection {
       const step = this.#authenticator.onHandshakeFrame(frame);
       this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
       if ('refused' in step) return this.#close(step.refused);
+      this.epoch = step.peer?.epoch ?? null;
       if (step.peer !== null) this.#resolveReady();
       return;
     }

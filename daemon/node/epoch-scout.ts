@@ -6,8 +6,9 @@
 // node may answer, because the proofs are verified.
 //
 // The scout has two modes:
-//   - Isolated: too few peers are connected to be sure that one is honest. The scout asks with pauses that grow up to
-//     15 s. If the epoch has ended and the height stands still, the member is left behind.
+//   - Isolated: too few peers are connected to be sure that one is honest, or in crash-fault mode nobody leads.
+//     The scout asks with pauses that grow up to 15 s.
+//     If the epoch has ended and the height stands still, the member is left behind.
 //   - Connected: the scout asks every 30 s. If the epoch has ended, the peers get a minute to lead this member to the
 //     last block. After that the member is left behind.
 // An auxiliary of Cheap Paxos never decides a last block. Its scout therefore also watches the statuses of the mains,
@@ -56,6 +57,8 @@ export interface ScoutParts {
   readonly addresses: () => readonly string[];
   /** True if too few peers are connected to be sure that one is honest. */
   readonly hasTooFewPeers: () => boolean;
+  /** True if this replica has no leader, or under Basic Paxos no majority. */
+  readonly isLeaderless?: () => boolean;
   /** [CHP-9] Returns where the live mains are. Null or absent, unless this replica is an auxiliary. */
   readonly mainsPosition?: () => MainsPosition | null;
   /** The last decided block; at height 0 that of the genesis document. */
@@ -88,9 +91,15 @@ export class EpochScout {
   /** When the end of the epoch was first known while enough others were connected. */
   #epochEndKnownAt: number | null = null;
   #mainsTimer: NodeJS.Timeout | undefined;
+  /**
+   * [EPO-42] In crash-fault mode a leader may have left with the epoch's last block. False if this replica has come
+   * back because nobody served that block: its election then needs time.
+   */
+  readonly #watchesLeader: boolean;
 
   constructor(parts: ScoutParts) {
     this.#parts = parts;
+    this.#watchesLeader = !isByzantine(parts.own.protocol) && parts.epochs.last.epoch === parts.own.epoch;
     this.#nodes = remoteNodesAt(parts.addresses, parts.epochs, this.#closing.signal);
     this.#scheduleCheck(Math.max(pauseMsMin, 2 * parts.own.parameters.viewTimeoutMs));
     if (parts.mainsPosition?.()) this.#watchMains(parts.mainsPosition);
@@ -149,7 +158,8 @@ export class EpochScout {
 
     // Mains with new keys may stay connected to an auxiliary, which cannot read their statuses (EPO-23).
     const hearsNoMain = this.#parts.mainsPosition?.() === 'silent';
-    if (!hasTooFewPeers() && !hearsNoMain) {
+    const mayLackLastBlock = this.#watchesLeader && this.#parts.isLeaderless?.() === true;
+    if (!hasTooFewPeers() && !hearsNoMain && !mayLackLastBlock) {
       this.#backoff.reset();
       this.#stuckAt = null;
       return this.#checkEpochsWhileConnected();

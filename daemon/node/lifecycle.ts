@@ -23,7 +23,7 @@
 // The other files:
 //   both roles  services.ts (APIs, metrics), own-log.ts, node-keys.ts, epoch-files.ts, disk.ts, backfill.ts,
 //               node-context.ts, socket-limits.ts, app-submitter.ts, backup-note.ts, history-error.ts
-//   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts
+//   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts, departure.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, scrubber.ts, check-setup.ts, last-write.ts
 //   recovery    accepted-chain.ts, recovery-state.ts, recovered-epoch.ts
@@ -37,6 +37,7 @@ import { isDamage } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import { forcedObserverGoal, type ObserverGoal, type RoleHistory } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
+import { awaitLastBlockTaken, isLastBlockNeeded } from './departure.ts';
 import { readEpochs } from './epoch-files.ts';
 import { fetchEpochsBeforeStart } from './epoch-scout.ts';
 import { recordForkOrRollback } from './history-error.ts';
@@ -116,8 +117,25 @@ export class NodeLifecycle {
 
     const known = { ...course, healer, recovery: this.#recovery };
     const start = until === null ? await MemberNode.start(this.#config, keys, this.#logger, known) : { until };
-    if ('refused' in start) return start;
+    if ('refused' in start) return course.last === 'epoch-ended' ? this.#depart(genesis, keys, start) : start;
     return start instanceof MemberNode ? this.#runAsMember(start) : this.#runAsObserver(keys, start.until);
+  }
+
+  /** [EPO-42] Serves the last block as an observer for as long as the next epoch needs that, and then refuses. */
+  async #depart(genesis: Genesis, keys: readonly OwnKey[], refusal: { readonly refused: KeyError }): Promise<RoleEnd> {
+    const config = this.#config;
+    const { signal: stopping } = this.#stopping;
+    const epochs = await readEpochs(config.epochsFile, genesis, this.#logger);
+    if (epochs === null || !(await isLastBlockNeeded(config, epochs, stopping)) || stopping.aborted) return refusal;
+
+    this.#logger.warn(
+      { epoch: epochs.last.epoch },
+      'this node is no longer a member, but no member has the last block yet: keep it running until it exits',
+    );
+    const relieved = new AbortController();
+    void awaitLastBlockTaken(config, epochs, relieved.signal).finally(() => relieved.abort());
+    const end = await this.#runAsObserver(keys, 'member', relieved.signal).finally(() => relieved.abort());
+    return end === 'gave-up' && !stopping.aborted ? refusal : end;
   }
 
   /** Resolves when the current role has finished its work. */
@@ -143,9 +161,9 @@ export class NodeLifecycle {
     return end;
   }
 
-  async #runAsObserver(keys: readonly OwnKey[], until: ObserverGoal): Promise<RoleEnd> {
+  async #runAsObserver(keys: readonly OwnKey[], until: ObserverGoal, ...ends: AbortSignal[]): Promise<RoleEnd> {
     const healer = this.#healer;
-    const signal = AbortSignal.any([this.#stopping.signal, healer.signal]);
+    const signal = AbortSignal.any([this.#stopping.signal, healer.signal, ...ends]);
     this.onRoleStarted();
     const observing = runObserver({ config: this.#config, keys, until, logger: this.#logger, signal, healer });
 

@@ -320,6 +320,7 @@ export class MemberNode {
       epochs,
       addresses: () => knownAddresses(epochs, config.peers.values()),
       hasTooFewPeers: () => this.#services.transport.connectedPeers().length < quorumsOf(own).oneHonest,
+      isLeaderless: () => core.explain().phase === 'view-change',
       mainsPosition: () => core.mainsPosition ?? null,
       head: () => this.#replica.head(),
       onFork: (height) => this.#failRole(historyForkError(own.epoch, height)),

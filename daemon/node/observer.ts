@@ -34,12 +34,13 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, isByzantine } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Decided } from '../../protocol/core.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import { usableAddress } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
@@ -295,19 +296,35 @@ async function skipToLatestEpoch(following: ObserverContext): Promise<boolean> {
 }
 
 /**
+ * [EPO-42] For a member of an ended epoch in crash-fault mode, returns the members that the next epoch has lost.
+ * Perhaps only one of them has the last block.
+ */
+function listFormerPeers({ observer: { document }, epochs, config, keys }: ObserverContext) {
+  if (isByzantine(document.protocol) || !membershipStatusIn(document, config, keys).isMember) return [];
+
+  return document.members.flatMap(({ name, address, publicKey }) => {
+    const hasStayed = epochs.last.members.some((member) => equalBytes(member.publicKey, publicKey));
+    const url = config.peers.get(name) ?? usableAddress(address);
+    return hasStayed || name === config.member || url === undefined ? [] : { name, url, publicKey: undefined };
+  });
+}
+
+/**
  * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the
  * epoch's addresses, and then only the sources.
  */
 async function connectToNodes(following: ObserverContext): Promise<Client | null> {
   const { keys, config, genesis, epochs, logger } = following;
   // The other members may be observers too, so one node must be enough.
-  const takesAny = isRecovering(following) || Boolean(following.healer?.awaited);
+  const formerPeers = listFormerPeers(following);
+  const takesAny = isRecovering(following) || Boolean(following.healer?.awaited) || formerPeers.length > 0;
   const all = following.nodes.all.map(({ name, url, expected }) => ({
     name,
     url,
     publicKey: expected && toHex(expected),
   }));
-  const sources = takesAny ? all : config.sources;
+  const unlisted = formerPeers.filter(({ url }) => !all.some((each) => each.url === url));
+  const sources = takesAny ? [...all, ...unlisted] : config.sources;
 
   const given = listOtherMembers(config, epochs);
   const named = listOtherMembers({ peers: new Map(), member: config.member }, epochs);

@@ -80,6 +80,10 @@ export class NodeConnection {
     return this.#connection.build;
   }
 
+  get epoch(): QueryConnection['epoch'] {
+    return this.#connection.epoch;
+  }
+
   /** Resolves after the handshake, or at the end if that comes first. */
   get ready(): Promise<void> {
     return this.#connection.ready;
