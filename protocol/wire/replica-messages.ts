@@ -35,7 +35,7 @@ export interface Status {
   readonly voting: boolean;
   /** [DISK-2] True if the sender's disk is nearly full. */
   readonly diskLow: boolean;
-  /** [PBFT-VC-7] True if the sender suspects the primary of `view`. Always false in crash-fault mode. */
+  /** [PBFT-VC-7] [CFT-S-1] True if the sender suspects the primary or leader of `view`. */
   readonly suspects: boolean;
   /** Absent if the sender has nothing to report, and in crash-fault mode. */
   readonly report?: LaneReport | undefined;
