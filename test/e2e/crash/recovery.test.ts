@@ -143,7 +143,10 @@ if (runsIn('wide'))
   t.test('[REC-36] a network that is closed to readers refuses a freeze too', async (t) => {
     const net = new RecoveryNet(t, testdir(t));
     await net.init({ protocol: 'basic-paxos', parameters });
-    for (const name of three) net.configure(name, { reading: 'closed' });
+    for (const name of three) {
+      const http = { ...net.config(name).http, roles: { read: { access: 'open' } } };
+      net.configure(name, { reading: 'closed', http });
+    }
     for (const name of three) net.start(name);
     await net.inEpoch(0, three);
     await net.stop('node-2');
