@@ -262,7 +262,7 @@ export class Mempool {
 
   /**
    * [REQ-4] In crash-fault mode, returns bundles for the next block on top of `chain`: clients in rotation, each
-   * session in order, within the block's limits.
+   * session in order, within the block's limits. Each call moves the rotation on, so the picked bundles lose their turn.
    */
   pick(chain: readonly Extension[], chainState: ReadonlyChainState, parameters: Parameters): SignedBundle[] {
     const height = plus.height(chainState.height, chain.length + 1);
@@ -281,10 +281,7 @@ export class Mempool {
     const serials = new Map<string, number>();
 
     const isEligible = ({ bundle, client }: MempoolEntry): boolean => {
-      if (hasExpired(bundle, (chain.at(-1)?.block ?? chainState.head).header) || this.isPaused(bundle)) return false;
-      if (chainState.accessProblem(chain, bundle) !== null) return false;
-      // A change may have expired since its admission. Until the next sweep, it must not take the room of others.
-      if (chainState.controlProblem(bundle, height) !== null) return false;
+      if (!this.#mayFollow(chain, chainState, bundle)) return false;
 
       const change = grantChangeIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
@@ -346,6 +343,27 @@ export class Mempool {
 
     if (postponed !== undefined) this.#rotateClientsTo(postponed);
     return picked;
+  }
+
+  /** [REQ-4] True if `pick` would find a bundle for the block above the head. The rotation stays as it is. */
+  hasBundleToPick(chainState: ReadonlyChainState): boolean {
+    const height = plus.height(chainState.height, 1);
+    const nextSequenceOnChain = (bundle: SignedBundle) => chainState.nextSequence([], bundle, height);
+    const isEligible = ({ bundle }: MempoolEntry) =>
+      this.#mayFollow([], chainState, bundle) &&
+      (bundle.sequence > 1 || !chainState.isSessionTableFull(bundle, height));
+
+    for (const client of this.#clients.values())
+      if (this.#nextEligibleEntry(client, new Map(), nextSequenceOnChain, isEligible) !== undefined) return true;
+    return false;
+  }
+
+  /** True if the bundle is neither expired, paused nor refused in a block on top of `chain`. */
+  #mayFollow(chain: readonly Extension[], chainState: ReadonlyChainState, bundle: SignedBundle): boolean {
+    if (hasExpired(bundle, (chain.at(-1)?.block ?? chainState.head).header) || this.isPaused(bundle)) return false;
+    if (chainState.accessProblem(chain, bundle) !== null) return false;
+    // A change may have expired since its admission. Until the next sweep, it must not take the room of others.
+    return chainState.controlProblem(bundle, plus.height(chainState.height, chain.length + 1)) === null;
   }
 
   /** Returns the client's next bundle that the block may take, from the first of its sessions that has one. */

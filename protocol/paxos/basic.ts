@@ -192,7 +192,7 @@ export class BasicPaxos extends CrashCore {
     if (this.#nextSlot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
 
     const isAbandoned = this.#acceptor.openSlotCount > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
-    const hasWork = isAbandoned || this.#isReadStuck || s.mempool.pick([], s.chainState, s.parameters).length > 0;
+    const hasWork = isAbandoned || this.#isReadStuck || s.mempool.hasBundleToPick(s.chainState);
     if (!hasWork) return;
 
     // PXS-P-1

@@ -2,6 +2,7 @@
 // Suite: long.
 
 import t from 'tap';
+import type { Cluster } from '../../lab/sim/world/cluster.ts';
 import { EventQueue } from '../../lab/sim/world/timeline.ts';
 import { Uplink } from '../../lab/sim/world/uplink.ts';
 import { overload } from '../support/core/overload.ts';
@@ -52,3 +53,21 @@ for (const protocol of ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxo
       t.equal(over.cluster.primary, 0);
     },
   );
+
+t.test(
+  'PXS-B-2 REQ-4: an overloaded proposer of Basic Paxos serves all users in turn, and nobody preempts it',
+  async (t) => {
+    const users = 400;
+    const network = { protocol: 'basic-paxos', n: 4, mbit: [10], transactionBytes: 8_192, delayMs: 5 } as const;
+    const proposers = new Set<number>();
+    const prepare = (cluster: Cluster) =>
+      cluster.network.taps.push({
+        sent: (from, _, { message }) => void (message.kind === 'accept' && proposers.add(from)),
+      });
+    const { rate, latencies } = overload({ ...network, users, ms: 30_000, prepare });
+
+    const turnMs = (1_000 * users) / rate;
+    t.ok(latencies.at(-1)! < 2 * turnMs, `a wait of ${latencies.at(-1)} ms, and a turn of ${turnMs} ms`);
+    t.equal(proposers.size, 1);
+  },
+);
