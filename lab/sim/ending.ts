@@ -21,6 +21,7 @@ import { checkFaultyBackups } from './trials/backups.ts';
 import { checkChangeWithoutLanes } from './trials/lossy-lanes.ts';
 import { eventually, LIVENESS_MS_MAX } from './trials/promises.ts';
 import { checkNobodyStarves, checkQuietEnd, checkSickMember, type StickyTrial } from './trials/sticky.ts';
+import { isLeftBehind } from './trials/waits.ts';
 import { Courier } from './users/courier.ts';
 import { StickyUsers } from './users/sticky-users.ts';
 import type { Cluster } from './world/cluster.ts';
@@ -139,6 +140,16 @@ export class LastTrials {
       );
   }
 
+  /** [EPO-19] Waits until each member that was left behind is in the latest epoch. Until then it counts among the f. */
+  #awaitLeftBehindMembers(): void {
+    const { cluster } = this.#run;
+    for (const id of this.#serving.filter((id) => isLeftBehind(cluster, id, this.#serving))) {
+      const node = cluster.nodes[id]!;
+      if (!eventually(cluster, () => node.core !== null && node.epoch.epoch === cluster.latestEpoch.epoch))
+        fail('member-returns', `node-${id} was left behind, and stays in epoch ${node.epoch.epoch}`);
+    }
+  }
+
   #tryBackups(): void {
     const { cluster, random, coverage, grantKey } = this.#run;
     const key = grantKey('backups-users');
@@ -165,6 +176,7 @@ export class LastTrials {
     const { cluster, random, faulty } = this.#run;
     if (this.#room === 0 || !random.chance(SICK_SHARE)) return;
 
+    this.#awaitLeftBehindMembers();
     // [CHP-2] Cheap Paxos stops if the only member of its working set is sick.
     if (cluster.latestEpoch.protocol === 'cheap-paxos') cluster.run(MAINS_WELL_MS);
     if (isByzantine(cluster.latestEpoch.protocol)) this.#awaitOneView();
