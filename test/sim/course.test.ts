@@ -91,7 +91,7 @@ const SEEN: Readonly<Record<string, readonly string[]>> = {
     '0>0 promise 5 | has Bob, ballot 1; 1>0 promise 5 | has Bob, ballot 1; 2>0 promise 5 | has Eve, ballot 3; Eve paid',
     '~1 acceptor [] promised 5; ~1 down; ~1: Bob/3; 0: Bob/3!; 2: Eve/5!; fork at 1',
     '~1>0 no: promised 5; ~2>1 accept 5; 1>2 no: promised 6; Bob waiting; never 1: Bob; never 1: Eve',
-    '~2>1 no: promised 2; ~0>1  |; 0: Eve!; 1: Eve!; never 1>0 prepare 4',
+    '~2>1 no: promised 2; ~1>2 pay Bob; ~0>1  |; 0: Eve+!; 1: Eve+!; never 1>0 prepare 4',
   ],
   multi: [
     '~0>1 prepare 3 | from slot 1 on; 0 leader; 1: Bob/3!',

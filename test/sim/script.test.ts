@@ -12,7 +12,7 @@ t.test('a link holds a script, and a hostile link is refused', async (t) => {
   t.strictSame(parseScript(`https://example.org/a?b=c#playground?${text}\n`), script);
   t.same([momentIn(`#playground?${scriptText(script, 340)}`), momentIn(text)], [340, null]);
   for (const [part, ...others] of [
-    ['&v=3', '', '&v=', `&v=3&${'x'.repeat(5_000)}`],
+    ['&v=4', '', '&v=', `&v=4&${'x'.repeat(5_000)}`],
     ['raft', '\u001b[2J'],
     ['n=3', 'n=2', 'n=8', 'n=4.5'],
     ['ms=6000', 'ms=60001', 'ms=1e4'],
@@ -21,7 +21,7 @@ t.test('a link holds a script, and a hostile link is refused', async (t) => {
     ['kill.0', 'kill.4', 'kill', 'cut.1.1', 'constructor.0', 'miss.0', 'hold.0'],
   ] as const)
     for (const other of others) t.throws(() => parseScript(text.replace(part, other)), /^script-invalid: [ -~]+$/);
-  for (const other of ['&v=1', '&v=4']) t.throws(() => parseScript(text.replace('&v=3', other)), /^script-version: /);
+  for (const other of ['&v=1', '&v=5']) t.throws(() => parseScript(text.replace('&v=4', other)), /^script-version: /);
 });
 
 t.test('an act changes the future only', async (t) => {

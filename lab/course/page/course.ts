@@ -217,7 +217,7 @@ export const CHAPTERS: readonly Chapter[] = [
         simple('2.3, 2.4'),
         'basic-paxos 3 100.pay.1_100.double.2',
         [80, 400],
-        'synod keeps these rules, and makes two choices. Acceptors tell every learner at once, which saves time. And a refused proposer, here node-1, pauses for a pseudo-random time, so a long duel is unlikely.',
+        'synod keeps these rules, and makes two choices. Acceptors tell every learner at once, which saves time. And a refused proposer, here node-1, pauses for a pseudo-random time, so a long duel is unlikely. Meanwhile it gives its payment to the winner, whose value then holds both.',
       ),
     ],
   },

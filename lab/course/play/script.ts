@@ -1,7 +1,7 @@
 // A script determines one run of the playground, and play.ts runs it. Its text is the query of a URL, so a finding is a
 // link. In this example, node-0 stops after 1.2 s and starts again after 3 s:
 //
-//   protocol=pbft&n=4&seed=1&ms=6000&acts=1200.kill.0_3000.start.0&v=3
+//   protocol=pbft&n=4&seed=1&ms=6000&acts=1200.kill.0_3000.start.0&v=4
 //
 // Anybody can write such a link. So the parser limits every number, and its errors never quote the text.
 
@@ -13,7 +13,7 @@ export const SCRIPT_LIMITS = { characters: 4_096, acts: 100, replicas: 7, ms: 60
  * The last field of a link. Raise it in a release whose runs differ,
  * so that a link never shows another run than its author saw.
  */
-const VERSION = 3;
+const VERSION = 4;
 
 /** The number of replicas that each verb names. docs/learn/playground.md explains the verbs. */
 const VERBS = {

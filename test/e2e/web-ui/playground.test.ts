@@ -122,7 +122,7 @@ t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async
   await inspect('race');
   t.strictSame(await page.evaluate(`(${OVERLAPS})(1)`), [], 'no labels of the race overlap');
 
-  await page.goto(`${base}#playground/game/stall?protocol=pbft&n=4&seed=1&ms=1000&acts=1000.pay.0&v=3`);
+  await page.goto(`${base}#playground/game/stall?protocol=pbft&n=4&seed=1&ms=1000&acts=1000.pay.0&v=4`);
   await button('Attack').click();
   await sees('Not won');
   await open('Game');
@@ -163,7 +163,7 @@ t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async
   await page.goto(`${base}#playground/scenes?${scriptText(sceneOf('dies', 'raft').script, 1_700)}`);
   await sees('timers run out');
   t.equal(await page.getByRole('slider').inputValue(), '1700', 'a link opens at its moment');
-  await page.goto(`${base}#playground?protocol=pbft&n=999&v=3`);
+  await page.goto(`${base}#playground?protocol=pbft&n=999&v=4`);
   await sees('script-invalid');
 
   const minute = { ...sceneOf('dies', 'pbft').script, ms: 60_000 };
