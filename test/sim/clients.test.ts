@@ -75,3 +75,52 @@ t.test('LINK-40: a client that spreads its bundles gives them to different repli
   looks.shift()!();
   t.ok(asked.size > 1);
 });
+
+t.test(
+  'SES-12: after a client has stopped, the replacement of an expired bundle does not expire by time',
+  async (t) => {
+    let time = 1_000;
+    const submitted: SignedBundle[] = [];
+    const looks: (() => void)[] = [];
+    const service: Service = {
+      genesis: new Cluster({ seed: 1 }).genesis,
+      after: (_, run) => looks.push(run),
+      live: () => [0],
+      submit: (_, bundle) => submitted.push(bundle),
+      height: () => 1,
+      timeAt: () => time,
+      positionOf: () => undefined,
+      acknowledge: () => {},
+    };
+    const habits = {
+      everyMs: 10,
+      ahead: 1,
+      bytesMax: 64,
+      validFor: 10,
+      replay: 0,
+      sessionBundles: 100,
+      clients: 1,
+      lifetimeMs: 500,
+    };
+    const client = new PatientClient(service, {
+      name: 'alice',
+      key: standInKey('alice'),
+      random: new Random(1),
+      habits,
+    });
+    const lookLater = () => {
+      time += 1_000;
+      looks.shift()!();
+    };
+
+    lookLater();
+    lookLater();
+    client.stop();
+    lookLater();
+    lookLater();
+    t.same(
+      submitted.map(({ session }) => session),
+      [1, 2, 3, 3],
+    );
+  },
+);

@@ -138,7 +138,10 @@ export class PatientClient {
     service.after(random.between(0, habits.everyMs), () => this.#look());
   }
 
-  /** Stops creating bundles. Bundles in flight are still retransmitted. */
+  /**
+   * Stops creating bundles. Bundles in flight are still retransmitted. Their replacements do not expire by time, because
+   * a short lifetime may end again and again before a slow client finds a working replica.
+   */
   stop(): void {
     this.#stopped = true;
   }
@@ -222,7 +225,7 @@ export class PatientClient {
 
   #bundle(sequence: number, transactions: readonly Bytes[], height: number): SignedBundle {
     const validUntil = height + Math.min(this.#habits.validFor, validForIn(this.#service.genesis));
-    const { lifetimeMs } = this.#habits;
+    const lifetimeMs = this.#stopped ? undefined : this.#habits.lifetimeMs;
     // Each bundle has a lifetime of its own, so one can expire before or after its predecessor.
     const signedAt = Math.max(this.#service.now?.() ?? 0, this.#service.timeAt?.(height) ?? 0);
     const expiresAt = lifetimeMs && Math.floor(signedAt) + this.#random.between(0, lifetimeMs);
