@@ -161,18 +161,11 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
     ],
   },
   {
-    name: 'free slots are left open',
+    name: 'the open slots of an earlier ballot are left open',
     Replica: SimReplica,
-    plant: patched(Proposer, {
-      onPromise(promise, from, quorum) {
-        const bounds = onPromise.call(this, promise, from, quorum);
-        // Forget the values that must be proposed again, and propose new values above them.
-        return bounds === null || bounds.slots.size === 0
-          ? bounds
-          : { ...bounds, decided: bounds.top, slots: new Map() };
-      },
-    }),
+    // The leader neither proposes the reported values again, nor fills the gaps between them.
+    plant: patched(Proposer, { bindSlot: () => ({ kind: 'missing', values: [] }) }),
     seedsMax: 10,
-    by: ['everything-is-ordered', 'heads-agree'],
+    by: ['standstill-ends', 'nobody-waits-long', 'everything-is-ordered', 'heads-agree'],
   },
 ];
