@@ -37,8 +37,12 @@ t.setTimeout(0);
 
 const SEEDS = Number(process.env.SEEDS ?? 4);
 
-/** Fields that rarely change: only when two values collide, or when a working set is missing (cheap.test.ts). */
+/**
+ * Fields that rarely change: only when two values collide, or when a working set is missing (cheap.test.ts).
+ * Only the leaders of Cheap and Fast Paxos renew their ballots (PXS-M-8).
+ */
 const RARE: Readonly<Record<string, readonly string[]>> = {
+  'multi-paxos': ['own.isRenewingBallot'],
   'cheap-paxos': ['own.unreachableSet'],
   'fast-paxos': ['own.collisions'],
 };
@@ -332,12 +336,13 @@ t.test('a core that has not taken a step yet, and fresh bundles of a mempool', a
 /** Private fields that are constant, are derived from other fields, or belong to a core that takes no further step. */
 const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Acceptor: ['proposalNumberOf'],
+  BasicPaxos: ['bindingRules'],
   CheapPaxos: ['mains', 'isAuxiliary'],
   // The shared state is traversed field by field (recording/state-keyframe.ts).
   CrashCore: ['s', 'rules'],
   Shell: ['wakeAt'], // written beside the state
   FastPaxos: ['fastQuorum'],
-  MultiPaxos: ['isChosen'],
+  MultiPaxos: ['isChosen', 'bindingRules'],
   VoteBox: ['epoch', 'quorums'],
   Checkpoints: ['quorums', 'interval', 'start'],
   CatchUp: ['actions'],
