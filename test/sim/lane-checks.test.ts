@@ -109,3 +109,20 @@ t.test('LANE-11: after that change, an ack for another flight, or for one of the
   t.throws(ackAfterChangeToPbft(1, 6), /node-2 acknowledges flight 6/);
   t.throws(ackAfterChangeToPbft(0, 5), /node-2 acknowledges flight 5/);
 });
+
+/** Node-2 gets the owner's batch under Multi-Paxos. Returns a check of its report in the next epoch, under PBFT. */
+function reportAfterChangeToPbft({ takesAnotherStep }: { takesAnotherStep: boolean }): () => void {
+  const checks = afterFirstSend();
+  const underPaxos = { id: 2, core: {}, epoch: epochOf(0, 1, 2, 3), inputFilter: null } as never;
+  checks.recordArrival(OWNER, underPaxos, { sender: OWNER, message: batch } as never, true);
+  if (takesAnotherStep) checks.checkStep(underPaxos, stepThatSends());
+
+  const report = { held: [nameOf(native, asReplicaId(OWNER), batch as never)], passed: [] };
+  return () => checks.checkStep(replicaAt(2, [0, 1, 2, 3], 0, 1), stepThatSends({ kind: 'status', report }));
+}
+
+// Seed 86001033 of Fast Paxos had such a batch.
+t.test('LANE-11 EPO-22: a batch is a reason under PBFT only if it came after the last step under Paxos', async (t) => {
+  t.doesNotThrow(reportAfterChangeToPbft({ takesAnotherStep: false }));
+  t.throws(reportAfterChangeToPbft({ takesAnotherStep: true }), /node-2 reports the batch/);
+});

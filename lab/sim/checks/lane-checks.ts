@@ -109,8 +109,9 @@ export class LaneChecks {
     const origin = epochs.contextOf(originOf(signed) ?? to.epoch.epoch)?.document;
     if (!isOfLanes || origin === undefined || byzantine.has(to.id)) return;
 
-    // [EPO-22] A frame can arrive under another protocol, and wait for an epoch with lanes.
-    if (s === null && !isForLaterEpoch(message, to.epoch.epoch)) return;
+    // [EPO-22] A frame can arrive under another protocol, and wait for an epoch with lanes. A batch of the ending epoch
+    // waits too.
+    if (s === null && message.kind !== 'batch' && !isForLaterEpoch(message, to.epoch.epoch)) return;
 
     const member = this.#historyOf(to.id);
     const signer = nodeOf(origin, sender);
