@@ -13,7 +13,7 @@
 // Both checks also run in crash-fault mode, with bounds of their own (`waitBoundOf`, `standstillBoundOf`).
 
 import { toHex } from '../../../crypto/bytes.ts';
-import { mainMemberIds, quorumsOf } from '../../../protocol/base/modes.ts';
+import { isByzantine, mainMemberIds, quorumsOf } from '../../../protocol/base/modes.ts';
 import { type EpochDocument, primaryOfView } from '../../../protocol/epoch/document.ts';
 import {
   type Harm,
@@ -93,7 +93,7 @@ function sampleCluster({ cluster, faulty }: Watched, onSample: (sample: Sample) 
       if (isLevel && !honest.some((peer) => cluster.isDialling(id, peer))) caughtUp.set(id, crashes);
       return !isExcused('catching-up', caughtUp.get(id) !== crashes);
     });
-    head = Math.max(...honest.map((id) => cluster.height(id)));
+    head = headToReach(cluster, epoch, honest);
 
     const rest = reasonToRest(cluster, epoch, working);
     const serving = rest === null ? working.filter((id) => mains.includes(id)) : [];
@@ -104,6 +104,16 @@ function sampleCluster({ cluster, faulty }: Watched, onSample: (sample: Sample) 
     onSample({ epoch, elapsedMs, rest, waiters, working, awayCount, slowLinkMs });
   };
   takeSample();
+}
+
+/** Returns the height at which a member has caught up. In crash-fault mode even a faulty leader's blocks are true. */
+function headToReach(cluster: Cluster, epoch: EpochDocument, honest: readonly number[]): number {
+  const honestHead = Math.max(...honest.map((id) => cluster.height(id)));
+  if (isByzantine(epoch.protocol) || honest.length === 0) return honestHead;
+
+  const leader = cluster.nodes[cluster.primaryAmong(honest)]!;
+  const leaderHead = leader.core === null ? 0 : cluster.height(leader.id);
+  return isExcused('leader-ahead', leaderHead > honestHead) ? leaderHead : honestHead;
 }
 
 /** [EPO-19] True if the member can leave its ended epoch only as an observer, because its next block is pruned. */

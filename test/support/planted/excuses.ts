@@ -153,6 +153,25 @@ const REST_SCENES = {
       stage.pass(20);
     },
   },
+  'leader-ahead': {
+    fault: 'the bundle of the restarted main still waits when that main has caught up with the faulty leader',
+    caughtBy: /^nobody-waits-long/,
+    play(isPlanted) {
+      // The leader is the whole working set, so no other member has its blocks.
+      const stage = new Stage({ protocol: 'cheap-paxos', n: 3 });
+      stage.crash(1);
+      stage.judgeWaits(0);
+      stage.keepSubmitting([0], 0.5);
+      stage.pass(10);
+
+      stage.lose('blocks', 15);
+      stage.boot(1);
+      stage.submitAt(1);
+      stage.pass(40);
+      if (isPlanted) stage.plantStandstill();
+      stage.pass(15);
+    },
+  },
   'left-behind': {
     fault: 'the chain stands although the member that is left behind is the only one away',
     caughtBy: STANDSTILL,
