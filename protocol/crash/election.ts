@@ -205,3 +205,12 @@ export function leaderlessReplicas({ now, self, peers, parameters, epoch }: Cras
 
 /** True if a majority has no leader. Otherwise an election would only disrupt a working leader. */
 export const isMajorityLeaderless = (s: CrashState): boolean => leaderlessReplicas(s).length >= s.quorums.quorum;
+
+/**
+ * [CFT-E-1] Returns this replica's rank in an epoch in which it knows no leader yet. After an own change, the proposer of
+ * the last block comes first. Otherwise one operator could make all wait for a failed member 0 again and again.
+ */
+export function firstRankOf({ self, members, chainState }: CrashState): number {
+  const first = chainState.document.ownChanges === undefined ? 0 : chainState.head.header.proposer;
+  return (self - first + members.length) % members.length;
+}

@@ -11,6 +11,8 @@ import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
 import { isSmallBlockDueOrSchedule } from '../engine/pacing.ts';
+import { exactBlockShareOf } from '../engine/send-queue.ts';
+import { controlIn } from '../verify/epoch-chain.ts';
 import { payloadBytes, targetBlockBytes } from './flow-control.ts';
 import type { CrashState } from './state.ts';
 import { buildBlockFromValue } from './value.ts';
@@ -41,19 +43,36 @@ export function maybePickBundles(s: CrashState, slot: Height): readonly SignedBu
     return null;
   }
 
-  const isSmall = payloadBytes(bundles) < Math.min(WORTHWHILE_BYTES, targetBlockBytes(s) / 2);
   const { window: sent } = s.feed;
   const bareRoundMs = 2 * sent.bytes < sent.bytesMax ? (sent.baseMs ?? 0) : 0; // PACE-4
-  if (isSmall && !isSmallBlockDueOrSchedule(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
+  if (isSmallBlock(s, bundles) && !isSmallBlockDueOrSchedule(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
 
   s.pacing.proposedAt = s.now;
   return bundles;
 }
 
+/** [PACE-3] True if the bundles fill less than half of a block, by its bytes and by each of its other limits. */
+function isSmallBlock(s: CrashState, bundles: readonly SignedBundle[]): boolean {
+  const hasFewBytes = payloadBytes(bundles) < Math.min(WORTHWHILE_BYTES, targetBlockBytes(s) / 2);
+  return hasFewBytes && bundles.reduce((sum, bundle) => sum + exactBlockShareOf(s, bundle), 0) < 1 / 2;
+}
+
 /** [LINK-10] Returns the bundles for a block on top of `s.chain`, as many as suit the uplink. */
 export function pickBundles(s: CrashState): SignedBundle[] {
   const picked = s.mempool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: targetBlockBytes(s) });
-  return filterAuthorised(s, picked);
+  return postponeChanges(s, filterAuthorised(s, picked));
+}
+
+/**
+ * [CFT-V-5] Leaves the changes out of the first block after an own change, if other bundles wait. A change pushes all
+ * other bundles out of its block (EPO-8), so one operator's changes in a row would starve the users.
+ */
+function postponeChanges({ chainState, chain }: CrashState, bundles: SignedBundle[]): SignedBundle[] {
+  const { ownChanges, start } = chainState.document;
+  if (ownChanges === undefined || chainState.height + chain.length > start.height) return bundles;
+
+  const ordinary = bundles.filter((bundle) => controlIn([bundle]) === null);
+  return ordinary.length > 0 ? ordinary : bundles;
 }
 
 /**

@@ -40,7 +40,7 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { CrashCore } from '../crash/core.ts';
-import { Election, isMajorityLeaderless } from '../crash/election.ts';
+import { Election, firstRankOf, isMajorityLeaderless } from '../crash/election.ts';
 import { type ProtocolState, rolesOf } from '../crash/explain.ts';
 import { inFlightAllowanceMs } from '../crash/flow-control.ts';
 import type { TransferHooks } from '../crash/leadership-transfer.ts';
@@ -224,7 +224,7 @@ export class MultiPaxos extends CrashCore {
     const { promised } = this.acceptor;
     const n = this.memberCount;
     const first = promised === 0;
-    const rank = first ? this.s.self : (this.s.self - this.ownerOf(promised) - 1 + n) % n;
+    const rank = first ? firstRankOf(this.s) : (this.s.self - this.ownerOf(promised) - 1 + n) % n;
     return this.election.dueAt(this.s, { rank, round: Math.floor(promised / n), first });
   }
 

@@ -54,7 +54,7 @@ import { asHeight, asView, next, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { Audience } from '../core.ts';
 import { CrashCore } from '../crash/core.ts';
-import { Election, isMajorityLeaderless } from '../crash/election.ts';
+import { Election, firstRankOf, isMajorityLeaderless } from '../crash/election.ts';
 import { type ProtocolState, rolesOf } from '../crash/explain.ts';
 import { inFlightAllowanceMs, recordValueSent, selectRecipients } from '../crash/flow-control.ts';
 import type { TransferHooks } from '../crash/leadership-transfer.ts';
@@ -182,7 +182,7 @@ export class Raft extends CrashCore {
   #electionDueAt(): Millis {
     const { followed } = this.#election;
     const n = this.memberCount;
-    const rank = followed === 0 ? this.s.self : (this.s.self - this.ownerOf(followed) - 1 + n) % n;
+    const rank = followed === 0 ? firstRankOf(this.s) : (this.s.self - this.ownerOf(followed) - 1 + n) % n;
     return this.#election.dueAt(this.s, { rank, round: this.#term.number, first: this.#term.number === 0 });
   }
 
