@@ -22,7 +22,7 @@ export const EXCUSES = {
   // trials/waits.ts
   'too-many-away': 'bounds 1 and 5 rest while more than f members are faulty or away',
   'catching-up': 'after an outage or a start, a member is away until it has reached the head once',
-  'leader-ahead': 'in crash-fault mode that head is the head of a running leader, even if the leader counts as faulty',
+  'faulty-ahead': 'in crash-fault mode that head includes the blocks of faulty members that still run',
   'left-behind': 'a member is away if its epoch has ended, and the members of a later one have pruned its next block',
   quarantine: 'a member in quarantine is away',
   'draining-links':

@@ -106,14 +106,12 @@ function sampleCluster({ cluster, faulty }: Watched, onSample: (sample: Sample) 
   takeSample();
 }
 
-/** Returns the height at which a member has caught up. In crash-fault mode even a faulty leader's blocks are true. */
+/** Returns the height at which a member has caught up. In crash-fault mode even a faulty member's blocks are true. */
 function headToReach(cluster: Cluster, epoch: EpochDocument, honest: readonly number[]): number {
-  const honestHead = Math.max(...honest.map((id) => cluster.height(id)));
-  if (isByzantine(epoch.protocol) || honest.length === 0) return honestHead;
-
-  const leader = cluster.nodes[cluster.primaryAmong(honest)]!;
-  const leaderHead = leader.core === null ? 0 : cluster.height(leader.id);
-  return isExcused('leader-ahead', leaderHead > honestHead) ? leaderHead : honestHead;
+  const headOf = (ids: readonly number[]) => Math.max(...ids.map((id) => cluster.height(id)));
+  const members = epoch.members.map(({ id }) => nodeOf(epoch, id));
+  const isFaultyAhead = !isByzantine(epoch.protocol) && headOf(members) > headOf(honest);
+  return headOf(isExcused('faulty-ahead', isFaultyAhead) ? members : honest);
 }
 
 /** [EPO-19] True if the member can leave its ended epoch only as an observer, because its next block is pruned. */

@@ -153,7 +153,7 @@ const REST_SCENES = {
       stage.pass(20);
     },
   },
-  'leader-ahead': {
+  'faulty-ahead': {
     fault: 'the bundle of the restarted main still waits when that main has caught up with the faulty leader',
     caughtBy: /^nobody-waits-long/,
     play(isPlanted) {
