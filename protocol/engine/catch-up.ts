@@ -758,9 +758,9 @@ export class CatchUp {
   #requestChunks(host: CatchUpHost, transfer: Transfer): void {
     for (const peer of this.#expireRequests(host, this.#chunkRequests)) transfer.silentPeers.add(peer);
 
-    const peers = [...host.peers]
-      .filter(([replica, { connected }]) => connected && !this.#isSkipped(host, replica))
-      .map(([replica]) => replica);
+    // [CHP-11] An auxiliary does not have the state, so a request to it would only wait for its deadline.
+    const isSource = (id: ReplicaId) => !this.#isSkipped(host, id) && !isAuxiliaryIn(host.chainState.document, id);
+    const peers = [...host.peers].flatMap(([id, { connected }]) => (connected && isSource(id) ? id : []));
     const asked = new Set(this.#chunkRequests.openKeys());
     if (peers.every((peer) => transfer.silentPeers.has(peer))) {
       if (asked.size === 0) this.#dropTransfer(host);

@@ -223,6 +223,23 @@ t.test('CHP-11: a main asks no auxiliary for a checkpoint', async (t) => {
   t.same([kinds.has('status'), kinds.has('fetch-checkpoint')], [true, false]);
 });
 
+t.test('CHP-11: a main asks no auxiliary for the state of a checkpoint', async (t) => {
+  const { cluster, node, orders } = begin();
+  node(0).disk.retain = 16;
+  cluster.crash(1);
+  orders(0, 80);
+
+  // The core would drop a request to the auxiliary, so only the wait for its deadline shows such a request.
+  let hasAsked = false;
+  cluster.tamper = (_from, _to, message) => {
+    hasAsked ||= message.kind === 'fetch-state';
+    return message;
+  };
+  cluster.boot(1);
+  t.ok(cluster.until(() => hasAsked, 8 * T));
+  t.ok(cluster.until(() => cluster.height(1) === cluster.height(0), T));
+});
+
 t.test("CHP-11: an auxiliary's pruning does not make a main give up on slow blocks", async (t) => {
   const { cluster, node, orders } = begin();
   cluster.crash(1);
