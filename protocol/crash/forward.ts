@@ -11,6 +11,7 @@ import { batchBytes, minUplinkRate, sendBatch } from '../engine/paths.ts';
 import { advanceToNextBundle, dequeueBatch, enqueueForSending, peerQuotaFraction } from '../engine/send-queue.ts';
 import { SendQueue } from '../engine/traffic-state.ts';
 import type { CrashState } from './state.ts';
+import { recordRedundantBundle } from './suspicion.ts';
 
 /** [LINK-2] Sends the waiting bundles to the leader. `leader` is null if no bundles can leave now. */
 export function forwardBundles(s: CrashState, leader: ReplicaId | null): void {
@@ -61,7 +62,7 @@ export function admitForwardedBundles(s: CrashState, peer: ReplicaId, bundles: r
   for (const bundle of bundles) {
     const hasRoom = peerQuotaFraction(s, s.mempool.usageBySource(peer)) < 1;
     const isNew = hasRoom && s.mempool.admit(bundle, s, peer) === 'pooled';
-    if (!isNew) s.suspicion.redundantAt.set(peer, s.now); // CFT-S-6
+    if (!isNew) recordRedundantBundle(s, peer, bundle);
   }
   s.mayPropose = true;
 }

@@ -1,6 +1,6 @@
 // The state with which a replica judges its leader in crash-fault mode. suspicion.ts has the rules.
 
-import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
+import { asHeight, type Hash, type Height, type Hex, type Millis, type ReplicaId } from '../base/types.ts';
 
 export interface LeaderSuspicion {
   /** The replica that is being judged. Null without a leader. */
@@ -21,8 +21,17 @@ export interface LeaderSuspicion {
   troubledAt: Millis;
   /** By peer: when a part of a slow frame last arrived. */
   readonly receivingAt: Map<ReplicaId, Millis>;
-  /** By peer: when it last forwarded a bundle that this replica already had, or could not take. */
-  readonly redundantAt: Map<ReplicaId, Millis>;
+  /** By peer: the forwarded bundles that this replica already had, or could not take. */
+  readonly redundant: Map<ReplicaId, RedundantBundles>;
+}
+
+interface RedundantBundles {
+  /** The latest ones, oldest first. */
+  readonly digests: Set<Hex>;
+  /** When the last one arrived. */
+  at: Millis;
+  /** When one last arrived again that the peer may be waiting for. */
+  repeatedAt?: Millis;
 }
 
 interface SuspicionClocks {
@@ -62,5 +71,5 @@ export const newSuspicion = (now: Millis): LeaderSuspicion => ({
   wasDeposed: false,
   troubledAt: now,
   receivingAt: new Map(),
-  redundantAt: new Map(),
+  redundant: new Map(),
 });

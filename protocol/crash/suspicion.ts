@@ -21,7 +21,7 @@
 // the bundle to node-2. After 2 T more node-2 suspects too. node-0 steps down, and node-1 wins the election.
 
 import { transferMs } from '../base/send-window.ts';
-import type { Millis, ReplicaId } from '../base/types.ts';
+import { hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { batchBytes } from '../engine/paths.ts';
 import { inFlightAllowanceMs } from './flow-control.ts';
@@ -36,6 +36,8 @@ const DOUBLINGS_MAX = 4;
 const CALM_TIMEOUTS = 16;
 /** The copies of a bundle that a follower sends to all take at most this part of a thin uplink. */
 const UPLINK_SHARE = 1 / 16;
+/** The redundant bundles of one peer that a replica recognises when they arrive again. */
+const REDUNDANT_DIGESTS_MAX = 256;
 
 const patienceMs = ({ parameters }: CrashState): number => PATIENCE_TIMEOUTS * parameters.viewTimeoutMs;
 
@@ -206,8 +208,29 @@ function mustStepDown(s: CrashState, { isDeciding }: { readonly isDeciding: bool
 function receivesLateWorkOf(s: CrashState, peer: ReplicaId): boolean {
   const { suspicion, mempool, now } = s;
   const isRecent = (at: Millis | undefined) => at !== undefined && now - at <= patienceMs(s);
-  if (isRecent(suspicion.receivingAt.get(peer)) || isRecent(suspicion.redundantAt.get(peer))) return true;
+  const redundant = suspicion.redundant.get(peer);
+  if (isRecent(suspicion.receivingAt.get(peer)) || isRecent(redundant?.repeatedAt)) return true;
 
   const hasBacklog = (mempool.explain(s.chainState, now).oldestMs ?? 0) > s.parameters.viewTimeoutMs / 2;
-  return hasBacklog && mempool.usageBySource(peer).bundles > 0;
+  return hasBacklog && (mempool.usageBySource(peer).bundles > 0 || isRecent(redundant?.at));
+}
+
+/**
+ * [CFT-S-6] Records a forwarded bundle that this replica already had, or could not take. One copy proves nothing,
+ * because a client may have submitted a small bundle here too. Nor does a bundle that waits behind the late one.
+ */
+export function recordRedundantBundle(s: CrashState, peer: ReplicaId, bundle: SignedBundle): void {
+  const { suspicion, chainState, now } = s;
+  const redundant = suspicion.redundant.get(peer) ?? { digests: new Set(), at: now };
+  suspicion.redundant.set(peer, redundant);
+  redundant.at = now;
+
+  const { digests } = redundant;
+  const isRepeated = digests.delete(hexOf(bundle.digest));
+  digests.add(hexOf(bundle.digest));
+  if (digests.size > REDUNDANT_DIGESTS_MAX) digests.delete(digests.values().next().value!); // the set is not empty
+  if (!isRepeated) return;
+
+  const isDecided = bundle.sequence < chainState.nextSequence([], bundle, plus.height(chainState.height, 1));
+  if (isDecided || chainState.draft([])(bundle) === null) redundant.repeatedAt = now;
 }

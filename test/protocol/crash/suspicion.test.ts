@@ -3,6 +3,8 @@
 // Suite: long.
 
 import t from 'tap';
+import { toHex } from '../../../crypto/bytes.ts';
+import { SimClient, validForIn } from '../../../lab/sim/users/clients.ts';
 import { StickyUsers } from '../../../lab/sim/users/sticky-users.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
@@ -110,6 +112,45 @@ for (const protocol of LED) {
     scene.makeSick(scene.leader, 'lost outgoing packets');
     scene.makeSick(scene.leader, 'lost incoming packets');
     t.ok(scene.longestWait(scene.followers[0]!) <= 10);
+  });
+
+  t.test(`CFT-S-6: under ${protocol} no client keeps a sick leader in place with small bundles`, async (t) => {
+    for (const small of ['behind the late bundle', 'at the leader too'] as const) {
+      const scene = new Scene(protocol);
+      const { cluster, leader } = scene;
+      const node = scene.followers[0]!;
+      const [user, other] = [1, 2].map((session) => new SimClient(cluster.genesis, '', session, standInKey('client')));
+      const sign = (client: SimClient, bytes: number) =>
+        client.bundle([new Uint8Array(bytes)], { validUntil: cluster.chain.size + validForIn(cluster.genesis) });
+      cluster.submit(node, sign(user!, 8));
+      cluster.run(T);
+
+      scene.makeSick(leader, 'lost incoming packets');
+      const late = sign(user!, FEW_KB);
+      cluster.submit(node, late);
+      const submitAtBoth = () => {
+        const bundle = sign(other!, 8);
+        for (const id of [node, leader]) cluster.submit(id, bundle);
+        cluster.after(T, submitAtBoth);
+      };
+      cluster.after(20, small === 'at the leader too' ? submitAtBoth : () => cluster.submit(node, sign(user!, 8)));
+
+      cluster.run(10 * T);
+      t.ok(cluster.positionOf(toHex(late.digest)), small);
+    }
+  });
+
+  t.test(`CFT-S-6: under ${protocol} a distant leader stays`, async (t) => {
+    const scene = new Scene(protocol);
+    const { cluster } = scene;
+    // A sudden delay would look like silence.
+    for (let ms = T / 10; ms <= T; ms += T / 10) {
+      cluster.faults = { ...cluster.faults, delayMs: [ms, ms + 3] };
+      cluster.run(T);
+    }
+    scene.keepBusy(scene.followers, FEW_KB, 6 * T);
+    cluster.run(60 * T);
+    t.ok(scene.hasLeaderStayed);
   });
 
   t.test(`CFT-S-7: ${protocol} replaces two sick leaders in a row within 20 T`, async (t) => {
@@ -228,15 +269,19 @@ t.test('CFT-S-6: a leader that decides stays only if the late bundle of a suspec
   const staysWith = (...evidence: Parameters<CrashSolo['take']>) => {
     const solo = leader();
     solo.fetch(solo.value(1, 2));
+    solo.take(submit(solo));
+    solo.fetch(solo.value(2, 2, [bundleOf(solo)]));
     const { view } = solo.sent('status').at(-1)!;
     const against = [0, 1].map((id) => status(id, { view, active: true, suspects: true }));
     solo.take(connected(0), connected(1));
     solo.wait(4 * T, ...against, ...evidence);
     return solo.isActive;
   };
-  const refused = bundleOf(follower(), 5); // its session has not begun
+  const forwarded = (sequence: number) =>
+    heard(0, { kind: 'batch', epoch, number: 0, flight: 0, bundles: [bundleOf(follower(), sequence)] });
 
   t.notOk(staysWith());
-  t.ok(staysWith(heard(0, { kind: 'batch', epoch, number: 0, flight: 0, bundles: [refused] })));
+  t.ok(staysWith(forwarded(1)), 'a decided bundle, of which the peer has not heard yet');
+  t.notOk(staysWith(forwarded(5)), 'a bundle behind a gap');
   t.ok(staysWith({ type: 'receiving', peer: asReplicaId(0) }));
 });
