@@ -130,7 +130,7 @@ export class NodeLifecycle {
 
     this.#logger.warn(
       { epoch: epochs.last.epoch },
-      'this node is no longer a member, but no member has the last block yet: keep it running until it exits',
+      'this node is no longer a member, but no member has all its blocks yet: keep it running until it exits',
     );
     const relieved = new AbortController();
     void awaitLastBlockTaken(config, epochs, relieved.signal).finally(() => relieved.abort());

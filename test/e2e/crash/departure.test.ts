@@ -1,11 +1,13 @@
 // A leader removes itself, and the others never hear of that decision. They lack a majority of the old epoch, but are
 // one of the next. This needs real processes, because a removed member of the simulator never exits.
+// Under Cheap Paxos the removed member may also be the only one with the older blocks.
 // Suite: wide.
 
 import t from 'tap';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { leaderSeenBy, lossyRoute, startRouted, writeAt } from '../../support/hosts/routed-net.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -13,6 +15,8 @@ t.setTimeout(0);
 const NAMES = ['node-0', 'node-1', 'node-2', 'node-3'];
 /** The entry with the signed change is larger, and two statuses are smaller. */
 const ENTRY_BYTES_MIN = 700;
+/** A node needs longer to fetch so many blocks than to enter an epoch. */
+const HISTORY_BLOCKS = 1_000;
 
 t.test('[EPO-42] the others learn of the decision with which a leader has removed itself', async (t) => {
   const net = new EpochNet(t, testdir(t));
@@ -46,4 +50,25 @@ t.test('[EPO-42] the others learn of the decision with which a leader has remove
   const gone = await eventually('the removed member exits', () => net.nodes.get(leader)!.ended);
   t.match(gone, { code: 2, stderr: /\[not-a-member\]/ });
   t.equal((await submitted).code, 0);
+});
+
+t.test('[EPO-42] the only main with the history stays until a promoted auxiliary has fetched it', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  const [only, second, third, promoted, auxiliary] = ['node-0', 'node-1', 'node-2', 'node-3', 'node-4'] as const;
+  await net.init({ protocol: 'cheap-paxos', replicas: 5, parameters: { viewTimeoutMs: 1_000 } });
+  const operators = [only, second, third].map((name) => `net/operators/${name}.key`);
+  const change = async (...args: string[]) => net.submit(only, await net.change(only, operators, ['change', ...args]));
+
+  step(t, 'one main decides alone, and the auxiliaries skip its blocks');
+  for (const name of [only, promoted, auxiliary]) net.start(name);
+  await net.inEpoch(0, [only]);
+  for (let i = 0; i < HISTORY_BLOCKS; i++) await writeAt(net, only);
+  await change('param', 'set', 'blockBundlesMax=1000');
+  await net.inEpoch(1, [only, promoted, auxiliary]);
+
+  step(t, 'that main removes itself, and exits');
+  await change('member', 'remove', only);
+  const gone = await eventually('the removed member exits', () => net.nodes.get(only)!.ended);
+  t.match(gone, { code: 2, stderr: /\[not-a-member\]/ });
+  t.match(await eventually(`${promoted} answers`, () => net.status(promoted)), { epoch: 2, gaps: { length: 0 } });
 });
