@@ -57,7 +57,8 @@ t.test('CHP-9 CHP-10 CHP-11: an auxiliary changes epochs without blocks, and ope
   await kill([second]);
   await order(first, 20);
   await change('set', 'blockBundlesMax=1000');
-  await inEpoch(1, [first, auxiliary]);
+  // The lone main is not ready, because no majority signs the application's state.
+  await inEpoch(1, [auxiliary]);
   const { height, gaps } = await statusOf(auxiliary);
   t.same(gaps, [{ from: 1, to: height }], 'the auxiliary has no block');
 
