@@ -59,7 +59,7 @@
 //   kv.ts                          the interface below the log
 //   bulk.ts, body-file.ts          the layer that moves large bodies into files
 //   engine-store.ts                one wrapper for both engines, rocks.ts and leveldb.ts
-//   open.ts, convert.ts, files.ts  the choice of the engine, its replacement, and atomic writes of files and folders
+//   open.ts, convert.ts, files.ts  the choice of the engine, a copy in another, and atomic writes of files and folders
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';
@@ -494,7 +494,14 @@ class Log implements LogStore {
 
   async adoptSegments(lowest: number): Promise<void> {
     this.#assertUsable();
-    await this.#sealer?.adoptFiles(lowest);
+    // Adoption changes no file, so a log that keeps its segments may do it too.
+    await (this.#sealer ?? (this.#catalog && this.#createSealer(this.#catalog)))?.adoptFiles(lowest);
+  }
+
+  async findSegmentsAboveHead(): Promise<number> {
+    const files = this.#catalog?.files.slice(this.#catalog.firstIndexFrom(this.head + 1)) ?? [];
+    for (const { to } of files.reverse()) if ((await this.readFromSegment(asHeight(to))) !== undefined) return to;
+    return 0;
   }
 
   async readFromSegment(height: Height): Promise<StoredBlock | undefined> {

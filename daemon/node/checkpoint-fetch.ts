@@ -32,7 +32,7 @@ const { sha256 } = native;
 
 type Proof = NonNullable<CheckpointHere['proof']>;
 
-export interface CheckpointRequest extends Pick<TransferOptions, 'logger' | 'turnMs' | 'answerMs'> {
+export interface CheckpointRequest extends Pick<TransferOptions, 'logger' | 'turnMs' | 'answerMs' | 'signal'> {
   readonly nodes: RemoteNodes;
   /** The checkpoint must be above this height. */
   readonly above: Height;

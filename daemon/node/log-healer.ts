@@ -5,7 +5,8 @@
 //
 //   1. If the volume has room, the healer interrupts the running role, and lifecycle.ts calls `rebuildLogIfDamaged`.
 //   2. `rebuildLogIfDamaged` sets the files aside, and builds a new log from their sound records
-//      (storage/damage/rebuild.ts).
+//      (storage/damage/rebuild.ts). If the state is lost, the node observes until it has one (state-repair.ts), and
+//      comes back to step 2.
 //   3. `rebuildLogIfDamaged` settles the promises, the undecided records on which this member's votes depend:
 //        the journal proves them whole   The new log gets them, and the vote guard gets a floor in the new log.
 //        their epoch has ended           They no longer matter.
@@ -43,9 +44,16 @@ import {
   removeHardLinks,
   setLogAside,
 } from '../../storage/damage/preserve-files.ts';
-import { fillGap, restoreDecided, restorePromises } from '../../storage/damage/rebuild.ts';
+import {
+  type RebuildContext,
+  type RestoredLog,
+  restoreDecided,
+  restoreOldBlocks,
+  restorePromises,
+} from '../../storage/damage/rebuild.ts';
+import { replayState } from '../../storage/damage/replay.ts';
 import { openSalvage, type Salvage } from '../../storage/damage/salvage.ts';
-import { describeStorageDamage, isDamage, noSpaceError, StorageError } from '../../storage/errors.ts';
+import { describeStorageDamage, isDamage, noSpaceError, type StorageError } from '../../storage/errors.ts';
 import { directoryBytes } from '../../storage/files.ts';
 import { noPosition, readJournal, requiredPositions } from '../../storage/journal.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -71,15 +79,25 @@ const SETTLED = 'settled';
 export const bytesNeededForRepair = (engineBytes: number): number =>
   2.25 * engineBytes + Math.min(engineBytes, 512 << 20) + (16 << 20);
 
+/** Returns the free bytes that a repair or a conversion needs, and those that the volume has. */
+export async function measureRoomForRepair(config: NodeConfig) {
+  const { logDir } = config;
+  const { free, reserve } = await readDiskSpace({ ...config, ...(existsSync(logDir) && { dataDir: logDir }) });
+  const needed = reserve + bytesNeededForRepair(await directoryBytes(logDir, SEGMENTS_FOLDER).catch(() => 0));
+  return { needed, free };
+}
+
 /** A member observes until its log is in this epoch, or has this height. */
 export interface AwaitedLog {
   readonly epoch: Epoch;
   readonly height: number | undefined;
+  /** [DMG-10] True if the log has lost its state. Then only the height counts, and a state near it is enough. */
+  readonly lacksState?: boolean;
 }
 
 export class LogHealer {
   readonly damage: DamageRecord;
-  /** Set while the promises are not settled. */
+  /** Set while the log lacks its state, or the promises are not settled. */
   awaited: AwaitedLog | null = null;
   /** Counts the reports of damage, so that the scrubber can tell a pass without any. */
   findings = 0;
@@ -130,6 +148,8 @@ export class LogHealer {
     // Without room, a node that can still vote must not give up its log.
     if (this.#cause !== null) await this.#interruptRoleIfRepairFits();
 
+    if (this.awaited?.lacksState) return false;
+
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
     this.#heads.seen = log.head;
 
@@ -147,15 +167,25 @@ export class LogHealer {
       if (isStuck && ((await salvage.readDecided(next)) ?? (await log.readFromSegment(next))) !== undefined)
         this.#interruption.abort();
 
-      const { lowest, gaps, head } = await salvage.readExtent();
-      if (hasMoved) await log.adoptSegments(lowest);
-      const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(gapsWithout, log.gaps);
       // A checkpoint from peers has skipped blocks, which only the old files may have. Or a peer has supplied a block
       // that proves the blocks below it.
-      if (hasMoved) for (const gap of owed) await fillGap(log, salvage, gap.from, Math.min(gap.to, head));
+      if (hasMoved) await restoreOldBlocks(log, salvage);
+
+      const { lowest, gaps, head } = await salvage.readExtent();
+      const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(gapsWithout, log.gaps);
       isComplete &&= log.head >= head && owed.length === 0;
     }
     return isComplete;
+  }
+
+  /** [DMG-10] Begins a replay at the log's head, from the segments and the old files. */
+  replayState(log: LogStore, context: RebuildContext): ReturnType<typeof replayState> {
+    return replayState(log, [...this.#salvages.values()], context);
+  }
+
+  /** Closes the gap below a checkpoint that the log has just installed, from the segments and the old files. */
+  async restoreOldBlocks(log: LogStore): Promise<void> {
+    for (const salvage of this.#salvages.values()) await restoreOldBlocks(log, salvage);
   }
 
   /** [DMG-4] Deletes the old files. Call this only when the log is complete, and all of it was checked. */
@@ -203,7 +233,7 @@ export class LogHealer {
   }
 
   async #setLogAsideOrThrow(): Promise<void> {
-    const missingBytes = await this.#measureRoom().then(({ needed, free }) => needed - free);
+    const missingBytes = await measureRoomForRepair(this.#config).then(({ needed, free }) => needed - free);
     if (missingBytes > 0) await pruneClosedLog(this.#config, missingBytes, this.#logger);
     const obstacle = await this.#findRepairObstacle();
     if (obstacle !== null) throw obstacle;
@@ -214,16 +244,8 @@ export class LogHealer {
   async #findRepairObstacle(): Promise<StorageError | null> {
     if (listDamagedCopies(this.#config.logDir).length >= ASIDES_MAX) return this.#cause;
 
-    const { needed, free } = await this.#measureRoom();
+    const { needed, free } = await measureRoomForRepair(this.#config);
     return free >= needed ? null : noSpaceError('repairing the damaged engine', needed, free);
-  }
-
-  /** Returns the free bytes that a repair needs, and those that the volume has. */
-  async #measureRoom(): Promise<{ readonly needed: number; readonly free: number }> {
-    const { logDir } = this.#config;
-    const { free, reserve } = await readDiskSpace({ ...this.#config, ...(existsSync(logDir) && { dataDir: logDir }) });
-    const needed = reserve + bytesNeededForRepair(await directoryBytes(logDir, SEGMENTS_FOLDER).catch(() => 0));
-    return { needed, free };
   }
 
   async #rebuildLog(genesis: Genesis, files: readonly OpenSignState[]): Promise<void> {
@@ -248,16 +270,22 @@ export class LogHealer {
       const onDamage = (error: StorageError) => void this.damage.recordDamage('log', describeStorageDamage(error));
       ({ log } = await openLogStore(kv, { ...chain, ...retention, floor, onDamage }));
 
-      let epoch = epochs.documents[0]!; // the genesis document gives the first
+      const results: RestoredLog[] = [];
       for (const folder of folders) {
         this.#logger.warn({ folder }, 'taking the sound records from a damaged log');
         const salvage = this.#salvages.get(folder) ?? (await openSalvage(folder, chain));
         this.#salvages.set(folder, salvage);
-        epoch = await restoreDecided(log, salvage, { crypto: native, genesis, epochs });
+        results.push(await restoreDecided(log, salvage, { crypto: native, genesis, epochs }));
       }
       this.#heads.prepared = log.head;
 
-      if (!meetsFloors) this.awaited = await this.#restorePromises(log, epoch, files, requiredPositions(reached));
+      // The oldest files come last, and have seen all that the others have added.
+      const { document, stateGoal } = results.at(-1)!; // there is a folder
+      const floors = requiredPositions(reached);
+      const hasVotedWithNewLog = meetsFloors && floors.length > 0;
+      if (stateGoal !== null && !hasVotedWithNewLog)
+        this.awaited = { epoch: document.epoch, height: stateGoal, lacksState: true };
+      else if (!meetsFloors) this.awaited = await this.#restorePromises(log, document, files, floors);
       this.#logger.warn({ height: log.head, gaps: log.gaps, awaited: this.awaited }, 'the new log is built');
       await removeHardLinks(logDir, false);
 
@@ -281,9 +309,7 @@ export class LogHealer {
 
     // The floor belongs to the first log that was set aside since the promises were last settled [DMG-9].
     const folder = listDamagedCopies(this.#config.logDir).findLast((each) => !existsSync(join(each, SETTLED)));
-    const first = (await this.#salvages.get(folder ?? '')?.readFirstSequence()) ?? 0;
-    const floor = latest.state.floor.sequence;
-    if (floor > 0 && floor < first) throw new StorageError('storage-floor-passed', { floor, first });
+    await this.#salvages.get(folder ?? '')?.assertJournalHasFloor(latest.state.floor);
 
     // From now on the sign-state alone says how far the old log had come.
     await writeSignState(latest, { ...latest.state, floor: floors.at(-1)! });

@@ -16,6 +16,7 @@
 //      Now and then, fetch the certificate of a checkpoint, which this node can then serve to others.
 //
 // An auxiliary of Cheap Paxos takes a checkpoint in place of steps 2 to 4 (daemon/loop/auxiliary.ts).
+// A log that has lost its state first gets one (state-repair.ts).
 //
 // A broken connection only starts the steps again. If nodes show two histories and nothing here can choose between
 // them, the observer throws (history-error.ts).
@@ -39,11 +40,12 @@ import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Decided } from '../../protocol/core.ts';
-import { Observer } from '../../protocol/engine/observer.ts';
+import { type FetchedState, Observer, type OwnState } from '../../protocol/engine/observer.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
+import { isStateNear } from '../../storage/damage/rebuild.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
@@ -66,6 +68,7 @@ import { openNodeLog } from './own-log.ts';
 import { stopIfEpochRecovered } from './recovered-epoch.ts';
 import { readRecoveryState, verifyRecoveryState } from './recovery-state.ts';
 import { openServices } from './services.ts';
+import { repairState } from './state-repair.ts';
 
 /** The interval between progress messages. */
 const progressMs = 2_000;
@@ -117,9 +120,12 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
       logger,
     });
 
+    const awaitedHeight = healer?.awaited?.height ?? Number.POSITIVE_INFINITY;
     const hasReachedGoal = () =>
-      observer.height >= (healer?.awaited?.height ?? Number.POSITIVE_INFINITY) ||
-      isObserverAtGoal(until, membershipStatusIn(observer.document, config, keys), epochs.last.epoch);
+      healer?.awaited?.lacksState
+        ? isStateNear(observer, awaitedHeight)
+        : observer.height >= awaitedHeight ||
+          isObserverAtGoal(until, membershipStatusIn(observer.document, config, keys), epochs.last.epoch);
     if (hasReachedGoal()) return true;
 
     // The member will look for its floor in the journal, and would take a trimmed one for a rollback [LOG-3].
@@ -153,6 +159,8 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
       genesis,
       epochs,
     };
+
+    if (healer?.awaited?.lacksState) await repairLostState(following, healer, awaitedHeight);
 
     while (!signal.aborted && !hasReachedGoal()) {
       const { height } = observer;
@@ -451,7 +459,9 @@ async function followChain(following: ObserverContext): Promise<boolean> {
     // A node that will replace an auxiliary keeps none (CHP-10).
     const distance = client.head().height - observer.height;
     const isFar = isAuxiliaryIn(epochs.last, config.member) ? distance > 0 : !hasApp(config) && distance > retain;
-    if (isFar && (await tryInstallCheckpoint(following)) && (isRecovering(following) || awaited)) return false;
+    const wantsCheckpoint = isFar || awaited?.lacksState;
+    if (wantsCheckpoint && (await tryInstallCheckpoint(following)) && (isRecovering(following) || awaited))
+      return false;
     await applyAndStoreBlocks(following, client);
   } catch (error) {
     if (epochError !== null) throw epochError;
@@ -559,22 +569,47 @@ async function applyAndStoreBlocks(following: ObserverContext, client: Client): 
  * False if there is none.
  */
 async function tryInstallCheckpoint(following: ObserverContext, answerMs?: number): Promise<boolean> {
-  const { observer, port, nodes, writeRecords, saveEpochs, config, epochs, logger } = following;
+  const { observer, nodes, config, epochs, logger } = following;
   const folder = checkpointDownloadDir(config);
   let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger, ...(answerMs && { answerMs }) });
   if (isRecovering(following))
     state ??= verifyRecoveryState(await readRecoveryState(config), epochs, epochs.last.epoch - 1);
   if (state === null || state.certificate.height <= observer.height) return false;
 
+  await installState(following, state);
+  return true;
+}
+
+/** Makes a checkpoint the log's head. */
+async function installState(following: ObserverContext, state: FetchedState | OwnState): Promise<void> {
+  const { observer, port, writeRecords, saveEpochs, config, logger } = following;
   // Store the earlier epoch proofs first, because this log will not have their blocks.
   await saveEpochs();
-  const { height, epoch } = state.certificate;
   await writeRecords(observer.install(state));
-  port.onCheckpointInstalled(height);
-  logger.info({ height, epoch }, 'a certified checkpoint was taken');
+  port.onCheckpointInstalled(observer.height);
+  if ('content' in state) return;
 
-  await rm(folder, { recursive: true, force: true });
-  return true;
+  logger.info({ height: observer.height, epoch: state.certificate.epoch }, 'a certified checkpoint was taken');
+  await rm(checkpointDownloadDir(config), { recursive: true, force: true });
+}
+
+/** [DMG-10] Brings the state of a new log up to `goal`, as far as the peers or the node's own blocks allow. */
+function repairLostState(following: ObserverContext, healer: LogHealer, goal: number): Promise<void> {
+  const { port, nodes, config, genesis, epochs, logger } = following;
+  port.recordSeenHeight(asHeight(goal));
+  return repairState({
+    ...following,
+    goal,
+    async fetchState(above, signal) {
+      await fetchAndCompareEpochs({ ...following, signal });
+      return fetchCheckpoint({ nodes, folder: checkpointDownloadDir(config), above, logger, signal });
+    },
+    replayState: () => healer.replayState(port.log, { crypto: native, genesis, epochs }),
+    async installState(state) {
+      await installState(following, state);
+      await healer.restoreOldBlocks(port.log);
+    },
+  });
 }
 
 /**

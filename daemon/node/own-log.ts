@@ -13,8 +13,8 @@ import { Observer } from '../../protocol/engine/observer.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
-import { checkAndHardLinkFiles } from '../../storage/damage/preserve-files.ts';
-import { isVolumeFull } from '../../storage/errors.ts';
+import { checkAndHardLinkFiles, listDamagedCopies } from '../../storage/damage/preserve-files.ts';
+import { isVolumeFull, StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
@@ -49,6 +49,11 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
   const kv = resources.closeOnExit(await openStoreAndMakeRoom(config, logger));
   const own = await openOwnLog(kv, { config, genesis, logger, floor, lastWrite, onDamage: healer.onDamage });
   resources.closeOnExit(own.log);
+
+  // [DMG-10] Without a repair, the node would fetch the segments' blocks again, or never learn that it has them.
+  const isUnderRepair = listDamagedCopies(config.logDir).length > 0;
+  if (!isUnderRepair && (await own.log.findSegmentsAboveHead()) > 0)
+    throw new StorageError('storage-damaged', { kind: 'engine', why: 'it is missing, or older than the segments' });
   return own;
 }
 

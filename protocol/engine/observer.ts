@@ -25,7 +25,7 @@ import {
   isRefusal,
   reuseOrEncodeBody,
 } from '../wire/codec.ts';
-import type { CheckpointCertificate } from '../wire/replica-messages.ts';
+import type { CheckpointCertificate, CheckpointContent } from '../wire/replica-messages.ts';
 import { epochOfLog } from './begin-epoch.ts';
 import { ChainState, epochInLogChunk } from './chain-state.ts';
 import { logTreeRecord, takeUnsignedCheckpoint } from './checkpoints.ts';
@@ -40,6 +40,11 @@ export interface FetchedState {
   readonly headerBytes: Bytes;
   /** All chunks. Empty ones may be left out. */
   readonly chunks: ReadonlyMap<number, Bytes>;
+}
+
+/** [DMG-10] A checkpoint that this node has computed from its own blocks. Nobody has signed it. */
+export interface OwnState extends Omit<FetchedState, 'certificate'> {
+  readonly content: CheckpointContent;
 }
 
 export class Observer {
@@ -143,24 +148,23 @@ export class Observer {
   }
 
   /**
-   * [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write.
+   * [EPO-20] Installs a checkpoint above the head, from any epoch. Returns the records for one synced write.
    */
-  install({ certificate, headerBytes, chunks }: FetchedState): LogRecord[] {
-    const { height } = certificate;
+  install(state: FetchedState | OwnState): LogRecord[] {
+    const { headerBytes, chunks } = state;
+    const content = 'content' in state ? state.content : state.certificate;
+    const { height } = content;
     assert(height > this.height, 'a checkpoint is installed only above the head');
 
     const header = decodeHeader(headerBytes);
     const log = chunks.get(0);
     assert(header !== undefined && log !== undefined, 'a certified checkpoint has its header and its log chunk');
     const document = epochInLogChunk(this.#crypto.sha256, log) ?? genesisEpoch(this.#crypto.sha256, this.#genesis);
-    assert(document.epoch === certificate.epoch, 'a state is of the epoch whose members have signed for it');
+    assert(document.epoch === content.epoch, 'a state is of the epoch whose members have signed for it');
 
     this.#chainState = new ChainState({ crypto: this.#crypto, genesis: this.#genesis, document });
-    this.#chainState.restore(header, certificate.hash, chunks);
-    assert(
-      equalBytes(this.#chainState.stateDigest, certificate.stateDigest),
-      'proved chunks make up the signed digest',
-    );
+    this.#chainState.restore(header, content.hash, chunks);
+    assert(equalBytes(this.#chainState.stateDigest, content.stateDigest), 'proved chunks make up the signed digest');
 
     const records: LogRecord[] = [];
     for (const [chunk, bytes] of chunks)
@@ -169,8 +173,8 @@ export class Observer {
       type: 'reset-to-checkpoint',
       height,
       header: headerBytes,
-      content: encodeCheckpointContent(certificate),
-      certificate: encodeCheckpointCertificate(certificate),
+      content: encodeCheckpointContent(content),
+      certificate: 'content' in state ? null : encodeCheckpointCertificate(state.certificate),
     });
     return records;
   }

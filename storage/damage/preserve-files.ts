@@ -43,6 +43,14 @@ export async function assertTablesIntact(directory: string): Promise<void> {
   if (step.value !== null) throw new StorageError('storage-damaged', { kind: 'engine', why: step.value });
 }
 
+/** Checks the write-ahead log, the manifest and the tables of a log that is not open. @throws StorageError */
+export async function assertFilesIntact(directory: string, { skipsTables } = { skipsTables: false }): Promise<void> {
+  const engine = await findEngine(directory);
+  const why = engine === undefined ? null : await checkBeforeOpening(engine);
+  if (why !== null) throw new StorageError('storage-damaged', { kind: 'engine', why });
+  if (!skipsTables) await assertTablesIntact(directory);
+}
+
 /**
  * Call this before the engine opens. LevelDB may abort the process on a damaged table, at every start. So if the log
  * `isSuspect`, or the last process has ended early, the tables are checked first.
@@ -52,9 +60,7 @@ export async function checkAndHardLinkFiles(directory: string, isSuspect: boolea
   const engine = existsSync(directory) ? await findEngine(directory) : undefined;
   if (engine === undefined) return true;
 
-  const why = await checkBeforeOpening(engine);
-  if (why !== null) throw new StorageError('storage-damaged', { kind: 'engine', why });
-  if (isSuspect || existsSync(openingFolderOf(directory))) await assertTablesIntact(directory);
+  await assertFilesIntact(directory, { skipsTables: !isSuspect && !existsSync(openingFolderOf(directory)) });
 
   const isFirst = listFolderContent(openingFolderOf(directory)).length === 0;
   // If the directory is not writable, the engine reports that.
@@ -76,8 +82,11 @@ export async function removeHardLinks(directory: string, isStable: boolean): Pro
     await rm(join(folder, name), { recursive: true, force: true });
 }
 
-/** Sets the files of a closed log aside, and leaves only its segments. After a crash, the call can be repeated. */
-export async function setLogAside(directory: string): Promise<void> {
+/**
+ * Sets the files of a closed log aside, and leaves only its segments. Returns their new folder.
+ * After a crash, the call can be repeated.
+ */
+export async function setLogAside(directory: string): Promise<string> {
   const aside = join(directory, `${DAMAGED}${new Date().toISOString().replaceAll(':', '')}`);
   await hardLinkLogFiles(directory);
   await rename(openingFolderOf(directory), aside);
@@ -87,6 +96,7 @@ export async function setLogAside(directory: string): Promise<void> {
   for (const folder of [aside, directory]) await syncDirectory(folder);
 
   for (const name of entriesBesideSegments(directory)) await rm(join(directory, name), { recursive: true });
+  return aside;
 }
 
 /** Returns the folders that `setLogAside` has made, the newest first. */

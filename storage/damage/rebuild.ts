@@ -10,7 +10,8 @@
 // more blocks.
 //
 // The segments stay as they are. The new log takes them over by their names, so the work follows only the engine's
-// size.
+// size. If the old files have no whole checkpoint near the segments' end, the new log stays without a state. The
+// caller must then get one from a peer, or from replay.ts, and call again.
 //
 // Example: the newest checkpoint is at 64, the head was 70, and the blocks 20 and 67 are lost. The new log gets the
 // checkpoint, the blocks up to 66, and a gap at 20. When a peer has supplied block 67, a second call adds 68 to 70,
@@ -19,6 +20,7 @@
 // The other files:
 //   preserve-files.ts                 keeps the damaged files
 //   engine-files.ts, salvage.ts       read those files without the engine
+//   replay.ts                         computes a lost state from the blocks
 //   damage-tracker.ts                 turns damaged blocks into gaps, and runs the scrubber's steps
 //   check-files.ts, check-records.ts  the steps of the scrubber
 
@@ -42,7 +44,7 @@ import type { Salvage, SalvagedBlock } from './salvage.ts';
 const WRITE_BYTES = 8 << 20;
 const WRITE_BLOCKS = 256;
 
-interface RebuildContext {
+export interface RebuildContext {
   readonly crypto: Crypto;
   readonly genesis: Genesis;
   readonly epochs: Pick<EpochChain, 'recoveredAt'>;
@@ -55,30 +57,30 @@ const toBlockRecord = ({ block: { header, hash }, bytes }: SalvagedBlock): LogRe
   bytes,
 });
 
-/** Gives the log all decided data that it lacks and that the salvage has. Returns the epoch that continues the log. */
-export async function restoreDecided(log: LogStore, salvage: Salvage, context: RebuildContext): Promise<EpochDocument> {
-  const { epochs } = context;
-  const { lowest, head } = await salvage.readExtent();
+/** [DMG-10] True if this state is at most one checkpoint interval below a height. */
+export const isStateNear = ({ height, document }: Observer, goal: number): boolean =>
+  height + document.parameters.checkpointInterval >= goal;
+
+export interface RestoredLog {
+  /** The epoch that continues the log. */
+  readonly document: EpochDocument;
+  /** [DMG-10] If the log has lost its state, the height of the state that it needs. Otherwise null. */
+  readonly stateGoal: number | null;
+}
+
+/** Gives the log all decided data that it lacks and that the salvage has. */
+export async function restoreDecided(log: LogStore, salvage: Salvage, context: RebuildContext): Promise<RestoredLog> {
+  const { lowest, chunkFloor } = await salvage.readExtent();
   await log.write(await salvage.readCheckpointAbove(log.head));
 
   const observer = new Observer(context, await log.recover());
-  for (;;) {
-    await log.write(observer.applyRecoveries(epochs));
-    const certifiedRun = await readCertifiedRun(log, salvage, log.head + 1);
-    const first = certifiedRun[0]?.block.header;
-    if (first?.epoch !== observer.document.epoch || !equalBytes(first.parent, observer.hash)) break;
-    if (certifiedRun.at(-1)?.certificate === null) break;
-
-    const records = certifiedRun.flatMap((next) => {
-      const certificate = next.certificate && assertDecoded(decodeCertificate(next.certificate));
-      return observer.take(next.block, certificate, epochs.recoveredAt(first.epoch, next));
-    });
-    await log.write(records);
-  }
+  const segmentsEnd = await log.findSegmentsAboveHead();
+  if (isStateNear(observer, segmentsEnd))
+    for await (const records of applyStoredBlocks(observer, { log, salvage, epochs: context.epochs }))
+      await log.write(records);
 
   // The gaps come last, because the blocks above a checkpoint may prove those below it.
-  await log.adoptSegments(lowest);
-  for (const { from, to } of log.gaps) await fillGap(log, salvage, Math.max(from, lowest), Math.min(to, head));
+  await restoreOldBlocks(log, salvage);
 
   // [DMG-4] A new view may need an undecided block that only this node has. Storing a block promises nothing.
   const end = horizonAbove(
@@ -93,7 +95,34 @@ export async function restoreDecided(log: LogStore, salvage: Salvage, context: R
     if (salvaged !== undefined) await log.write([toBlockRecord(salvaged)]);
   }
 
-  return observer.document;
+  const goal = Math.max(segmentsEnd, lowest - 1, chunkFloor);
+  return { document: observer.document, stateGoal: isStateNear(observer, goal) ? null : goal };
+}
+
+/** Closes the log's gaps, as far as the segments and the salvage have their blocks. */
+export async function restoreOldBlocks(log: LogStore, salvage: Salvage): Promise<void> {
+  const { lowest, head } = await salvage.readExtent();
+  await log.adoptSegments(lowest);
+  for (const { from, to } of log.gaps) await fillGap(log, salvage, Math.max(from, lowest), Math.min(to, head));
+}
+
+/** Applies the blocks above the observer's head, up to the first that is lost. Yields the records of each write. */
+export async function* applyStoredBlocks(
+  observer: Observer,
+  { log, salvage, epochs }: { readonly log: LogStore; readonly salvage: Salvage } & Pick<RebuildContext, 'epochs'>,
+): AsyncGenerator<LogRecord[]> {
+  for (;;) {
+    yield observer.applyRecoveries(epochs);
+    const certifiedRun = await readCertifiedRun(log, salvage, observer.height + 1);
+    const first = certifiedRun[0]?.block.header;
+    if (first?.epoch !== observer.document.epoch || !equalBytes(first.parent, observer.hash)) return;
+    if (certifiedRun.at(-1)?.certificate === null) return;
+
+    yield certifiedRun.flatMap((next) => {
+      const certificate = next.certificate && assertDecoded(decodeCertificate(next.certificate));
+      return observer.take(next.block, certificate, epochs.recoveredAt(first.epoch, next));
+    });
+  }
 }
 
 /** Returns the decided blocks from this height up to the next certified one, or up to the first that is lost. */
@@ -113,7 +142,7 @@ async function readCertifiedRun(
 }
 
 /** Offers the log the blocks from `from` to `to` that the salvage has. The log takes those that it can prove. */
-export async function fillGap(log: LogStore, salvage: Salvage, from: number, to: number): Promise<void> {
+async function fillGap(log: LogStore, salvage: Salvage, from: number, to: number): Promise<void> {
   const run: FilledBlock[] = [];
   for (let height = from, bytes = 0; height <= to; ) {
     const certifiedRun = await readCertifiedRun(log, salvage, height);

@@ -23,6 +23,7 @@ import { assertDecoded } from '../../protocol/engine/recover.ts';
 import { decodeCheckpointContent, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { readFileSpans } from '../body-file.ts';
 import { bodyFileName, bodyKey, decodeLocation, isBodyKey, isLocationKey } from '../bulk.ts';
+import { StorageError } from '../errors.ts';
 import { decodeJournalEntry, type JournalEntry, journalEntryHash } from '../journal.ts';
 import type { KeyValueStore, KvEntry, KvOp } from '../kv.ts';
 import {
@@ -205,10 +206,22 @@ export class Salvage {
     return [];
   }
 
-  /** Returns the lowest sequence that the journal still kept, or 0 if that is unknown. */
-  async readFirstSequence(): Promise<number> {
+  /** [DMG-9] Throws `storage-floor-passed` if the journal was trimmed past a sign-state's floor. */
+  async assertJournalHasFloor(position: LogPosition | undefined): Promise<void> {
     const [last] = await this.readRecords(keys.start('journal'), keys.end('journal'), 1);
-    return last === undefined ? 0 : decodeJournalEntry(last.key, last.payload).first;
+    const first = last === undefined ? 0 : decodeJournalEntry(last.key, last.payload).first;
+    const floor = position?.sequence ?? 0;
+    if (floor > 0 && floor < first) throw new StorageError('storage-floor-passed', { floor, first });
+  }
+
+  /** Returns the position of the highest journal entry, or none. Later write batches may be lost. */
+  async readLastPosition(): Promise<LogPosition[]> {
+    const { sha256, chainId } = this.#chain;
+    const entries = await this.readRecords(keys.start('journal'), keys.end('journal'), 1);
+    return entries.map(({ number, payload }) => ({
+      sequence: number,
+      hash: journalEntryHash(sha256, chainId, number, payload),
+    }));
   }
 
   /**
