@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { basename, dirname, join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { GLIBC_BINARY, ORIGINAL_SHA256 } from '../dist/storage/rocks-patch.js';
 
 const { values, positionals } = parseArgs({ options: { node: { type: 'string' } }, allowPositionals: true });
 const destination = resolve(positionals[0] ?? 'dist-release');
@@ -153,6 +154,19 @@ function componentOf(path) {
     purl: `pkg:npm/${name.replace('@', '%40')}@${version}`,
     licenses: typeof license === 'string' ? [{ expression: license }] : undefined,
     hashes: [{ alg: `SHA-${bits}`, content: Buffer.from(digest, 'base64').toString('hex') }],
+    ...(name === 'rocksdb' && describeRocksPatch()),
+  };
+}
+
+/** The hash of a package is that of its archive. So a patched binary has its own entry. */
+function describeRocksPatch() {
+  const name = join('lib/vendor/rocksdb', GLIBC_BINARY);
+  const patched = join(folder, name);
+  if (!fs.existsSync(patched)) return {};
+  const notes = `storage/rocks-patch.ts changes nine bytes of the symbol table, so that Node 22 and later load the binary. The original has the SHA-256 ${ORIGINAL_SHA256}.`;
+  return {
+    pedigree: { patches: [{ type: 'unofficial' }], notes },
+    components: [{ type: 'file', name, hashes: [{ alg: 'SHA-256', content: sha256(patched) }] }],
   };
 }
 

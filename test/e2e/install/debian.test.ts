@@ -11,6 +11,7 @@ import t from 'tap';
 import { inspectKeyFile } from '../../../cli/shared/key-files.ts';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../../../daemon/process/project-files.ts';
+import { ORIGINAL_SHA256, PATCHED_SHA256 } from '../../../storage/rocks-patch.ts';
 import { eventually } from '../../support/eventually.ts';
 import { enterRoot, ownControlGroup, plainDebian, succeeded, whyNoRoot } from '../../support/hosts/debian.ts';
 
@@ -48,6 +49,11 @@ t.test('the checksums and the bill of materials cover the whole archive', { time
     list.map((each) => `${each.name} ${each.version}`).sort();
   const bill = read(release, 'sbom.cdx.json');
   t.strictSame(names(JSON.parse(bill).components), names(shipped));
+  t.match(
+    JSON.parse(bill).components.find(({ name }: { name: string }) => name === 'rocksdb'),
+    { pedigree: { notes: ORIGINAL_SHA256 }, components: [{ hashes: [{ content: PATCHED_SHA256 }] }] },
+    'it names the patch of RocksDB',
+  );
   t.notMatch(bill, /:\/\/|repository_url/, 'it names no host');
   t.strictSame(
     files.filter((path) => /^lib\/dist\/(page|www)\/(?!part-).*\.js$/.test(path)),
