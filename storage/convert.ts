@@ -1,155 +1,166 @@
-// Moves a log from one engine to the other, inside its directory, for `synod node convert-log`. A RocksDB log needs
-// this before it moves to a platform without a binary of RocksDB.
+// [DMG-11] Copies a log into another engine without loading the log's own engine. The copy is built like the repair of
+// a damaged log (damage/rebuild.ts), from the engine's files, which are only read. So a RocksDB log can be used on a
+// platform that has no binary of RocksDB.
 //
-// The steps, with the old engine locked until the switch is done:
-//   1. Copy every record into a folder that has the name of the new engine.
-//   2. Open the copy again, compare a SHA-256 over all records, and check that the copy opens as a log of this chain.
-//   3. Replace the file BACKEND, with one atomic rename. From this moment on, the copy is the log.
-//   4. Delete the files of the old engine.
+// Unlike a repair, a copy may lose nothing: it must have the old head, every block and every promise.
 //
-// A kill before step 3 leaves the old log, and a kill after it leaves the new one. The next conversion removes the
-// files of the other engine. The records are copied unchanged, so the journal still matches the vote guard's floor. The
-// segments and the files of bodies belong to neither engine, and stay as they are.
+// The copy lies in a temporary folder:
+//   lock/    an empty LevelDB whose file LOCK is a link to the log's. Both engines lock that file in the same way.
+//   files/   links to the log's files, and the index of damage/salvage.ts
+//   log/     the new engine, and a link to the log's segments, which belong to neither engine
+//
+// A command that only reads uses the copy there. daemon/node/log-conversion.ts puts it in the log's place.
 
-import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { readdir, rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import { wrapWithBodyFiles } from './bulk.ts';
+import { mkdir, mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises';
+import { basename, join, resolve } from 'node:path';
+import { toHex } from '../crypto/bytes.ts';
+import { describeGaps, gapsWithout } from '../protocol/chain/gaps.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
+import { assertFilesIntact, logFilesIn, setLogAside } from './damage/preserve-files.ts';
+import { type RebuildContext, restoreDecided, restorePromises } from './damage/rebuild.ts';
+import { openSalvage, type Salvage } from './damage/salvage.ts';
 import type { Backend, EngineLocation } from './engine-location.ts';
 import { StorageError } from './errors.ts';
 import { syncDirectory } from './files.ts';
-import type { KeyValueStore, KvEntry, KvOp } from './kv.ts';
-import { type LogOptions, openLogStore } from './log-store.ts';
-import { assertBackendAvailable, findEngine, isBackend, lockEngine, openEngine, writeBackendFile } from './open.ts';
+import { checkMeta, decodeSealed, keys } from './layout.ts';
+import { openClassic } from './leveldb.ts';
+import { type LogStore, openLogStore } from './log-store.ts';
+import { findEngine, isBackend, openStore, writeBackendFile, writeFormatFile } from './open.ts';
+import { SEGMENTS_FOLDER } from './segments/folder.ts';
 
-const BATCH_BYTES_MAX = 4 << 20;
-const BATCH_RECORDS_MAX = 16_384;
-/** The highest keys, those of bulk.ts, have five bytes. */
-const everyKey = { gte: Uint8Array.of(0), lt: new Uint8Array(6).fill(0xff) };
+const COPY_PREFIX = '.synod-copy-';
 const engineFile = /^(CURRENT|IDENTITY|LOCK|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|\d+\.(log|sst|ldb|dbtmp))$/;
 
-export type ConversionProgress =
-  | { readonly phase: 'copying' | 'verifying'; readonly records: number; readonly bytes: number }
-  | { readonly phase: 'switching' | 'cleaning' };
+export interface CopyOptions extends Omit<RebuildContext, 'epochs'> {
+  readonly backend: Backend;
+  /** The positions that the log must have reached, rising. */
+  readonly floors: readonly LogPosition[];
+  /** The temporary folder is made in this one. */
+  readonly parent: string;
+}
 
-export interface ConvertOptions extends Pick<LogOptions, 'sha256' | 'chainId'> {
-  readonly to: Backend;
-  readonly progress: (progress: ConversionProgress) => void;
+/** A closed log. */
+export interface LogCopy {
+  readonly directory: string;
+  readonly backend: Backend;
+  readonly position: LogPosition;
 }
 
 /**
- * Returns the engine that the log had before, or undefined if there is no log.
- * Removes what an interrupted conversion has left.
- * @throws StorageError; `storage-locked` if a node or another conversion has the log open
+ * Copies the log in `directory`, runs `use`, and deletes the copy. No other process can open the log meanwhile.
+ * @throws StorageError: `storage-locked` if the log is in use; `storage-damaged` with the kind `engine` if a file
+ * fails its checksum, and with the kind `copy` if the copy would lack anything
  */
-export async function convertLog(directory: string, options: ConvertOptions): Promise<Backend | undefined> {
-  const from = existsSync(directory) ? await findEngine(directory) : undefined;
-  if (from === undefined) return undefined;
-
-  await assertBackendAvailable(directory, from.backend);
-  await assertBackendAvailable(directory, options.to);
-
-  const source = await lockEngine(directory, from);
-  let target: KeyValueStore | undefined;
-  try {
-    await removeOtherEngines(directory, from);
-    if (from.backend === options.to) return from.backend;
-
-    // The oldest directories have no mark, and with two engines they need one.
-    await writeBackendFile(directory, from);
-    const to = { backend: options.to, folder: join(directory, options.to) };
-    try {
-      await verifyCopy(directory, to, await copyRecords(source, to, options), options);
-      // Both engines are locked during the switch.
-      target = await openEngine(to);
-    } catch (error) {
-      // If the disk is full, the replica needs this space back.
-      await removeOtherEngines(directory, from);
-      throw error;
-    }
-
-    await syncDirectory(to.folder);
-    options.progress({ phase: 'switching' });
-    await writeBackendFile(directory, to);
-
-    await source.close();
-    options.progress({ phase: 'cleaning' });
-    await removeOtherEngines(directory, to);
-    return from.backend;
-  } finally {
-    await source.close();
-    await target?.close();
-  }
-}
-
-/** Returns the digest of the records that were copied. */
-async function copyRecords(source: KeyValueStore, to: EngineLocation, { progress }: ConvertOptions): Promise<string> {
-  const target = await openEngine(to);
-  try {
-    return await scanAndHashRecords(source, async (batch, count) => {
-      await target.write(batch.map((entry): KvOp => ({ type: 'put', ...entry })));
-      progress({ phase: 'copying', ...count });
-    });
-  } finally {
-    await target.close();
-  }
-}
-
-/** Opens the copy again. Throws unless it has exactly the copied records and opens as a log of this chain. */
-async function verifyCopy(
+export async function withLogCopy<Result>(
   directory: string,
-  to: EngineLocation,
-  digest: string,
-  options: ConvertOptions,
-): Promise<void> {
-  const { sha256, chainId, progress } = options;
-  const engine = await openEngine(to);
+  options: CopyOptions,
+  use: (copy: LogCopy) => Promise<Result>,
+): Promise<Result> {
+  const engine = (await findEngine(directory))!; // the caller has found it
+  const folder = await mkdtemp(join(options.parent, COPY_PREFIX));
+  let lock: { close(): Promise<void> } | undefined;
   try {
-    if ((await scanAndHashRecords(engine, async (_, count) => progress({ phase: 'verifying', ...count }))) !== digest)
-      throw new StorageError('storage-write-failed', { directory, reason: 'the copy differs from the log' });
+    lock = await lockWithoutEngine(engine, join(folder, 'lock'));
+    await assertFilesIntact(directory);
 
-    const kv = await wrapWithBodyFiles({ engine, directory, bytesMin: undefined });
-    const { log } = await openLogStore(kv, { sha256, chainId, floor: null, retainBlocks: 'all', keepsSegments: true });
-    await log.close();
+    await mkdir(join(folder, 'files'));
+    for (const name of logFilesIn(directory).filter((each) => !isOfOtherEngine(directory, engine, each)))
+      await symlink(resolve(directory, name), join(folder, 'files', basename(name)));
+    await mkdir(join(folder, 'log'));
+    await symlink(resolve(directory, SEGMENTS_FOLDER), join(folder, 'log', SEGMENTS_FOLDER));
+
+    const position = await buildCopy(folder, options);
+    return await use({ directory: join(folder, 'log'), backend: options.backend, position });
   } finally {
-    await engine.close();
+    await lock?.close();
+    await rm(folder, { recursive: true, force: true });
   }
 }
 
-/** Gives all records to `onBatch` in write batches, and returns their SHA-256. */
-async function scanAndHashRecords(
-  engine: KeyValueStore,
-  onBatch: (batch: KvEntry[], count: { records: number; bytes: number }) => Promise<void>,
-): Promise<string> {
-  const hash = createHash('sha256');
-  const batch: KvEntry[] = [];
-  let records = 0;
-  let bytes = 0;
-  let flushedBytes = 0;
+/** Takes the lock that the engine would take. A log without the file has never been opened in this place. */
+async function lockWithoutEngine({ folder: engineFolder }: EngineLocation, folder: string) {
+  const file = resolve(engineFolder, 'LOCK');
+  if (!existsSync(file)) return undefined;
 
-  for await (const { key, value } of engine.range(everyKey)) {
-    hash.update(`${key.length},${value.length};`).update(key).update(value);
-    batch.push({ key, value });
-    records += 1;
-    bytes += key.length + value.length;
-
-    if (bytes - flushedBytes < BATCH_BYTES_MAX && batch.length < BATCH_RECORDS_MAX) continue;
-    flushedBytes = bytes;
-    await onBatch(batch.splice(0), { records, bytes });
-  }
-
-  await onBatch(batch, { records, bytes });
-  return hash.digest('hex');
+  await mkdir(folder);
+  await symlink(file, join(folder, 'LOCK'));
+  return openClassic(folder).catch((error) =>
+    Promise.reject(error.code === 'storage-locked' ? new StorageError(error.code, { directory: engineFolder }) : error),
+  );
 }
 
-/** Removes the files of every other engine. The caller holds the lock of the engine that stays. */
-async function removeOtherEngines(directory: string, { folder }: EngineLocation): Promise<void> {
-  // A killed conversion may have renamed the mark without syncing it.
-  await syncDirectory(directory);
+/** True for a file that an interrupted conversion of release 0.5 has left. `path` is relative to the directory. */
+function isOfOtherEngine(directory: string, { folder }: EngineLocation, path: string): boolean {
+  const [name = ''] = path.split('/');
+  return isBackend(name) ? join(directory, name) !== folder : folder !== directory && engineFile.test(name);
+}
+
+/** Returns the position of the new log. */
+async function buildCopy(folder: string, options: CopyOptions): Promise<LogPosition> {
+  const { crypto, genesis, backend } = options;
+  const chain = { sha256: crypto.sha256, chainId: genesis.chainId };
+  const salvage = await openSalvage(join(folder, 'files'), chain);
+  try {
+    for (const { value } of await salvage.readRecords(keys.meta)) checkMeta(value, chain.chainId, toHex);
+
+    // Without files of bodies, one rename can move the whole engine.
+    const kv = await openStore(join(folder, 'log'), { backend, bulkBytesMin: Number.POSITIVE_INFINITY });
+    let log: LogStore | undefined;
+    try {
+      ({ log } = await openLogStore(kv, { ...chain, floor: null, retainBlocks: 'all', keepsSegments: true }));
+      await restoreEverything(log, salvage, options);
+      return log.position;
+    } finally {
+      await (log ?? kv).close();
+    }
+  } finally {
+    await salvage.close();
+  }
+}
+
+/** Gives the log all blocks and promises of the salvage. Throws if one is missing. */
+async function restoreEverything(log: LogStore, salvage: Salvage, options: CopyOptions): Promise<void> {
+  const lossError = (why: string) => new StorageError('storage-damaged', { kind: 'copy', why });
+  await salvage.assertJournalHasFloor(options.floors[0]);
+  const floors = options.floors.length > 0 ? options.floors : await salvage.readLastPosition();
+  // Each recovery leaves a checkpoint, so none lies among the blocks that are applied here.
+  await restoreDecided(log, salvage, { ...options, epochs: { recoveredAt: () => null } });
+  // Nothing was ever written.
+  if (floors.length === 0 && log.position.sequence === 0) return;
+
+  const last = await salvage.readLastJournalEntry(floors);
+  if (last === null) throw lossError('the last writes are missing');
+  if (log.head !== last.head) throw lossError(`it ends at block ${log.head}, and not at ${last.head}`);
+
+  // A missing segment is missing with either engine.
+  const { lowest, gaps } = await salvage.readExtent();
+  const [sealedRecord] = await salvage.readRecords(keys.sealed);
+  const sealed = sealedRecord === undefined ? [] : decodeSealed(sealedRecord.value).heights;
+  const lost = [{ from: 0, to: lowest - 1 }, ...gaps, ...sealed].reduce(gapsWithout, log.gaps);
+  if (lost.length > 0) throw lossError(describeGaps(lost));
+
+  if ((await restorePromises(log, salvage, floors)) !== 'taken') throw lossError('an undecided record is missing');
+}
+
+/**
+ * Puts a copy in the place of its log. Returns the folder that now has the old files.
+ * After a crash, those files are what a repair needs (DMG-3).
+ */
+export async function replaceLogWithCopy(directory: string, copy: LogCopy): Promise<string> {
+  const old = (await findEngine(directory))!; // it was copied
   for (const name of await readdir(directory)) {
-    const path = join(directory, name);
-    const isUnused = isBackend(name) ? path !== folder : folder !== directory && engineFile.test(name);
-    if (isUnused) await rm(path, { recursive: true, force: true });
+    const isOldCopy = name.startsWith(COPY_PREFIX) && !copy.directory.includes(name);
+    if (isOldCopy || isOfOtherEngine(directory, old, name)) await rm(join(directory, name), { recursive: true });
   }
+
+  for (const name of [SEGMENTS_FOLDER, 'BACKEND', 'FORMAT']) await rm(join(copy.directory, name));
+  await syncDirectory(copy.directory);
+
+  const aside = await setLogAside(directory);
+  const engine = { backend: copy.backend, folder: join(directory, copy.backend) };
+  await writeFormatFile(directory);
+  await rename(copy.directory, engine.folder);
+  await writeBackendFile(directory, engine);
+  return aside;
 }

@@ -13,6 +13,7 @@ export const storageSentences = {
   'storage-locked': 'another process has the log open',
   'storage-not-writable': 'the data directory cannot be written',
   'storage-backend-unavailable': 'this installation cannot load the storage engine RocksDB',
+  'storage-conversion-failed': 'the log was not converted, because its files do not give every block and promise',
   'storage-open-failed': 'the log could not be opened',
   'storage-write-failed': 'a write to the log failed, and nobody knows what is durable now',
   'storage-no-room': 'the volume of the log has too little free space',

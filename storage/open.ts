@@ -5,6 +5,7 @@
 // also rewrites files as soon as it opens. So two small files are read before any engine starts: BACKEND names the
 // engine, and FORMAT the log's format. Both are durable before a new engine writes its first file.
 
+import { existsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { wrapWithBodyFiles } from './bulk.ts';
@@ -53,7 +54,7 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   const chosen = existingBackend ?? backend ?? (await chooseDefaultBackend(options));
   await assertBackendAvailable(directory, chosen);
   const wanted = position ?? { backend: chosen, folder: directory };
-  const raiseFormat = () => writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
+  const raiseFormat = () => writeFormatFile(directory);
 
   if (position === undefined) await raiseFormat();
   // The mark is written before the engine starts, so that not even a power cut leaves files of an unknown engine.
@@ -63,7 +64,7 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   return Object.assign(await wrapWithBodyFiles({ engine, directory, bytesMin: options.bulkBytesMin }), { raiseFormat });
 }
 
-export const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValueStore> =>
+const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValueStore> =>
   backend === 'rocksdb' ? openRocks(folder) : openClassic(folder);
 
 /**
@@ -143,6 +144,10 @@ export async function writeBackendFile(directory: string, { backend, folder }: E
   await writeLine(directory, BACKEND_FILE, `${backend}${folder === directory ? '' : '/'}`);
 }
 
+/** Names this version's format, atomically and durably. */
+export const writeFormatFile = (directory: string): Promise<void> =>
+  writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
+
 const writeLine = (directory: string, name: string, line: string): Promise<void> =>
   withStorageError(directory, () => writeFileAtomically(join(directory, name), Buffer.from(`${line}\n`)));
 
@@ -161,6 +166,13 @@ export async function chooseDefaultBackend({ onFallback }: StoreOptions = {}): P
 
   onFallback?.(`the new log uses LevelDB, and not RocksDB: ${reason}`);
   return 'classic-level';
+}
+
+/** Returns why this Node cannot load the engine of a log. Undefined if it can, or if the engine is not known. */
+export async function findUnavailableEngine(directory: string): Promise<string | undefined> {
+  // `openStore` reports a damaged mark.
+  const engine = existsSync(directory) ? await findEngine(directory).catch(() => undefined) : undefined;
+  return engine?.backend === 'rocksdb' ? tryLoadRocks({ testedOnly: false }) : undefined;
 }
 
 /** Throws `storage-backend-unavailable` if this Node cannot load the engine. */

@@ -1,27 +1,28 @@
-// `synod node convert-log`: moves the log of a stopped node between RocksDB and LevelDB. storage/convert.ts does the
-// work, and verifies the copy before it replaces the log.
+// `synod node convert-log`: moves the log of a stopped node between RocksDB and LevelDB.
+// daemon/node/log-conversion.ts does the work.
 //
 // The command holds the locks of the node's sign-state files, so the replica cannot start during the conversion.
 
 import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
-import { native } from '../../crypto/native.ts';
-import { type ConversionProgress, convertLog } from '../../storage/convert.ts';
+import { convertLog } from '../../daemon/node/log-conversion.ts';
+import { listDamagedCopies } from '../../storage/damage/preserve-files.ts';
 import type { Backend } from '../../storage/engine-location.ts';
+import { StorageError } from '../../storage/errors.ts';
+import { assertBackendAvailable, findEngine } from '../../storage/open.ts';
 import { CommandError } from '../shared/errors.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
 import { loadNodeFiles, withSignStateLocks } from '../shared/node-files.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 
-/** The time between two lines about the same phase. */
-const PROGRESS_MS = 2_000;
+const PROGRESS_MS = 5_000;
 
 export function convertLogCommand() {
   return new Command('convert-log')
     .summary("convert a stopped node's block store between RocksDB and LevelDB")
     .description(
-      'Convert the block store (the log) of a stopped node between RocksDB and LevelDB. The command needs a ' +
-        'host on which RocksDB loads.',
+      'Convert the block store (the log) of a stopped node between RocksDB and LevelDB. A node that cannot load ' +
+        'RocksDB does this by itself when it starts.',
     )
     .addArgument(nodeArgument())
     .addOption(
@@ -36,9 +37,9 @@ export function convertLogCommand() {
     .addHelpText(
       'after',
       `
-Run this command as the user that runs the node. The disk needs room for a second copy of the log.
-The copy is verified before it replaces the log. The sign-state does not change.
-If the command is interrupted, the log stays usable. Run the command again to finish and to free the space.
+Run this command as the user that runs the node. The disk needs room for a little more than two copies of the
+engine's files; the segments stay as they are. The new log replaces the old one only if it has every block and
+every undecided record. If the command is interrupted, the node still starts, and has lost nothing.
 
 Examples:
   $ synod node convert-log net/node-3
@@ -51,32 +52,31 @@ async function convertNodeLog(node: string | undefined, { to }: { readonly to: B
   const { config, genesis, keys } = await loadNodeFiles(node);
   announceDefaultTarget({ network: node });
 
-  const { logDir } = config;
-  // An observer may have no sign-state. Then no backup copies its log either.
+  // An observer may have no sign-state.
   const guarded = keys.filter(({ signState }) => existsSync(signState));
-  const from = await withSignStateLocks(guarded, () =>
-    convertLog(logDir, { to, sha256: native.sha256, chainId: genesis.chainId, progress: createProgressPrinter() }),
-  );
-  if (from === undefined)
-    throw new CommandError({
-      code: 'no-log',
-      sentence: `there is no log in ${logDir}`,
-      remedy: 'Check dataDir, and that its volume is mounted. A node that has never run needs no conversion.',
-    });
+  const result = await withSignStateLocks(guarded, async (signStates) => {
+    const from = await findBackend(config.logDir);
+    if (from === to) return `already uses ${to}`;
 
-  await writeLine(`${logDir}: ${from === to ? `already uses ${to}` : `converted from ${from} to ${to}`}`);
+    await assertBackendAvailable(config.logDir, to);
+    printNotice('copying the log');
+    const timer = setInterval(() => printNotice('still copying'), PROGRESS_MS);
+    await convertLog({ config, genesis }, signStates, to).finally(() => clearInterval(timer));
+    return `converted from ${from} to ${to}`;
+  });
+  await writeLine(`${config.logDir}: ${result}`);
 }
 
-function createProgressPrinter(): (progress: ConversionProgress) => void {
-  let last = { phase: '', at: 0 };
-  return (progress) => {
-    const { phase } = progress;
-    if (phase === last.phase && performance.now() - last.at < PROGRESS_MS) return;
-    last = { phase, at: performance.now() };
-    printNotice(
-      'records' in progress
-        ? `${phase}: ${progress.records} records, ${(progress.bytes / 2 ** 20).toFixed(1)} MiB so far`
-        : phase,
-    );
-  };
+/** Returns the log's engine. Throws if there is no log. */
+async function findBackend(logDir: string): Promise<Backend> {
+  const engine = existsSync(logDir) ? await findEngine(logDir) : undefined;
+  if (engine !== undefined) return engine.backend;
+
+  if (listDamagedCopies(logDir).length > 0)
+    throw new StorageError('storage-damaged', { kind: 'engine', why: 'a repair or a conversion was interrupted' });
+  throw new CommandError({
+    code: 'no-log',
+    sentence: `there is no log in ${logDir}`,
+    remedy: 'Check dataDir, and that its volume is mounted. A node that has never run needs no conversion.',
+  });
 }

@@ -6,7 +6,7 @@
 // sign-state is in doubt, the replica refuses to start, and the operator says what has happened:
 //
 //   what has happened                      option      effect
-//   the node cannot repair its log         --log       the log is moved aside, and fetched again from the peers
+//   the node cannot repair its log         --log       the engine is moved aside, and after a fork the segments too
 //   the sign-state is lost or may be old   --readmit   a new sign-state in quarantine replaces it
 //   the directory was moved                --moved     the sign-state is accepted at its new location
 //   --readmit was a mistake                --undo      the replaced sign-state comes back, if the quarantine lasts
@@ -52,9 +52,11 @@ import { asEpoch, type Member } from '../../protocol/base/types.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
+import { listDamagedCopies, removeHardLinks } from '../../storage/damage/preserve-files.ts';
 import { describeStorageDamage, isDamage, StorageError } from '../../storage/errors.ts';
-import { syncDirectory } from '../../storage/files.ts';
+import { listFolderContent, syncDirectory } from '../../storage/files.ts';
 import { requiredPositions } from '../../storage/journal.ts';
+import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
 import {
@@ -87,7 +89,8 @@ const define = () =>
     .option(
       '--log',
       'use this if the log holds a forked history, or if the node has failed to repair the log by itself; the ' +
-        'command renames the log, and the replica then fetches the blocks from its peers',
+        'command moves the log aside, except for the segments of an unforked log, and the replica then fetches the ' +
+        'rest from its peers',
     )
     .option(
       '--readmit',
@@ -173,7 +176,7 @@ async function repairNode(node: string | undefined, options: Options): Promise<v
   if (options.moved === true || options.log === true)
     for (const key of files.keys) await assertSignStateNotRolledBack(files.config, key);
   if (options.moved === true) for (const key of files.keys) await acceptSignStateLocation(key);
-  if (options.log === true) await replaceLog(files, damage);
+  if (options.log === true) await replaceLog(files, damage, { isHistoryWrong: damage.has('fork') || isCrashFaultMode });
   if (options.signedStates === true) await repairSignedStates(files, damage);
 
   const { advice, questions, start } = await diagnoseFiles(files, damage);
@@ -311,10 +314,9 @@ async function checkWholeLog(
     return { words: 'none yet', members: genesis.initial.members };
   }
 
-  const expected = requiredPositions({ floor, lastWrite: await readLastWrite(config.dataDir) }).at(-1)?.sequence ?? 0;
-  return withCheckedLog({ config, genesis }, floor.sequence === 0 ? null : floor, ({ log, recovered }) => {
-    if (log.position.sequence < expected) throw new StorageError('storage-lost-writes', { expected });
-
+  const lastWrite = await readLastWrite(config.dataDir);
+  const isBound = requiredPositions({ floor, lastWrite }).length > 0;
+  return withCheckedLog({ config, genesis, lastWrite }, isBound ? floor : null, ({ log, recovered }) => {
     const { epoch, members } = epochOfLog(native.sha256, genesis, recovered);
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
     const gaps = log.gaps.length === 0 ? '' : ` (${describeGaps(log.gaps)})`;
@@ -322,16 +324,39 @@ async function checkWholeLog(
   });
 }
 
-/** [REC-6] Resets the floors of all keys, because they share the replaced log. */
-async function replaceLog({ config: { logDir, dataDir }, keys }: NodeFiles, damage: DamageRecord): Promise<void> {
-  const positions = keys.map(({ signState, owner }) => ({ path: signState, owner }));
+/**
+ * [REC-6] Resets the floors of all keys, because they share the replaced log.
+ * [DMG-3] The segments may be the only copy of their blocks, so they stay unless the history itself is wrong.
+ */
+async function replaceLog(files: NodeFiles, damage: DamageRecord, { isHistoryWrong }: { isHistoryWrong: boolean }) {
+  const { logDir, dataDir } = files.config;
+  const keepsSegments = !isHistoryWrong && listFolderContent(join(logDir, SEGMENTS_FOLDER)).length > 0;
+
+  const positions = files.keys.map(({ signState, owner }) => ({ path: signState, owner }));
   await recordLogLoss(positions, async () => {
-    if (existsSync(logDir)) await moveAside(logDir);
+    if (keepsSegments) await moveEngineAside(logDir);
+    else if (existsSync(logDir)) await moveAside(logDir);
     await deleteLastWriteFile(dataDir);
   });
 
   for (const part of ['log', 'fork'] as const) await damage.recordHealed(part);
-  await writeLine('the replica begins with an empty log, and fetches everything from its peers');
+  await writeLine(
+    keepsSegments
+      ? 'the replica keeps its segments, and fetches the later blocks from its peers'
+      : 'the replica begins with an empty log, and fetches everything from its peers',
+  );
+}
+
+/** Moves all but the segments into a hidden folder of the log, which may be a mount point. */
+async function moveEngineAside(logDir: string): Promise<void> {
+  const names = [...listFolderContent(logDir), ...listDamagedCopies(logDir).map((folder) => basename(folder))];
+  const aside = asidePathOf(join(logDir, '.synod-engine'));
+  await mkdir(aside, { mode: 0o700 });
+  for (const name of names) if (name !== SEGMENTS_FOLDER) await rename(join(logDir, name), join(aside, name));
+
+  await removeHardLinks(logDir, true);
+  for (const folder of [aside, logDir]) await syncDirectory(folder);
+  await writeLine(`${logDir}: the engine's files are moved to ${basename(aside)}`);
 }
 
 /**
@@ -425,15 +450,19 @@ async function isAtRecordedLocation(path: string): Promise<boolean> {
 
 const ASIDE = '.aside-';
 
+function asidePathOf(path: string): string {
+  const stamp = new Date().toISOString().replace(/[-:.]/g, '');
+  let aside = `${path}${ASIDE}${stamp}`;
+  for (let again = 2; existsSync(aside); again++) aside = `${path}${ASIDE}${stamp}-${again}`;
+  return aside;
+}
+
 /**
  * `noteOf` returns the path of the file's note.
  * The note moves second, because a file without its note is never put back (REC-12).
  */
 async function moveAside(path: string, noteOf?: (path: string) => string): Promise<void> {
-  const stamp = new Date().toISOString().replace(/[-:.]/g, '');
-  let aside = `${path}${ASIDE}${stamp}`;
-  for (let again = 2; existsSync(aside); again++) aside = `${path}${ASIDE}${stamp}-${again}`;
-
+  const aside = asidePathOf(path);
   await rename(path, aside);
   if (noteOf !== undefined && existsSync(noteOf(path))) await rename(noteOf(path), noteOf(aside));
   await syncDirectory(dirname(path));

@@ -295,8 +295,9 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
   'storage-locked': 'Is the replica running already?',
   'storage-backend-unavailable':
-    'Install synod again, or run `node tools/setup.mjs` in a clone. If this is not Linux x64 with glibc, run `synod node convert-log CONFIG` with the installation that wrote the log.\n' +
-    '  Or, with pbft only: `synod node repair CONFIG --log` moves the log aside, and the replica catches up from its peers. Repair one member at a time.',
+    'RocksDB works on Linux x64 with glibc: install synod again there, or run `node tools/setup.mjs` in a clone. On other platforms, use LevelDB.',
+  'storage-conversion-failed':
+    'The log was not changed. Run `synod node repair CONFIG`, which records any damage. At its next start, the node then keeps the sound records, and fetches the rest.',
   'storage-not-writable': 'Check owner, mode and free space of dataDir.',
   'storage-no-room':
     'Nothing was changed. Enlarge the volume until `neededMiB` are free, or set `retainMiB`, and start again.',

@@ -6,19 +6,22 @@
 // has two keys, each with its own sign-state; callers must treat both.
 
 import { existsSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { basename, relative } from 'node:path';
 import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
-import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
+import { hasNodeEverRun, type OpenSignState } from '../../daemon/node/node-keys.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
 import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import { withLogCopy } from '../../storage/convert.ts';
 import { assertTablesIntact, checkAndHardLinkFiles, removeHardLinks } from '../../storage/damage/preserve-files.ts';
+import { requiredPositions } from '../../storage/journal.ts';
 import { openLogStore } from '../../storage/log-store.ts';
-import { openStore } from '../../storage/open.ts';
+import { findUnavailableEngine, openStore } from '../../storage/open.ts';
 import type { HeightRange } from '../../storage/segments/names.ts';
 import { unwrapOrThrow } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
@@ -94,30 +97,48 @@ export async function assertSignStateNotRolledBack(
  */
 export async function withSignStateLocks<Result>(
   keys: readonly NodeKeyFiles[],
-  use: () => Result | Promise<Result>,
+  use: (signStates: readonly OpenSignState[]) => Result | Promise<Result>,
 ): Promise<Result> {
-  const opened: { close(): Promise<void> }[] = [];
+  const opened: OpenSignState[] = [];
   try {
     for (const { signState, owner } of keys) {
       const locked = await openSignState(signState, owner);
       if (locked === undefined) throw new GuardError('guard-missing', { path: relative('.', signState) });
-      opened.push(locked.file);
+      opened.push(locked);
     }
-    return await use();
+    return await use(opened);
   } finally {
-    for (const file of opened) await file.close();
+    for (const { file } of opened) await file.close();
   }
 }
 
-/** Opens the log of a stopped node with all startup checks, runs `use`, and closes the log. @throws StorageError */
+interface LogFiles {
+  readonly config: Pick<NodeConfig, 'logDir' | 'retainBlocks'>;
+  readonly genesis: Genesis;
+  /** [DMG-7] Counts only with a floor. */
+  readonly lastWrite?: LogPosition | null;
+}
+
+/**
+ * Opens the log of a stopped node with all startup checks, runs `use`, and closes the log.
+ * [DMG-11] If the log's engine is not available, `use` gets a temporary copy. @throws StorageError
+ */
 export async function withNodeLog<Result>(
-  {
-    config: { logDir, retainBlocks },
-    genesis: { chainId },
-  }: { readonly config: Pick<NodeConfig, 'logDir' | 'retainBlocks'>; readonly genesis: Genesis },
+  { config, genesis, lastWrite = null }: LogFiles,
   floor: LogPosition | null,
   use: (own: Awaited<ReturnType<typeof openLogStore>>) => Result | Promise<Result>,
 ): Promise<Result> {
+  const { logDir, retainBlocks } = config;
+  const { chainId } = genesis;
+  if ((await findUnavailableEngine(logDir)) !== undefined) {
+    const floors = requiredPositions({ floor, lastWrite });
+    return withLogCopy(
+      logDir,
+      { crypto: native, genesis, floors, backend: 'classic-level', parent: tmpdir() },
+      (copy) => withNodeLog({ config: { retainBlocks, logDir: copy.directory }, genesis }, null, use),
+    );
+  }
+
   const isFirst = await checkAndHardLinkFiles(logDir, false);
   const kv = await openStore(logDir, { onFallback: printNotice });
 
@@ -127,6 +148,7 @@ export async function withNodeLog<Result>(
       sha256: native.sha256,
       chainId,
       floor,
+      lastWrite,
       retainBlocks,
       retainFrom: 0,
       keepsSegments: true,
@@ -148,7 +170,7 @@ export async function withNodeLog<Result>(
  * @throws StorageError
  */
 export async function withCheckedLog<Result>(
-  files: Parameters<typeof withNodeLog>[0],
+  files: LogFiles,
   floor: LogPosition | null,
   use: Parameters<typeof withNodeLog<Result>>[2],
   segments?: readonly HeightRange[],

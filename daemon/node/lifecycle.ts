@@ -25,7 +25,7 @@
 //               node-context.ts, socket-limits.ts, app-submitter.ts, backup-note.ts, history-error.ts
 //   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts, departure.ts
 //   an observer observer-port.ts
-//   damage      log-healer.ts, scrubber.ts, check-setup.ts, last-write.ts
+//   damage      log-healer.ts, state-repair.ts, log-conversion.ts, scrubber.ts, check-setup.ts, last-write.ts
 //   recovery    accepted-chain.ts, recovery-state.ts, recovered-epoch.ts
 
 import { once } from 'node:events';
@@ -41,6 +41,7 @@ import { awaitLastBlockTaken, isLastBlockNeeded } from './departure.ts';
 import { readEpochs } from './epoch-files.ts';
 import { fetchEpochsBeforeStart } from './epoch-scout.ts';
 import { recordForkOrRollback } from './history-error.ts';
+import { maybeConvertLog } from './log-conversion.ts';
 import { LogHealer } from './log-healer.ts';
 import { MemberNode } from './member.ts';
 import { loadKeys, maybeBindFounderKey, type OwnKey } from './node-keys.ts';
@@ -86,6 +87,10 @@ export class NodeLifecycle {
     if (damage.has('rollback')) throw new GuardError('guard-behind', { member: config.member });
     if (existsSync(config.epochsFile) && (await readEpochs(config.epochsFile, genesis, logger)) === null)
       await damage.recordDamage('epochs', 'invalid at a start');
+
+    await maybeConvertLog({ config, genesis, keys, healer: this.#healer, logger }).catch((error) =>
+      this.#recordAndRethrow(error),
+    );
 
     for (let last: RoleHistory['last'] = 'none'; !this.#stopping.signal.aborted; ) {
       await this.#healer.rebuildLogIfDamaged(genesis, keys).catch((error) => this.#recordAndRethrow(error));

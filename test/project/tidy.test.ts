@@ -90,8 +90,8 @@ t.test('folders are filled in one way', async (t) => {
     'cli/node/repair.ts',
   ];
   renamers.push(...['folder', 'catalog', 'offline-pruning'].map((name) => `storage/segments/${name}.ts`));
-  // This one also renames a hidden folder that it has made itself, inside the log's directory.
-  renamers.push('storage/damage/preserve-files.ts');
+  // These also rename a hidden folder that they have made themselves, inside the log's directory.
+  renamers.push('storage/damage/preserve-files.ts', 'storage/convert.ts');
   const otherWays = ({ path, text }: Pick<Source, 'path' | 'text'>) => [
     ...(renamers.includes(path) ? [] : linesWith(text, /\brename(Sync)?\(|\brename(Sync)? as /)),
     ...linesWith(text, /\breaddir(Sync)?\([^()]*\)\)?\.length/),

@@ -105,7 +105,7 @@ t.test('if no trial can start, only the tested binary loads', needsRocks, async 
   t.match(openWith(original), /^storage-backend-unavailable .*ENOENT/);
 });
 
-t.test('a node logs the fallback, and says what to do with a RocksDB log', async (t) => {
+t.test('a node logs the fallback', async (t) => {
   const cwd = testdir(t);
   const options = { cwd, env: installBinary(cwd, null) };
   await synod(['init', 'net', '--unencrypted'], options);
@@ -113,13 +113,4 @@ t.test('a node logs the fallback, and says what to do with a RocksDB log', async
   const node = new Program(['start', 'net/node-1'], options);
   await node.printed('the new log uses LevelDB');
   await node.end('SIGTERM');
-
-  mkdirSync(join(cwd, 'net/node-0/data/log'));
-  writeFileSync(join(cwd, 'net/node-0/data/log/BACKEND'), 'rocksdb\n');
-  for (const command of [['start'], ['node', 'convert-log']])
-    t.match(await synod([...command, 'net/node-0'], options), {
-      code: 1,
-      stderr: /has no binary.*Install synod again.*convert-log.*--log.*one member at a time/s,
-    });
-  t.match(await synod(['node', 'repair', 'net/node-0', '--log'], options), { code: 0 });
 });
