@@ -20,7 +20,7 @@
 // runs.
 
 import { hash } from 'node:crypto';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
@@ -40,28 +40,34 @@ import {
   withFrozenEpoch,
 } from './sign-state.ts';
 import { SlotFile } from './slot-file.ts';
+import { decodeSlotFile } from './slots.ts';
 
 /** Returns undefined if there is no such file. The lock is held until `file` is closed. @throws GuardError */
 export async function openSignState(
   path: string,
-  { publicKey, chainId }: SignStateOwner,
+  owner: SignStateOwner,
 ): Promise<{ readonly file: SlotFile; readonly state: SignState } | undefined> {
   const opened = await SlotFile.open(path);
   if (opened === undefined) return undefined;
 
   const { file, content } = opened;
   try {
-    const state = decodeSignState(content);
-    if (state === undefined) throw new GuardError('guard-damaged', { path });
-
-    const isOfOtherChain = isBoundToChain(state) && !equalBytes(state.chainId, chainId);
-    if (!equalBytes(state.publicKey, publicKey) || isOfOtherChain) throw new GuardError('guard-wrong-owner', { path });
-
-    return { file, state };
+    return { file, state: decodeOwnState(content, { path, owner }) };
   } catch (error) {
     await file.close();
     throw error;
   }
+}
+
+/** @throws GuardError guard-damaged, guard-wrong-owner */
+function decodeOwnState(content: Bytes | undefined, { path, owner }: SignStateLocation): SignState {
+  const state = content && decodeSignState(content);
+  if (state === undefined) throw new GuardError('guard-damaged', { path });
+
+  const isOfOtherChain = isBoundToChain(state) && !equalBytes(state.chainId, owner.chainId);
+  if (!equalBytes(state.publicKey, owner.publicKey) || isOfOtherChain)
+    throw new GuardError('guard-wrong-owner', { path });
+  return state;
 }
 
 /**
@@ -135,9 +141,20 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
   const opened = await openSignState(path, owner);
   if (opened === undefined) return undefined;
 
-  const { file, state } = opened;
-  await file.close();
+  await opened.file.close();
+  return summarize(opened.state);
+}
 
+/**
+ * Like `inspectSignState`, for a file that no process writes, such as a backup's. Takes no lock, and so needs no right
+ * to write.
+ */
+export async function inspectUnusedSignState(path: string, owner: SignStateOwner) {
+  if (!existsSync(path)) return undefined;
+  return summarize(decodeOwnState(decodeSlotFile(readFileSync(path))?.content, { path, owner }));
+}
+
+function summarize(state: SignState): SignStateSummary {
   const { quarantined, marks, floor } = state;
   const digest = digestOf(state);
   const abstained = { view: marks.abstainedView };
