@@ -5,10 +5,11 @@
 // the chain.
 
 import { text } from 'node:stream/consumers';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
 import { TOKEN_NAME, TOKENS_MAX, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
+import type { NodeConfig } from '../../daemon/config.ts';
 import { usageError } from '../shared/errors.ts';
 import { announceDefaultTarget, httpUrlOf, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { parseFutureTime } from '../shared/options.ts';
@@ -16,6 +17,9 @@ import { formatTable, printNotice, writeLine } from '../shared/output.ts';
 import { type AccessChoice, applyAccessChoice, closeOption, leaveOpenOption } from './anonymous-access.ts';
 
 type Options = { readonly json?: true };
+
+const NEW_BACKUP_NOTICE =
+  'Make a new backup (`synod backup`), because a restore brings back only the tokens in its backup.';
 
 export function tokenCommand() {
   const command = new Command('token')
@@ -70,7 +74,9 @@ Examples:
 
   addSubcommand('revoke', 'revoke shop')
     .summary('revoke a token')
-    .description('Revoke a token. The node refuses the token from then on.')
+    .description(
+      "Revoke a token. The node refuses the token from then on. Also have the grant of the token's client key revoked.",
+    )
     .argument('<name>', 'the name of the token')
     .addArgument(nodeArgument())
     .action(revokeToken);
@@ -81,12 +87,21 @@ Examples:
     .addArgument(nodeArgument())
     .action(exportTokens);
 
-  addSubcommand('import', 'import < tokens.json')
-    .summary("add another node's tokens and revocations")
+  addSubcommand('import', 'import < tokens.json\n  $ synod node token import --from-backup shop ops')
+    .summary("add another node's tokens and revocations, or those of a restored backup")
     .description(
-      'Add the output of `node token export` from standard input. A restored node that needs tokens is not ready until then.',
+      'Add the output of `node token export` from standard input. A restored node that had tokens is not ready ' +
+        "before an import. It keeps its backup's tokens on hold, and every import without --from-backup discards " +
+        'those.',
     )
     .addArgument(nodeArgument())
+    .addOption(
+      new Option(
+        '--from-backup <names...>',
+        'after a restore, make these held tokens valid again, with their client keys; leave out every token that ' +
+          'was revoked after the backup; `node token list` shows the names',
+      ).conflicts('none'),
+    )
     .option('--none', 'import nothing, and declare that this node has all its tokens')
     .addOption(closeOption())
     .addOption(leaveOpenOption())
@@ -96,27 +111,61 @@ Examples:
 
 async function exportTokens(node: string | undefined): Promise<void> {
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
-  if (tokens.areLost) throw usageError('this node has lost its tokens itself', 'Export them at another node.');
+  if (tokens.areLost) throw usageError('this node still waits for its own tokens', 'Export them at another node.');
   await writeLine(JSON.stringify(tokens.export()));
 }
 
-async function importTokens(
-  node: string | undefined,
-  { none, ...choice }: AccessChoice & { readonly none?: true },
-): Promise<void> {
+type ImportOptions = AccessChoice & { readonly none?: true; readonly fromBackup?: readonly string[] };
+
+async function importTokens(node: string | undefined, options: ImportOptions): Promise<void> {
   const config = loadNodeConfigAsOwner(node);
+  const { fromBackup } = options;
+  await (fromBackup === undefined ? importExport(config, options) : reviveHeldTokens(config, fromBackup, options));
+  await writeLine(`the tokens of this node: ${new TokenStore(config.dataDir).listNames().join(', ') || 'none'}`);
+}
+
+async function importExport(config: NodeConfig, options: ImportOptions): Promise<void> {
   const tokens = new TokenStore(config.dataDir);
-  const set = none
+  const set = options.none
     ? tokens.export()
     : tryParseJsonAs(tokenSetSchema, process.stdin.isTTY ? '' : await text(process.stdin));
+  const held = [...tokens.readHeld()];
+  if (set === null)
+    throw usageError(
+      'standard input is not imported: it is not the output of `synod node token export`',
+      held.length === 0
+        ? 'Give an export of another node, or --none.'
+        : `Give an export of another node, or name the tokens that are still valid: --from-backup ${held.map(([name]) => name).join(' ')}`,
+    );
 
-  const addsTokens = Object.keys(set?.tokens ?? {}).some((name) => tokens.readRecord(name) === null);
-  if (addsTokens || (set !== null && choice.close)) await applyAccessChoice(config, choice);
+  const addsTokens = Object.keys(set.tokens).some((name) => tokens.readRecord(name) === null);
+  if (addsTokens || options.close) await applyAccessChoice(config, options);
 
-  const problem = set === null ? 'it is not the output of `synod node token export`' : await tokens.import(set);
+  const problem = await tokens.import(set);
   if (problem !== null)
     throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
-  await writeLine(`the tokens of this node: ${tokens.listNames().join(', ') || 'none'}`);
+
+  const discarded = held.filter(([name, { hash }]) => tokens.readRecord(name)?.hash !== hash).map(([name]) => name);
+  if (discarded.length > 0) printNotice(`These tokens of the backup are discarded: ${discarded.join(', ')}.`);
+  if (addsTokens) printNotice(NEW_BACKUP_NOTICE);
+}
+
+async function reviveHeldTokens(config: NodeConfig, names: readonly string[], choice: AccessChoice): Promise<void> {
+  const tokens = new TokenStore(config.dataDir);
+  const held = tokens.readHeld();
+  if (names.some((name) => held.has(name)) || choice.close) await applyAccessChoice(config, choice);
+
+  const problem = await tokens.reviveHeld(names);
+  if (problem !== null)
+    throw usageError(
+      `nothing is imported: ${problem}`,
+      held.size === 0
+        ? 'This node has no token on hold. Import an export of another node, or create new tokens and give --none.'
+        : `On hold are: ${[...held.keys()].join(', ')}. Give the node's directory before --from-backup, and revoke a token that is in the way.`,
+    );
+
+  const rest = [...tokens.readHeld().keys()];
+  if (rest.length > 0) printNotice(`These tokens stay on hold, and are refused: ${rest.join(', ')}.`);
 }
 
 function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRole[] {
@@ -147,6 +196,7 @@ async function createToken(
     options.role,
     options.until ? new Date(options.until) : undefined,
   );
+  printNotice(NEW_BACKUP_NOTICE);
   if (options.json) return await writeLine(JSON.stringify({ name, roles: options.role, token, clientKey }));
 
   for (const url of new Set(options.role.map((role) => httpUrlOf(config, role)))) await writeLine(`${url} ${token}`);
@@ -159,14 +209,16 @@ async function createToken(
 
 async function listTokens(node: string | undefined, options: Options): Promise<void> {
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
-  const rows = tokens.listNames().map((name) => {
-    const { roles = [], created = null, until = null, clientKey = null } = tokens.readRecord(name) ?? {};
+  const toRow = (name: string, record: ReturnType<TokenStore['readRecord']>) => {
+    const { roles = [], created = null, until = null, clientKey = null } = record ?? {};
     return { name, roles, created, until, clientKey };
-  });
-  if (options.json) return await writeLine(JSON.stringify({ tokens: rows }));
+  };
+  const rows = tokens.listNames().map((name) => toRow(name, tokens.readRecord(name)));
+  const held = [...tokens.readHeld()].map(([name, record]) => toRow(name, record));
+  if (options.json) return await writeLine(JSON.stringify({ tokens: rows, ...(held.length > 0 && { held }) }));
 
-  const cells = rows.map((row) => [
-    row.name,
+  const cells = [...rows, ...held].map((row) => [
+    held.includes(row) ? `${row.name} (on hold)` : row.name,
     row.roles.join(),
     row.created ?? 'damaged: revoke it',
     row.until ?? '',
@@ -178,10 +230,15 @@ async function listTokens(node: string | undefined, options: Options): Promise<v
 async function revokeToken(name: string, node: string | undefined): Promise<void> {
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
   announceDefaultTarget({ network: node });
-  const record = tokens.readRecord(name);
+  const record = tokens.readRecord(name) ?? tokens.readHeld().get(name);
   if (!(await tokens.revoke(name)))
     throw usageError(`there is no token ${name}`, '`synod node token list` shows the names.');
   await writeLine(
     `${name} is revoked.${record?.roles.includes('submit') ? ` Its client key was ${record.clientKey}.` : ''}`,
+  );
+
+  // The salt stays in backups and exports, and gives the client key to the token's holder.
+  printNotice(
+    `If its client key has a grant, ask the issuer to revoke that too: synod grant revoke ${record?.clientKey ?? 'KEY'} --key ISSUER.key`,
   );
 }

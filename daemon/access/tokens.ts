@@ -10,11 +10,14 @@
 // 256 random bits, so one SHA-256 protects it on disk. A token belongs to one node, because with a shared token one
 // member could act as its holder at the others.
 //
-// Nodes behind one balancer share their tokens by `export` and `import`. A revoked token never returns, by three rules:
+// Nodes behind one balancer share their tokens by `export` and `import`. A revoked token never returns by itself:
 //   - A revocation leaves the file `tokens/revoked.HASH`. Exports and backups carry those files, and nothing drops
 //     them.
-//   - A backup holds no token. A restored node has the file `tokens-lost`, and is not ready until an import.
-//   - That node refuses every export from before its restore, because later revocations may be lost with the old host.
+//   - Revocations after a backup may be lost with the old host. So a restore puts the backup's records *on hold*, in
+//     the file `tokens-held`, where no request finds them. The mark `tokens-lost` keeps the node unready.
+//   - An import ends that state, but only if its export is newer than the restore. It discards the held records.
+//   - If no other node has the tokens, the operator names those that are still valid, and `reviveHeld` takes them. Their
+//     client keys are unchanged, so their grants still apply, and no issuer must sign.
 
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -50,9 +53,12 @@ export const tokenSetSchema = z.object({
   tokens: z.record(z.string().regex(TOKEN_NAME), recordSchema),
   revoked: z.array(hex),
 });
-type TokenSet = z.output<typeof tokenSetSchema>;
+export type TokenSet = z.output<typeof tokenSetSchema>;
 
 const REVOKED = 'revoked.';
+
+/** The files that a restore leaves beside the folder `tokens`. */
+type RestoreFile = 'held' | 'lost' | 'restored';
 
 /** The holder of a valid token. */
 export interface TokenHolder {
@@ -143,13 +149,13 @@ export class TokenStore {
     return { token, clientKey: record.clientKey };
   }
 
-  /** Returns false if there is no such token. */
+  /** Revokes a token, also one that is on hold. Returns false if there is no such token. */
   async revoke(name: string): Promise<boolean> {
-    if (!this.listNames().includes(name)) return false;
+    const record = this.readRecord(name) ?? this.readHeld().get(name);
+    if (record === undefined && !this.listNames().includes(name)) return false;
 
-    const record = this.readRecord(name);
-    if (record !== null) await this.addRevoked([record.hash]);
-    await rm(join(this.#directory, name));
+    if (record !== undefined) await this.addRevoked([record.hash]);
+    await rm(join(this.#directory, name), { force: true });
     await syncDirectory(this.#directory);
     return true;
   }
@@ -176,11 +182,44 @@ export class TokenStore {
     };
   }
 
-  /** Adds another node's tokens and revocations. Returns why that is refused, or null. It can be repeated. */
-  async import({ at, tokens, revoked }: TokenSet): Promise<string | null> {
-    const restored = `${this.#directory}-restored`;
-    if (existsSync(restored) && at < readFileSync(restored, 'utf8')) return 'it is older than the restore of this node';
+  /** [AUTH-15] Like `export`. A node that still waits for its tokens also passes on the held ones. */
+  exportForBackup(): TokenSet {
+    const own = this.export();
+    return this.areLost ? { ...own, tokens: { ...Object.fromEntries(this.readHeld()), ...own.tokens } } : own;
+  }
 
+  /**
+   * [AUTH-16] Adds another node's tokens and revocations, and discards the held records.
+   * Returns why that is refused, or null. It can be repeated.
+   */
+  async import(set: TokenSet): Promise<string | null> {
+    const restored = this.#pathOf('restored');
+    if (existsSync(restored) && set.at < readFileSync(restored, 'utf8'))
+      return 'it is older than the restore of this node';
+
+    const problem = await this.#addTokens(set);
+    if (problem !== null) return problem;
+    for (const file of ['held', 'lost'] as const) await this.#removeDurably(file);
+    return null;
+  }
+
+  /**
+   * [AUTH-16] Makes these held tokens valid again, all or none. The others stay on hold.
+   * Returns why that is refused, or null. It can be repeated.
+   */
+  async reviveHeld(names: readonly string[]): Promise<string | null> {
+    const held = this.#readUnrevokedOfBackup();
+    const unknown = names.find((name) => !held.has(name));
+    if (unknown !== undefined) return `no token named ${unknown} is on hold`;
+
+    const tokens = Object.fromEntries([...held].filter(([name]) => names.includes(name)));
+    const problem = await this.#addTokens({ tokens, revoked: [] });
+    if (problem === null) await this.#removeDurably('lost');
+    return problem;
+  }
+
+  /** Returns why the tokens and revocations are refused, or null if they were added. */
+  async #addTokens({ tokens, revoked }: Omit<TokenSet, 'at'>): Promise<string | null> {
     const isUnrevoked = ([, record]: [string, TokenRecord]) =>
       !this.#isRevoked(record) && !revoked.includes(record.hash);
     const own = Object.entries(this.export().tokens);
@@ -194,17 +233,50 @@ export class TokenStore {
     await this.addRevoked(revoked);
     for (const [name] of own.filter((each) => !isUnrevoked(each))) await this.revoke(name);
     for (const [name, record] of given) await this.#writeFile(name, `${JSON.stringify(record)}\n`);
-    await rm(`${this.#directory}-lost`, { force: true });
     return null;
+  }
+
+  /** Returns the records that are on hold, by their names. */
+  readHeld(): Map<string, TokenRecord> {
+    const unrevoked = [...this.#readUnrevokedOfBackup()];
+    return new Map(unrevoked.filter(([name, { hash }]) => this.readRecord(name)?.hash !== hash));
+  }
+
+  /** Returns no records if the file is missing or damaged. */
+  #readUnrevokedOfBackup(): Map<string, TokenRecord> {
+    const path = this.#pathOf('held');
+    const set = existsSync(path) ? tryParseJsonAs(tokenSetSchema, readFileSync(path, 'utf8')) : null;
+    return new Map(Object.entries(set?.tokens ?? {}).filter(([, record]) => !this.#isRevoked(record)));
+  }
+
+  /** [AUTH-15] Puts a backup's records on hold. `exported` is the text of its `exportForBackup`. */
+  async hold(exported: Uint8Array): Promise<void> {
+    await this.markLost();
+    await writeFileAtomically(this.#pathOf('held'), exported);
   }
 
   /** True from `markLost` until the next import. */
   get areLost(): boolean {
-    return existsSync(`${this.#directory}-lost`);
+    return existsSync(this.#pathOf('lost'));
   }
 
   async markLost(): Promise<void> {
-    for (const mark of ['restored', 'lost'])
-      await writeFileAtomically(`${this.#directory}-${mark}`, Buffer.from(new Date().toISOString()));
+    await this.markRestored();
+    await writeFileAtomically(this.#pathOf('lost'), Buffer.from(new Date().toISOString()));
+  }
+
+  /** From now on, `import` refuses every earlier export. */
+  async markRestored(): Promise<void> {
+    await writeFileAtomically(this.#pathOf('restored'), Buffer.from(new Date().toISOString()));
+  }
+
+  #pathOf(file: RestoreFile): string {
+    return `${this.#directory}-${file}`;
+  }
+
+  async #removeDurably(file: RestoreFile): Promise<void> {
+    if (!existsSync(this.#pathOf(file))) return;
+    await rm(this.#pathOf(file));
+    await syncDirectory(dirname(this.#directory));
   }
 }

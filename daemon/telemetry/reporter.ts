@@ -54,7 +54,7 @@ const TROUBLE_POLL_MS = 2_000;
 /** Longer than the usual time between two scrapes. */
 const SCRAPE_MS = 150_000;
 const CODES_IN_USE = serviceCodes.filter((code) => code !== 'lapsed');
-const LOST_TOKENS = { part: 'tokens', what: 'lost with the former host', at: 0, isHealed: false } as const;
+const LOST_TOKENS = { part: 'tokens', what: 'not imported on this host yet', at: 0, isHealed: false } as const;
 
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly meter: Meter;

@@ -54,3 +54,46 @@ t.test('a revoked token never returns', async (t) => {
   t.equal(await restored.import(first.export()), null);
   t.notOk(restored.areLost);
 });
+
+/** Returns a node that was restored from a backup of `lost`. */
+async function restore(lost: TokenStore, name: string): Promise<TokenStore> {
+  const restored = node(name);
+  await restored.hold(Buffer.from(JSON.stringify(lost.exportForBackup())));
+  return restored;
+}
+
+t.test('[AUTH-15] [AUTH-16] only its name revives a held token', async (t) => {
+  const lost = node('lost');
+  const [shop, ops, old] = await Promise.all(['shop', 'ops', 'old'].map((name) => lost.create(name, ['submit'])));
+  const waiting = await restore(lost, 'waiting');
+  t.same([waiting.areLost, waiting.authenticate(shop!.token), waiting.export().tokens], [true, null, {}]);
+
+  const again = await restore(waiting, 'again');
+  t.same([...again.readHeld().keys()], ['old', 'ops', 'shop'], 'a backup before the import has them too');
+  t.ok(await again.revoke('old'));
+  for (const name of ['old', 'typo']) t.match(await again.reviveHeld(['shop', name]), `no token named ${name}`);
+  t.same([again.areLost, again.listNames()], [true, []], 'all or none');
+
+  for (let repeats = 0; repeats < 2; repeats++) t.equal(await again.reviveHeld(['shop']), null);
+  t.match(again.authenticate(shop!.token), { clientKey: shop!.clientKey });
+  t.same([again.areLost, again.authenticate(ops!.token), again.authenticate(old!.token)], [false, null, null]);
+  t.same(Object.keys(again.exportForBackup().tokens), ['shop'], 'a later backup lacks those that were left out');
+
+  await again.create('ops', ['read']);
+  t.match(await again.reviveHeld(['ops']), 'another token named ops');
+  for (const name of ['ops', 'shop']) await again.revoke(name);
+  t.equal(await again.reviveHeld(['ops']), null, 'a forgotten token can be named later');
+  t.match(await again.reviveHeld(['shop']), 'no token named shop', 'but not after its revocation');
+});
+
+t.test('[AUTH-16] any other import discards the held tokens, unless it is refused', async (t) => {
+  const lost = node('burnt');
+  const { token } = await lost.create('shop', ['submit']);
+  const restored = await restore(lost, 'successor');
+  t.match(await restored.import({ ...lost.export(), at: new Date(0).toISOString() }), 'older than the restore');
+  t.equal(restored.readHeld().size, 1);
+
+  t.equal(await restored.import(restored.export()), null);
+  t.match(await restored.reviveHeld(['shop']), 'no token named shop');
+  t.same([restored.areLost, restored.authenticate(token)], [false, null]);
+});
