@@ -132,10 +132,9 @@ async function checkApplication(file: string, local: string[], options: OptionsO
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
 
   if (backup !== undefined && genesis !== null) {
-    const dataDir = await openBackupData(backup, genesis);
-    await writeLine(
-      `this code restores ${await checkBackupData({ genesis, dataDir, app: module, appOptions: local })}`,
-    );
+    const data = await openBackupData(backup, genesis);
+    const { content } = await checkBackupData({ ...data, genesis, app: module, appOptions: local });
+    await writeLine(`this code restores ${content}`);
   }
 
   const next = { version: Math.max(...code.versions), ...given };

@@ -5,7 +5,7 @@
 // backup's snapshot, the node's complete log, or a snapshot that enough other members confirm. Without a source it
 // refuses, unless it is forced. The old state is never deleted.
 
-import { cpSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
@@ -24,6 +24,7 @@ import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { copyOwnFolder } from '../node/backup-files.ts';
 import { openBackupData, STATE_FOLDER } from '../node/backup-folder.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
@@ -96,8 +97,8 @@ async function prepareStateSource(files: NodeFiles, own: LogStore | null, option
   const epochs = loadNodeEpochs(files);
 
   if (options.from !== undefined) {
-    const folder = join(await openBackupData(options.from, files.genesis), STATE_FOLDER);
-    const saved = readUsableSavedState(folder, epochs);
+    const backup = await openBackupData(options.from, files.genesis);
+    const saved = readUsableSavedState(join(backup.dataDir, STATE_FOLDER), epochs);
     if (saved === null || saved.height + 1 < first)
       throw noSourceError(
         `this log begins at block ${first}, and ${options.from} has no state of this history that reaches it`,
@@ -106,8 +107,8 @@ async function prepareStateSource(files: NodeFiles, own: LogStore | null, option
       throw noSourceError(`the state in ${options.from} is not certified`);
 
     await deletePendingSnapshot(dataDir);
-    await fillFolderAtomically(pendingSnapshotFolder(dataDir), async (draft) =>
-      cpSync(folder, draft, { recursive: true }),
+    await fillFolderAtomically(pendingSnapshotFolder(dataDir), (draft) =>
+      copyOwnFolder(backup.dataDir, STATE_FOLDER, draft),
     );
   }
 

@@ -8,10 +8,12 @@
 // The check of a new backup leaves out the segments that an earlier backup has proved (backup-segments.ts), unless the
 // application must execute their blocks. The check of an existing backup reads everything.
 //
+// Lost blocks do not end the check (lost-blocks.ts). It proves all other blocks, and returns the lost ones.
+//
 // Opening a log changes its files, so the check works on a copy in a temporary folder. The application runs on a trial
 // state. Neither the backup nor a running node is changed.
 
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -26,7 +28,7 @@ import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import { gapsWithout, lowestContiguousHeight, withGap } from '../../protocol/chain/gaps.ts';
+import { type Gap, gapsWithout, withGap } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { StoredBlock } from '../../protocol/chain/log-records.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
@@ -34,7 +36,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { hasDecidingPhase, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { logFilesIn } from '../../storage/damage/preserve-files.ts';
-import { describeStorageDamage, errorMessageOf, isDamage } from '../../storage/errors.ts';
+import { describeStorageDamage, errorMessageOf, isDamage, type StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { fileNameOf, type HeightRange, intersect, overlaps } from '../../storage/segments/names.ts';
@@ -42,12 +44,18 @@ import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
 import { DATA_DIRECTORY } from '../shared/network-files.ts';
-import { type NodeFiles, withCheckedLog } from '../shared/node-files.ts';
+import type { NodeFiles } from '../shared/node-files.ts';
+import { copyReadableBytes, isOwnName } from './backup-files.ts';
 import {
   describeBlocks,
   describeOutcomes,
+  extentOf,
   isAuxiliaryBackup,
+  type LogChanges,
+  listLostBlocksOfBackup,
+  lowestHeightIfHealed,
   markSegmentsProved,
+  NO_CHANGES,
   openBackup,
   readManifest,
   STATE_FOLDER,
@@ -55,6 +63,7 @@ import {
 } from './backup-folder.ts';
 import { appStartOptionsOf } from './backup-state.ts';
 import { verifyChainState } from './history-state.ts';
+import { withSalvagedLog } from './lost-blocks.ts';
 
 /** The engines never change these files, so a link serves as a copy. */
 const IMMUTABLE_FILE = /\.(ldb|sst)$|^bodies-/;
@@ -66,35 +75,43 @@ interface History extends Pick<NodeConfig, 'dataDir' | 'app' | 'appOptions' | 'a
   readonly callMsMax?: number;
   /** True if this command has just written the backup, so that its manifest can be trusted. */
   readonly isNew?: boolean;
+  readonly changes?: LogChanges;
 }
 
-/** Returns what the backup would restore, in words. @throws CommandError */
+export interface CheckResult {
+  /** What the backup would restore, in words. */
+  readonly content: string;
+  readonly lost: readonly Gap[];
+}
+
+/** @throws CommandError */
 export async function checkBackupFolder(
   from: string,
   { appSocket, isNew = false }: Pick<History, 'appSocket' | 'isNew'> = {},
-): Promise<string> {
+): Promise<CheckResult> {
   const { config, genesis, keys } = await openBackup(from);
-  if (!isNew) await verifyBackupFiles(config.dataDir);
+  const changes = isNew ? NO_CHANGES : await verifyBackupFiles(config.dataDir, { withKeys: true });
   for (const { path } of keys) inspectKeyFile(path);
 
   const callMsMax = config.limits.appCallMsMax;
-  const content = await checkBackupData({
+  const result = await checkBackupData({
     ...config,
     genesis,
     callMsMax,
     isNew,
+    changes,
     appSocket: appSocket ?? config.appSocket,
   });
   if (isNew) markSegmentsProved(config.dataDir);
-  return content;
+  return result;
 }
 
 /**
  * Like `checkBackupFolder`, without the keys. Without an application, it checks only the log.
- * For another member's log, pass `onUnproved`. It is called if the chain state rests on that member's word.
+ * For another member's log, pass `onUnproved`. It is called with each part that rests on that member's word.
  */
-export async function checkBackupData(history: History, onUnproved?: () => void): Promise<string> {
-  const { genesis, dataDir } = history;
+export async function checkBackupData(history: History, onUnproved?: (what: string) => void): Promise<CheckResult> {
+  const { genesis, dataDir, changes = NO_CHANGES } = history;
   const { epochsFile, logDir: stored } = dataPaths(dataDir);
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
   const { log: blocks, segments } = readManifest(dataDir) ?? {};
@@ -105,31 +122,37 @@ export async function checkBackupData(history: History, onUnproved?: () => void)
   const scratch = mkdtempSync(join(tmpdir(), 'synod-backup-'));
   try {
     const logDir = join(scratch, 'log');
-    for (const name of logFilesIn(stored)) {
+    mkdirSync(logDir);
+    for (const name of logFilesIn(stored).filter((each) => isOwnName(join('log', each)))) {
       mkdirSync(dirname(join(logDir, name)), { recursive: true });
-      (IMMUTABLE_FILE.test(name) ? symlinkSync : copyFileSync)(join(stored, name), join(logDir, name));
+      if (IMMUTABLE_FILE.test(name)) symlinkSync(resolve(stored, name), join(logDir, name));
+      else await copyReadableBytes(join(stored, name), join(logDir, name));
     }
     symlinkSync(resolve(stored, SEGMENTS_FOLDER), join(logDir, SEGMENTS_FOLDER));
 
-    return await withCheckedLog(
-      { genesis, config: { logDir, retainBlocks: 'all' } },
-      null,
-      async ({ log, recovered }) => {
-        const stored = new Observer({ crypto: native, genesis }, recovered);
-        const { epoch } = stored.document;
-        if (epochs.last.epoch < epoch) throw unrestorableError(`it lacks the proof of epoch ${epoch}`);
-        if (log.head !== blocks.to) throw unrestorableError(`its log ends at block ${log.head}, not at ${blocks.to}`);
-        const stray = files.find(
-          (file) => file.to > log.head || !overlaps(log.sealed, file) || overlaps(log.gaps, file),
-        );
-        if (stray !== undefined) throw unrestorableError(`its log does not use the segment ${fileNameOf(stray)}`);
+    const copy = { genesis, epochs, logDir, segments: files.filter((file) => !overlaps(proved, file)) };
+    return await withSalvagedLog(copy, async (salvaged) => {
+      const { log, recovered, findings, isRebuilt } = salvaged;
+      const stored = new Observer({ crypto: native, genesis }, recovered);
+      const { epoch } = stored.document;
+      if (epochs.last.epoch < epoch) throw unrestorableError(`it lacks the proof of epoch ${epoch}`);
+      const isCutOff = changes.isEngineChanged && log.head < blocks.to;
+      if (log.head !== blocks.to && !isCutOff)
+        throw unrestorableError(`its log ends at block ${log.head}, not at ${blocks.to}`);
 
-        const state = await checkAppStateRestores({ ...history, epochs, log, proved }, scratch);
-        if (onUnproved && !(await verifyChainState(stored, log, genesis, epochs).catch(() => false))) onUnproved();
-        return `${describeBlocks(blocks)}${state}`;
-      },
-      files.filter((file) => !overlaps(proved, file)),
-    );
+      const lost = listLostBlocksOfBackup(dataDir, changes, salvaged);
+      const skipped = lost.reduce(gapsWithout, log.gaps);
+      const stray = files.find((file) => file.to > log.head || !overlaps(log.sealed, file) || overlaps(skipped, file));
+      if (stray !== undefined && !isRebuilt)
+        throw unrestorableError(`its log does not use the segment ${fileNameOf(stray)}`);
+
+      const first = lowestHeightIfHealed(extentOf(log, lost));
+      const state = await checkAppStateRestores({ ...history, epochs, log, proved, first }, scratch);
+      if (isRebuilt || findings.some(leavesUnprovedBlocks)) onUnproved?.('a damaged part of the log');
+      if (onUnproved && !(await verifyChainState(stored, log, genesis, epochs).catch(() => false)))
+        onUnproved('the table of sessions and grants');
+      return { content: `${describeBlocks({ ...blocks, lost })}${state}`, lost };
+    });
   } catch (error) {
     throw isDamage(error) ? unrestorableError(`its log is damaged (${describeStorageDamage(error)})`) : error;
   } finally {
@@ -137,39 +160,46 @@ export async function checkBackupData(history: History, onUnproved?: () => void)
   }
 }
 
+/** [REC-29] True if the damage hides blocks from the check that a restored node could still read. */
+const leavesUnprovedBlocks = ({ fields }: StorageError): boolean => /unprovable|another parent/.test(`${fields.why}`);
+
 type OpenedHistory = History & {
   readonly epochs: EpochChain;
   readonly log: LogStore;
   readonly proved: readonly HeightRange[];
+  /** From this height on, the log lacks only lost blocks. */
+  readonly first: number;
 };
 
 /** Restores the snapshot beside any running state, and executes the blocks above it. */
 async function checkAppStateRestores(history: OpenedHistory, scratch: string): Promise<string> {
-  const { genesis, log, callMsMax } = history;
+  const { genesis, log, first, callMsMax } = history;
   const host = isAuxiliaryBackup(history.dataDir, genesis) ? null : createAppHost({ ...history, dataDir: scratch });
   if (host === null) return verifyAndExecuteBlocks(history, null).then(() => '');
 
   const saved = readSavedState(join(history.dataDir, STATE_FOLDER));
   const needed = (saved?.height ?? 0) + 1;
-  const isStateOmitted = saved === null && lowestContiguousHeight(log) > 1 && history.pruneWithoutSnapshots === true;
+  const isStateOmitted = saved === null && first > 1 && history.pruneWithoutSnapshots === true;
   if (isStateOmitted)
     return verifyAndExecuteBlocks(history, null).then(
       () => ", but NOT the application's state (`pruneWithoutSnapshots`)",
     );
-  if (needed < lowestContiguousHeight(log))
+  if (needed < first)
     throw unrestorableError(
       `the state needs block ${needed}`,
       'Give the application snapshots, or `export` and `import`.',
     );
 
   const options = { chain: chainFactsOf(genesis), callMsMax };
-  const certified = await withTrialState(host, options, history, async () => {
+  const { certified, executed } = await withTrialState(host, options, history, async () => {
     const app = await host.start('trial', options);
-    return verifyAndExecuteBlocks(history, app).finally(() => app.close());
+    const certified = await verifyAndExecuteBlocks(history, app).finally(() => app.close());
+    return { certified, executed: app.position.height };
   });
 
   const words = certified === null ? 'not certified' : `certified at height ${certified}`;
-  return `, and the application's state (${words})${saved === null ? '' : describeOutcomes(saved)}`;
+  const limit = executed < log.head ? ` up to block ${executed}` : '';
+  return `, and the application's state${limit} (${words})${saved === null ? '' : describeOutcomes(saved)}`;
 }
 
 /**

@@ -1,32 +1,28 @@
 // Reads and validates the folder of a backup, for `backup`, `restore` and the `app` commands. backup.ts explains what a
 // backup holds.
 //
-// The manifest, data/backup.json, lists the SHA-256 of the keys, the genesis document, the log and the snapshot. It
-// detects damage, but not forgery, because nobody signs it. `openBackup` demands that every sign-state is in
-// quarantine, so a plain copy of a node's directory is refused: it could vote twice. Links are refused too, because
-// they could lead to any file of this host.
+// The manifest, data/backup.json, lists all files, and the SHA-256 of the keys, the tokens, the genesis document, the
+// log and the snapshot. It detects damage, but not forgery, because nobody signs it. A changed file is refused, unless
+// it belongs to the log, which has checksums of its own and loses only the damaged blocks (lost-blocks.ts).
+//
+// `openBackup` demands that every sign-state is in quarantine, so a plain copy of a node's directory is refused: it
+// could vote twice. Nothing here writes into a finished backup, or takes a lock in it (REC-40).
 
 import { createHash, type Hash } from 'node:crypto';
-import {
-  createReadStream,
-  existsSync,
-  lstatSync,
-  readdirSync,
-  readFileSync,
-  realpathSync,
-  writeFileSync,
-} from 'node:fs';
+import { createReadStream, existsSync, lstatSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { z } from 'zod';
 import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import type { SavedState } from '../../daemon/app/saved-state.ts';
 import { dataPaths } from '../../daemon/config.ts';
-import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
+import { inspectUnusedSignState } from '../../keys/guard/sign-state-file.ts';
 import { isAuxiliaryAt, isAuxiliaryIn } from '../../protocol/base/modes.ts';
-import { describeGaps } from '../../protocol/chain/gaps.ts';
+import { printableUpTo } from '../../protocol/base/printable.ts';
+import { describeGaps, type Gap, gapsWithout, lowestContiguousHeight, withGap } from '../../protocol/chain/gaps.ts';
 import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { listFolderContent } from '../../storage/files.ts';
+import type { LogStore } from '../../storage/log-store.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
@@ -34,11 +30,19 @@ import { CommandError } from '../shared/errors.ts';
 import { loadNodeConfigAsOwner } from '../shared/network.ts';
 import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
-import { hashFile, segmentListSchema, segmentPath } from './backup-segments.ts';
+import { printNotice } from '../shared/output.ts';
+import { isOwnName, listBackupEntries, notABackupError } from './backup-files.ts';
+import { type BackupSegment, hashFile, segmentListSchema, segmentPath } from './backup-segments.ts';
+import { describeLostBlocks, isSegmentDamaged, type SalvagedLog } from './lost-blocks.ts';
 
 /** In a backup's folder `data`, which holds no secret. */
 export const MANIFEST_FILE = 'backup.json';
 export const STATE_FOLDER = 'app';
+
+/** A notice names at most this many foreign files. */
+const NAMED_FILES_MAX = 10;
+
+const rangesSchema = z.array(z.object({ from: z.int(), to: z.int() })).readonly();
 
 const manifestSchema = z.object({
   chainId: z.string(),
@@ -49,15 +53,22 @@ const manifestSchema = z.object({
       from: z.int(),
       to: z.int(),
       time: z.int().min(0).max(8e15).nullable(),
-      gaps: z.array(z.object({ from: z.int(), to: z.int() })),
+      gaps: rangesSchema,
+      /** The first block, sound or lost. Absent up to release 0.5.1. */
+      lowest: z.int().optional(),
+      /** The blocks that damage has taken. They lie in the gaps, or above `to`. Absent up to release 0.5.1. */
+      lost: rangesSchema.optional(),
     })
     .nullable(),
   /** Absent in a backup of release 0.4, or without a log. */
   segments: segmentListSchema.optional(),
+  /** All files but the manifest and the segments, relative to `data`. Absent up to release 0.5.1. */
+  files: z.array(z.string()).optional(),
   /** By path, relative to `data`. The hash of `log` leaves the segments out. */
   sha256: z.record(z.string().regex(/^(\.\.\/)?\w[\w.-]*$/), z.string()),
 });
 export type Manifest = z.output<typeof manifestSchema>;
+export type BackedUpLog = NonNullable<Manifest['log']>;
 
 /** Returns null if the file is missing or damaged. */
 export function readManifest(data: string): Manifest | null {
@@ -67,59 +78,112 @@ export function readManifest(data: string): Manifest | null {
 
 export async function writeManifest(data: string, manifest: Omit<Manifest, 'sha256'>, paths: readonly string[]) {
   const sha256: Manifest['sha256'] = {};
-  for (const path of paths) if (existsSync(join(data, path))) sha256[path] = await hashFileTree(join(data, path));
+  for (const path of paths) if (existsSync(join(data, path))) sha256[path] = await hashFileTree(data, path);
   saveManifest(data, { ...manifest, sha256 });
 }
 
 const saveManifest = (data: string, manifest: Manifest): void =>
   writeFileSync(join(data, MANIFEST_FILE), `${JSON.stringify(manifest, null, 2)}\n`);
 
-/** Records that all segments of a new backup have passed `--check`. */
+/** Records that the sound segments of a new backup have passed `--check`. */
 export function markSegmentsProved(data: string): void {
   const manifest = readManifest(data)!; // the check has read it
-  for (const file of manifest.segments?.files ?? []) file.isProved = true;
+  for (const file of manifest.segments?.files ?? []) file.isProved = !file.isDamaged;
   saveManifest(data, manifest);
 }
 
-async function hashFileTree(root: string): Promise<string> {
+async function hashFileTree(data: string, root: string, isHashed = isOwnName): Promise<string> {
   const addToHash = async (hash: Hash, path: string): Promise<Hash> => {
-    if (path === join(root, SEGMENTS_FOLDER)) return hash;
+    if (path === join(root, SEGMENTS_FOLDER) || !isHashed(path)) return hash;
     hash.update(`${relative(root, path)}\n`);
-    if (lstatSync(path).isDirectory())
-      for (const name of listFolderContent(path).sort()) await addToHash(hash, join(path, name));
-    else for await (const chunk of createReadStream(path)) hash.update(chunk);
+    if (lstatSync(join(data, path)).isDirectory())
+      for (const name of listFolderContent(join(data, path)).sort()) await addToHash(hash, join(path, name));
+    else for await (const chunk of createReadStream(join(data, path))) hash.update(chunk);
     return hash;
   };
   return (await addToHash(createHash('sha256'), root)).digest('hex');
 }
 
+/** The files of a backup's log that are missing, or do not have their hashes. */
+export interface LogChanges {
+  readonly isEngineChanged: boolean;
+  readonly segments: readonly BackupSegment[];
+}
+
+export const NO_CHANGES: LogChanges = { isEngineChanged: false, segments: [] };
+
 /**
- * Checks the files of a backup against the hashes in its manifest. `isWanted` selects the files to check.
+ * [REC-40] Checks the files of a backup against its manifest, and reports foreign files. `withKeys` includes the files
+ * beside `data`. A caller that uses the log must pass the result to `listLostBlocksOfBackup`.
  * @throws CommandError backup-damaged
  */
-export async function verifyBackupFiles(data: string, isWanted = (_path: string) => true): Promise<void> {
+export async function verifyBackupFiles(data: string, { withKeys }: { withKeys: boolean }): Promise<LogChanges> {
+  const { own, foreign } = listBackupEntries(data, { withKeys });
+  if (foreign.length > 0) reportForeignFiles(foreign.map((path) => join(data, path)));
+
   const manifest = readManifest(data);
   if (manifest === null) throw backupDamagedError(join(data, MANIFEST_FILE));
-  for (const [name, digest] of Object.entries(manifest.sha256)) {
-    const path = join(data, name);
-    if (isWanted(name) && (!existsSync(path) || (await hashFileTree(path)) !== digest)) throw backupDamagedError(path);
+  const unlisted = findUnlistedFile(manifest, own);
+  if (unlisted !== undefined) throw unlistedFileError(join(data, unlisted));
+
+  let isEngineChanged = false;
+  for (const path of Object.keys(manifest.sha256)) {
+    if ((path.startsWith('../') && !withKeys) || (await hasListedHash(data, manifest, path))) continue;
+    // Without a list of the files, damage cannot be told from an added file.
+    if (path !== 'log' || manifest.files === undefined) throw backupDamagedError(join(data, path));
+    isEngineChanged = true;
   }
-  if (!isWanted('log')) return;
 
-  const logDir = join(data, 'log');
-  const listed = manifest.segments?.files ?? [];
-  for (const file of listed)
-    if ((await hashFile(segmentPath(logDir, file))) !== file.sha256)
-      throw backupDamagedError(segmentPath(logDir, file));
+  const segments: BackupSegment[] = [];
+  for (const file of manifest.segments?.files ?? [])
+    if ((await hashFile(segmentPath(join(data, 'log'), file))) !== file.sha256) segments.push(file);
+  return { isEngineChanged, segments };
+}
 
-  // A node may take a file over by its name alone, so the backup must have none that no check has seen.
-  const names = listFolderContent(join(logDir, SEGMENTS_FOLDER));
-  const expected = new Set([
-    ...parseFileNames(listed.map((file) => fileNameOf(file))).map((file) => fileNameOf(file)),
-    ...parseFileNames(names, 'pruned').map((file) => fileNameOf(file, 'pruned')),
-  ]);
-  const unexpected = names.find((name) => !expected.has(name));
-  if (unexpected !== undefined) throw backupDamagedError(join(logDir, SEGMENTS_FOLDER, unexpected));
+function reportForeignFiles(paths: readonly string[]): void {
+  const named = paths.slice(0, NAMED_FILES_MAX).map((path) => printableUpTo(1_000)(path));
+  const more = paths.length > named.length ? ` and ${paths.length - named.length} more` : '';
+  printNotice(`ignored, because \`synod backup\` writes no such file: ${named.join(', ')}${more}`);
+}
+
+/** A node takes a segment or a token over by its name alone, so the backup must have none that nobody has checked. */
+function findUnlistedFile({ files, segments }: Manifest, own: readonly string[]): string | undefined {
+  const ranges = parseFileNames((segments?.files ?? []).map((file) => fileNameOf(file)));
+  const listed = new Set([MANIFEST_FILE, ...(files ?? []), ...ranges.map((file) => segmentPath('log', file))]);
+  const mayBeInOlderBackup = (path: string) => !/^(log\/segments\/(?!.*\.pruned$)|tokens\/(?!revoked\.))/.test(path);
+  return own.find((path) => !listed.has(path) && (files !== undefined || !mayBeInOlderBackup(path)));
+}
+
+async function hasListedHash(data: string, { sha256, files }: Manifest, path: string): Promise<boolean> {
+  const matches = async (isHashed: typeof isOwnName) =>
+    sha256[path] === (await hashFileTree(data, path, isHashed).catch(ignoreLostFile));
+  // Up to release 0.5.1, a backup also copied and hashed the foreign files in the node's log.
+  return (await matches(isOwnName)) || (files === undefined && (await matches(() => true)));
+}
+
+const ignoreLostFile = (error: NodeJS.ErrnoException) =>
+  error.code === 'ENOENT' || error.code === 'EIO' ? null : Promise.reject(error);
+
+/**
+ * [DMG-30] Returns the blocks that were lost before the backup or since, and reports the changed files.
+ * @throws CommandError backup-damaged if a changed file has no damage. Then the manifest is damaged, or the file was
+ * replaced.
+ */
+export function listLostBlocksOfBackup(data: string, changes: LogChanges, salvaged: SalvagedLog): readonly Gap[] {
+  const { to, lost: listed = [] } = readManifest(data)!.log!; // a backup without a log has no changes
+  const { log, findings } = salvaged;
+  const reportChange = (path: string, isDamaged: boolean) => {
+    if (!isDamaged) throw backupDamagedError(path);
+    printNotice(`${backupDamagedError(path).message}; its sound blocks are used [backup-damaged]`);
+  };
+
+  const hasDamagedEngine = log.head < to || findings.some(({ fields }) => fields.kind !== 'segment');
+  if (changes.isEngineChanged) reportChange(join(data, 'log'), hasDamagedEngine);
+  for (const file of changes.segments)
+    reportChange(segmentPath(join(data, 'log'), file), isSegmentDamaged(file, findings));
+
+  const cutOff = log.head < to ? [{ from: log.head + 1, to }] : [];
+  return [...salvaged.lost, ...cutOff].reduce(withGap, listed);
 }
 
 /**
@@ -141,38 +205,42 @@ export const findNewestBackup = (folder: string): string =>
  * in quarantine.
  */
 export async function openBackup(from: string, loadNodeConfig = loadNodeConfigAsOwner): Promise<NodeFiles> {
-  const files = await loadNodeFiles(join(from, CONFIG_FILE), loadNodeConfig);
+  const files = await loadNodeFiles(join(from, CONFIG_FILE), loadNodeConfig, inspectUnusedSignState);
   const { config, keys } = files;
-  for (const path of [config.genesis, config.key, config.nextKey ?? config.key, config.dataDir])
+  const named = [config.genesis, config.key, config.nextKey ?? config.key];
+  for (const path of [...named, config.dataDir])
     if (!isInsideDirectory(from, path)) throw notABackupError(`it names ${path}, which is not in it`);
 
   for (const { signState, owner } of keys) {
-    const summary = isInsideDirectory(from, signState) ? await inspectSignState(signState, owner) : undefined;
+    const summary = isInsideDirectory(from, signState) ? await inspectUnusedSignState(signState, owner) : undefined;
     if (summary === undefined) throw notABackupError(`${signState} is missing`);
     if (!summary.quarantined)
       throw notABackupError(`${signState} is not from a backup: it may be older than what the key has signed`);
   }
 
-  for (const folder of [from, config.dataDir]) requireNoLinks(folder);
+  // The listing refuses links. A restore copies only own files, so the config must need no other.
+  const data = join(from, DATA_DIRECTORY);
+  if (config.dataDir !== resolve(data)) throw notABackupError(`its data are in ${config.dataDir}`);
+  const { own } = listBackupEntries(data, { withKeys: true });
+  const foreign = named.find((path) => !own.includes(relative(data, path)));
+  if (foreign !== undefined) throw notABackupError(`it names ${foreign}, which no backup has`);
   return files;
 }
 
 /**
- * Returns the verified folder `data` of any member's backup.
+ * Returns the verified folder `data` of any member's backup, and the changes of its log.
  * `path` is that folder, the backup, or a folder of numbered backups.
  */
-export async function openBackupData(path: string, genesis: Genesis): Promise<string> {
+export async function openBackupData(path: string, genesis: Genesis) {
   const inner = join(findNewestBackup(path), DATA_DIRECTORY);
   const data = existsSync(inner) ? inner : resolve(path);
-  if (existsSync(join(data, MANIFEST_FILE))) requireNoLinks(data);
-
-  const manifest = readManifest(data);
+  const isFile = lstatSync(join(data, MANIFEST_FILE), { throwIfNoEntry: false })?.isFile();
+  const manifest = isFile ? readManifest(data) : null;
   if (!manifest?.log)
     throw notABackupError(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
   if (manifest.chainId !== toHex(genesis.chainId))
     throw notABackupError(`${path} is of another chain`, 'Give a backup of a member of this network.');
-  await verifyBackupFiles(data, (name) => !name.startsWith('../'));
-  return data;
+  return { dataDir: data, changes: await verifyBackupFiles(data, { withKeys: false }) };
 }
 
 /**
@@ -190,19 +258,6 @@ export function isAuxiliaryBackup(data: string, genesis: Genesis): boolean {
   return isAuxiliaryIn(last, member) || (lacksHead && isAuxiliaryAt(documents, member, log.to));
 }
 
-/**
- * Throws if the directory has a link, which could lead to any file of this host. A subfolder is copied as a
- * whole, so its hidden entries count too.
- */
-function requireNoLinks(directory: string, names = listFolderContent(directory)): void {
-  for (const name of names) {
-    const path = join(directory, name);
-    const entry = lstatSync(path);
-    if (entry.isDirectory()) requireNoLinks(path, readdirSync(path));
-    else if (!entry.isFile()) throw notABackupError(`${path} is a link, or not a regular file`);
-  }
-}
-
 /** True if the path exists and is inside the directory, after resolving symbolic links. */
 export function isInsideDirectory(directory: string, path: string): boolean {
   if (!existsSync(path)) return false;
@@ -210,10 +265,29 @@ export function isInsideDirectory(directory: string, path: string): boolean {
   return !isAbsolute(way) && way.split(sep)[0] !== '..';
 }
 
-export function describeBlocks({ from, to, time, gaps }: NonNullable<Manifest['log']>): string {
+/** Returns the heights of an open log, as a manifest states them. */
+export const extentOf = (log: LogStore, lost: readonly Gap[]): Required<Omit<BackedUpLog, 'time'>> => ({
+  from: lowestContiguousHeight(log),
+  to: log.head,
+  gaps: log.gaps,
+  lowest: Math.min(log.lowest, lost[0]?.from ?? log.lowest),
+  lost,
+});
+
+/** Returns the height from which the log would have every block, if its lost blocks came back. */
+export const lowestHeightIfHealed = ({ from, gaps, lowest = from, lost = [] }: Omit<BackedUpLog, 'time'>): number =>
+  lowestContiguousHeight({ lowest, gaps: lost.reduce(gapsWithout, gaps) });
+
+export function describeBlocks(log: BackedUpLog): string {
+  const { to, time, lost = [] } = log;
+  const from = lowestHeightIfHealed(log);
+  const gaps = lost.reduce(gapsWithout, log.gaps);
   const last = time === null ? '' : `, the last of ${new Date(time).toISOString()}`;
-  const blocks = from > to ? 'no block' : `blocks ${from} to ${to}${last}`;
-  return gaps.length === 0 ? blocks : `${blocks}; below that, ${describeGaps(gaps)}`;
+  return [
+    from > to ? 'no block' : `blocks ${from} to ${to}${last}`,
+    ...(gaps.length === 0 ? [] : [`below that, ${describeGaps(gaps)}`]),
+    ...(lost.length === 0 ? [] : [describeLostBlocks(lost)]),
+  ].join('; ');
 }
 
 /** Returns the words that follow those for a saved state. */
@@ -230,8 +304,9 @@ const backupDamagedError = (path: string): CommandError =>
       'Copy the backup again, or take an older one. A command that opens its log changes it too; `restore --force` takes it as it is.',
   });
 
-const notABackupError = (
-  problem: string,
-  remedy = 'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod node repair CONFIG --readmit`.',
-): CommandError =>
-  new CommandError({ code: 'not-a-backup', sentence: `this is not what \`synod backup\` wrote: ${problem}`, remedy });
+const unlistedFileError = (path: string): CommandError =>
+  new CommandError({
+    code: 'backup-damaged',
+    sentence: `${path} was added after \`synod backup\`, and a node would use that file`,
+    remedy: 'Move the file out of the backup. If a command has opened the log of this backup, take another copy.',
+  });

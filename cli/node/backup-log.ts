@@ -27,6 +27,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { logFilesIn } from '../../storage/damage/preserve-files.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
+import { isOwnName } from './backup-files.ts';
 
 const TRIES_MAX = 200;
 const RETRY_MS = 50;
@@ -69,12 +70,13 @@ export async function pinLog(directory: string): Promise<PinnedLog> {
 
 /** Returns null if the engine has changed its set of files meanwhile. */
 function tryPinFiles(directory: string): PinnedFile[] | null {
+  const listOwnFiles = () => logFilesIn(directory).filter((name) => isOwnName(join('log', name)));
   const fingerprintOf = (names: string[]) =>
     names.map((name) => (name.includes('MANIFEST') ? `${name} ${statSync(join(directory, name)).size}` : name)).join();
 
   const files: PinnedFile[] = [];
   try {
-    const names = logFilesIn(directory);
+    const names = listOwnFiles();
     const before = fingerprintOf(names);
     // A body is durable before its reference, so the files of bodies are measured last.
     for (const name of names.sort((a, b) => Number(a.startsWith('bodies-')) - Number(b.startsWith('bodies-')))) {
@@ -82,7 +84,7 @@ function tryPinFiles(directory: string): PinnedFile[] | null {
       files.push({ name, fd, bytes: fstatSync(fd).size });
     }
 
-    return fingerprintOf(logFilesIn(directory)) === before ? files.splice(0) : null;
+    return fingerprintOf(listOwnFiles()) === before ? files.splice(0) : null;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null;
     throw error;

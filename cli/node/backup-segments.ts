@@ -5,14 +5,14 @@
 // are never linked, because the backup would share their damage.
 //
 // Linked backups share damage with each other. So each backup hashes a part of the old segments again, and continues
-// where the previous backup stopped. A segment that fails is copied from the node anew.
+// where the previous backup stopped. A segment that fails is copied from the node anew. So is one that was damaged
+// already at the node, because the node may have healed it since.
 //
 // Example: yesterday's backup has 320 segments, and the node has sealed 10 more. Today's backup links 320, hashes 10 of
 // those again, and copies and verifies the 10 new ones. After 32 days, every old segment has been hashed again.
 
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, linkSync, lstatSync, mkdirSync, rmSync } from 'node:fs';
-import { copyFile, open, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
@@ -21,6 +21,7 @@ import { SEGMENTS_FOLDER, type SegmentFolder, segmentFolderOf } from '../../stor
 import { fileNameOf, type HeightRange, overlaps, parseFileNames } from '../../storage/segments/names.ts';
 import { readFooter } from '../../storage/segments/segment-file.ts';
 import { printNotice } from '../shared/output.ts';
+import { copyReadableBytes } from './backup-files.ts';
 
 /** Each backup hashes this share of the old segments again, within the two limits. */
 const RECHECKED_SHARE = 1 / 32;
@@ -36,6 +37,8 @@ const segmentSchema = z.object({
   sha256: z.string(),
   /** True if `--check` has verified the blocks and their signatures. */
   isProved: z.boolean(),
+  /** True if the file was damaged when it was copied. It still has its sound blocks. */
+  isDamaged: z.boolean().optional(),
 });
 
 /** The part of a backup's manifest that describes its segments. */
@@ -80,7 +83,9 @@ export async function hashFile(path: string): Promise<string | null> {
 export async function copySegments(options: CopyOptions): Promise<SegmentList & { copied: BackupSegment[] }> {
   const { nodeLogDir, logDir, names, previous } = options;
   const nodeFolder = segmentFolderOf(nodeLogDir);
-  const earlier = new Map(previous?.files.map((file) => [fileNameOf(file), file]));
+  const earlier = new Map(
+    previous?.files.filter(({ isDamaged }) => !isDamaged).map((file) => [fileNameOf(file), file]),
+  );
   const rechecked = chooseSegmentsToRecheck(previous);
   mkdirSync(join(logDir, SEGMENTS_FOLDER), { recursive: true, mode: 0o700 });
 
@@ -149,7 +154,7 @@ async function tryReuseSegment(options: CopyOptions, previous: PreviousBackup, f
   if (entry?.isFile() && entry.size === file.bytes) {
     const isLinked = tryLink(source, target);
     if (isLinked && !isDue) return true;
-    if (!isLinked) await options.requireRoom(entry.size).then(() => copyFile(source, target));
+    if (!isLinked) await options.requireRoom(entry.size).then(() => copyReadableBytes(source, target));
     if ((await hashFile(target)) === file.sha256) return true;
     rmSync(target);
   }
@@ -175,9 +180,7 @@ async function copyFromNode({ nodeLogDir, logDir }: CopyOptions, range: HeightRa
   const source = segmentPath(nodeLogDir, range);
   const target = segmentPath(logDir, range);
   try {
-    // Not `copyFile`, which may share the disk's blocks with the node's file.
-    const handle = await open(source);
-    await writeFile(target, handle.createReadStream({ highWaterMark: 1 << 20 }), { mode: 0o600 });
+    await copyReadableBytes(source, target);
   } catch (error) {
     if (existsSync(source)) throw error;
     return null;

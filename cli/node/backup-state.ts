@@ -102,7 +102,7 @@ async function trySnapshotStoppedNode<Result>(
     return 'unavailable' as const;
   };
 
-  return withNodeLog(files, null, async ({ log }) => {
+  const takeSnapshot = async ({ log }: { log: LogStore }) => {
     const app = await host.start('state', appStartOptionsOf(files)).catch(onAppFailure);
     if (app === 'unavailable') return { result: await consumeSnapshot(app) };
 
@@ -121,7 +121,10 @@ async function trySnapshotStoppedNode<Result>(
       await checkMissingOutcomes(damage, app).catch((error) => maybeRecordStateDamage(damage, error));
       await app.close();
     }
-  }).catch((error) => {
+  };
+
+  // The check of the copied log finds every lost block again, and reports it.
+  return withNodeLog(files, null, takeSnapshot, { onDamage: () => {} }).catch((error) => {
     if (error instanceof StorageError && error.code === 'storage-locked') return null;
     throw error;
   });

@@ -5,12 +5,13 @@
 // sign-state. It has a new one in quarantine: the restored replica does not vote until its forgotten votes no longer
 // matter (REC-7).
 //
-// A backup has the layout of a node's directory: config, genesis document, keys, epoch proofs and evidence. With
-// `--with-log` it also has the log and a snapshot of the application. The replica may run meanwhile, and no passphrase
-// is needed.
+// A backup has the layout of a node's directory: config, genesis document, keys, the records of the tokens, epoch
+// proofs and evidence. With `--with-log` it also has the log and a snapshot of the application. The replica may run
+// meanwhile, and no passphrase is needed.
 //
 // The invariants:
 //   - The folder is written completely or not at all, and `--keep n` always leaves the newest n complete backups.
+//   - A lost block fails no backup. The backup has all sound blocks, and names the lost ones (lost-blocks.ts).
 //   - The snapshot is chosen first, and the log is cut afterwards, so that the log reaches the snapshot. A backup that
 //     could not rebuild the application is refused, unless `pruneWithoutSnapshots` is set.
 //   - A backup on the node's own volume must leave twice the node's reserve of free space.
@@ -20,19 +21,9 @@
 // fails, because blocks 1 to 899 are gone.
 //
 // backup-log.ts and backup-segments.ts copy the live log, backup-state.ts gets the snapshot, backup-check.ts tests a
-// backup, backup-folder.ts reads one, and restore.ts restores it.
+// backup, backup-rotation.ts deletes old ones, backup-folder.ts and backup-files.ts read one, and restore.ts restores it.
 
-import {
-  chmodSync,
-  copyFileSync,
-  cpSync,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { chmodSync, copyFileSync, cpSync, existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
@@ -45,7 +36,7 @@ import { hasApp } from '../../daemon/app/host.ts';
 import type { OwnOffer } from '../../daemon/app/saved-state.ts';
 import { writeSavedState } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
-import { describeDamage } from '../../daemon/inspect/why/damage.ts';
+import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { readDiskSpace } from '../../daemon/node/disk.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { driverNameOf } from '../../daemon/process/project-files.ts';
@@ -57,7 +48,7 @@ import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
+import { withGap } from '../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { describeStorageDamage, errorMessageOf, isDamage, type StorageError } from '../../storage/errors.ts';
 import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
@@ -78,25 +69,37 @@ import {
   SCHEMA_FILE,
   writeConfigSchema,
 } from '../shared/network-files.ts';
-import { loadNodeFiles, type NodeFiles, withCheckedLog } from '../shared/node-files.ts';
+import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import { integerParser, type OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { checkBackupFolder, checkSnapshot } from './backup-check.ts';
+import { HELD_TOKENS_FILE, listBackupEntries } from './backup-files.ts';
 import {
+  type BackedUpLog,
   describeBlocks,
   describeOutcomes,
+  extentOf,
   findNewestBackup,
   listNumberedBackups,
+  lowestHeightIfHealed,
   openBackup,
   readManifest,
   STATE_FOLDER,
   writeManifest,
 } from './backup-folder.ts';
 import { pinLog } from './backup-log.ts';
+import { chooseNextBackupFolder, deleteOldBackups } from './backup-rotation.ts';
 import { copySegments, type PreviousBackup, removeUnusedSegments } from './backup-segments.ts';
 import { type SnapshotConsumer, withAppSnapshot } from './backup-state.ts';
 import { recordBackup } from './doctor/backup.ts';
+import {
+  blocksLostError,
+  describeLostBlocks,
+  isSegmentDamaged,
+  listLostBlocks,
+  withSalvagedLog,
+} from './lost-blocks.ts';
 import { describeRestoreNeeds } from './restore-advice.ts';
 
 /** The file's name in a backup. */
@@ -106,7 +109,7 @@ const define = () =>
   new Command('backup')
     .summary('back up a node, in a form that cannot double-sign')
     .description(
-      "Back up a node's config, keys and evidence. The blocks and the application's state are included only if " +
+      "Back up a node's config, keys, tokens and evidence. The blocks and the application's state are included only if " +
         'you give --with-log; "log" means the block store here. The node may be running. Unlike a plain copy, the ' +
         'backup cannot double-sign, because a restored replica begins without a vote (see `synod restore`).',
     )
@@ -123,8 +126,8 @@ const define = () =>
     )
     .option(
       '--keep <n>',
-      'rotate backups: write a new numbered backup below --out, and delete all but the newest n; old blocks are ' +
-        'hard links to the previous backup (an incremental backup); implies --with-log',
+      'rotate backups: write a new numbered backup below --out, and delete all but the newest n; an older ' +
+        'backup stays if it has a block that the newer ones have lost; old blocks are hard links to the previous backup (an incremental backup); implies --with-log',
       integerParser(1, 10_000),
     )
     .option(
@@ -141,10 +144,13 @@ const define = () =>
       'after',
       `
 A backup has the layout of a node's directory: config, genesis file, the proofs of past reconfigurations, the keys,
-and the stored evidence. Encrypted keys stay encrypted, so no passphrase is needed.
+the hashes of the tokens, and the stored evidence. Encrypted keys stay encrypted, so no passphrase is needed.
 A backup never has the replica's real sign-state, which would be outdated at once.
 It has a sign-state in quarantine instead, with which the replica does not vote at first.
 The backup contains the replica's key, so protect it like the key. \`synod restore\` restores it.
+
+If damage has taken some blocks, the backup has all others, names the lost ones, and exits with 0.
+\`--check BACKUP\` only reads the backup, and exits with 9 if it would restore all but some lost blocks.
 
 Examples:
   $ synod backup net/node-3 --out backup/node-3
@@ -167,8 +173,10 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
   const isCheckOnly = typeof check === 'string' && (out ?? keep ?? node) === undefined;
   if (isCheckOnly) {
     const from = findNewestBackup(check);
-    await writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket })}`);
+    const { content, lost } = await checkBackupFolder(from, { appSocket });
+    await writeLine(`${from} would restore ${content}`);
     for (const line of describeRestoreNeeds(await openBackup(from))) await writeLine(line);
+    if (lost.length > 0) throw blocksLostError(lost, 'all other blocks have passed the check');
     return;
   }
 
@@ -186,7 +194,8 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
       remedy: 'Start the node first, or leave out --with-log.',
     });
 
-  const directory = keep === undefined ? out : rotateBackups(out, keep, files);
+  if (keep !== undefined) deleteOldBackups(out, keep, files);
+  const directory = keep === undefined ? out : chooseNextBackupFolder(out);
   const previous = keep === undefined ? null : findPreviousBackup(out, files);
   await requireEmptyDirectory(resolve(directory));
   let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
@@ -200,11 +209,14 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
     content = (await copyNodeFiles(files, draft, withLog, previous)) ?? content;
     await (check === true ? checkBackupFolder(draft, { isNew: true }) : checkSnapshot(files, draft));
   }).catch(async (error) => {
-    // A running node notices the recorded damage, and checks its own log at once.
-    if (isDamage(error)) await recordLogDamage(config, damage, error);
+    if (isDamage(error)) await recordLogDamage(config, [error]);
     throw error;
   });
-  if (keep !== undefined) rotateBackups(out, keep, files);
+  const spared = keep === undefined ? [] : deleteOldBackups(out, keep, files);
+
+  const lost = readManifest(join(directory, DATA_DIRECTORY))?.log?.lost ?? [];
+  if (lost.length > 0) printNotice(`${describeLostBlocks(lost)}: ${remedyFor('log')} [blocks-lost]`);
+  for (const path of spared) printNotice(`${path} is kept, because it has blocks that the newer backups lack`);
 
   await writeLine(
     `${directory}: ${config.member}, ${content}, in quarantine${check === true ? '; it would restore' : ''}`,
@@ -221,11 +233,12 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
   if (problem !== null) printNotice(`do not restore it now: ${problem.message} [${problem.code}]`);
 }
 
-/** Records the damage of the node's log, and names the segment that the node must check. */
-async function recordLogDamage({ logDir }: NodeConfig, damage: DamageRecord, error: StorageError): Promise<void> {
-  for (const file of parseFileNames([String(error.fields.file)]))
+/** Records the damage of the node's log, and names the damaged segments. A running node then checks its log at once. */
+async function recordLogDamage({ dataDir, logDir }: NodeConfig, findings: readonly StorageError[]): Promise<void> {
+  for (const file of parseFileNames(findings.map(({ fields }) => String(fields.file))))
     await createMarkerFile(segmentFolderOf(logDir), fileNameOf(file, 'damaged')).catch(() => undefined);
-  await damage.recordDamage('log', describeStorageDamage(error));
+  if (findings[0] !== undefined)
+    await new DamageRecord(dataDir).recordDamage('log', describeStorageDamage(findings[0]));
 }
 
 /** Returns this member's newest numbered backup that lists its segments, or null. */
@@ -237,21 +250,6 @@ function findPreviousBackup(out: string, { config, genesis }: NodeFiles): Previo
     if (isOwn && segments !== undefined) return { ...segments, logDir: dataPaths(data).logDir };
   }
   return null;
-}
-
-/** Deletes this member's numbered backups but the newest `keep`, and returns the folder for the next one. */
-function rotateBackups(out: string, keep: number, { config, genesis }: NodeFiles): string {
-  const all = listNumberedBackups(out);
-  // A killed command may have left an empty folder, which must not count as a backup.
-  const complete = all.slice(0, all.indexOf(findNewestBackup(out)) + 1);
-  const isOwn = (each: string) => {
-    const manifest = readManifest(join(each, DATA_DIRECTORY));
-    return manifest === null || (manifest.member === config.member && manifest.chainId === toHex(genesis.chainId));
-  };
-  for (const old of complete.filter(isOwn).slice(0, -keep)) rmSync(old, { recursive: true });
-
-  const number = Number(complete.at(-1)?.slice(-6) ?? 0) + 1;
-  return join(out, `backup-${String(number).padStart(6, '0')}`);
 }
 
 /** Returns what the backup holds of the log and the state, in words. Null without a log. */
@@ -291,14 +289,17 @@ async function copyNodeFiles(
   writeConfigSchema(draft);
   writeFileSync(join(draft, CONFIG_FILE), encodeBackupConfig(config));
   copyEvidence(config, data.evidenceDir);
-  await copyRevocations(new TokenStore(config.dataDir), new TokenStore(folder));
+  await copyTokens(config, draft);
 
-  const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE].map((name) => `../${name}`);
+  const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE, CLIENT_KEY_FILE, HELD_TOKENS_FILE].map(
+    (name) => `../${name}`,
+  );
   const manifest = {
     chainId: toHex(genesis.chainId),
     member: config.member,
     log: history?.log ?? null,
     segments: history?.segments,
+    files: listBackupEntries(folder, { withKeys: true }).own.filter((path) => !path.endsWith('.segment')),
   };
   await writeManifest(folder, manifest, [...fixed, 'log', STATE_FOLDER, CERTIFIED_FILE]);
   return history && `with its log (${describeBlocks(history.log)})${history.state}`;
@@ -351,23 +352,21 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
     ? copySnapshotAndLog('empty')
     : withAppSnapshot(files, host, copySnapshotAndLog));
 
-  const { sealed, ...log } = await withCheckedLog(
-    { genesis, config: { ...config, logDir } },
-    null,
-    async ({ log, recovered }) => {
-      const known = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.epoch;
-      if (known < epochOfLog(native.sha256, genesis, recovered).epoch) copyProofFiles(config, folder, ['epochs']);
+  const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
+  const copy = { genesis, epochs, logDir, segments: segments.copied };
+  const { log, sealed, findings } = await withSalvagedLog(copy, async ({ log, recovered, lost, findings }) => {
+    const isEpochUnproved = epochs.last.epoch < epochOfLog(native.sha256, genesis, recovered).epoch;
+    if (isEpochUnproved) copyProofFiles(config, folder, ['epochs']);
 
-      const last = await log.readDecided(log.head);
-      return {
-        from: lowestContiguousHeight(log),
-        to: log.head,
-        time: (last && decodeHeader(last.bytes.header)?.time) ?? null,
-        gaps: [...log.gaps],
-        sealed: log.sealed,
-      };
-    },
-    segments.copied,
+    const last = await log.readDecided(log.head);
+    const time = (last && decodeHeader(last.bytes.header)?.time) ?? null;
+    const extent = extentOf(log, listLostBlocks(log, config.logDir).reduce(withGap, lost));
+    return { log: { ...extent, time }, sealed: log.sealed, findings };
+  });
+  await recordLogDamage(config, findings);
+
+  const segmentFiles = removeUnusedSegments(logDir, segments.files, sealed).map((file) =>
+    isSegmentDamaged(file, findings) ? { ...file, isProved: false, isDamaged: true } : file,
   );
 
   if (host === null && !isAuxiliary && listFolderContent(join(config.dataDir, 'app')).length > 0)
@@ -376,8 +375,8 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
     );
   return {
     log,
-    segments: { files: removeUnusedSegments(logDir, segments.files, sealed), recheckFrom: segments.recheckFrom },
-    state: host === null ? '' : describeStateOrThrow(offer, log.from, files),
+    segments: { files: segmentFiles, recheckFrom: segments.recheckFrom },
+    state: host === null ? '' : describeStateOrThrow(offer, log, files),
   };
 }
 
@@ -392,10 +391,11 @@ const missingStateReasons = {
 } as const;
 
 /**
- * Returns the words for the state in the backup. Throws if the backup could not rebuild the application. `first` is
- * the first block of the copied log.
+ * Returns the words for the state in the backup. Throws if the backup could not rebuild the application, unless only
+ * lost blocks are in the way, and no later backup could do better.
  */
-function describeStateOrThrow(offer: OwnOffer | 'unavailable', first: number, files: NodeFiles): string {
+function describeStateOrThrow(offer: OwnOffer | 'unavailable', log: BackedUpLog, files: NodeFiles): string {
+  const first = lowestHeightIfHealed(log);
   if (typeof offer !== 'string') {
     if (offer.height + 1 < first)
       throw missingStateError('the log has dropped the blocks above it', 'Run the command again.');
@@ -404,10 +404,12 @@ function describeStateOrThrow(offer: OwnOffer | 'unavailable', first: number, fi
   }
 
   const [problem, remedy] = missingStateReasons[offer];
-  if (first <= 1) return `, from which the application builds its state again (${problem})`;
+  if (log.from <= 1) return `, from which the application builds its state again (${problem})`;
+  if (offer === 'no-snapshots' && first <= 1)
+    return `, from which the application builds its state only below the lost blocks (${problem})`;
   if (offer === 'no-snapshots' && files.config.pruneWithoutSnapshots === true)
     return ", but WITHOUT the application's state (`pruneWithoutSnapshots`)";
-  throw missingStateError(`the log begins at block ${first}, and ${problem}`, remedy);
+  throw missingStateError(`the log is whole only from block ${log.from} on, and ${problem}`, remedy);
 }
 
 const missingStateError = (problem: string, remedy: string): CommandError =>
@@ -441,9 +443,16 @@ function encodeBackupConfig({ file, passphraseFile, nextKey, app, appOptions, ap
   return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
 }
 
-async function copyRevocations(own: TokenStore, saved: TokenStore): Promise<void> {
-  await saved.addRevoked(own.export().revoked);
-  if (own.areLost || own.listNames().length > 0) await saved.markLost();
+/** [AUTH-15] Copies the revocations, and the tokens' records. The mark also keeps an older release's restore unready. */
+async function copyTokens({ dataDir }: NodeConfig, draft: string): Promise<void> {
+  const own = new TokenStore(dataDir);
+  const saved = new TokenStore(join(draft, DATA_DIRECTORY));
+  const set = own.exportForBackup();
+  await saved.addRevoked(set.revoked);
+
+  const hasRecords = Object.keys(set.tokens).length > 0;
+  if (hasRecords) writeFileSync(join(draft, HELD_TOKENS_FILE), `${JSON.stringify(set)}\n`, { mode: 0o600 });
+  if (hasRecords || own.areLost || own.listNames().length > 0) await saved.markLost();
 }
 
 /** Copies the complete evidence files. Each piece has its own file, so the replica may write more meanwhile. */

@@ -37,6 +37,7 @@ import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { recordForkOrRollback } from '../../daemon/node/history-error.ts';
 import { deleteLastWriteFile, readLastWrite } from '../../daemon/node/last-write.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
+import type { OwnLog } from '../../daemon/node/own-log.ts';
 import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { errnoOf, GuardError, type GuardErrorCode } from '../../keys/errors.ts';
 import { acceptFileAsOriginal, identityNotePathOf, pinOrCheckFileIdentity } from '../../keys/guard/file-identity.ts';
@@ -49,7 +50,7 @@ import {
 } from '../../keys/guard/sign-state-file.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch, type Member } from '../../protocol/base/types.ts';
-import { describeGaps } from '../../protocol/chain/gaps.ts';
+import { describeGaps, gapsWithout } from '../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { listDamagedCopies, removeHardLinks } from '../../storage/damage/preserve-files.ts';
@@ -70,6 +71,7 @@ import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
+import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
 import { checkStoppedState } from './repair-state.ts';
 import { diagnoseSignedStates, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
 
@@ -257,7 +259,7 @@ async function diagnoseFiles(files: NodeFiles, damage: DamageRecord): Promise<Di
 
   let start = '';
   try {
-    const { words, members } = await checkWholeLog(files, floor);
+    const { words, members } = await checkWholeLog(files, floor, damage);
     await writeLine(`log: ${words}`);
     // The node must observe until it reaches the epoch in which it is a member.
     if (!isMember(files, members)) start = ' --observe';
@@ -303,11 +305,13 @@ function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: Sign
 }
 
 /**
- * Checks all of the log. Returns a description, and the members of its last epoch. @throws StorageError
+ * Checks all of the log, and records lost blocks. Returns a description, and the members of its last epoch.
+ * @throws StorageError
  */
 async function checkWholeLog(
   { config, genesis }: NodeFiles,
   floor: LogPosition,
+  damage: DamageRecord,
 ): Promise<{ readonly words: string; readonly members: readonly Member[] }> {
   if (!existsSync(config.logDir)) {
     if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
@@ -316,12 +320,21 @@ async function checkWholeLog(
 
   const lastWrite = await readLastWrite(config.dataDir);
   const isBound = requiredPositions({ floor, lastWrite }).length > 0;
-  return withCheckedLog({ config, genesis, lastWrite }, isBound ? floor : null, ({ log, recovered }) => {
+  const findings: StorageError[] = [];
+  const describeLog = async ({ log, recovered }: OwnLog) => {
+    for (const finding of findings) await damage.recordDamage('log', describeStorageDamage(finding));
+
     const { epoch, members } = epochOfLog(native.sha256, genesis, recovered);
+    const lost = listLostBlocks(log, config.logDir);
+    const missing = lost.reduce(gapsWithout, log.gaps);
+    const status = findings.length + lost.length === 0 ? 'valid' : 'damaged';
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
-    const gaps = log.gaps.length === 0 ? '' : ` (${describeGaps(log.gaps)})`;
-    return { words: `valid, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
-  });
+    const gaps = missing.length === 0 ? '' : ` (${describeGaps(missing)})`;
+    const loss = lost.length === 0 ? '' : `; ${describeLostBlocks(lost)} [blocks-lost]`;
+    return { words: `${status}, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}${loss}`, members };
+  };
+  const onDamage = (error: StorageError) => void findings.push(error);
+  return withCheckedLog({ config, genesis, lastWrite }, isBound ? floor : null, describeLog, { onDamage });
 }
 
 /**

@@ -7,7 +7,8 @@
 //   2. With `--history`, take the log and the state from another member's backup if they reach further. That log is
 //      verified first, and that state must be signed by a quorum.
 //   3. Check that a quorum of the other members can vote during the quarantine (shared/quorum-check.ts).
-//   4. Write the new directory completely or not at all. The backup itself stays unchanged.
+//   4. Write the new directory completely or not at all. The backup is only read, so it may be on a read-only
+//      medium. If files of its log have changed, the copy of the log is checked (lost-blocks.ts).
 //   5. Print which blocks may be lost, and what the operator must do before the start.
 //
 // With `--new-key` the replica gets a key that has signed nothing, so step 3 is not needed. The network must then learn
@@ -18,10 +19,11 @@
 // Example: node-2 and node-3 of four members have both lost their disks. Step 3 refuses each of them, because only two
 // members vote and a quorum is three. Their operators restore with `--new-key`, and continue with `synod recover`.
 
-import { chmodSync, cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join, relative, resolve } from 'node:path';
-import { Command } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
+import { withAcceptedRecoveries } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
@@ -30,17 +32,21 @@ import { TokenStore } from '../../daemon/access/tokens.ts';
 import { HighWaterMarks, isCertified, readCertifiedState } from '../../daemon/app/certified.ts';
 import { hasApp } from '../../daemon/app/host.ts';
 import { pendingSnapshotFolder, readSavedState } from '../../daemon/app/saved-state.ts';
-import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
-import { remedyFor } from '../../daemon/inspect/why/damage.ts';
+import { dataPaths, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
-import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
+import type { Gap } from '../../protocol/chain/gaps.ts';
+import { describeStorageDamage, isDamage } from '../../storage/errors.ts';
+import { fillFolderAtomically } from '../../storage/files.ts';
+import { createMarkerFile } from '../../storage/segments/catalog.ts';
+import { segmentFolderOf } from '../../storage/segments/folder.ts';
+import { fileNameOf } from '../../storage/segments/names.ts';
 import { isOwnAddress } from '../shared/addresses.ts';
 import { CommandError } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNodeConfig } from '../shared/network.ts';
-import { CONFIG_FILE, createSignState, requireEmptyDirectory } from '../shared/network-files.ts';
+import { CONFIG_FILE, createSignState, DATA_DIRECTORY, requireEmptyDirectory } from '../shared/network-files.ts';
 import type { NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
@@ -49,24 +55,27 @@ import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { describeOpenFields } from './anonymous-access.ts';
 import { checkBackupData } from './backup-check.ts';
+import { copyOwnFolder, copyReadableBytes, HELD_TOKENS_FILE, listBackupEntries } from './backup-files.ts';
 import {
   describeBlocks,
   describeOutcomes,
   findNewestBackup,
   isAuxiliaryBackup,
   isInsideDirectory,
+  type LogChanges,
+  listLostBlocksOfBackup,
   MANIFEST_FILE,
+  NO_CHANGES,
   openBackup,
   openBackupData,
   readManifest,
   STATE_FOLDER,
   verifyBackupFiles,
 } from './backup-folder.ts';
+import { segmentPath } from './backup-segments.ts';
+import { blocksLostError, withSalvagedLog } from './lost-blocks.ts';
 import { describeRecoveryNeeds, isMember, needsNewKey } from './restore-advice.ts';
 import { replaceSignedStatesIfLost } from './signed-states.ts';
-
-/** This file records a sign-state's location. A restored copy records its own at the first start. */
-const HOME_SUFFIX = '.home';
 
 /** Stored beside the key that it replaces. */
 const NEW_KEY_FILE = 'new.key';
@@ -101,6 +110,12 @@ const define = () =>
         "that backup's directory, or only its folder `data`, which holds no secret key",
     )
     .option(
+      '--recovery <hash>',
+      'the published hash of a disaster recovery that the network has had since the backup; the restored node ' +
+        'accepts that recovery; repeat for several',
+      parseRecoveryHash,
+    )
+    .option(
       '--force',
       'skip the safety checks: restore even if a file of the backup has changed, if no quorum has signed the ' +
         'state of --history, or if the other members do not show a voting quorum; without such a quorum the ' +
@@ -116,7 +131,9 @@ one member, wait until its quarantine has ended, and only then restore the next 
 If you have only a plain copy of a node's directory, put the copy in place without the file data/sign-state, and run
 \`synod node repair CONFIG --readmit\`.
 With every protocol except pbft, give --new-key: a replica that has lost its sign-state never votes with that key again.
-The backup itself is not changed.
+The backup is only read, so it may be on a read-only medium. Files that synod never writes are reported, and left out.
+If the backup has lost blocks, the command restores all others, and exits with 9.
+The backup's tokens stay on hold until \`synod node token import\`.
 
 Examples:
   $ synod restore backup/node-3 --to net/node-3
@@ -125,25 +142,51 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const restoreCommand = () => define().action(restoreNode);
+export const restoreCommand = () =>
+  define().action((backup, options) =>
+    restoreNode(backup, options).catch((error) => {
+      throw error?.code === 'recovery-unknown' ? unknownRecoveryError() : error;
+    }),
+  );
+
+function parseRecoveryHash(text: string, before: readonly string[] = []): readonly string[] {
+  if (!/^[0-9a-f]{64}$/.test(text)) throw new InvalidArgumentError('a hash of 64 hexadecimal digits, in lower case.');
+  return [...before, text];
+}
+
+/** The usual remedy, `synod recover accept`, would write into the backup. */
+const unknownRecoveryError = (): CommandError =>
+  new CommandError({
+    refused: 'recovery-unknown',
+    sentence: 'the network has had a recovery that this backup does not know',
+    remedy: 'Run this command again, with `--recovery HASH` for each hash that the operators have published.',
+  });
+
+/** The folder `data` that gives the restored node its log, its state and its epochs. */
+interface HistorySource {
+  readonly dataDir: string;
+  readonly changes: LogChanges;
+}
 
 /**
  * [REC-7] [REC-11] Validates the backup, checks that the other members keep a quorum, and writes the node's directory.
  */
 async function restoreNode(
   backup: string,
-  { to, passphraseFile: given, newKey, history, force }: Options,
+  { to, passphraseFile: given, newKey, history, recovery, force }: Options,
 ): Promise<void> {
   const from = findNewestBackup(backup);
-  const own = await openBackup(from, readNodeConfig);
+  const opened = await openBackup(from, readNodeConfig);
+  const own = { ...opened, genesis: withAcceptedRecoveries(opened.genesis, recovery) };
   const throwUnlessForced = (problem: Error) => {
     if (force !== true) throw problem;
     printNotice(`taken as it is: ${problem.message}`);
   };
-  await verifyBackupFiles(own.config.dataDir).catch(throwUnlessForced);
+  const changes = await verifyBackupFiles(own.config.dataDir, { withKeys: true }).catch(throwUnlessForced);
 
-  const data =
-    history === undefined ? own.config.dataDir : await chooseNewerBackupData(own, history, throwUnlessForced);
+  const newer = history === undefined ? null : await openNewerHistory(own, history, throwUnlessForced);
+  const source = newer ?? { dataDir: own.config.dataDir, changes: changes ?? NO_CHANGES };
+  const data = source.dataDir;
   const files = { ...own, config: { ...own.config, epochsFile: dataPaths(data).epochsFile } };
   const { config, genesis, keys } = files;
 
@@ -162,25 +205,28 @@ async function restoreNode(
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
 
-  // Tokens may have been made after the backup.
-  const isPermissioned = hasIssuers(loadNodeEpochs(files).last);
-  const asksForTokens = roles.some((role) => accessModeOf(config, role, isPermissioned) === 'token');
-  const usesTokens = config.http !== null && (asksForTokens || new TokenStore(config.dataDir).areLost);
-
+  let lost = readManifest(data)?.log?.lost ?? [];
   await fillFolderAtomically(directory, async (draft) => {
-    copyBackup(from, config, data, draft);
+    const dataDir = join(draft, DATA_DIRECTORY);
+    await copyBackup(config, data, dataDir);
+    lost = (await checkRestoredLog(files, source, dataDir).catch(throwUnlessForced)) ?? lost;
+    await holdTokens(from, dataDir);
+
+    // The operator may have put the passphrase into the backup, and the restored config must not point there.
+    if (passphraseFile !== null && isInsideDirectory(from, passphraseFile))
+      await copyReadableBytes(passphraseFile, join(draft, relative(from, passphraseFile)));
+    const recoveries = new Set(genesis.recoveries?.map(toHex));
+    if (recoveries.size > 0)
+      writeFileSync(recoveriesFile(join(draft, relative(from, config.genesis))), `${[...recoveries].join('\n')}\n`);
 
     // Adopt only a certified state, because another member's record of its own signatures proves nothing (REC-29).
     const known = readCertifiedState(data);
     const epochs = loadNodeEpochs(files);
-    const dataDir = join(draft, relative(from, config.dataDir));
     await replaceSignedStatesIfLost(dataDir, keys);
     const marks = new HighWaterMarks(dataDir, epochs);
     if (known !== null && isCertified(known, epochs)) marks.tryApply({ type: 'certified', state: known });
     await marks.flush();
-    if (usesTokens) await new TokenStore(dataDir).markLost();
 
-    makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), encodeRestoredConfig(from, { ...config, key, passphraseFile }));
     if (secret !== null) {
@@ -189,8 +235,16 @@ async function restoreNode(
     }
   });
 
+  for (const line of describeLoss(data, config, lost)) await writeLine(line);
+  await printPreparations(files, to);
+  await (secret === null ? printStepsToStart(files, to, passphraseFile) : printStepsForNewKey(files, to, secret));
+  if (lost.length > 0) throw blocksLostError(lost, `${to} is restored, and the steps above apply`);
+}
+
+/** Prints what the operator must do or know before the start. */
+async function printPreparations(files: NodeFiles, to: string): Promise<void> {
+  const { config } = files;
   const file = join(to, CONFIG_FILE);
-  for (const line of describeLoss(data, config)) await writeLine(line);
   if (config.app !== undefined && !existsSync(config.app))
     await writeLine(`first: install the application as ${config.app}, or change \`app\` in ${file}`);
   if (config.appSocket !== undefined && !existsSync(config.appSocket))
@@ -206,20 +260,47 @@ async function restoreNode(
 
   for (const path of Object.values(readNodeConfig(file).http?.tls ?? {}))
     if (!existsSync(path)) await writeLine(`first: provide ${path}, because a backup has no file of \`http.tls\``);
+  const isPermissioned = hasIssuers(loadNodeEpochs(files).last);
   const openFields = isPermissioned ? listOpenFields(config) : [];
   if (openFields.length > 0)
     await writeLine(`warning: as at the time of the backup, ${describeOpenFields(openFields)}`);
-  if (usesTokens) await writeLine(`also: ${remedyFor('tokens')}; the node is not ready before that`);
+  for (const line of describeTokens(config, to, isPermissioned)) await writeLine(line);
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
+}
 
-  if (secret !== null) {
-    await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
-    await writeLine(
-      `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod change member rotate\` with that file as --key`,
-    );
-    return writeLine(describeRecoveryNeeds(files));
-  }
+/** [AUTH-15] Returns the lines that say how the restored node gets its tokens. */
+function describeTokens(config: NodeConfig, to: string, isPermissioned: boolean): string[] {
+  const tokens = new TokenStore(join(to, DATA_DIRECTORY));
+  const command = `synod node token import ${to}`;
+  const held = [...tokens.readHeld().keys()];
+  if (held.length > 0)
+    return [
+      `also: run \`${command} --from-backup ${held.join(' ')}\`, without every token that was revoked after the backup`,
+      "  or import a new export of another node; until then the backup's tokens are on hold, and the node is not ready",
+    ];
+  if (tokens.areLost)
+    return [
+      `also: run \`${command}\` with a new export of another node, or create new tokens and add --none; the node is not ready before that`,
+    ];
 
+  const asksForTokens = roles.some((role) => accessModeOf(config, role, isPermissioned) === 'token');
+  return config.http !== null && asksForTokens
+    ? ['warning: the node had no token at the time of the backup; import or create again any token that came later']
+    : [];
+}
+
+async function printStepsForNewKey(files: NodeFiles, to: string, secret: SecretKey): Promise<void> {
+  const { member } = files.config;
+  await writeLine(`${to}: ${member}, with a new key: ${toHex(secret.publicKey)}`);
+  await writeLine(
+    `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${member}=${join(to, NEW_KEY_FILE)}, or \`synod change member rotate\` with that file as --key`,
+  );
+  await writeLine(describeRecoveryNeeds(files));
+}
+
+async function printStepsToStart(files: NodeFiles, to: string, passphraseFile: string | null): Promise<void> {
+  const { config, keys } = files;
+  const file = join(to, CONFIG_FILE);
   await writeLine(`${to}: ${config.member}, in quarantine`);
   if (needsNewKey(files)) {
     await writeLine(`next: delete ${to}, and restore again with --new-key, because this key can never vote again`);
@@ -231,14 +312,15 @@ async function restoreNode(
   await writeLine(`next: ${suggestStartCommand(file, start)}, once no other process with this key runs, anywhere`);
 }
 
-/** [REC-29] Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
-async function chooseNewerBackupData(
+/** [REC-29] Returns the checked backup of `--history`, or null if the own log reaches as far. */
+async function openNewerHistory(
   own: NodeFiles,
   history: string,
   throwUnlessForced: (problem: Error) => void,
-): Promise<string> {
+): Promise<HistorySource | null> {
   const { genesis, config } = own;
-  const other = await openBackupData(history, genesis);
+  const source = await openBackupData(history, genesis);
+  const other = source.dataDir;
   if (isAuxiliaryBackup(other, genesis))
     throw new CommandError({
       code: 'backup-of-auxiliary',
@@ -252,7 +334,7 @@ async function chooseNewerBackupData(
     printNotice(
       "--history is not used, because the backup's own log reaches as far; a backup without a log always takes it",
     );
-    return config.dataDir;
+    return null;
   }
 
   const onUncertifiedState = (what: string) =>
@@ -265,30 +347,63 @@ async function chooseNewerBackupData(
       }),
     );
 
-  await checkBackupData({ genesis, dataDir: other }, () => onUncertifiedState('the table of sessions and grants'));
+  await checkBackupData({ ...source, genesis }, onUncertifiedState);
   const epochs = loadNodeEpochs({ ...own, config: { ...own.config, ...dataPaths(other) } });
   const saved = readSavedState(join(other, STATE_FOLDER));
   if (saved !== null && !isCertified(saved, epochs)) onUncertifiedState('the state');
-  return other;
+  return source;
 }
 
-/** Copies the backup, with the log, the state and the epochs of `data`. */
-function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: string): void {
-  const copy = (path: string, to: string, filter = (_path: string) => true) =>
-    cpSync(path, to, { recursive: true, preserveTimestamps: true, filter });
-  const target = join(draft, relative(from, dataDir));
-  const history = ['log', 'epochs', STATE_FOLDER];
-  const skipped = [...history, MANIFEST_FILE].map((name) => join(dataDir, name));
-  for (const name of listFolderContent(from))
-    copy(join(from, name), join(draft, name), (path) => !path.endsWith(HOME_SUFFIX) && !skipped.includes(path));
+/** Copies the backup's own files into the new folder `data` and beside it. The history comes from `data`. */
+async function copyBackup({ dataDir }: NodeConfig, data: string, target: string): Promise<void> {
+  const handledElsewhere = ['log', 'epochs', STATE_FOLDER, MANIFEST_FILE, `../${HELD_TOKENS_FILE}`];
+  mkdirSync(target, { mode: 0o700 });
+  for (const path of listBackupEntries(dataDir, { withKeys: true }).own)
+    if (!handledElsewhere.some((name) => path === name || path.startsWith(`${name}/`)))
+      await copyReadableBytes(join(dataDir, path), join(target, path));
 
+  const { epochsFile } = dataPaths(data);
+  if (existsSync(epochsFile)) await copyReadableBytes(epochsFile, dataPaths(target).epochsFile);
+  await copyOwnFolder(data, 'log', dataPaths(target).logDir);
   // The node gives the snapshot to its application, which may not run yet.
-  for (const name of history.filter((each) => existsSync(join(data, each))))
-    copy(join(data, name), name === STATE_FOLDER ? pendingSnapshotFolder(target) : join(target, name));
+  await copyOwnFolder(data, STATE_FOLDER, pendingSnapshotFolder(target));
+}
+
+/**
+ * [DMG-30] Names the damaged segments to the new node, so that it asks for their blocks at once. If files of the log
+ * have changed since the backup, checks their copies, and returns all lost blocks.
+ */
+async function checkRestoredLog(files: NodeFiles, { dataDir, changes }: HistorySource, target: string) {
+  const { logDir } = dataPaths(target);
+  const damaged = readManifest(dataDir)?.segments?.files.filter(({ isDamaged }) => isDamaged) ?? [];
+  for (const file of [...damaged, ...changes.segments].filter((each) => existsSync(segmentPath(logDir, each))))
+    await createMarkerFile(segmentFolderOf(logDir), fileNameOf(file, 'damaged'));
+  if (!changes.isEngineChanged && changes.segments.length === 0) return undefined;
+
+  const copy = { genesis: files.genesis, epochs: loadNodeEpochs(files), logDir, segments: changes.segments };
+  return withSalvagedLog(copy, async (salvaged) => listLostBlocksOfBackup(dataDir, changes, salvaged)).catch(
+    (error) => {
+      throw isDamage(error) ? unusableLogError(dataDir, describeStorageDamage(error)) : error;
+    },
+  );
+}
+
+const unusableLogError = (data: string, damage: string): CommandError =>
+  new CommandError({
+    code: 'backup-damaged',
+    sentence: `the log in ${data} has lost the chain's state (${damage})`,
+    remedy: 'Copy the backup again, or take an older one. If other nodes run, add --force: they supply the state.',
+  });
+
+/** [AUTH-15] Puts the backup's tokens on hold. The mark `tokens-lost` came with the backup, if the node had tokens. */
+async function holdTokens(from: string, dataDir: string): Promise<void> {
+  const tokens = new TokenStore(dataDir);
+  const file = join(from, HELD_TOKENS_FILE);
+  await (existsSync(file) ? tokens.hold(readFileSync(file)) : tokens.markRestored());
 }
 
 /** Returns the lines that tell the operator what was restored, and which blocks may be lost. */
-function describeLoss(data: string, config: NodeConfig): string[] {
+function describeLoss(data: string, config: NodeConfig, lost: readonly Gap[]): string[] {
   const blocks = readManifest(data)?.log;
   if (!blocks)
     return existsSync(dataPaths(data).logDir)
@@ -296,9 +411,9 @@ function describeLoss(data: string, config: NodeConfig): string[] {
       : ['the backup has no log: blocks and state come back only from other nodes'];
 
   const saved = readSavedState(join(data, STATE_FOLDER));
-  const lacksState = hasApp(config) && saved === null && blocks.from > 1;
+  const lacksState = hasApp(config) && saved === null && (blocks.from > 1 || lost.length > 0);
   return [
-    `restored: ${describeBlocks(blocks)}${saved === null ? '' : `, and the application's state at height ${saved.height}${describeOutcomes(saved)}`}`,
+    `restored: ${describeBlocks({ ...blocks, lost })}${saved === null ? '' : `, and the application's state at height ${saved.height}${describeOutcomes(saved)}`}`,
     `every block after ${blocks.to} is lost, unless another node or a newer backup (--history) has it`,
     ...(lacksState ? ["the application's state is not in the backup"] : []),
   ];
@@ -321,15 +436,4 @@ function encodeRestoredConfig(
   const passphrase = { passphraseFile: isOwn ? relativeToBackup(passphraseFile) : (passphraseFile ?? undefined) };
   // The config schema has checked that this is an object. Undefined fields are omitted.
   return `${JSON.stringify({ ...(document as object), ...own, ...passphrase }, null, 2)}\n`;
-}
-
-/**
- * Makes all files private to their owner. A medium or an archive may have changed the modes, and a node refuses a key
- * that others can read.
- */
-function makePrivate(directory: string): void {
-  for (const name of ['.', ...readdirSync(directory, { recursive: true, encoding: 'utf8' })]) {
-    const path = join(directory, name);
-    chmodSync(path, statSync(path).isDirectory() ? 0o700 : 0o600);
-  }
 }

@@ -36,6 +36,7 @@ export const EXIT = {
   tooFew: 6,
   never: 7,
   open: 8,
+  blocksLost: 9,
   interrupted: 130,
 } as const;
 
@@ -102,10 +103,17 @@ export const commandErrors = {
   'no-log': [failure, "the node's data directory has no log; check `dataDir` in its config"],
   'backup-of-auxiliary': [usage, 'the backup is of an auxiliary of `cheap-paxos`, which has no history to give'],
   'not-a-backup': [usage, 'the directory was not written by `synod backup`, so restoring it could double-sign'],
-  'backup-damaged': [usage, 'a file of the backup is missing or changed; copy it again, or take an older backup'],
+  'backup-damaged': [
+    usage,
+    'a file of the backup is missing, changed or added; copy the backup again, or take an older one',
+  ],
   'backup-without-state': [failure, 'the log is pruned, and the application gives no state; see `synod why`'],
   'backup-no-room': [failure, "the copy would fill the node's volume; give another `--out`"],
   'backup-unproven': [notProved, 'the backup would not restore; the message says why'],
+  'blocks-lost': [
+    EXIT.blocksLost,
+    'the command has done its work, but the named blocks are lost; keep every older backup, which may have them',
+  ],
   'app-failed': [failure, 'the application or its supervisor must run for this command; see its log'],
   'driver-unusable': [usage, 'the program, options or settings of `evm` or `abci` are wrong; the message says how'],
   'app-no-source': [
@@ -219,7 +227,8 @@ export const appMissingError = (module: string): CommandError =>
 
 const selfRepairAdvice =
   'A running node repairs its log by itself, if the volume has room for the repair. Start the node, ' +
-  'and wait until `synod why` names no damage. If that fails, check the disk, and run `synod node repair CONFIG --log`.';
+  'and do what `synod why` says. If the start fails again, move the node to a sound disk (docs/how-to/recover.md). ' +
+  'Keep the log, because it may hold the only copy of old blocks.';
 
 const remedies: Record<ConfigProblem['refused'], string> = {
   'config-unreadable': 'Give the path of a config.json as `synod init` writes it, readable for this user.',

@@ -19,9 +19,11 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { withLogCopy } from '../../storage/convert.ts';
 import { assertTablesIntact, checkAndHardLinkFiles, removeHardLinks } from '../../storage/damage/preserve-files.ts';
+import type { StorageError } from '../../storage/errors.ts';
 import { requiredPositions } from '../../storage/journal.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { findUnavailableEngine, openStore } from '../../storage/open.ts';
+import { withoutWrites } from '../../storage/segments/folder.ts';
 import type { HeightRange } from '../../storage/segments/names.ts';
 import { unwrapOrThrow } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
@@ -52,6 +54,7 @@ export interface NodeFiles {
 export async function loadNodeFiles(
   node: string | undefined,
   loadNodeConfig = loadNodeConfigAsOwner,
+  inspect = inspectSignState,
 ): Promise<NodeFiles> {
   const config = loadNodeConfig(node);
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
@@ -74,7 +77,7 @@ export async function loadNodeFiles(
 
     const owner = { publicKey, chainId: genesis.chainId };
     const isFirst = genesisKey !== undefined && equalBytes(publicKey, genesisKey);
-    const signState = await findSignStatePath(config, path, { owner, isFirst });
+    const signState = await findSignStatePath(config, path, { owner, isFirst, inspect });
     keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
   }
   return { config, genesis, keys };
@@ -112,6 +115,13 @@ export async function withSignStateLocks<Result>(
   }
 }
 
+export interface LogUse {
+  /** [DMG-30] If this is given, a damaged block becomes a gap, as in a running node. Otherwise its read throws. */
+  readonly onDamage?: (error: StorageError, isGap: boolean) => void;
+  /** True if the segments belong to a backup, so that nothing may be written among them. */
+  readonly isCopy?: boolean;
+}
+
 interface LogFiles {
   readonly config: Pick<NodeConfig, 'logDir' | 'retainBlocks'>;
   readonly genesis: Genesis;
@@ -127,20 +137,22 @@ export async function withNodeLog<Result>(
   { config, genesis, lastWrite = null }: LogFiles,
   floor: LogPosition | null,
   use: (own: Awaited<ReturnType<typeof openLogStore>>) => Result | Promise<Result>,
+  options: LogUse = {},
 ): Promise<Result> {
   const { logDir, retainBlocks } = config;
   const { chainId } = genesis;
+  const { onDamage, isCopy } = options;
   if ((await findUnavailableEngine(logDir)) !== undefined) {
     const floors = requiredPositions({ floor, lastWrite });
     return withLogCopy(
       logDir,
       { crypto: native, genesis, floors, backend: 'classic-level', parent: tmpdir() },
-      (copy) => withNodeLog({ config: { retainBlocks, logDir: copy.directory }, genesis }, null, use),
+      (copy) => withNodeLog({ config: { retainBlocks, logDir: copy.directory }, genesis }, null, use, options),
     );
   }
 
   const isFirst = await checkAndHardLinkFiles(logDir, false);
-  const kv = await openStore(logDir, { onFallback: printNotice });
+  const kv = await (isCopy ? openStoreOfCopy(logDir) : openStore(logDir, { onFallback: printNotice }));
 
   try {
     // Only the running node knows which blocks its application needs.
@@ -152,6 +164,7 @@ export async function withNodeLog<Result>(
       retainBlocks,
       retainFrom: 0,
       keepsSegments: true,
+      ...(onDamage && { onDamage }),
     });
 
     // Without a floor, a log that has failed an earlier check may pass this one (DMG-4).
@@ -164,23 +177,34 @@ export async function withNodeLog<Result>(
   }
 }
 
+/** [REC-40] Opens the engine of a log whose segments belong to a backup. */
+export async function openStoreOfCopy(logDir: string) {
+  const kv = await openStore(logDir, { onFallback: printNotice });
+  return Object.assign(kv, kv.segments && { segments: withoutWrites(kv.segments) });
+}
+
 /**
- * [DMG-8] Like `withNodeLog`, but first checks every file and record of the log.
- * @param segments the segment files to check; by default, all
- * @throws StorageError
+ * [DMG-8] [DMG-30] Like `withNodeLog`, but first checks every file and record of the log. `log.damaged` then has the
+ * lost blocks. `segments` are the segment files to check; by default, all.
+ * @throws StorageError for damage that needs a new engine
  */
 export async function withCheckedLog<Result>(
   files: LogFiles,
   floor: LogPosition | null,
   use: Parameters<typeof withNodeLog<Result>>[2],
-  segments?: readonly HeightRange[],
+  options: LogUse & Required<Pick<LogUse, 'onDamage'>> & { readonly segments?: readonly HeightRange[] },
 ): Promise<Result> {
-  await assertTablesIntact(files.config.logDir);
-  return withNodeLog(files, floor, async (own) => {
+  const { segments } = options;
+  const checkAndUse: typeof use = async (own) => {
     for await (const _ of segments === undefined ? own.log.scrub() : own.log.scrubEngine());
+    // A pass that finds damaged blocks in the engine ends early, to let peers supply them. The next pass is whole.
+    if (own.log.damaged.length > 0) for await (const _ of own.log.scrubEngine());
     for (const { from } of segments ?? []) for await (const _ of own.log.scrubSegment(from));
     return use(own);
-  });
+  };
+
+  await assertTablesIntact(files.config.logDir);
+  return withNodeLog(files, floor, checkAndUse, options);
 }
 
 /**
@@ -198,18 +222,19 @@ function readPublicKeyIfPresent(path: string): Bytes | undefined {
 async function findSignStatePath(
   config: NodeConfig,
   keyPath: string,
-  { owner, isFirst }: { readonly owner: SignStateOwner; readonly isFirst: boolean },
+  { owner, isFirst, inspect }: { owner: SignStateOwner; isFirst: boolean; inspect: typeof inspectSignState },
 ): Promise<string> {
   const beside = `${keyPath}.sign-state`;
   if (existsSync(beside)) return beside;
-  if (isFirst || (await isSignStateOwnedBy(config.signState, owner, keyPath === config.key))) return config.signState;
+  if (isFirst || (await isOwnSignState(inspect(config.signState, owner), keyPath === config.key)))
+    return config.signState;
   return beside;
 }
 
-/** True if the sign-state belongs to this key. A file that a running node has locked belongs to its current key. */
-async function isSignStateOwnedBy(path: string, owner: SignStateOwner, isCurrent: boolean): Promise<boolean> {
+/** True if the inspection accepts the key. A file that a running node has locked belongs to its current key. */
+async function isOwnSignState(inspection: Promise<unknown>, isCurrent: boolean): Promise<boolean> {
   try {
-    return (await inspectSignState(path, owner)) !== undefined;
+    return (await inspection) !== undefined;
   } catch (error) {
     if (error instanceof GuardError && error.code === 'guard-locked') return isCurrent;
     // The file belongs to another key, or its owner is unknown.

@@ -74,7 +74,13 @@ export function segmentFolderOf(logDirectory: string): SegmentFolder {
   };
 }
 
-async function openReadable(path: string): Promise<ReadableFile> {
+/** Returns a view of the folder whose changes all fail. A log survives that: it only seals and notes nothing. */
+export function withoutWrites(folder: SegmentFolder): SegmentFolder {
+  const refuse = () => Promise.reject(new Error('these segments are only read'));
+  return { ...folder, create: refuse, rename: refuse, remove: refuse, sync: refuse };
+}
+
+export async function openReadable(path: string): Promise<ReadableFile> {
   const handle = await open(path, 'r');
   try {
     const { size } = await handle.stat();

@@ -1,7 +1,7 @@
 // Daily backups of a log with segments: what they link, what they check again, and what they refuse.
 // Suite: wide.
 
-import { cpSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { findNewestBackup, readManifest } from '../../cli/node/backup-folder.ts';
@@ -66,7 +66,7 @@ t.test("a second backup links the first one's segments, and restores alone", asy
 t.test('the rotating check reaches every old segment, and replaces a damaged one', async (t) => {
   // The last backup has hashed the first four files again, so the fourth is not the next one's turn.
   harms.flip(pathIn(newest(), segmentsOf(newest())[3]!), 0.5);
-  t.match(await synod('backup', '--check', 'backups'), { stderr: /\.segment is missing, or not as.*backup-damaged/s });
+  t.match(await synod('backup', '--check', 'backups'), { code: 9, stderr: /\.segment is missing, or not as/ });
 
   t.notMatch((await backUp()).stderr, /is damaged/);
   t.match(await backUp(), { code: 0, stderr: /\.segment is damaged/ });
@@ -108,17 +108,6 @@ t.test("[SEG-4] the check of an existing backup does not believe its manifest, o
   t.match(await synod('backup', '--check', backup), { code: 0 });
   writeFileSync(pathIn(backup, { from: 900, to: 950 }), 'blocks that a repair could take over');
   t.match(await synod('backup', '--check', backup), { stderr: /0950\.segment.*backup-damaged/s });
-});
-
-t.test('a damaged new segment fails the backup, and is named to the node', async (t) => {
-  await grow(130);
-  const before = newest();
-  const path = segmentPath(nodeLog, parseFileNames(await segmentFolderOf(nodeLog).list()).at(-1)!);
-  harms.flip(path, 0.5);
-
-  t.match(await backUp(), { code: 1, stderr: /storage-damaged/ });
-  t.equal(newest(), before);
-  t.ok(existsSync(path.replace(/segment$/, 'damaged')));
 });
 
 t.test('if the node prunes during the copy, the backup begins above the pruned segments', async (t) => {

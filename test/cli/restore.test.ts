@@ -71,7 +71,7 @@ const unsigned = world.blocks.map((each) => ({
 
 t.test('a log is as long as its description says, and a quorum has signed it', async (t) => {
   const dir = testdir(t);
-  t.equal(await checkBackupData(await history(join(dir, 'true'))), 'blocks 1 to 3');
+  t.same(await checkBackupData(await history(join(dir, 'true'))), { content: 'blocks 1 to 3', lost: [] });
   await t.rejects(checkBackupData(await history(join(dir, 'short'), world.blocks, 9)), /ends at block 3, not at 9/);
   await t.rejects(checkBackupData(await history(join(dir, 'weak'), unsigned)), /no quorum has certified block 1/);
   const mixed = world.blocks.with(1, unsigned[1]!);
@@ -124,7 +124,10 @@ t.test('[LOG-22] the commands find a block that has its checksums, and no proof'
     );
   };
   await history(dataDir).finally(() => Object.assign(Batch.prototype, { put }));
-  t.match(await synod(['backup', '--check', 'own'], { cwd }), { code: 3, stderr: /would not restore.*3: unprovable/ });
+  t.match(await synod(['backup', '--check', 'own'], { cwd }), { code: 9, stderr: /block 3 is lost/ });
+  const unproved: string[] = [];
+  await checkBackupData({ genesis, dataDir }, (what) => unproved.push(what));
+  t.match(unproved[0], 'a damaged part of the log', "REC-29: a node could read that block on another member's word");
   t.match(await synod(['node', 'repair', 'own'], { cwd }), { code: 1, stdout: /is damaged \(decided 3: unprovable\)/ });
 });
 
@@ -134,7 +137,7 @@ t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a s
   const found = await history(testdir(t), pruned.idle(1).blocks.slice(2), 3, after);
   await t.rejects(checkBackupData({ ...found, app: 'unused' }), /the state needs block 1/);
   t.match(
-    await checkBackupData({ ...found, app: 'unused', pruneWithoutSnapshots: true }),
+    (await checkBackupData({ ...found, app: 'unused', pruneWithoutSnapshots: true })).content,
     /NOT the application's state/,
   );
 });

@@ -2,7 +2,7 @@
 // The release tests also plant a change in each format, and see that it is noticed.
 // Suite: long, split.
 
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
@@ -52,6 +52,21 @@ for (const release of runsIn('long') ? releases() : [])
       t.equal((await fetch(`${net.api('node-0')}/metrics`, { headers })).status, 200);
       for (const [name, { stdout }] of net.nodes) t.notMatch(stdout, /damaged/, `${name} has needed no healing`);
     });
+
+for (const release of runsIn('long') ? releases() : [])
+  t.test(`[REC-40] [AUTH-15] a backup of ${release} restores, also with foreign files`, async (t) => {
+    const cwd = join(unpack(release, testdir(t)), 'pbft');
+    const run = (line: string) => synod(line.split(' '), { cwd });
+    for (const folder of ['.', 'data/log', 'data/app']) writeFileSync(join(cwd, 'backup', folder, '.DS_Store'), 'x');
+
+    t.match(await run(OFFLINE.restore), { code: 0, stdout: /blocks 1 to \d+.*token import.*--none; the node is not/s });
+    t.ok(existsSync(join(cwd, 'restored/data/tokens-lost')), 'the node waits for an import');
+    t.match(await run('node token import restored --from-backup ops'), { code: 2, stderr: /no token on hold/ });
+    t.match(await run('node repair restored'), { stdout: /log: valid, blocks 1 to/ });
+
+    writeFileSync(join(cwd, 'backup/data/log/000099.log'), 'x');
+    t.match(await run('restore backup --to other --new-key'), { code: 2, stderr: /\[backup-damaged\]/ });
+  });
 
 /** For each format: a built file, a change in it, and the command of the test above that then fails. */
 const PLANTED: Record<string, readonly [file: string, from: RegExp, to: string, line: string]> = {

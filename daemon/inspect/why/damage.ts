@@ -30,7 +30,12 @@ export const damageParts = {
     noun: "an operator's file",
     remedy: 'put the file back from a backup before the next start, or revoke it if it is a token',
   },
-  tokens: { noun: 'the set of tokens', remedy: 'run `synod node token import` (docs/how-to/tokens.md)' },
+  tokens: {
+    noun: 'the set of tokens',
+    remedy:
+      'run `synod node token import` with a new export of another node, or with `--from-backup` and the tokens that ' +
+      '`synod node token list` shows on hold, or else with `--none` (docs/how-to/tokens.md)',
+  },
   log: { noun: 'the log', remedy: null },
   epochs: { noun: 'the file of epoch proofs', remedy: null },
   state: { noun: "the application's state", remedy: null },
@@ -62,8 +67,12 @@ export type Damage = z.output<typeof damageSchema>;
 export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, node: string): string =>
   `${damageParts[part].noun} of ${node} ${isHealed ? `was damaged (${what}), and has been repaired` : `is damaged (${what})`}`;
 
+const SELF_REPAIR = 'check the disk; a running node repairs this by itself, if any node has an intact copy';
+/** [DMG-30] The log may be the only copy of its other blocks, so no advice sets it aside. */
+const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, and take the lost blocks from a backup (docs/how-to/recover.md#lost-blocks)`;
+
 export const remedyFor = (part: DamagePart): string =>
-  damageParts[part].remedy ?? 'check the disk; a running node repairs this by itself, if any node has an intact copy';
+  damageParts[part].remedy ?? (part === 'log' ? LOG_REPAIR : SELF_REPAIR);
 
 /** [DMG-7] The reason why the report of a member that only observes is of no further use. */
 export const WITHOUT_PROMISES = 'without-promises';

@@ -117,8 +117,10 @@ t.test(
     for (const command of [['submit', 'seven'], ['status'], ['why']])
       t.match(await synod(...command, '--network', 'net'), { code: 1, stderr: /\[recovery-unknown\]\n.*accept HASH/ });
     t.match(await synod('restore', 'backup/node-1', '--to', 'elsewhere'), {
-      stderr: /\[recovery-unknown\]\n.*accept HASH --network \S+backup\/node-1\/genesis\.json/,
+      stderr: /\[recovery-unknown\]\n.*--recovery HASH/,
     });
+    await ok('restore', 'backup/node-1', '--to', 'elsewhere', '--recovery', hash);
+    t.equal(readFileSync(join(net.dir, 'elsewhere/recoveries'), 'utf8'), `${hash}\n`, 'REC-40');
     await ok('recover', 'accept', hash, '--network', 'net/genesis.json');
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');
 

@@ -140,8 +140,7 @@ t.test('a ledger comes back from its backups', async (t) => {
       rmSync(path('net', name), { recursive: true });
       const { stdout } = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key', '--history', newest);
       t.match(stdout, `every block after ${last} is lost`);
-      t.match(stdout, 'also: run `synod node token import`');
-      await ok('node', 'token', 'import', `net/${name}`, '--none');
+      t.match(stdout, 'warning: the node had no token', 'AUTH-15');
       await ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`);
     }),
   );
