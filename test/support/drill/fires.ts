@@ -1,7 +1,6 @@
 // Days on which hosts burn, with their disks.
 
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
 import { type Consortium, everywhere } from './consortium.ts';
 import { announce, observe, promote } from './members.ts';
 import { next, pages } from './pages.ts';
@@ -18,20 +17,17 @@ async function burnOne(net: Consortium, party: Party): Promise<boolean> {
   return hasMoved;
 }
 
-/** Brings the party's backups to its new host, and returns their folder. The newest one learns of later recoveries. */
-async function fetchBackup({ recoveries }: Consortium, { laptop, shell }: Party): Promise<string> {
+/** Brings the party's backups to its new host. Returns their folder, and the options that name all recoveries. */
+function fetchBackup({ recoveries }: Consortium, { laptop, shell }: Party): string {
   const folder = '/var/tmp/fetched';
   laptop.send('backups', shell, folder);
-  const BACKUP = `${folder}/${readdirSync(shell.path(folder)).sort().at(-1)}`;
-  for (const HASH of recoveries)
-    await shell.run(pages.recover('synod recover accept HASH --network BACKUP/genesis.json', { HASH, BACKUP }));
-  return folder;
+  return [folder, ...recoveries.map((HASH) => pages.recover('--recovery HASH', { HASH }))].join(' ');
 }
 
 export async function hostBurnt(net: Consortium): Promise<void> {
   const party = net.anyone();
   const hasMoved = await burnOne(net, party);
-  const values = { '/backup/north': await fetchBackup(net, party) };
+  const values = { '/backup/north': fetchBackup(net, party) };
   const restore = pages.recover('synod restore /backup/north --to /var/lib/synod', values);
   next(await party.shell.runWithVotes(restore), ENABLE);
   await net.enlist(party);
@@ -120,7 +116,7 @@ async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> 
 async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean): Promise<string[]> {
   const hasMoved = net.random.chance(0.25);
   await party.getHost(hasMoved ? net.newAddress() : party.host.number, net.software);
-  const backup = await fetchBackup(net, party);
+  const backup = fetchBackup(net, party);
   let restore = pages.recover('synod restore backup/east --to /var/lib/synod --new-key', { 'backup/east': backup });
   if (isTotal) {
     net.sendNewestData(party.shell, '/var/tmp/newest/data');

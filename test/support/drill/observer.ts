@@ -23,7 +23,9 @@ export async function observerBurnt(net: Consortium): Promise<void> {
 
   await getHost();
   await makeFolder(net, owner);
-  await serve(net, owner, 'ledger');
+  await owner.start(pages.observer('--observe'));
+  const token = await createGrantedToken(net, owner);
+  await awaitReceipt(net, owner, token);
   await owner.backUp(net.shop.height);
 
   await owner.stop();
@@ -34,8 +36,9 @@ export async function observerBurnt(net: Consortium): Promise<void> {
   await getHost();
   owner.laptop.send('backups', owner.host.root);
   await owner.host.root.run(pages.observer('synod restore backups --to /var/lib/synod'));
-  await owner.shell.run(pages.tokens('synod node token import --none'));
-  await serve(net, owner, 'restored');
+  await owner.start(pages.observer('--observe'));
+  await owner.host.root.run(pages.observer('synod node token import /var/lib/synod --from-backup ledger'));
+  await awaitReceipt(net, owner, token);
   await owner.host.burn();
 }
 
@@ -56,17 +59,16 @@ async function makeFolder(net: Consortium, { host, name, passphrase }: Party): P
   await net.grant(key, name, net.anyone());
 }
 
-/** Starts the unit, and waits until a new token gets a receipt from another machine. */
-async function serve(net: Consortium, owner: Party, tokenName: string): Promise<void> {
-  const { root, ip } = owner.host;
-  await owner.start(pages.observer('--observe'));
+async function createGrantedToken(net: Consortium, { host, name }: Party): Promise<string> {
+  const create = pages.observer('synod node token create ledger /var/lib/synod --role submit,read');
+  const { token, clientKey } = JSON.parse((await host.root.run(`${create} --json`)).stdout);
+  await net.grant(clientKey, `${name}-ledger`, net.anyone());
+  return token;
+}
 
-  const create = pages.observer('synod node token create ledger /var/lib/synod --role submit,read', {
-    ledger: tokenName,
-  });
-  const { token, clientKey } = JSON.parse((await root.run(`${create} --json`)).stdout);
-  await net.grant(clientKey, `${owner.name}-${tokenName}`, net.anyone());
-
+/** Waits until the token gets a receipt from another machine. */
+async function awaitReceipt(net: Consortium, owner: Party, token: string): Promise<void> {
+  const { ip } = owner.host;
   const { shell } = net.anyone();
   net.issuer.send('ca.crt', shell);
   await shell.write('probe.token', token);
