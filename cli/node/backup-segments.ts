@@ -53,6 +53,8 @@ export type SegmentList = z.output<typeof segmentListSchema>;
 
 export interface PreviousBackup extends SegmentList {
   readonly logDir: string;
+  /** True if `--check` follows. It will read the unproved files, and must meet no loss that the manifest lacks. */
+  readonly hashesUnproved: boolean;
 }
 
 interface CopyOptions {
@@ -97,7 +99,9 @@ export async function copySegments(options: CopyOptions): Promise<SegmentList & 
     const id = await readSegmentId(nodeFolder, range);
     const old = earlier.get(fileNameOf(range));
     const isReusable = previous !== null && old !== undefined && (id === null || id === old.id);
-    if (isReusable && (await tryReuseSegment(options, previous, old, rechecked.includes(old)))) {
+    const isHashDue =
+      old !== undefined && (rechecked.includes(old) || (previous?.hashesUnproved === true && !old.isProved));
+    if (isReusable && (await tryReuseSegment(options, previous, old, isHashDue))) {
       files.push(old);
       continue;
     }

@@ -196,7 +196,7 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
 
   if (keep !== undefined) deleteOldBackups(out, keep, files);
   const directory = keep === undefined ? out : chooseNextBackupFolder(out);
-  const previous = keep === undefined ? null : findPreviousBackup(out, files);
+  const previous = keep === undefined ? null : findPreviousBackup(out, files, check === true);
   await requireEmptyDirectory(resolve(directory));
   let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
 
@@ -242,12 +242,16 @@ async function recordLogDamage({ dataDir, logDir }: NodeConfig, findings: readon
 }
 
 /** Returns this member's newest numbered backup that lists its segments, or null. */
-function findPreviousBackup(out: string, { config, genesis }: NodeFiles): PreviousBackup | null {
+function findPreviousBackup(
+  out: string,
+  { config, genesis }: NodeFiles,
+  hashesUnproved: boolean,
+): PreviousBackup | null {
   for (const backup of listNumberedBackups(out).reverse()) {
     const data = join(backup, DATA_DIRECTORY);
     const { member, chainId, segments } = readManifest(data) ?? {};
     const isOwn = member === config.member && chainId === toHex(genesis.chainId);
-    if (isOwn && segments !== undefined) return { ...segments, logDir: dataPaths(data).logDir };
+    if (isOwn && segments !== undefined) return { ...segments, logDir: dataPaths(data).logDir, hashesUnproved };
   }
   return null;
 }

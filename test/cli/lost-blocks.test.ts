@@ -202,4 +202,14 @@ t.test('[DMG-30] an application without snapshots does not fail the backup of th
   destroyBlock(NODE, 100);
   t.match(await run(BACK_UP), { code: 0, stdout: /builds its state only below the lost blocks/ });
   t.match(await run('backup --check backups'), { code: 9, stdout: /state up to block 99/ });
+  t.match(await run(`app set-aside ${NODE}`), { code: 1, stderr: /\[app-no-source\]/ }, 'the log cannot rebuild it');
+});
+
+t.test('[DMG-30] a checked backup does not inherit the damage of an unchecked one', async (t) => {
+  const { run, destroyBlock, segments } = await createArchive(t);
+  await run(`backup ${NODE} --out backups --keep 1`);
+  // The rotating hash begins with the first four files.
+  destroyBlock('backups/backup-000001', segments[4]!.from + 1);
+  t.match(await run(BACK_UP), { code: 0, stderr: /gets its own copy/ });
+  t.match(await run('backup --check backups'), { code: 0 });
 });
