@@ -1,4 +1,4 @@
-// [DMG-11] Copies a log into another engine without loading the log's own engine. The copy is built like the repair of
+// [DMG-12] Copies a log into another engine without loading the log's own engine. The copy is built like the repair of
 // a damaged log (damage/rebuild.ts), from the engine's files, which are only read. So a RocksDB log can be used on a
 // platform that has no binary of RocksDB.
 //

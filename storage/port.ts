@@ -130,7 +130,7 @@ export interface LogStore {
   readonly sealed: readonly HeightRange[];
   /** Returns a block of a segment file, although the log may not have decided it yet. Undefined if it is damaged. */
   readFromSegment(height: Height): Promise<StoredBlock | undefined>;
-  /** [DMG-10] Returns the last height of the highest readable segment that ends above the head, or 0. */
+  /** [DMG-11] Returns the last height of the highest readable segment that ends above the head, or 0. */
   findSegmentsAboveHead(): Promise<number>;
   /** Gives the space of deleted blocks back to the file system now, however little it is. May take seconds. */
   reclaim(): Promise<void>;

@@ -84,7 +84,7 @@ async function setAppStateAside(node: string | undefined, options: Options): Pro
   if (!hasNodeEverRun(config)) return moveStateAside(await prepareStateSource(files, null, options));
   // The lock of the log excludes a running node.
   const findSourceAndMove = async ({ log }: { log: LogStore }) => {
-    // [DMG-30] A log with a lost block cannot rebuild the state, so the known damage must show as gaps.
+    // [DMG-13] A log with a lost block cannot rebuild the state, so the known damage must show as gaps.
     if (log.hasDamagedSegments) for await (const _ of log.scrubEngine());
     await moveStateAside(await prepareStateSource(files, log, options));
   };

@@ -165,7 +165,7 @@ const ignoreLostFile = (error: NodeJS.ErrnoException) =>
   error.code === 'ENOENT' || error.code === 'EIO' ? null : Promise.reject(error);
 
 /**
- * [DMG-30] Returns the blocks that were lost before the backup or since, and reports the changed files.
+ * [DMG-13] Returns the blocks that were lost before the backup or since, and reports the changed files.
  * @throws CommandError backup-damaged if a changed file has no damage. Then the manifest is damaged, or the file was
  * replaced.
  */

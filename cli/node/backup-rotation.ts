@@ -1,4 +1,4 @@
-// [DMG-31] Decides which numbered backups `synod backup --keep n` deletes.
+// [DMG-14] Decides which numbered backups `synod backup --keep n` deletes.
 //
 // The newest n backups stay. But if the newest backup has a gap, an older one may hold the only copy of those blocks.
 // So for each block in a gap, the newest backup that has the block stays too. That backup goes when the node has the

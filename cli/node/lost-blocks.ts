@@ -1,4 +1,4 @@
-// [DMG-30] Lets commands treat a lost block as a gap, as a running node does.
+// [DMG-13] Lets commands treat a lost block as a gap, as a running node does.
 //
 // The problem. An archive may hold the only copy of the history, and one flipped bit must not cost more than one block.
 // So `backup`, `backup --check`, `restore` and `node repair` work with all sound blocks, and name the lost ones.

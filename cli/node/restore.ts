@@ -370,7 +370,7 @@ async function copyBackup({ dataDir }: NodeConfig, data: string, target: string)
 }
 
 /**
- * [DMG-30] Names the damaged segments to the new node, so that it asks for their blocks at once. If files of the log
+ * [DMG-13] Names the damaged segments to the new node, so that it asks for their blocks at once. If files of the log
  * have changed since the backup, checks their copies, and returns all lost blocks.
  */
 async function checkRestoredLog(files: NodeFiles, { dataDir, changes }: HistorySource, target: string) {

@@ -116,7 +116,7 @@ export async function withSignStateLocks<Result>(
 }
 
 export interface LogUse {
-  /** [DMG-30] If this is given, a damaged block becomes a gap, as in a running node. Otherwise its read throws. */
+  /** [DMG-13] If this is given, a damaged block becomes a gap, as in a running node. Otherwise its read throws. */
   readonly onDamage?: (error: StorageError, isGap: boolean) => void;
   /** True if the segments belong to a backup, so that nothing may be written among them. */
   readonly isCopy?: boolean;
@@ -131,7 +131,7 @@ interface LogFiles {
 
 /**
  * Opens the log of a stopped node with all startup checks, runs `use`, and closes the log.
- * [DMG-11] If the log's engine is not available, `use` gets a temporary copy. @throws StorageError
+ * [DMG-12] If the log's engine is not available, `use` gets a temporary copy. @throws StorageError
  */
 export async function withNodeLog<Result>(
   { config, genesis, lastWrite = null }: LogFiles,
@@ -184,7 +184,7 @@ export async function openStoreOfCopy(logDir: string) {
 }
 
 /**
- * [DMG-8] [DMG-30] Like `withNodeLog`, but first checks every file and record of the log. `log.damaged` then has the
+ * [DMG-8] [DMG-13] Like `withNodeLog`, but first checks every file and record of the log. `log.damaged` then has the
  * lost blocks. `segments` are the segment files to check; by default, all.
  * @throws StorageError for damage that needs a new engine
  */

@@ -1,4 +1,4 @@
-// [DMG-11] Moves a node's log to another engine: at a start that cannot load the log's engine, and for
+// [DMG-12] Moves a node's log to another engine: at a start that cannot load the log's engine, and for
 // `synod node convert-log`. storage/convert.ts builds and checks the copy, and this file switches to it.
 //
 //   1. Copy the log.                      A failure or a crash leaves the old log as it was.

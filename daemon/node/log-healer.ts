@@ -91,7 +91,7 @@ export async function measureRoomForRepair(config: NodeConfig) {
 export interface AwaitedLog {
   readonly epoch: Epoch;
   readonly height: number | undefined;
-  /** [DMG-10] True if the log has lost its state. Then only the height counts, and a state near it is enough. */
+  /** [DMG-11] True if the log has lost its state. Then only the height counts, and a state near it is enough. */
   readonly lacksState?: boolean;
 }
 
@@ -178,7 +178,7 @@ export class LogHealer {
     return isComplete;
   }
 
-  /** [DMG-10] Begins a replay at the log's head, from the segments and the old files. */
+  /** [DMG-11] Begins a replay at the log's head, from the segments and the old files. */
   replayState(log: LogStore, context: RebuildContext): ReturnType<typeof replayState> {
     return replayState(log, [...this.#salvages.values()], context);
   }

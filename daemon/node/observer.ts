@@ -593,7 +593,7 @@ async function installState(following: ObserverContext, state: FetchedState | Ow
   await rm(checkpointDownloadDir(config), { recursive: true, force: true });
 }
 
-/** [DMG-10] Brings the state of a new log up to `goal`, as far as the peers or the node's own blocks allow. */
+/** [DMG-11] Brings the state of a new log up to `goal`, as far as the peers or the node's own blocks allow. */
 function repairLostState(following: ObserverContext, healer: LogHealer, goal: number): Promise<void> {
   const { port, nodes, config, genesis, epochs, logger } = following;
   port.recordSeenHeight(asHeight(goal));

@@ -50,7 +50,7 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
   const own = await openOwnLog(kv, { config, genesis, logger, floor, lastWrite, onDamage: healer.onDamage });
   resources.closeOnExit(own.log);
 
-  // [DMG-10] Without a repair, the node would fetch the segments' blocks again, or never learn that it has them.
+  // [DMG-11] Without a repair, the node would fetch the segments' blocks again, or never learn that it has them.
   const isUnderRepair = listDamagedCopies(config.logDir).length > 0;
   if (!isUnderRepair && (await own.log.findSegmentsAboveHead()) > 0)
     throw new StorageError('storage-damaged', { kind: 'engine', why: 'it is missing, or older than the segments' });

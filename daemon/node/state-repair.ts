@@ -1,4 +1,4 @@
-// [DMG-10] Gets the chain's state for a new log that has none, while the node observes with open ports.
+// [DMG-11] Gets the chain's state for a new log that has none, while the node observes with open ports.
 //
 // The problem. If a lost sector held a part of the state, the old files have no whole checkpoint. The state follows
 // from the blocks, but a year of blocks takes days to apply. Any peer has the state, with a certificate.

@@ -42,7 +42,7 @@ export interface FetchedState {
   readonly chunks: ReadonlyMap<number, Bytes>;
 }
 
-/** [DMG-10] A checkpoint that this node has computed from its own blocks. Nobody has signed it. */
+/** [DMG-11] A checkpoint that this node has computed from its own blocks. Nobody has signed it. */
 export interface OwnState extends Omit<FetchedState, 'certificate'> {
   readonly content: CheckpointContent;
 }

@@ -57,14 +57,14 @@ const toBlockRecord = ({ block: { header, hash }, bytes }: SalvagedBlock): LogRe
   bytes,
 });
 
-/** [DMG-10] True if this state is at most one checkpoint interval below a height. */
+/** [DMG-11] True if this state is at most one checkpoint interval below a height. */
 export const isStateNear = ({ height, document }: Observer, goal: number): boolean =>
   height + document.parameters.checkpointInterval >= goal;
 
 export interface RestoredLog {
   /** The epoch that continues the log. */
   readonly document: EpochDocument;
-  /** [DMG-10] If the log has lost its state, the height of the state that it needs. Otherwise null. */
+  /** [DMG-11] If the log has lost its state, the height of the state that it needs. Otherwise null. */
   readonly stateGoal: number | null;
 }
 

@@ -1,4 +1,4 @@
-// [DMG-10] Computes the chain's state again from a node's own blocks, if the log has lost it and no peer serves one.
+// [DMG-11] Computes the chain's state again from a node's own blocks, if the log has lost it and no peer serves one.
 //
 // A replay reads the whole history, and may take days. It only reads: the blocks stay in their segments, and the state
 // grows in memory. The caller stores one of its checkpoints now and then, and a later replay begins from there.

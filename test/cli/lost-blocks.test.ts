@@ -59,7 +59,7 @@ async function createArchive(t: Test, plan: Partial<ForgePlan> = {}) {
   return { cwd, at, run, destroyBlock, segments, lostInBackup };
 }
 
-t.test('[DMG-30] a lost block is a gap for every command, and the advice brings it back', async (t) => {
+t.test('[DMG-13] a lost block is a gap for every command, and the advice brings it back', async (t) => {
   const { cwd, at, run, destroyBlock, lostInBackup } = await createArchive(t);
   await run(`backup ${NODE} --out older --with-log`);
   const path = destroyBlock(NODE, 100);
@@ -89,7 +89,7 @@ t.test('[DMG-30] a lost block is a gap for every command, and the advice brings 
   t.same(lostInBackup(), [], 'the damaged copy of the last backup is not reused');
 });
 
-t.test('[DMG-31] rotation keeps the newest backup that has a lost block, until the block is pruned', async (t) => {
+t.test('[DMG-14] rotation keeps the newest backup that has a lost block, until the block is pruned', async (t) => {
   const { at, run, destroyBlock, segments, lostInBackup } = await createArchive(t);
   const segmentPath = (index: number, kind?: 'pruned') =>
     at(NODE, 'data/log/segments', fileNameOf(segments[index]!, kind));
@@ -119,7 +119,7 @@ t.test('[DMG-31] rotation keeps the newest backup that has a lost block, until t
   t.same([await rotate(), lostInBackup()], [[6], []], 'a pruned block is not lost');
 });
 
-t.test('[DMG-30] damage to a backup costs its blocks, but a damaged key or manifest is refused', async (t) => {
+t.test('[DMG-13] damage to a backup costs its blocks, but a damaged key or manifest is refused', async (t) => {
   const { at, run, destroyBlock, segments } = await createArchive(t);
   await run(`backup ${NODE} --out sound --with-log`);
   const segment = `data/log/segments/${fileNameOf(segments[1]!)}`;
@@ -159,7 +159,7 @@ t.test('[DMG-30] damage to a backup costs its blocks, but a damaged key or manif
 });
 
 for (const backend of ['rocksdb', 'classic-level'] as const)
-  t.test(`[DMG-30] ${backend}: a backup keeps the sound blocks of a damaged engine`, async (t) => {
+  t.test(`[DMG-13] ${backend}: a backup keeps the sound blocks of a damaged engine`, async (t) => {
     // Each body fills a checksummed unit of the engine's table.
     const plan = { backend, transactionBytes: 5_000, segmentBytes: 500_000 };
     const { cwd, at, run, destroyBlock, segments, lostInBackup } = await createArchive(t, plan);
@@ -194,7 +194,7 @@ for (const backend of ['rocksdb', 'classic-level'] as const)
     t.same([lostInBackup(), readdirSync(at('backups'))], [[], ['backup-000004']]);
   });
 
-t.test('[DMG-30] an application without snapshots does not fail the backup of the other blocks', async (t) => {
+t.test('[DMG-13] an application without snapshots does not fail the backup of the other blocks', async (t) => {
   const { at, run, destroyBlock } = await createArchive(t);
   setField(at(NODE, 'config.json'), 'app', modulePath('test/support/export-app.ts'));
   mkdirSync(at(NODE, 'data/app'));
@@ -205,7 +205,7 @@ t.test('[DMG-30] an application without snapshots does not fail the backup of th
   t.match(await run(`app set-aside ${NODE}`), { code: 1, stderr: /\[app-no-source\]/ }, 'the log cannot rebuild it');
 });
 
-t.test('[DMG-30] a checked backup does not inherit the damage of an unchecked one', async (t) => {
+t.test('[DMG-13] a checked backup does not inherit the damage of an unchecked one', async (t) => {
   const { run, destroyBlock, segments } = await createArchive(t);
   await run(`backup ${NODE} --out backups --keep 1`);
   // The rotating hash begins with the first four files.

@@ -68,7 +68,7 @@ export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, nod
   `${damageParts[part].noun} of ${node} ${isHealed ? `was damaged (${what}), and has been repaired` : `is damaged (${what})`}`;
 
 const SELF_REPAIR = 'check the disk; a running node repairs this by itself, if any node has an intact copy';
-/** [DMG-30] The log may be the only copy of its other blocks, so no advice sets it aside. */
+/** [DMG-13] The log may be the only copy of its other blocks, so no advice sets it aside. */
 const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, and take the lost blocks from a backup (docs/how-to/recover.md#lost-blocks)`;
 
 export const remedyFor = (part: DamagePart): string =>

@@ -1,4 +1,4 @@
-// [DMG-11] The conversion of a log, by the command and at a start without RocksDB, on the files of real nodes.
+// [DMG-12] The conversion of a log, by the command and at a start without RocksDB, on the files of real nodes.
 // Suite: long, every Node.
 
 import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// [DMG-10] The race between a peer's checkpoint and the replay, on a real log whose engine is gone.
+// [DMG-11] The race between a peer's checkpoint and the replay, on a real log whose engine is gone.
 // Suite: long.
 
 import { rmSync } from 'node:fs';

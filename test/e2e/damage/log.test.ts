@@ -79,7 +79,7 @@ wide?.test('[DMG-3] three disks have one damaged block each, and the fourth memb
     await net.stop('node-2');
     t.match(await net.synod('node', 'repair', 'net/node-2'), { code: 0, stdout: /log: valid[\s\S]*has been repaired/ });
     harm(net, 'node-2', 'old-node-0', 'flip');
-    t.match(await net.synod('backup', 'net/node-2', '--out', 'b', '--with-log'), { code: 0 }, 'DMG-30');
+    t.match(await net.synod('backup', 'net/node-2', '--out', 'b', '--with-log'), { code: 0 }, 'DMG-13');
     t.same(readdirSync(net.path('node-2', 'data/damage')), ['log'], 'the backup has recorded the damage');
     t.match(await net.synod('node', 'repair', 'net/node-2'), {
       code: 1,

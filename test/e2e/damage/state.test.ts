@@ -61,7 +61,7 @@ async function createAgedNet(t: Test): Promise<DamageNet> {
   return net;
 }
 
-wide?.test('[DMG-10] a member without which there is no quorum takes the state from a peer', async (t) => {
+wide?.test('[DMG-11] a member without which there is no quorum takes the state from a peer', async (t) => {
   const net = await createAgedNet(t);
   const segments = identifySegments(net);
   await loseState(net);
@@ -74,7 +74,7 @@ wide?.test('[DMG-10] a member without which there is no quorum takes the state f
   t.same(identifySegments(net), segments);
 });
 
-wide?.test('[DMG-10] if all peers are down, the node replays its blocks with open ports', async (t) => {
+wide?.test('[DMG-11] if all peers are down, the node replays its blocks with open ports', async (t) => {
   const net = await createAgedNet(t);
   const segments = identifySegments(net);
   await loseState(net);
@@ -93,7 +93,7 @@ wide?.test('[DMG-10] if all peers are down, the node replays its blocks with ope
   t.ok(await net.order('node-0', 'with its vote'));
 });
 
-wide?.test('[DMG-3] [DMG-10] the only archive keeps its segments, however its engine is replaced', async (t) => {
+wide?.test('[DMG-3] [DMG-11] the only archive keeps its segments, however its engine is replaced', async (t) => {
   const net = await createAgedNet(t);
   const segments = identifySegments(net);
   const peers = net.names.slice(1);
@@ -115,7 +115,7 @@ wide?.test('[DMG-3] [DMG-10] the only archive keeps its segments, however its en
 });
 
 for (const protocol of casesOf(['raft', 'cheap-paxos', 'pbft'], ['raft']))
-  t.test(`[DMG-6] [DMG-10] ${protocol}: a member with a lost state, or an old engine, comes back`, async (t) => {
+  t.test(`[DMG-6] [DMG-11] ${protocol}: a member with a lost state, or an old engine, comes back`, async (t) => {
     const net = new DamageNet(t);
     await net.found(protocol, false, []);
     await net.stop('node-0');
