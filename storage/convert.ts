@@ -23,11 +23,12 @@ import { openSalvage, type Salvage } from './damage/salvage.ts';
 import type { Backend, EngineLocation } from './engine-location.ts';
 import { StorageError } from './errors.ts';
 import { syncDirectory } from './files.ts';
-import { checkMeta, decodeSealed, keys } from './layout.ts';
+import { checkMeta, keys } from './layout.ts';
 import { openClassic } from './leveldb.ts';
 import { type LogStore, openLogStore } from './log-store.ts';
 import { findEngine, isBackend, openStore, writeBackendFile, writeFormatFile } from './open.ts';
 import { SEGMENTS_FOLDER } from './segments/folder.ts';
+import { parseFileNames } from './segments/names.ts';
 
 const COPY_PREFIX = '.synod-copy-';
 const engineFile = /^(CURRENT|IDENTITY|LOCK|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|\d+\.(log|sst|ldb|dbtmp))$/;
@@ -109,7 +110,8 @@ async function buildCopy(folder: string, options: CopyOptions): Promise<LogPosit
     let log: LogStore | undefined;
     try {
       ({ log } = await openLogStore(kv, { ...chain, floor: null, retainBlocks: 'all', keepsSegments: true }));
-      await restoreEverything(log, salvage, options);
+      const notes = parseFileNames((await kv.segments?.list()) ?? [], 'pruned');
+      await restoreEverything(log, salvage, options, notes.at(-1)?.to ?? 0);
       return log.position;
     } finally {
       await (log ?? kv).close();
@@ -119,8 +121,16 @@ async function buildCopy(folder: string, options: CopyOptions): Promise<LogPosit
   }
 }
 
-/** Gives the log all blocks and promises of the salvage. Throws if one is missing. */
-async function restoreEverything(log: LogStore, salvage: Salvage, options: CopyOptions): Promise<void> {
+/**
+ * Gives the log all blocks and promises of the salvage. Throws if one is missing.
+ * @param prunedOffline the last height that was deleted while the engine was closed (SEG-6), or 0
+ */
+async function restoreEverything(
+  log: LogStore,
+  salvage: Salvage,
+  options: CopyOptions,
+  prunedOffline: number,
+): Promise<void> {
   const lossError = (why: string) => new StorageError('storage-damaged', { kind: 'copy', why });
   await salvage.assertJournalHasFloor(options.floors[0]);
   const floors = options.floors.length > 0 ? options.floors : await salvage.readLastPosition();
@@ -133,11 +143,9 @@ async function restoreEverything(log: LogStore, salvage: Salvage, options: CopyO
   if (last === null) throw lossError('the last writes are missing');
   if (log.head !== last.head) throw lossError(`it ends at block ${log.head}, and not at ${last.head}`);
 
-  // A missing segment is missing with either engine.
   const { lowest, gaps } = await salvage.readExtent();
-  const [sealedRecord] = await salvage.readRecords(keys.sealed);
-  const sealed = sealedRecord === undefined ? [] : decodeSealed(sealedRecord.value).heights;
-  const lost = [{ from: 0, to: lowest - 1 }, ...gaps, ...sealed].reduce(gapsWithout, log.gaps);
+  const pruned = { from: 0, to: Math.max(lowest - 1, prunedOffline) };
+  const lost = [pruned, ...gaps].reduce(gapsWithout, log.gaps);
   if (lost.length > 0) throw lossError(describeGaps(lost));
 
   if ((await restorePromises(log, salvage, floors)) !== 'taken') throw lossError('an undecided record is missing');

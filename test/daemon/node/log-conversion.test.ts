@@ -92,6 +92,18 @@ t.test('the segments stay, and a command reads the log without RocksDB', needsRo
   t.match(await synod(['backup', '--check', 'backup'], withoutRocks(net)), { code: 0 });
   t.same(snapshotOf(net), files, 'reading converts nothing');
 
+  rmSync(
+    join(
+      net.dir,
+      'backup/data/log/segments',
+      filesIn(logOf(net, 'segments')).find((name) => name.endsWith('.segment'))!,
+    ),
+  );
+  t.match(await synod(['backup', '--check', 'backup'], withoutRocks(net)), {
+    code: 9,
+    stderr: /blocks 1 to \d+ are lost/,
+  });
+
   await net.ok('node', 'convert-log', NODE);
   t.ok(segments.length > 2);
   t.same([await contentsOf(net), identify()], [before, segments]);
