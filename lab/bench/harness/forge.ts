@@ -2,11 +2,11 @@
 // The blocks go through the real chain state and the real log, so every block, certificate and checkpoint is valid.
 
 import { randomBytes } from 'node:crypto';
-import { cpSync, readFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { CLIENT_KEY_FILE, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../../../cli/shared/network-files.ts';
-import type { Bytes } from '../../../crypto/bytes.ts';
+import { type Bytes, concat } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { dataPaths } from '../../../daemon/config.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
@@ -23,6 +23,15 @@ import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-text
 import { decodeBundle, encodeBundlePayload, encodeCheckpointCertificate } from '../../../protocol/wire/codec.ts';
 import { type LogOptions, openLogStore } from '../../../storage/log-store.ts';
 import { openStore, type StoreOptions } from '../../../storage/open.ts';
+import { SEGMENTS_FOLDER } from '../../../storage/segments/folder.ts';
+import {
+  decodeFooter,
+  decodeHead,
+  decodeLengths,
+  FOOTER_BYTES,
+  TrailerBuilder,
+} from '../../../storage/segments/format.ts';
+import { fileNameOf, type HeightRange, parseFileNames } from '../../../storage/segments/names.ts';
 
 const WRITE_RECORDS = 64;
 const VALID_BLOCKS = 64;
@@ -76,6 +85,29 @@ export async function forgeBlocks(network: string, plan: ForgePlan): Promise<voi
 /** Gives these members a copy of the log of node-0. */
 export function copyForgedLog(network: string, members: readonly string[]): void {
   for (const member of members) cpSync(logDirOf(network, 'node-0'), logDirOf(network, member), { recursive: true });
+}
+
+/**
+ * Splits the segments of a closed log into one file for each block. The log then has the files of a far longer history,
+ * without their bytes.
+ */
+export function splitSegments(logDir: string): void {
+  const pathOf = (heights: HeightRange) => join(logDir, SEGMENTS_FOLDER, fileNameOf(heights));
+  for (const heights of parseFileNames(readdirSync(join(logDir, SEGMENTS_FOLDER)))) {
+    const file = readFileSync(pathOf(heights));
+    const { chainId, firstHeight } = decodeFooter(file.subarray(-FOOTER_BYTES), file.length)!; // the file is sound
+    rmSync(pathOf(heights));
+
+    for (let at = 0, height = firstHeight; height <= heights.to; height++) {
+      const { headBytes, bodyBytes } = decodeLengths(file.subarray(at))!;
+      const record = file.subarray(at, at + headBytes + bodyBytes);
+      const head = record.subarray(0, headBytes);
+      const builder = new TrailerBuilder();
+      builder.addRecord(head, decodeHead(head)!);
+      writeFileSync(pathOf({ from: height, to: height }), concat(record, builder.build(chainId, height).trailer));
+      at += record.length;
+    }
+  }
 }
 
 /** Returns the records of the next block, with a stable checkpoint if one is due. */
