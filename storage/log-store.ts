@@ -108,7 +108,7 @@ import {
   purgeHeightsMax,
 } from './retention.ts';
 import { type PinOwner, RetentionPins } from './retention-pins.ts';
-import { SegmentCatalog } from './segments/catalog.ts';
+import { type SearchPart, SegmentCatalog } from './segments/catalog.ts';
 import { SEGMENT_BYTES } from './segments/format.ts';
 import { type HeightRange, intersect, overlaps } from './segments/names.ts';
 import { Sealer } from './segments/sealer.ts';
@@ -657,7 +657,7 @@ class Log implements LogStore {
     return this.#runRead((reader) => findBundle(reader, { digest, heights, lists: this.#bundleLists, onListsRead }));
   }
 
-  limitSearch(heights: HeightRange, limits: SearchLimits): HeightRange & { readonly segments: number } {
+  limitSearch(heights: HeightRange, limits: SearchLimits): SearchPart {
     return limitSearch(this.#readerContext(), heights, limits);
   }
 

@@ -21,6 +21,7 @@ import type { StorageError } from './errors.ts';
 import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery, OnListsRead, SearchLimits } from './reader.ts';
 import type { PinOwner } from './retention-pins.ts';
+import type { SearchPart } from './segments/catalog.ts';
 import type { HeightRange } from './segments/names.ts';
 
 export interface FilledBlock extends StoredBlock {
@@ -157,8 +158,8 @@ export interface LogStore {
    * Unless the index has the bundle, the cost grows with `heights`, which are all by default.
    */
   findBundle(digest: Hash, heights?: HeightRange, onListsRead?: OnListsRead): Promise<Height | undefined>;
-  /** Returns the highest part of `heights` that is within these limits, and the number of its segments. */
-  limitSearch(heights: HeightRange, limits: SearchLimits): HeightRange & { readonly segments: number };
+  /** Returns the part at which a search of `heights` begins, as far as it is within these limits. */
+  limitSearch(heights: HeightRange, limits: SearchLimits): SearchPart;
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;
   /**

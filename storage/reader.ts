@@ -29,7 +29,7 @@ import {
   verifyChecksum,
 } from './layout.ts';
 import type { RecentBlocks } from './recent.ts';
-import type { SegmentCatalog } from './segments/catalog.ts';
+import type { SearchDirection, SearchPart, SegmentCatalog } from './segments/catalog.ts';
 import { DIGEST_BYTES, hasDigest, sealedBytesOf } from './segments/format.ts';
 import { type HeightRange, intersect } from './segments/names.ts';
 import { type SealedHead, segmentDamageError } from './segments/segment-file.ts';
@@ -72,6 +72,7 @@ export interface BlockSize {
 
 /** Both limits are at least 1. */
 export interface SearchLimits {
+  readonly direction: SearchDirection;
   readonly segmentsMax: number;
   /** Limits the blocks that are not sealed. */
   readonly engineBlocksMax: number;
@@ -234,19 +235,21 @@ async function readCheckedLists(context: ReaderContext, heights: HeightRange): P
 const rangesInEngine = ({ lowest, head, gaps, sealed }: ReaderContext['view']): readonly HeightRange[] =>
   lowest > head ? [] : [...gaps, ...sealed].reduce(gapsWithout, [{ from: lowest, to: head }]);
 
-/** Returns the highest part of `heights` that is within these limits, and the number of its segments. */
-export function limitSearch({ view, catalog }: ReaderContext, heights: HeightRange, limits: SearchLimits) {
-  let { from } = heights;
+/** Returns the part at which a search of `heights` begins, as far as it is within these limits. */
+export function limitSearch({ view, catalog }: ReaderContext, heights: HeightRange, limits: SearchLimits): SearchPart {
+  const { direction, segmentsMax } = limits;
+  const inEngine = intersect(rangesInEngine(view), heights);
+
+  let part = heights;
   let blocksLeft = limits.engineBlocksMax;
-  for (const range of intersect(rangesInEngine(view), heights).reverse()) {
-    blocksLeft -= range.to - range.from + 1;
+  for (const { from, to } of direction === 'up' ? inEngine : inEngine.reverse()) {
+    blocksLeft -= to - from + 1;
     if (blocksLeft >= 0) continue;
-    from = range.from - blocksLeft;
+    part = direction === 'up' ? { ...heights, to: to + blocksLeft } : { ...heights, from: from - blocksLeft };
     break;
   }
 
-  const part = { from, to: heights.to };
-  return catalog?.limitToFiles(part, limits.segmentsMax) ?? { ...part, segments: 0 };
+  return catalog?.limitToFiles(part, segmentsMax, direction) ?? { ...part, segments: 0 };
 }
 
 /**

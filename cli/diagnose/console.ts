@@ -8,12 +8,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { EventStreams } from '../../daemon/http/events.ts';
-import { jsonReply, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
+import { type Exchange, isProblem, jsonReply, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
+import { parameters, parseInteger } from '../../daemon/http/parameters.ts';
 import { httpProblem, type Problem } from '../../daemon/http/problem.ts';
 import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
 import { summarizePendingChange } from '../../daemon/inspect/reports/network-overview.ts';
+import { topicOf } from '../../daemon/inspect/search-links.ts';
 import { POLL_MS } from '../../daemon/telemetry/poller.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -26,7 +28,7 @@ import { findNetwork, type Network } from '../shared/network.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 import { evidenceBytesMax, fetchRaw } from '../shared/replica-http.ts';
-import { agreedProgress, progressSchema, queryMembers } from './member-queries.ts';
+import { agreedLink, agreedProgress, progressSchema, queryMembers } from './member-queries.ts';
 
 const RELAY_MS = 5_000;
 
@@ -69,7 +71,10 @@ async function serveConsole(
   const events = new EventStreams({ ring: watch.overview.ring, overview }, (error) => printNotice(String(error)));
   const url = await servePage(options.port, [
     publicRoute('/v1/events', (exchange) => events.openStream(exchange)),
-    publicRoute('/v1/explain/{subject}', ({ path }) => serveExplanation(path.get('subject') ?? '', network, key)),
+    {
+      ...publicRoute('/v1/explain/{subject}', (exchange) => serveExplanation(exchange, network, key)),
+      query: [parameters.below.name],
+    },
     publicRoute('/v1/incidents', async () => {
       const lists = await queryMembers(network, key, 'incidents', incidentListSchema);
       return jsonReply(200, mergeIncidentLists(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
@@ -133,10 +138,18 @@ function createChangeFileReader(file: string, { genesis }: Network): () => Contr
   };
 }
 
-async function serveExplanation(subject: string, network: Network, key: SecretKey) {
+async function serveExplanation({ path, query }: Exchange, network: Network, key: SecretKey) {
+  const subject = path.get('subject') ?? '';
   if (!/^[0-9a-fA-F]{1,64}$/.test(subject))
     return httpProblem('path-invalid', 'give a height or a digest', { field: 'subject' });
-  const answers = await queryMembers(network, key, subject, progressSchema);
-  const agreed = agreedProgress(answers, quorumsOf(network.epochs.last).oneHonest);
-  return agreed ? jsonReply(200, agreed) : httpProblem('not-found', 'no member gives a signed answer');
+  const below = query.has('below') ? parseInteger(query.get('below'), parameters.below) : undefined;
+  if (isProblem(below)) return below;
+
+  const question = { subject, below };
+  const { oneHonest } = quorumsOf(network.epochs.last);
+  const answers = await queryMembers(network, key, topicOf(question), progressSchema);
+  const agreed = agreedProgress(answers, oneHonest);
+  return agreed
+    ? jsonReply(200, { ...agreed, location: agreedLink(question, answers, oneHonest) })
+    : httpProblem('not-found', 'no member gives a signed answer');
 }

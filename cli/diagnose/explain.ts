@@ -6,14 +6,25 @@
 //
 // The command asks all members for signed answers (member-queries.ts), under a temporary key. If no member answers, as
 // on a permissioned chain, or if only HTTP addresses are given, the command asks /v1/explain instead.
+//
+// One answer covers only a part of a long log. The command follows the replicas' links until one of them knows the
+// subject, or until all have searched their oldest block.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
+import {
+  explanationPath,
+  LINKS_FOLLOWED_MAX,
+  nextQuestion,
+  type ProgressQuestion,
+  topicOf,
+} from '../../daemon/inspect/search-links.ts';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
 import { fetchLatestEpochs, loadNodeReaderKey, loadReaderKey, type ReaderOptions } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from '../shared/network.ts';
-import { paletteFor, writeLine } from '../shared/output.ts';
+import { paletteFor, printNotice, writeLine } from '../shared/output.ts';
 import { describeHttpProblem, fetchJsonOrProblem } from '../shared/replica-http.ts';
 import { queryMembers, stages } from './member-queries.ts';
 
@@ -27,12 +38,17 @@ export function parseSubject(text: string): string {
 }
 
 const textCharsMax = 4_096;
+const NOTICE_EVERY_MS = 5_000;
+/** A replica explains only a few subjects at once, so a long search must outlast some refusals. */
+const RETRIES_MAX = 3;
+const RETRY_MS = 1_000;
 
 /** Untrusted input. Printed fields are bounded and made printable; the rest passes unchanged to the JSON output. */
 const answerSchema = z.looseObject({
   replica: z.object({ name: z.string().max(64) }),
   stage: z.enum(stages),
   words: z.string().max(1 << 16),
+  location: z.string().optional(),
 });
 
 interface ReplicaReply {
@@ -42,8 +58,19 @@ interface ReplicaReply {
   readonly problem: string | null;
 }
 
+/** Asks one replica. */
+type Ask = (question: ProgressQuestion) => Promise<ReplicaReply>;
+
+/** The last question to one replica, and its reply. */
+interface Inquiry {
+  readonly ask: Ask;
+  readonly question: ProgressQuestion;
+  readonly reply: ReplicaReply;
+}
+
 export async function explainSubject(subject: string, options: Options): Promise<void> {
-  const replies = (await fetchSignedExplanations(subject, options)) ?? (await fetchHttpExplanations(subject, options));
+  const first = (await fetchSignedExplanations(subject, options)) ?? (await fetchHttpExplanations(subject, options));
+  const replies = (await followLinks(first)).map(({ reply }) => reply);
   const answered = replies.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
@@ -62,28 +89,56 @@ export async function explainSubject(subject: string, options: Options): Promise
   if (options.json !== true) await printExplanations(best, answered, replies);
 }
 
+const askAll = (replicas: readonly Ask[], question: ProgressQuestion): Promise<Inquiry[]> =>
+  Promise.all(replicas.map(async (ask) => ({ ask, question, reply: await ask(question) })));
+
+/** [SEG-8] Follows all links in rounds, until a replica knows the subject. Returns the last inquiry of each replica. */
+async function followLinks(first: readonly Inquiry[]): Promise<readonly Inquiry[]> {
+  let inquiries = first;
+  let noticedAt = performance.now();
+
+  for (let round = 0; round < LINKS_FOLLOWED_MAX; round++) {
+    const isKnown = inquiries.some(({ reply: { answer } }) => answer !== null && answer.stage !== 'unknown');
+    const links = inquiries.map(({ question, reply }) => nextQuestion(question, reply.answer));
+    const searching = inquiries.flatMap(({ reply }, i) => (links[i] ? `${reply.name} below ${links[i].below}` : []));
+    if (isKnown || searching.length === 0) break;
+
+    if (performance.now() >= noticedAt + NOTICE_EVERY_MS) {
+      printNotice(`searching older blocks: ${searching.join(', ')}`);
+      noticedAt = performance.now();
+    }
+    inquiries = await Promise.all(inquiries.map((each, i) => (links[i] ? askWithRetries(each.ask, links[i]) : each)));
+  }
+  return inquiries;
+}
+
+async function askWithRetries(ask: Ask, question: ProgressQuestion): Promise<Inquiry> {
+  for (let retries = 0; ; retries++) {
+    const reply = await ask(question);
+    if (reply.answer !== null || retries === RETRIES_MAX) return { ask, question, reply };
+    await pause(RETRY_MS);
+  }
+}
+
 /** Returns the signed answers of the current members. Null if none answers, as when reading is closed. */
-async function fetchSignedExplanations(subject: string, options: Options): Promise<ReplicaReply[] | null> {
+async function fetchSignedExplanations(subject: string, options: Options): Promise<Inquiry[] | null> {
   // A diagnosis must work even if the epoch proofs are damaged, or of later rules. The HTTP APIs need none.
   const network = hasOnlyHttpAddresses(options) ? null : await loadCurrentNetwork(options).catch(() => null);
   if (network === null) return null;
 
-  const answers = await queryMembers(
-    network,
-    await (options.key === undefined ? loadNodeReaderKey(network) : loadReaderKey(options, network)),
-    subject,
-    answerSchema,
-    {
-      timeoutMs: options.timeout,
-    },
-  );
-  if (answers.size === 0) return null;
-
-  return network.epochs.last.members.map(({ name }) => {
+  const key = await (options.key === undefined ? loadNodeReaderKey(network) : loadReaderKey(options, network));
+  const members = network.epochs.last.members.map(({ name }): Ask => {
     const http = network.endpoints.find((endpoint) => endpoint.name === name)?.http ?? null;
-    const answer = answers.get(name) ?? null;
-    return { http, name, answer, problem: answer === null ? 'no-signed-answer' : null };
+    const queryOptions = { timeoutMs: options.timeout, isAsked: (each: string) => each === name };
+    return async (question) => {
+      const answers = await queryMembers(network, key, topicOf(question), answerSchema, queryOptions);
+      const answer = answers.get(name) ?? null;
+      return { http, name, answer, problem: answer === null ? 'no-signed-answer' : null };
+    };
   });
+
+  const inquiries = await askAll(members, { subject });
+  return inquiries.some(({ reply }) => reply.answer !== null) ? inquiries : null;
 }
 
 async function loadCurrentNetwork(options: Options): Promise<Network> {
@@ -91,18 +146,23 @@ async function loadCurrentNetwork(options: Options): Promise<Network> {
   return { ...network, epochs: await fetchLatestEpochs(network) };
 }
 
-const fetchHttpExplanations = (subject: string, options: Options): Promise<ReplicaReply[]> =>
-  Promise.all(findEndpoints(options).endpoints.map((endpoint) => fetchExplanation(endpoint, subject, options.timeout)));
+function fetchHttpExplanations(subject: string, options: Options): Promise<Inquiry[]> {
+  const askAt =
+    (endpoint: Endpoint): Ask =>
+    (question) =>
+      fetchExplanation(endpoint, question, options.timeout);
+  return askAll(findEndpoints(options).endpoints.map(askAt), { subject });
+}
 
 async function fetchExplanation(
   { name: known, http }: Endpoint,
-  subject: string,
+  question: ProgressQuestion,
   timeout: number,
 ): Promise<ReplicaReply> {
   const name = printable(known ?? http ?? 'replica');
   if (http === null) return { http, name, answer: null, problem: 'no-http-api' };
 
-  const answer = await fetchJsonOrProblem(`${http}/v1/explain/${subject}`, timeout);
+  const answer = await fetchJsonOrProblem(`${http}/${explanationPath(question)}`, timeout);
   if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
   if (!parsed.success) return { http, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };

@@ -12,6 +12,7 @@ import { openWebSocket } from '../../client/net/socket.ts';
 import { randomBytes } from '../../client/runtime.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { explanationPath, nextQuestion, type ProgressQuestion } from '../../daemon/inspect/search-links.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
@@ -30,14 +31,15 @@ export async function queryMembers<Detail>(
   key: SecretKey,
   topic: string,
   schema: z.ZodType<Detail>,
-  { timeoutMs = STEP_MS, openSocket = openWebSocket } = {},
+  { timeoutMs = STEP_MS, openSocket = openWebSocket, isAsked = (_name: string): boolean => true } = {},
 ): Promise<Map<string, Detail>> {
   const { chainId, members } = epochs.last;
   const request = { epochs, signer: clientSigner(key, chainId), crypto: native, openSocket, timeoutMs };
   // Somebody on the path could ask the member about another topic with the same nonce.
   const answerSchema = z.object({ topic: z.literal(topic), detail: schema });
 
-  const answers = members.map(async (member): Promise<[string, Detail][]> => {
+  const asked = members.filter(({ name }) => isAsked(name));
+  const answers = asked.map(async (member): Promise<[string, Detail][]> => {
     const url = resolveMemberUrl(member, replicas, epochs) ?? usableAddress(member.address);
     const json =
       url === undefined ? null : await fetchSignedAnswer({ ...request, url, expected: member.publicKey }, topic);
@@ -89,6 +91,7 @@ export const progressSchema = z.object({
   words: z.string().transform(printableUpTo(1_000)),
   height: z.int().min(0).nullable(),
   index: z.int().min(0).nullish(),
+  location: z.string().max(256).optional(),
   result: z.union([z.literal('applied'), z.object({ refused: z.string().transform(printableUpTo(64)) })]).optional(),
   block: z
     .object({
@@ -114,4 +117,19 @@ export function agreedProgress(answers: ReadonlyMap<string, z.output<typeof prog
   const shown = agreed ?? sorted.at(-1);
   const claims = sorted.filter((answer) => shown && stageRankOf(answer) > stageRankOf(shown));
   return shown && { ...shown, confirmedBy: agreed ? signersOf(agreed) : [], claims };
+}
+
+/**
+ * [SEG-8] Returns the link at which all members go on with a search, if any member has stopped early. The highest link
+ * skips no block. But a liar could hold the search back with that, so the link is the highest that `oneHonest` reach.
+ */
+export function agreedLink(
+  question: ProgressQuestion,
+  answers: ReadonlyMap<string, z.output<typeof progressSchema>>,
+  oneHonest: number,
+): string | undefined {
+  const links = [...answers.values()].flatMap((answer) => nextQuestion(question, answer) ?? []);
+  links.sort((a, b) => b.below - a.below);
+  const next = links[oneHonest - 1] ?? links[0];
+  return next && `/${explanationPath(next)}`;
 }

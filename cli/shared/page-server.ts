@@ -13,6 +13,7 @@ import { RequestScope } from '../../daemon/access/scheduling.ts';
 import { isProblem, problemReply, type Route, writeReply } from '../../daemon/http/exchange.ts';
 import { OriginPolicy } from '../../daemon/http/origin-policy.ts';
 import { pageRoutes } from '../../daemon/http/page.ts';
+import { parseQuery } from '../../daemon/http/parameters.ts';
 import { httpProblem } from '../../daemon/http/problem.ts';
 import { matchRoute } from '../../daemon/http/router.ts';
 import { integerParser } from './options.ts';
@@ -34,7 +35,12 @@ export async function servePage(port: number, extraRoutes: readonly Route[] = []
   const handleRequest = async (request: IncomingMessage, owner: RequestScope) => {
     const matched = matchRoute(routes, request.method ?? '', request.url ?? '');
     if (!('route' in matched)) return matched.problem;
-    const exchange = { request, path: matched.path, query: new Map(), address: HOST, account, owner };
+
+    // A route without parameters ignores the query, or relays it.
+    const query = matched.route.query.length === 0 ? new Map() : parseQuery(matched.search, matched.route.query);
+    if (isProblem(query)) return query;
+
+    const exchange = { request, path: matched.path, query, address: HOST, account, owner };
     return hostNames.checkHostAndOrigin(request.headers) ?? (await matched.route.handle(exchange));
   };
 

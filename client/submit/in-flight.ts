@@ -37,6 +37,8 @@ export interface RefusalClaim {
   nextQueryAt: number;
   /** The result of the replica's answer to a query. Null if there is none yet. */
   conclusion: FinalRefusalCode | null;
+  /** True once the client has sent the bundle again, so that the replica searches further. */
+  hasAskedForMore?: boolean;
 }
 
 export interface InFlightBundle {

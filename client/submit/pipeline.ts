@@ -139,6 +139,7 @@ export class Pipeline {
       refusalQuorum,
       queryIntervalMs: () => chain.parameters.viewTimeoutMs,
       answerMsMax: settings.silenceMsMax,
+      sendBundle: (connection, bundle) => this.#sendBundle(connection, bundle),
       rejectBundle: (bundle, code) => this.#rejectBundle(bundle, code),
     });
     this.#nearest = new NearMemberSelector(settings);

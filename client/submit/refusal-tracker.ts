@@ -44,6 +44,7 @@ export interface RefusalTrackerContext {
   readonly queryIntervalMs: () => number;
   /** After this time an unanswered query is abandoned, and another may be sent. */
   readonly answerMsMax: number;
+  readonly sendBundle: (connection: ReplicaConnection, bundle: InFlightBundle) => void;
   readonly rejectBundle: (bundle: InFlightBundle, code: FinalRefusalCode) => void;
 }
 
@@ -77,7 +78,8 @@ export class RefusalTracker {
     bundle.refusals ??= new Map();
     const before = bundle.refusals.get(connection.id);
     if (before === undefined) bundle.refusals.set(connection.id, { code, height, nextQueryAt: 0, conclusion: null });
-    else if (isInconclusive(before)) Object.assign(before, { code, height });
+    else if (isInconclusive(before))
+      Object.assign(before, { code, height }, before.hasAskedForMore && { nextQueryAt: 0 });
 
     if (this.#refusedBundles.has(bundle)) return false;
     this.#refusedBundles.add(bundle);
@@ -135,7 +137,17 @@ export class RefusalTracker {
     const refusal = bundle.refusals?.get(connection.id);
     if (refusal === undefined || !isInconclusive(refusal) || !this.#refusedBundles.has(bundle)) return;
 
-    refusal.conclusion = refusalProvedBy(bundle, refusal, answer) ?? refusal.conclusion;
+    // [SEG-8] For a digest alone, a replica searches only its newest blocks. The bundle tells it how far to go back.
+    const conclusion = refusalProvedBy(bundle, refusal, answer);
+    const keepsOlderBlocks = (connection.claim?.lowest ?? answer.lowest) < answer.lowest;
+    if (conclusion === 'outcome-unknown' && keepsOlderBlocks && !refusal.hasAskedForMore) {
+      // The next query waits for the replica's refusal, so that it cannot overtake the bundle.
+      refusal.hasAskedForMore = true;
+      refusal.nextQueryAt = performance.now() + this.#context.answerMsMax;
+      return this.#context.sendBundle(connection, bundle);
+    }
+
+    refusal.conclusion = conclusion ?? refusal.conclusion;
     const code = this.#confirmedRefusal(bundle);
     if (code !== null) this.#context.rejectBundle(bundle, code);
   }

@@ -6,6 +6,9 @@
 // the transactions anew, and they would be ordered twice. So the tracker searches for the bundle before it passes on
 // such a refusal, and sends the stored receipt if there is one. If the search fails, the answer is `busy`.
 //
+// One request searches only a bounded part of the log (bundle-search.ts). If a refused bundle needs more, the answer is
+// `busy` too, and the tracker remembers the searched heights. The client's next copy, or its next query, goes on there.
+//
 // A decided block arrives with its proof (LOG-22), and passes two stages here:
 //   1. Fresh: the log does not show the block yet. The tracker keeps it in memory.
 //   2. Stored: the block is found through the log's index of bundles, and read again at the requester's expense.
@@ -21,14 +24,14 @@ import { BoundedCache } from '../../crypto/cache.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import { type AdmissionCode, hasExpired, type SignedBundle } from '../../protocol/chain/bundle.ts';
-import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
+import { gapAt, gapsWithout, isBlockMissing, lowestContiguousHeight, withGap } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { HeightRange } from '../../storage/segments/names.ts';
+import { type HeightRange, intersect } from '../../storage/segments/names.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED } from '../access/scheduling.ts';
 import type { AdmissionResult, Meter, ReplicaPort } from '../ports.ts';
-import { ALL_HEIGHTS, BundleSearch } from './bundle-search.ts';
+import { ALL_HEIGHTS, BundleSearch, type SearchPlan, type SearchResult } from './bundle-search.ts';
 import { type OnFailure, runCatching } from './failures.ts';
 import type { LogReader } from './log-reader.ts';
 import { type CertifiedChain, type DecidedBundle, ReceiptMaker } from './receipt-maker.ts';
@@ -61,10 +64,43 @@ export interface BundleLookup {
 }
 
 /**
- * `absent`: no searched block holds the bundle. `lookup-failed`: the search was skipped or has failed, so the bundle
- * may be decided. Only `absent` allows a refusal, because a refused client signs its transactions anew.
+ * `absent`: no stored block holds the bundle. `lookup-failed`: the search was skipped, has failed or has stopped early,
+ * so the bundle may be decided. Only `absent` allows a refusal, because a refused client signs its transactions anew.
  */
 type LookupResult = DecidedBundle | 'absent' | 'lookup-failed';
+
+/** The result of one request's search, the blocks in memory included. */
+export interface BundleSearchResult extends Omit<SearchResult, 'height'> {
+  readonly found: DecidedBundle | null;
+  /** The highest decided block at the start of the search. */
+  readonly head: Height;
+}
+
+/** What this node's blocks show about a bundle. */
+export type BundleFate =
+  | { readonly is: 'decided'; readonly found: DecidedBundle }
+  /** No block holds the bundle. `never`: and no later block can. */
+  | { readonly is: 'never' | 'open' }
+  /** Only blocks that this node lacks can hold the bundle. They lie within `unsearched`. */
+  | { readonly is: 'pruned'; readonly unsearched: HeightRange }
+  /** The search has stopped early. */
+  | { readonly is: 'incomplete'; readonly searched: readonly HeightRange[]; readonly next: SearchCursor };
+
+/**
+ * [SEG-8] The place at which a search goes on. The bound of the search never passes a block that was not searched, so a
+ * link stays true at another node, and after a gap was filled.
+ */
+export interface SearchCursor {
+  /** The bundle can only be above this height, or only below it if the search goes down. */
+  readonly bound: number;
+  /** If a node lacks the block next to `bound`, it goes on at this height. */
+  readonly resume?: number | undefined;
+}
+
+/** The heights that can hold a refused bundle, and have not been searched for it. */
+interface RefusedSearch {
+  unsearched: readonly HeightRange[];
+}
 
 /** The blocks that can hold a bundle. */
 export interface Lifetime {
@@ -91,6 +127,7 @@ const lookupsWaitingMax = 4096;
 
 interface Entry {
   readonly digest: Hash;
+  readonly above: number;
   readonly validUntil: number;
   readonly waiters: Set<ReceiptWaiter>;
 }
@@ -107,8 +144,8 @@ export class ReceiptTracker {
   readonly #makerCache = new Map<number, ReceiptMaker>();
   readonly #search: BundleSearch;
   readonly #epochs: () => readonly EpochDocument[];
-  /** The `validUntil` of recently refused bundles, whose clients will query them. */
-  readonly #recentlyRefused = new BoundedCache<number>(REFUSED_BUNDLES_MAX);
+  /** The recently refused bundles, whose clients will query them or send them again. */
+  readonly #recentlyRefused = new BoundedCache<RefusedSearch>(REFUSED_BUNDLES_MAX);
   readonly #unsubscribe: () => void;
 
   constructor(options: {
@@ -139,8 +176,12 @@ export class ReceiptTracker {
     return this.#entries.size;
   }
 
-  /** Returns false if the tracker is full. A second call for the same digest and waiter has no effect. */
-  tryAddWaiter({ digest, validUntil }: Pick<SignedBundle, 'digest' | 'validUntil'>, waiter: ReceiptWaiter): boolean {
+  /**
+   * Returns false if the tracker is full. A second call for the same digest and waiter has no effect.
+   * @param above the decided height at signing, if this node has signed the bundle
+   */
+  tryAddWaiter(bundle: Pick<SignedBundle, 'digest' | 'validUntil'>, waiter: ReceiptWaiter, above = 0): boolean {
+    const { digest, validUntil } = bundle;
     const key = toMapKey(digest);
     const entry = this.#entries.get(key);
     if (entry !== undefined) {
@@ -149,7 +190,7 @@ export class ReceiptTracker {
     }
 
     if (this.#entries.size >= this.#bundlesMax) return false;
-    this.#entries.set(key, { digest, validUntil, waiters: new Set([waiter]) });
+    this.#entries.set(key, { digest, above, validUntil, waiters: new Set([waiter]) });
     return true;
   }
 
@@ -185,21 +226,43 @@ export class ReceiptTracker {
     return chain;
   }
 
-  /** Returns the receipt of a decided bundle. Null if the bundle is not in the log, or not yet certified. */
-  async findReceipt(digest: Hash, account?: TimeAccount, heights = ALL_HEIGHTS): Promise<DecidedBundle | null> {
-    return (await this.#searchBundle(digest, heights, account)).found;
+  /**
+   * Searches down from the block before `below`, for a diagnosis. If this node has refused the bundle, only the heights
+   * that can hold the bundle count. Rejects if the log cannot be read.
+   */
+  searchBelow(digest: Hash, below: number, account: TimeAccount): Promise<BundleSearchResult> {
+    const { unsearched = [ALL_HEIGHTS] } = this.#recentlyRefused.get(toMapKey(digest)) ?? {};
+    const heights = intersect(unsearched, { from: 1, to: below - 1 });
+    return this.#searchBundle(digest, { heights, direction: 'down' }, account);
   }
 
-  /**
-   * [SEG-4] Like `findReceipt`, but at a bounded cost, and with the searched range. Rejects if the log cannot be read.
-   */
+  /** [SEG-4] Answers a client's query, with the searched range. Rejects if the log cannot be read. */
   async answerBundleQuery(digest: Hash, account?: TimeAccount): Promise<BundleLookup> {
-    const validUntil = this.#recentlyRefused.get(toMapKey(digest));
-    if (validUntil !== undefined) return this.#searchBundle(digest, this.#possibleHeights(validUntil), account);
+    const refused = this.#recentlyRefused.get(toMapKey(digest));
+    const newest = this.#search.newestHeights(QUERIED_SEGMENTS_MAX);
+    const progress = refused ?? { unsearched: [newest] };
+    const { found, stoppedAt, head } = await this.#continueSearch(digest, progress, account);
 
-    const heights = this.#search.newestHeights(QUERIED_SEGMENTS_MAX);
-    const lookup = await this.#searchBundle(digest, heights, account);
-    return { ...lookup, lowest: asHeight(Math.max(lookup.lowest, heights.from)) };
+    // [SEG-8] The true range would tell a client that this node can no longer know. An empty one makes it ask again.
+    if (refused !== undefined && stoppedAt !== null) return { found, lowest: asHeight(1), height: asHeight(0) };
+
+    const highestUnsearched = intersect(progress.unsearched, { from: 1, to: head }).at(-1)?.to ?? 0;
+    const lowestWanted = refused === undefined ? newest.from : 1;
+    const lowest = Math.max(lowestWanted, highestUnsearched + 1, lowestContiguousHeight(this.#reader.extent));
+    return { found, lowest: asHeight(lowest), height: head };
+  }
+
+  /** Returns the state of the search for a refused bundle, and keeps that state for the next request. */
+  #rememberRefusal({ digest, above, validUntil }: Entry): RefusedSearch {
+    const key = toMapKey(digest);
+    const known = this.#recentlyRefused.get(key);
+    if (known !== undefined) return known;
+
+    const progress = {
+      unsearched: intersect([this.#possibleHeights(validUntil)], { ...ALL_HEIGHTS, from: above + 1 }),
+    };
+    this.#recentlyRefused.set(key, progress);
+    return progress;
   }
 
   /** [SES-2] Returns the heights at which a bundle with this `validUntil` is valid in any epoch. */
@@ -207,57 +270,80 @@ export class ReceiptTracker {
     const epochs = this.#epochs();
     const knowsAllEpochs = epochs.length > this.#replica.document.epoch;
     const horizon = epochs.reduce((most, { parameters }) => Math.max(most, parameters.validUntilHorizon), 0);
-    return { from: knowsAllEpochs ? Math.max(1, validUntil - horizon) : 1, to: validUntil };
+    // A later epoch may have a longer horizon.
+    const from = Math.min(validUntil - horizon, this.#reader.durableHeight() + 1);
+    return { from: knowsAllEpochs ? Math.max(1, from) : 1, to: validUntil };
   }
 
-  /** The result's range holds only if no block outside `heights` can have the bundle. */
-  async #searchBundle(digest: Hash, heights: HeightRange, account?: TimeAccount): Promise<BundleLookup> {
-    let searchedTo = this.#reader.durableHeight();
-    // Read the extent now: a gap that is filled during the search was not searched.
-    const lowestAtStart = lowestContiguousHeight(this.#reader.extent);
+  /** Searches the newest of the unsearched heights, and takes them out of `progress`. */
+  async #continueSearch(digest: Hash, progress: RefusedSearch, account?: TimeAccount): Promise<BundleSearchResult> {
+    const result = await this.#searchBundle(digest, { heights: progress.unsearched, direction: 'down' }, account);
+    progress.unsearched = result.searched.reduce(gapsWithout, progress.unsearched);
+    return result;
+  }
 
+  /** Searches the blocks in memory, and then the log. */
+  async #searchBundle(digest: Hash, plan: SearchPlan, account?: TimeAccount): Promise<BundleSearchResult> {
+    const durable = this.#reader.durableHeight();
+    let head = durable;
     for (const maker of this.#freshBlocks) {
-      const { header } = maker.chain.block;
-      if (header.height <= searchedTo) continue;
+      const { height } = maker.chain.block.header;
+      if (height <= durable) continue;
 
-      const delivered = maker.findReceipt(digest);
-      if (delivered !== null) return { found: delivered, lowest: lowestAtStart, height: searchedTo };
+      const found = maker.findReceipt(digest);
+      if (found !== null) return { found, searched: [], stoppedAt: null, head };
 
       // This block counts as searched, though it is not durable yet.
-      if (header.height === searchedTo + 1) searchedTo = header.height;
+      if (height === head + 1) head = height;
     }
 
-    const { height: storedAt, lowest } = await this.#search.findHeight(digest, heights, account);
+    // If the bundle's block goes missing before it is read, that block is not among the searched ones.
+    const { height, searched, stoppedAt } = await this.#search.findHeight(digest, plan, account);
     const maker =
-      storedAt === undefined ? undefined : await runOnAccount(account, () => this.#loadReceiptMaker(storedAt, account));
-    const delivered = maker?.findReceipt(digest) ?? null;
+      height === undefined ? undefined : await runOnAccount(account, () => this.#loadReceiptMaker(height, account));
 
-    // The range excludes blocks that were pruned during the search, and a block that cannot be proved yet.
-    const isUnprovable = storedAt !== undefined && delivered === null;
-    return {
-      found: delivered,
-      lowest: asHeight(Math.max(lowestAtStart, lowest, lowestContiguousHeight(this.#reader.extent))),
-      height: isUnprovable ? asHeight(Math.min(searchedTo, storedAt - 1)) : searchedTo,
-    };
+    const fresh = intersect(plan.heights, { from: durable + 1, to: head });
+    return { found: maker?.findReceipt(digest) ?? null, searched: fresh.reduce(withGap, searched), stoppedAt, head };
   }
 
   /**
-   * Returns the receipt of a bundle, or what this node's blocks show without one. It needs no memory of the
-   * bundle, so every node gives a true answer, also after a restart. Rejects if the log cannot be read.
+   * [SEG-8] Searches upwards through a bundle's lifetime. It needs no memory of the bundle, so every node gives a true
+   * answer, also after a restart. Rejects if the log cannot be read.
    */
   async findFate(
     digest: Hash,
-    lifetime: Lifetime,
+    lifetime: Lifetime & Pick<SearchCursor, 'resume'>,
     account?: TimeAccount,
-  ): Promise<DecidedBundle | 'never' | 'pruned' | 'open'> {
-    const { found, lowest, height } = await this.#searchBundle(
-      digest,
-      { from: lifetime.above + 1, to: lifetime.validUntil },
-      account,
-    );
-    if (found !== null) return found;
-    if (lowest > lifetime.above + 1) return 'pruned';
-    return hasExpired(lifetime, { height, time: await this.#blockTimeAt(height) }) ? 'never' : 'open';
+  ): Promise<BundleFate> {
+    const { above, validUntil, resume = 0 } = lifetime;
+    const first = above + 1;
+    const from = isBlockMissing(this.#reader.extent, first) ? Math.max(first, resume) : first;
+    const isLastBlock = async (height: Height) =>
+      hasExpired(lifetime, { height, time: await this.#blockTimeAt(height) });
+
+    const plan = { heights: [{ from, to: validUntil }], direction: 'up', isLastBlock } as const;
+    const { found, searched, stoppedAt, head } = await this.#searchBundle(digest, plan, account);
+    if (found !== null) return { is: 'decided', found };
+
+    const bound = gapAt(searched, first)?.to ?? above;
+    if (await isLastBlock(asHeight(Math.min(bound, head)))) return { is: 'never' };
+    if (stoppedAt !== null) return { is: 'incomplete', searched, next: cursorOf(bound, bound + 1, stoppedAt) };
+    return fateIfUnsearched({ from: first, to: Math.min(head, validUntil) }, searched) ?? { is: 'open' };
+  }
+
+  /** [SEG-8] Like `findFate` for a digest alone: searches downwards, by default from the head. */
+  async findFateByDigest(digest: Hash, cursor: SearchCursor | undefined, account: TimeAccount): Promise<BundleFate> {
+    const { bound: below = this.#reader.durableHeight() + 1, resume = below } = cursor ?? {};
+    const last = below - 1;
+    const to = isBlockMissing(this.#reader.extent, last) ? Math.min(last, resume) : last;
+
+    const plan = { heights: [{ from: 1, to }], direction: 'down' } as const;
+    const { found, searched, stoppedAt } = await this.#searchBundle(digest, plan, account);
+    if (found !== null) return { is: 'decided', found };
+
+    const bound = gapAt(searched, last)?.from ?? below;
+    if (stoppedAt !== null) return { is: 'incomplete', searched, next: cursorOf(bound, bound - 1, stoppedAt) };
+    return fateIfUnsearched({ from: 1, to: last }, searched) ?? { is: 'open' };
   }
 
   /** Returns the time of a decided block, or 0 if this node lacks the block. */
@@ -360,13 +446,13 @@ export class ReceiptTracker {
     if (!isRefused) this.#notifyWaiters(entry, 'known', false);
 
     // A bundle that was in a mempool a moment ago is not in an old block.
-    const heights = isRefused ? this.#possibleHeights(entry.validUntil) : this.#search.recentHeights;
-    let result = await this.#tryFindReceipt(entry, heights);
+    const progress = isRefused ? this.#rememberRefusal(entry) : { unsearched: [this.#search.recentHeights] };
+    let result = await this.#tryFindReceipt(entry, progress);
 
     // A refusal may come just before the delivery of the block that caused it, so search again in the next turn.
     if (result === 'absent' && isRefused && this.#entries.get(key) === entry) {
       await new Promise<void>((resolve) => setImmediate(resolve));
-      result = await this.#tryFindReceipt(entry, heights);
+      result = await this.#tryFindReceipt(entry, progress);
     }
 
     // The entry is gone if the bundle was decided during the search, or if nobody waits any more.
@@ -384,20 +470,20 @@ export class ReceiptTracker {
   }
 
   /** Searches for the bundle at the expense of its first waiter. A failed read is logged, and not thrown. */
-  async #tryFindReceipt({ digest, waiters: [firstWaiter] }: Entry, heights: HeightRange): Promise<LookupResult> {
+  async #tryFindReceipt({ digest, waiters: [firstWaiter] }: Entry, progress: RefusedSearch): Promise<LookupResult> {
     if (this.#search.queuedSteps >= lookupsWaitingMax) return 'lookup-failed';
 
-    const result = await this.findReceipt(digest, firstWaiter?.account, heights).catch((error) => {
+    try {
+      const { found, stoppedAt } = await this.#continueSearch(digest, progress, firstWaiter?.account);
+      return found ?? (stoppedAt === null ? 'absent' : 'lookup-failed');
+    } catch (error) {
       if (error !== ABANDONED) this.#onError(error);
-      return 'lookup-failed' as const;
-    });
-    return result ?? 'absent';
+      return 'lookup-failed';
+    }
   }
 
   #refuseBundle(entry: Entry, code: TrackerCode): void {
     this.#entries.delete(toMapKey(entry.digest));
-    if (code === 'sequence-passed' || code === 'expired')
-      this.#recentlyRefused.set(toMapKey(entry.digest), entry.validUntil);
     this.#notifyWaiters(entry, code, true);
   }
 
@@ -419,6 +505,18 @@ export class ReceiptTracker {
     this.#refuseBundle(entry, 'busy');
     for (const each of entry.waiters) each.close?.('internal');
   }
+}
+
+/** Returns the cursor of a search that has stopped at `stoppedAt`. `next` is the first height that it has not searched. */
+const cursorOf = (bound: number, next: number, stoppedAt: number): SearchCursor =>
+  next === stoppedAt ? { bound } : { bound, resume: stoppedAt };
+
+/** Returns the fate of a bundle if the search has left out any of these heights. */
+function fateIfUnsearched(heights: HeightRange, searched: readonly HeightRange[]): BundleFate | undefined {
+  const unsearched = searched.reduce(gapsWithout, intersect([heights], ALL_HEIGHTS));
+  const first = unsearched[0];
+  const last = unsearched.at(-1);
+  return first && last && { is: 'pruned', unsearched: { from: first.from, to: last.to } };
 }
 
 const runOnAccount = <Result>(account: TimeAccount | undefined, job: () => Promise<Result>): Promise<Result> =>

@@ -664,7 +664,7 @@ function readKindOf({ method, path, isFeed }: Route, parameters: Exchange['path'
 function metricResultOf({ code, status, message }: Problem, { method }: Route): string {
   if (code === 'app-refused' || code === 'no-outcome') return classifyAppAnswer(message);
   if (method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status)) return code;
-  return status === 404 ? WITHDRAWN : 'bad-request';
+  return status === 404 || code === 'search-incomplete' ? WITHDRAWN : 'bad-request';
 }
 
 function connectionProblem({ code }: NodeJS.ErrnoException): Problem {

@@ -81,7 +81,18 @@ export const parameters = {
     name: 'above',
     min: 0,
     about:
-      'From the `location` of a 202: the height at which the bundle was signed. Without it, the node searches its whole history, which can take long.',
+      'From the `location` of a 202: the height at which the bundle was signed. The node then searches upwards from there, and otherwise downwards from its newest block.',
+  },
+  below: {
+    name: 'below',
+    min: 1,
+    about: 'From the `location` of a search that has stopped early: the node searches downwards, below this height.',
+  },
+  resume: {
+    name: 'resume',
+    min: 1,
+    about:
+      'From the `location` of a search that has stopped early: if the node lacks the block next to `above` or `below`, it goes on at this height.',
   },
   expiresAt: {
     name: 'expiresAt',

@@ -4,7 +4,7 @@
 //
 // Programs decide by the code, which never changes its meaning. Messages are for people and may change.
 
-import { describeMissingBlock, type Extent } from '../../protocol/chain/gaps.ts';
+import { describeMissingBlock, type Extent, type Gap } from '../../protocol/chain/gaps.ts';
 import type { RefusalBasis } from '../gateway/finality.ts';
 
 /** For each code, the status and the meaning. The meaning is also the message, unless the caller has a better one. */
@@ -29,6 +29,10 @@ export const problems = {
   'bundle-pending': [404, 'the bundle is not decided at this node, and may still be; ask again'],
   'bundle-expired': [410, 'this node claims that the bundle was never ordered and never will be; send it again'],
   'bundle-pruned': [410, 'this node lacks blocks that may hold the bundle; ask one that keeps more'],
+  'search-incomplete': [
+    422,
+    'one request searches only a part of the log, and the bundle may be in the rest; go on at `location`',
+  ],
   'checkpoint-not-found': [404, 'this epoch has no signed checkpoint here yet: ask again after more blocks'],
   'tile-not-found': [404, 'the tile reaches above the last block here'],
   'tile-pruned': [410, 'the tile needs a block that was pruned, or skipped by a state transfer'],
@@ -130,9 +134,11 @@ export interface Problem {
   readonly mayBeOrdered?: boolean;
   /** The part of the node's state from which the problem follows, if the code alone does not say that. */
   readonly basis?: RefusalBasis;
+  /** If a search has stopped early: the heights that it has searched, and the link that goes on. */
+  readonly search?: { readonly searched: readonly Gap[]; readonly location: string };
 }
 
-type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds' | 'mayBeOrdered' | 'basis'>>;
+type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds' | 'mayBeOrdered' | 'basis' | 'search'>>;
 
 export function httpProblem(code: ProblemCode, message: string = problems[code][1], more: Details = {}): Problem {
   return { status: problems[code][0], code, message, ...more };

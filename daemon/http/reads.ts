@@ -9,14 +9,19 @@
 // that has the blocks 91 to 95 finds it in none. If block 95 is dated 12:01:07, the bundle has expired. If block 95 is
 // dated 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. The node then asks for one
 // more block, since the chain may only be quiet.
+//
+// One request searches only a bounded part of the log (gateway/bundle-search.ts). If that part does not settle the
+// question, the answer is `search-incomplete` with a link. Its status is neither 404 nor 410, so that a caller who
+// knows only the older codes does not send the transactions again. It is no 503, because a retry would end the same way.
 
 import { isPositionInBlock, parsePosition } from '../../client/position.ts';
 import { headerToJson } from '../../client/proofs/served-block.ts';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
-import { asHash, asHeight } from '../../protocol/base/types.ts';
+import { asHash, asHeight, type Hash } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { isBlockMissing, lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { certificateToJson, type EpochChain } from '../../protocol/verify/verify.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
 import { inclusionField } from '../gateway/inclusions.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
@@ -30,6 +35,7 @@ import { parameters, parseChoice, parseInteger } from './parameters.ts';
 import { httpProblem, missingBlockProblem, type Problem, standardProblem } from './problem.ts';
 import { blockToJson } from './to-json.ts';
 
+const NO_LIMIT = Number.POSITIVE_INFINITY;
 const headersBytesMax = 4 << 20;
 /** Blocks that are read and rendered at once: each may be a few megabytes of JSON. */
 const blockReadsMax = 8;
@@ -151,10 +157,7 @@ export class BlockRoutes {
       : answer;
   }
 
-  /**
-   * Takes no slot of `#withBlockReadSlot`, because a search of the whole history may last minutes.
-   * The time account limits it.
-   */
+  /** Takes no slot of `#withBlockReadSlot`, because a search may wait long for its time account. */
   async #lookUpBundle({ path, query, account }: Exchange) {
     const digest = fromHex(path.get('digest') ?? '');
     if (digest?.length !== 32)
@@ -164,19 +167,9 @@ export class BlockRoutes {
     if (isProblem(receipts)) return receipts;
     const proofs = parseChoice(query.get('proofs'), parameters.proofs);
     if (isProblem(proofs)) return proofs;
-    const above = parseInteger(query.get('above'), parameters.above);
-    const expiresAt = parseInteger(query.get('expiresAt'), parameters.expiresAt);
-    if (isProblem(above)) return above;
-    if (isProblem(expiresAt)) return expiresAt;
 
-    const lifetime = { above, expiresAt, validUntil: Number.POSITIVE_INFINITY };
-    const delivered = await this.#tracker.findFate(asHash(digest), lifetime, account);
-    if (typeof delivered === 'string') {
-      const basis = delivered === 'pruned' ? { from: above + 1, to: lifetime.validUntil } : 'chain';
-      if (!query.has('expiresAt')) return standardProblem('bundle-not-found', { field: 'digest', basis });
-      if (delivered === 'open') return standardProblem('bundle-pending', { retryAfterSeconds: 1 });
-      return delivered === 'never' ? httpProblem('bundle-expired') : standardProblem('bundle-pruned', { basis });
-    }
+    const delivered = await this.#searchBundle(asHash(digest), query, account);
+    if (isProblem(delivered)) return delivered;
 
     const all = delivered.receipt.transactionCount;
     const first = parseInteger(query.get('first'), { ...parameters.first, max: all - 1 });
@@ -201,6 +194,44 @@ export class BlockRoutes {
       200,
       committedToJson(delivered, { first, count, known }, { epochs: this.#epochs, withReceipts, isShared }),
     );
+  }
+
+  /** [SEG-8] Returns the decided bundle, or the problem that says what the searched blocks show. */
+  async #searchBundle(digest: Hash, query: Exchange['query'], account: TimeAccount) {
+    const above = parseInteger(query.get('above'), parameters.above);
+    if (isProblem(above)) return above;
+    const expiresAt = parseInteger(query.get('expiresAt'), { ...parameters.expiresAt, fallback: NO_LIMIT });
+    if (isProblem(expiresAt)) return expiresAt;
+    const below = parseInteger(query.get('below'), parameters.below);
+    if (isProblem(below)) return below;
+    const resumeOrZero = parseInteger(query.get('resume'), parameters.resume);
+    if (isProblem(resumeOrZero)) return resumeOrZero;
+    const resume = resumeOrZero || undefined;
+
+    const goesUp = query.has('above') || query.has('expiresAt');
+    if (goesUp && query.has('below'))
+      return httpProblem('query-invalid', 'give either `below`, or `above` and `expiresAt`', { field: 'below' });
+    // The link comes from a node with more blocks. This node would skip those that it does not have yet.
+    if (below - 1 > this.#reader.durableHeight())
+      return standardProblem('block-pending', { field: 'below', retryAfterSeconds: 1 });
+
+    const fate = goesUp
+      ? await this.#tracker.findFate(digest, { above, expiresAt, validUntil: NO_LIMIT, resume }, account)
+      : await this.#tracker.findFateByDigest(digest, below === 0 ? undefined : { bound: below, resume }, account);
+    if (fate.is === 'decided') return fate.found;
+
+    if (fate.is === 'incomplete') {
+      const next = new URLSearchParams([...query].filter(([name]) => name !== 'resume'));
+      next.set(goesUp ? 'above' : 'below', String(fate.next.bound));
+      if (fate.next.resume !== undefined) next.set('resume', String(fate.next.resume));
+      const location = `/v1/bundles/${toHex(digest)}?${next}`;
+      return standardProblem('search-incomplete', { search: { searched: fate.searched, location } });
+    }
+
+    const basis = fate.is === 'pruned' ? fate.unsearched : 'chain';
+    if (!query.has('expiresAt')) return standardProblem('bundle-not-found', { field: 'digest', basis });
+    if (fate.is === 'open') return standardProblem('bundle-pending', { retryAfterSeconds: 1 });
+    return fate.is === 'never' ? httpProblem('bundle-expired') : standardProblem('bundle-pruned', { basis });
   }
 
   async #withBlockReadSlot<Body>(answer: () => Promise<Reply<Body> | Problem>) {

@@ -164,13 +164,22 @@ const transactions = [
   }),
   defineRoute('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',
-    description: 'At the `location` of a 202, any node also says whether the bundle is pending, expired or pruned.',
+    description:
+      'At the `location` of a 202, any node also says whether the bundle is pending, expired or pruned. In a long history, follow the `location` of each `search-incomplete`.',
     parameters: [
       ...[parameters.digest, parameters.first, parameters.count, parameters.above, parameters.expiresAt],
-      ...[parameters.receipts, parameters.proofs, parameters.epoch],
+      ...[parameters.below, parameters.resume, parameters.receipts, parameters.proofs, parameters.epoch],
     ],
     answer: schemas.committed,
-    problems: ['path-invalid', 'bundle-not-found', 'bundle-pending', 'bundle-expired', 'bundle-pruned'],
+    problems: [
+      'path-invalid',
+      'bundle-not-found',
+      'bundle-pending',
+      'bundle-expired',
+      'bundle-pruned',
+      'search-incomplete',
+      'block-pending',
+    ],
     handle: ({ reads }, exchange) => reads.serveBundle(exchange),
   }),
 ];
@@ -327,7 +336,8 @@ const replica = [
   }),
   defineRoute('getExplanation', 'read', '/v1/explain/{subject}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',
-    parameters: [parameters.subject],
+    description: 'If the stage is `unknown` and the answer has a `location`, older blocks remain to be searched there.',
+    parameters: [parameters.subject, parameters.below],
     answer: schemas.progress,
     problems: ['path-invalid'],
     handle: ({ why }, exchange) => why.serveExplanation(exchange),

@@ -44,6 +44,15 @@ const explanation = reportSchema.shape.explanation.shape;
 export const named = z.object({ replica: int, name: text });
 export const member = named.extend({ publicKey: publicKey.optional() });
 
+/** The fields of an answer whose search has stopped early. */
+const incompleteSearch = {
+  searched: z
+    .array(z.object({ from: count, to: count }))
+    .optional()
+    .describe('If a search has stopped early: the heights that this request has searched. Both ends are included.'),
+  location: text.optional().describe('If a search has stopped early: the path at which any node goes on with it.'),
+};
+
 export const error = z.object({
   error: z.object({
     code: z.enum(Object.keys(problems) as ProblemCode[]),
@@ -57,6 +66,7 @@ export const error = z.object({
       .boolean()
       .optional()
       .describe('In every error of a submission: true if the same request can succeed later, or at another node.'),
+    ...incompleteSearch,
   }),
 });
 
@@ -414,6 +424,7 @@ export const bundleExplanation = z.object({
   refused: z.object({ code: text, at: time }).nullable(),
   block: heightExplanation.nullable(),
   causes,
+  ...incompleteSearch,
 });
 
 export const progress = z

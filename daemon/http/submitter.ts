@@ -310,12 +310,12 @@ export class Submitter implements ReceiptWaiter, BundleSender {
    * After a state transfer, some may be missing.
    */
   async #onBundleExpired({ digest, lifetime }: Flight): Promise<void> {
-    const fate = await this.#tracker.findFate(digest, lifetime).catch(() => 'open');
-    if (typeof fate !== 'string') return this.onReceipts([fate]);
+    const fate = await this.#tracker.findFate(digest, lifetime).catch(() => null);
+    if (fate?.is === 'decided') return this.onReceipts([fate.found]);
 
     const ended = this.#endFlight(digest);
     if (ended === null) return;
-    if (fate === 'never') this.#refuseJobs(ended.jobs, 'not-ordered');
+    if (fate?.is === 'never') this.#refuseJobs(ended.jobs, 'not-ordered');
     else this.#resolveAsUnknown(ended);
   }
 
@@ -417,7 +417,8 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     this.#beginFlight(bundle.digest, jobs, session, lifetime);
 
     const awaitsAcceptance = jobs.some((job) => job.awaitsAcceptance);
-    const isSubmitted = this.#tracker.tryAddWaiter(bundle, this) && this.#replica.submit(bundle, { awaitsAcceptance });
+    const isSubmitted =
+      this.#tracker.tryAddWaiter(bundle, this, lifetime.above) && this.#replica.submit(bundle, { awaitsAcceptance });
     if (isSubmitted) return;
 
     // The bundle has not left this node, so a refusal is safe.

@@ -2,9 +2,10 @@
 // come. This file gathers the facts, and daemon/inspect/why/ turns them into causes with stable codes and into
 // sentences. The client API uses the same class for `synod why`.
 //
-// A digest may be that of a bundle or of a transaction. It is looked up in the log's index of bundles, the
-// application's index of transactions, the core, the recent refusals, and finally the newest blocks. The searches are
-// bounded, so `unknown` does not prove that the transaction was never ordered.
+// A digest may be that of a bundle or of a transaction. It is looked up in the application's index of transactions,
+// the core, the newest blocks, the rest of the log, and finally the recent refusals. So the answer for a transaction
+// that is only stuck reads no segment. The searches are bounded, so `unknown` does not prove that the transaction was
+// never ordered. If older blocks remain, the answer has a link to them (inspect/search-links.ts).
 
 import { isForApp } from '../../client/system.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
@@ -18,6 +19,7 @@ import type { TimeAccount } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/recent-refusals.ts';
+import { explanationPath, type ProgressQuestion } from '../inspect/search-links.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../inspect/subject.ts';
 import { describeBundle, describeHeight } from '../inspect/subject.ts';
 import { type Diagnosis, diagnose, isBetweenViews } from '../inspect/why/diagnosis.ts';
@@ -25,7 +27,8 @@ import { diagnosisToJson } from '../inspect/why/diagnosis-json.ts';
 import type { Report } from '../inspect/why/schema.ts';
 import { createFormatter, describeCause } from '../inspect/why/words.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type Exchange, jsonReply } from './exchange.ts';
+import { type Exchange, isProblem, jsonReply } from './exchange.ts';
+import { parameters, parseInteger } from './parameters.ts';
 import { httpProblem } from './problem.ts';
 
 /** Explanations that read the log at once. */
@@ -35,7 +38,7 @@ const blocksSearchedMax = 64;
 
 export interface DiagnosisRoutesParts {
   readonly replica: ReplicaPort;
-  readonly tracker: Pick<ReceiptTracker, 'getCertifiedBlock' | 'findReceipt'>;
+  readonly tracker: Pick<ReceiptTracker, 'getCertifiedBlock' | 'searchBelow'>;
   readonly refusals: Pick<RecentRefusals, 'find'>;
   readonly app?: Pick<AppService, 'locateTransaction' | 'readBlockResults'> | undefined;
   report(): Report;
@@ -66,15 +69,19 @@ export class DiagnosisRoutes {
     };
   }
 
-  async serveExplanation({ path, account }: Exchange) {
+  async serveExplanation({ path, query, account }: Exchange) {
+    const below = query.has('below') ? parseInteger(query.get('below'), parameters.below) : undefined;
+    if (isProblem(below)) return below;
+
     if (this.#reads >= readsMax) return httpProblem('busy', 'too many explanations at once', { retryAfterSeconds: 1 });
     this.#reads += 1;
-    const found = await this.explainProgress(path.get('subject') ?? '', account).finally(() => (this.#reads -= 1));
+    const question = { subject: path.get('subject') ?? '', below };
+    const found = await this.explainProgress(question, account).finally(() => (this.#reads -= 1));
     return 'stage' in found ? jsonReply(200, found) : found;
   }
 
   /** Returns how far a height or a digest has come, or a problem. */
-  async explainProgress(subject: string, account: TimeAccount) {
+  async explainProgress({ subject, below }: ProgressQuestion, account: TimeAccount) {
     const digest = subject.length === 64 ? fromHex(subject) : undefined;
     const height = /^\d{1,16}$/.test(subject) ? Number(subject) : 0;
     const isHeight = Number.isSafeInteger(height) && height > 0;
@@ -85,7 +92,7 @@ export class DiagnosisRoutes {
 
     return digest === undefined
       ? this.#explainHeight(asHeight(height), account)
-      : this.#explainBundle(asHash(digest), account);
+      : this.#explainBundle(asHash(digest), below, account);
   }
 
   // ---- a height ---------------------------------------------------------------------------------------------------
@@ -156,9 +163,9 @@ export class DiagnosisRoutes {
 
   // ---- a bundle, or a transaction -----------------------------------------------------------------------------------
 
-  async #explainBundle(wantedHash: Hash, account: TimeAccount) {
-    const facts = await this.#gatherBundleFacts(wantedHash, account);
-    const { stage, transaction, height, index, result, mempool, refused, digest } = facts;
+  async #explainBundle(wantedHash: Hash, below: number | undefined, account: TimeAccount) {
+    const facts = await this.#gatherBundleFacts(wantedHash, below, account);
+    const { stage, transaction, height, index, result, mempool, refused, digest, search } = facts;
     const block = facts.block ?? (height === null ? null : await this.#gatherHeightFacts(height, account));
 
     return {
@@ -175,11 +182,16 @@ export class DiagnosisRoutes {
       refused,
       block: block === null ? null : this.#heightToJson(block),
       causes: stage === 'pooled' ? this.#describeCauses(facts.diagnosis) : [],
+      ...(search && {
+        searched: search.searched,
+        location: `/${explanationPath({ subject: toHex(wantedHash), below: search.below })}`,
+      }),
     };
   }
 
   async #gatherBundleFacts(
     wantedHash: Hash,
+    below: number | undefined,
     account: TimeAccount,
   ): Promise<BundleFacts & { readonly digest: Hash | null }> {
     const { replica, tracker, refusals } = this.#parts;
@@ -197,30 +209,42 @@ export class DiagnosisRoutes {
       self: replica.self,
     } as const;
 
-    const delivered = await tracker.findReceipt(wantedHash, account);
-    if (delivered !== null) {
-      const { header } = delivered.maker.chain.block;
-      return { ...defaults, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
+    // A link only goes on with the search of the log.
+    const recent = below === undefined ? await this.#findInRecentPlaces(wantedHash, account) : null;
+    if (recent !== null) return { ...defaults, ...recent };
+
+    const { found, searched, stoppedAt } = await tracker.searchBelow(wantedHash, below ?? Infinity, account);
+    if (found !== null) {
+      const { header } = found.maker.chain.block;
+      return { ...defaults, stage: 'decided', height: header.height, index: found.receipt.firstTransaction };
     }
 
+    // [SEG-8] A decided bundle gets these two refusals if it is sent again, so they count only after the whole search.
+    const refused = refusals.find(wantedHash);
+    const mayBeDecided = stoppedAt !== null && (refused?.code === 'expired' || refused?.code === 'sequence-passed');
+    if (refused !== null && !mayBeDecided)
+      return { ...defaults, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
+
+    const unknown = { ...defaults, digest: null, stage: 'unknown' } as const;
+    return stoppedAt === null ? unknown : { ...unknown, search: { searched, below: stoppedAt + 1 } };
+  }
+
+  /** [SEG-8] Asks the application's index, the core and the newest blocks, in that order. */
+  async #findInRecentPlaces(wantedHash: Hash, account: TimeAccount) {
     // A copy of an executed transaction may wait in the mempool.
     const executed = await this.#findExecutedTransaction(wantedHash, account);
-    if (executed !== null) return { ...defaults, ...executed };
+    if (executed !== null) return executed;
 
-    // For the search in the mempool, and for the one in the log.
+    // For the search in the mempool, and for the one in the newest blocks.
     account.surcharge(2 * SEARCHED_COST_MAX * account.prices.byte);
-    const { digest, transaction, height, mempool } = replica.explainBundle(wantedHash);
+    const { digest, transaction, height, mempool } = this.#parts.replica.explainBundle(wantedHash);
     if (digest !== null && height !== null) {
       const block = await this.#gatherHeightFacts(height, account);
-      const stage = bundleStageOf(block);
-      return { ...defaults, digest, transaction, stage, height, mempool, block, diagnosis: block.diagnosis };
+      return { digest, transaction, stage: bundleStageOf(block), height, mempool, block, diagnosis: block.diagnosis };
     }
-    if (digest !== null && mempool !== null) return { ...defaults, digest, transaction, stage: 'pooled', mempool };
+    if (digest !== null && mempool !== null) return { digest, transaction, stage: 'pooled' as const, mempool };
 
-    const refused = refusals.find(wantedHash);
-    if (refused !== null) return { ...defaults, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
-    const decided = await this.#searchRecentBlocks(wantedHash, account);
-    return decided === null ? { ...defaults, digest: null, stage: 'unknown' } : { ...defaults, ...decided };
+    return this.#searchRecentBlocks(wantedHash, account);
   }
 
   /** Asks the application for the transaction's position, and checks that in the log. */
@@ -260,6 +284,8 @@ export class DiagnosisRoutes {
         if (cost > SEARCHED_COST_MAX) return null;
 
         const transaction = transactions.findIndex((each) => equalBytes(sha256(each), wantedHash));
+        if (equalBytes(digest, wantedHash))
+          return { stage: 'decided' as const, height: chain.block.header.height, index };
         if (transaction >= 0)
           return {
             stage: 'decided' as const,

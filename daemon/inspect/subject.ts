@@ -55,6 +55,8 @@ export interface BundleFacts {
   readonly mempool: PooledBundleView | null;
   /** The last answer to its submission at this replica, and when. */
   readonly refused: { readonly code: AdmissionCode; readonly at: Millis } | null;
+  /** Set if the search of the log has stopped early. It goes on below the height `below`. */
+  readonly search?: { readonly searched: readonly Gap[]; readonly below: number };
   /** How far its block has come. */
   readonly block: HeightFacts | null;
   readonly diagnosis: Diagnosis;
@@ -134,6 +136,8 @@ export function describeBundle(facts: BundleFacts, formatter: Formatter): string
   const it = transaction === null ? 'this bundle' : `this transaction, number ${transaction} of its bundle,`;
   switch (stage) {
     case 'unknown':
+      if (facts.search !== undefined)
+        return `no bundle or transaction of this digest is found so far, but the blocks below ${facts.search.below} are not searched yet`;
       return 'neither a bundle nor a transaction of this digest waits here, is in an undecided block or among the searched blocks, or was refused recently';
     case 'expired':
       return `${it} has expired${describeRefusalAge(refused, formatter)}: its last height has passed, and no block that is kept here holds it`;

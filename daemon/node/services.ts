@@ -33,6 +33,7 @@ import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { findNotReadyReason } from '../http/status.ts';
 import { DiagnosisRoutes } from '../http/why.ts';
+import { parseTopic } from '../inspect/search-links.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { formats, version } from '../process/version.ts';
 import { RemoteNodes } from '../remote/remote-nodes.ts';
@@ -118,7 +119,8 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       report: () => reporter.encodedReport(),
       service: reporter.service,
       finality: new RefusalFinality({ log: replica.log, unavailableBlocks, report: () => reporter.report() }),
-      detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.explainProgress(topic, account)),
+      detail: async (topic, account) =>
+        topic === 'incidents' ? incidents.list : why.explainProgress(parseTopic(topic), account),
       isAuxiliaryAt: (height) => isAuxiliaryAt(epochs.documents, config.member, height),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),

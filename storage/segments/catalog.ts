@@ -13,6 +13,12 @@ import { type SealedHead, type SegmentChain, SegmentFile, segmentDamageError, ve
 
 const OPEN_FILES_MAX = 8;
 
+/** A search that goes up begins with the oldest blocks. */
+export type SearchDirection = 'up' | 'down';
+
+/** The heights of one step of a search, and the number of their files. */
+export type SearchPart = HeightRange & { readonly segments: number };
+
 interface OpenSegment {
   /** Undefined if the file is missing. */
   readonly file: Promise<SegmentFile | undefined>;
@@ -40,6 +46,7 @@ export class SegmentCatalog {
   readonly #openSegments = new Map<HeightRange, OpenSegment>();
   readonly #sizes = new WeakMap<HeightRange, number>();
   #prunable: HeightRange | undefined;
+  #isClosed = false;
 
   constructor(folder: SegmentFolder, names: readonly string[], chain: SegmentChain) {
     this.folder = folder;
@@ -87,12 +94,16 @@ export class SegmentCatalog {
     return uncovered;
   }
 
-  /** Returns the highest part of `heights` that has at most this many files, and their number. */
-  limitToFiles({ from, to }: HeightRange, filesMax: number): HeightRange & { readonly segments: number } {
+  /** Returns the part at which a search of `heights` begins, with at most `segmentsMax` files, and their number. */
+  limitToFiles({ from, to }: HeightRange, segmentsMax: number, direction: SearchDirection): SearchPart {
+    const first = this.firstIndexFrom(from);
     const end = this.firstIndexFrom(to) + (this.fileAt(to) === undefined ? 0 : 1);
-    const segments = Math.max(0, end - this.firstIndexFrom(from));
-    if (segments <= filesMax) return { from, to, segments };
-    return { from: this.#files[end - filesMax]!.from, to, segments: filesMax }; // more files lie below
+    if (end - first <= segmentsMax) return { from, to, segments: Math.max(0, end - first) };
+
+    // The range has more files than that, so both positions exist.
+    return direction === 'up'
+      ? { from, to: this.#files[first + segmentsMax - 1]!.to, segments: segmentsMax }
+      : { from: this.#files[end - segmentsMax]!.from, to, segments: segmentsMax };
   }
 
   async readHeads(heights: HeightRange): Promise<SealedHead[]> {
@@ -193,22 +204,31 @@ export class SegmentCatalog {
     return bytes;
   }
 
+  /** The first call reads the size of every file. It ends early with `storage-closed`, so that it delays no repair. */
   async sizeBytes(): Promise<number> {
     let total = 0;
-    for (const file of [...this.#files]) total += this.#sizes.get(file) ?? (await this.sizeOf(file));
+    for (const file of [...this.#files]) {
+      if (this.#isClosed) throw new StorageError('storage-closed');
+      total += this.#sizes.get(file) ?? (await this.sizeOf(file));
+    }
     return total;
   }
 
   /** Closes a file after its reads, so that the next read sees the disk anew. Never rejects. */
-  async closeFile(file: HeightRange): Promise<void> {
-    const open = this.#openSegments.get(file);
-    this.#openSegments.delete(file);
+  closeFile(file: HeightRange): Promise<void> {
     this.#sizes.delete(file);
-    await open?.reads.close(async () => (await open.file)?.close()).catch(() => undefined);
+    return this.#closeHandle(file);
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true;
     await Promise.all([...this.#openSegments.keys()].map((file) => this.closeFile(file)));
+  }
+
+  async #closeHandle(file: HeightRange): Promise<void> {
+    const open = this.#openSegments.get(file);
+    this.#openSegments.delete(file);
+    await open?.reads.close(async () => (await open.file)?.close()).catch(() => undefined);
   }
 
   async #exists(name: string): Promise<boolean> {
@@ -236,7 +256,7 @@ export class SegmentCatalog {
     const open = this.#openSegments.get(file) ?? { file: this.#openFile(file), reads: new PendingCalls() };
     this.#openSegments.delete(file);
     this.#openSegments.set(file, open);
-    for (const oldest of [...this.#openSegments.keys()].slice(0, -OPEN_FILES_MAX)) void this.closeFile(oldest);
+    for (const oldest of [...this.#openSegments.keys()].slice(0, -OPEN_FILES_MAX)) void this.#closeHandle(oldest);
 
     try {
       return await open.reads.track(async () => {

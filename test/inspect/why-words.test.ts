@@ -883,6 +883,8 @@ t.test('the newest refusals are remembered until the bundle is accepted', async 
 
 // ---- the routes -----------------------------------------------------------------------------------------------------
 
+const findNothing = async () => ({ found: null, searched: [], stoppedAt: null, head: h(0) });
+
 /** Returns the routes over a minimal fake replica. */
 function routes(change: Partial<ReplicaPort> = {}, more: Partial<DiagnosisRoutesParts> = {}): DiagnosisRoutes {
   const replica = {
@@ -900,7 +902,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<DiagnosisRoutes
   } as unknown as ReplicaPort; // the routes use nothing else
   return new DiagnosisRoutes({
     replica,
-    tracker: { getCertifiedBlock: async () => undefined, findReceipt: async () => null },
+    tracker: { getCertifiedBlock: async () => undefined, searchBelow: findNothing },
     refusals: { find: () => null },
     report: () => ({ explanation: replica.explain(), draining: false, writingMs: 0 }),
     ...more,
@@ -910,7 +912,11 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<DiagnosisRoutes
 async function explained(why: DiagnosisRoutes, subject: string) {
   const account = { prices: { byte: 0 }, surcharge() {} };
   // No other field is read.
-  const reply = await why.serveExplanation({ path: new Map([['subject', subject]]), account } as never);
+  const reply = await why.serveExplanation({
+    path: new Map([['subject', subject]]),
+    query: new Map(),
+    account,
+  } as never);
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
@@ -983,7 +989,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
       head: () => ({ height: head, hash: blocks[1]!.hash, certificate: null }),
       explainHeight: (height) => ({ height, stage: 'decided', view: asView(0), candidates: [] }),
     },
-    { tracker: { getCertifiedBlock: chain, findReceipt: async () => null } },
+    { tracker: { getCertifiedBlock: chain, searchBelow: findNothing } },
   );
   const first = blocks[0]!;
   t.match(await explained(why, String(first.header.height)), {

@@ -74,7 +74,11 @@ const withoutApplication: readonly Example[] = [
     title: 'Find a submission again',
     about:
       'A bundle holds the transactions of a request, and the answer to the request names its digest. ' +
-      'Without `receipts=none`, this answer has the receipts too.',
+      'Without `receipts=none`, this answer has the receipts too. ' +
+      'One request searches about 250 segment files, which hold two days of a light load. ' +
+      'If more remain, the answer is `search-incomplete`, with the heights in `searched` and a link in `location`. ' +
+      'Follow the links at any node, until you get another answer. ' +
+      'That code says nothing about the bundle, so do not send the transactions again.',
     command: ({ bundle }) => `curl -s "$API/v1/bundles/${bundle}?receipts=none"`,
   },
   {

@@ -12,7 +12,7 @@ import { crc32 } from '../../crypto/crc32.ts';
 import { BundleSearch } from '../../daemon/gateway/bundle-search.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { isBlockMissing } from '../../protocol/chain/gaps.ts';
+import { gapAt, isBlockMissing } from '../../protocol/chain/gaps.ts';
 import type { StorageError } from '../../storage/errors.ts';
 import { addChecksum, encodeHeight, encodeSealed, keys } from '../../storage/layout.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -301,9 +301,12 @@ t.test('[SEG-4] a search does not claim a damaged block that was healed meanwhil
     };
 
     const heights = { ...parseFileNames([slowName])[0]!, to: HEAD };
-    const result = await new BundleSearch(log).findHeight(digestsOf(height)[0]!, heights);
+    const result = await new BundleSearch(log).findHeight(digestsOf(height)[0]!, {
+      heights: [heights],
+      direction: 'down',
+    });
     t.same(log.gaps, []);
-    t.ok(result.height === height || result.lowest > height, slowName);
+    t.ok(result.height === height || gapAt(result.searched, height) === undefined, slowName);
   }
 });
 
@@ -327,7 +330,10 @@ t.test('[SEG-4] a lost index entry hides no bundle, before, during or after a mi
   const findHidden = async () => {
     const hidden: number[] = [];
     for (let height = 1; height <= HEAD; height++)
-      if ((await search.findHeight(digestsOf(height)[1]!, { from: 1, to: HEAD })).height !== height)
+      if (
+        (await search.findHeight(digestsOf(height)[1]!, { heights: [{ from: 1, to: HEAD }], direction: 'down' }))
+          .height !== height
+      )
         hidden.push(height);
     return hidden;
   };

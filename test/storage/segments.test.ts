@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { ascii } from '../../crypto/bytes.ts';
-import { BundleSearch } from '../../daemon/gateway/bundle-search.ts';
+import { ALL_HEIGHTS, BundleSearch } from '../../daemon/gateway/bundle-search.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { keys } from '../../storage/layout.ts';
 import { parseFileNames } from '../../storage/segments/names.ts';
@@ -76,11 +76,12 @@ t.test('[SEG-4] a search reads only the segments of its heights, in steps, with 
   const search = new BundleSearch(await openLog(volume.open()));
   const absent = digestsOf(999)[0]!;
 
-  t.equal((await search.findHeight(absent, { from: 101, to: 104 })).height, undefined);
+  t.equal((await search.findHeight(absent, { heights: [{ from: 101, to: 104 }], direction: 'up' })).height, undefined);
   t.ok(volume.opened.length <= 2);
 
-  for (let height = 1; height <= HEAD; height += 11)
-    t.equal((await search.findHeight(digestsOf(height)[1]!, { from: 1, to: Infinity })).height, height);
+  for (const direction of ['up', 'down'] as const)
+    for (let height = 1; height <= HEAD; height += 11)
+      t.equal((await search.findHeight(digestsOf(height)[1]!, { heights: [ALL_HEIGHTS], direction })).height, height);
   t.ok(volume.segmentNames.length > 40 && volume.openFiles <= 9);
   t.equal(search.newestHeights(2).from, parseFileNames(volume.segmentNames).at(-2)!.from);
 });

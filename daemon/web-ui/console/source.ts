@@ -7,6 +7,12 @@
 
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { UPDATE_MS } from '../../inspect/reports/feed-ring.ts';
+import {
+  explanationPath,
+  LINKS_FOLLOWED_MAX,
+  nextQuestion,
+  type ProgressQuestion,
+} from '../../inspect/search-links.ts';
 import { applyFeedUpdate, type History } from './history.ts';
 
 /** A server that hangs closes no connection, so silence also counts as a loss. */
@@ -119,3 +125,21 @@ export const tryFetchJson = <Answer>(path: string): Promise<Answer | null> =>
   fetchOrThrow(path)
     .then((response) => response.json())
     .catch(() => null);
+
+/**
+ * [SEG-8] Asks `v1/explain` about a subject, and follows the links into older blocks while `isWanted` holds.
+ * Returns the last answer.
+ */
+export async function followExplanation<Answer extends NonNullable<Parameters<typeof nextQuestion>[1]>>(
+  subject: string,
+  fetchAnswer: (path: string) => Promise<Answer>,
+  isWanted: () => boolean,
+): Promise<Answer> {
+  let question: ProgressQuestion = { subject };
+  for (let links = 0; ; links++) {
+    const answer = await fetchAnswer(explanationPath(question));
+    const next = nextQuestion(question, answer);
+    if (next === null || links === LINKS_FOLLOWED_MAX || !isWanted()) return answer;
+    question = next;
+  }
+}

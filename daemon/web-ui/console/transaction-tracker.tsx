@@ -1,5 +1,5 @@
 // The console's card that follows one transaction by its digest until it is decided, and says why it gets no further.
-// It polls `v1/explain/DIGEST`.
+// It polls `v1/explain/DIGEST`, and follows that route's links into older blocks.
 //
 // Nothing here is proved. An answer is shown as one replica's claim, unless `synod console` reports that enough members
 // sign the same stage. "Decided" means only ordered, so the card then links to the explorer, which proves the outcome.
@@ -9,7 +9,7 @@ import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import type { BundleStage } from '../../inspect/subject.ts';
 import { capitalize, explorerAddress, joinNames, toSentence } from '../format.ts';
 import { Card } from './cards.tsx';
-import { tryFetchJson } from './source.ts';
+import { fetchOrThrow, followExplanation } from './source.ts';
 
 const STAGES = ['pooled', 'proposed', 'prepared', 'committed', 'decided'] as const;
 const POLL_MS = 1000;
@@ -34,6 +34,7 @@ interface Answer {
   readonly words: string;
   readonly height: number | null;
   readonly block: Block | null;
+  readonly location?: string;
   readonly result?: 'applied' | { readonly refused: string };
   /**
    * From `synod console`: the members that sign this stage, if one of them must be honest,
@@ -73,11 +74,20 @@ function TrackedTransaction({ digest, overview }: { digest: string; overview: Ne
 
   useEffect(() => {
     let wanted = true;
+    // The older blocks do not change, so the card searches them once, and keeps what that search has said.
+    let final: Answer | undefined;
+    const fetchAndShow = async (path: string): Promise<Answer> => {
+      const page: Answer = await (await fetchOrThrow(path)).json();
+      if (path.includes('?') && page.location === undefined) final = page;
+      const isOnlyFirstPage = page.location !== undefined && page.stage === 'unknown' && !page.claims?.length;
+      setAnswer(isOnlyFirstPage ? (final ?? page) : page);
+      return page;
+    };
+
     const poll = async () => {
       if (!wanted) return;
-      const next = await tryFetchJson<Answer>(`v1/explain/${digest}`);
+      const next = await followExplanation(digest, fetchAndShow, () => wanted && !final).catch(() => null);
       setFailed(next === null);
-      if (next !== null) setAnswer(next);
       // An unknown digest costs the replica a search of its log.
       if (next?.stage !== 'decided' || next.confirmedBy?.length === 0)
         setTimeout(poll, next?.stage === 'unknown' ? 3 * POLL_MS : POLL_MS);

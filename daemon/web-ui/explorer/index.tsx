@@ -48,7 +48,7 @@ export function Explorer() {
   };
   const search = async (form: HTMLFormElement) => {
     const text = String(new FormData(form).get('text'));
-    const address = await resolveSearch(text).catch(() => resolveSearch(`transaction ${text.trim()}`));
+    const address = await resolveSearch(text, openedChain).catch(() => resolveSearch(`transaction ${text.trim()}`));
     if (location.hash === address) reload();
     else location.hash = address;
   };

@@ -23,6 +23,7 @@ import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../../protocol/verify/verify.ts';
 import { describeChange } from '../../inspect/change.ts';
+import { followExplanation } from '../console/source.ts';
 import { capitalize, explorerAddress, joinNames, pluralize, toSentence } from '../format.ts';
 import { type ExploredChain, fetchJson, NotProved, type ProvedBlock } from './chain.ts';
 import { type Execution, fetchFate, fetchOutcomeByNumber, tryFetchExecution } from './outcomes.ts';
@@ -49,6 +50,7 @@ const positionSchema = z.object({
   words: z.string(),
   height: z.int().nullable(),
   index: z.int().nullish(),
+  location: z.string().optional(),
 });
 
 const hashOf = (bytes: Bytes): string => toHex(native.sha256(bytes));
@@ -243,7 +245,10 @@ async function locateTransaction(chain: ExploredChain, name: string) {
 
   const [height = 0, index = 0] = name.split('/').map(Number);
   if (name.includes('/')) return { stage: 'decided', height, index, words: '', given: null };
-  return { ...(await fetchJson(`v1/explain/${encodeURIComponent(name)}`, positionSchema)), given: null };
+
+  const address = location.hash;
+  const fetchAnswer = (path: string) => fetchJson(path, positionSchema);
+  return { ...(await followExplanation(name, fetchAnswer, () => location.hash === address)), given: null };
 }
 
 async function transactionPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
@@ -571,7 +576,7 @@ export const pages = new Map(
  * Returns the address of the page that a search means.
  * A hash may also be a key, so the node's claim decides between those.
  */
-export async function resolveSearch(text: string): Promise<string> {
+export async function resolveSearch(text: string, chain?: ExploredChain): Promise<string> {
   const [, page, name] = /^(block|transaction|outcome|key|list|epoch|evidence) (.*)$/s.exec(text) ?? [];
   if (page !== undefined) return explorerAddress(page, name!);
 
@@ -579,10 +584,14 @@ export async function resolveSearch(text: string): Promise<string> {
   if (isPosition(term)) return explorerAddress('transaction', term);
   if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);
 
-  const { stage } = /^[0-9a-f]{64}$/.test(term)
-    ? await fetchJson(`v1/explain/${term}`, positionSchema)
-    : { stage: 'unknown' };
-  if (stage !== 'unknown') return explorerAddress('transaction', term);
+  const position = /^[0-9a-f]{64}$/.test(term) ? await fetchJson(`v1/explain/${term}`, positionSchema) : null;
+  if (position !== null && position.stage !== 'unknown') return explorerAddress('transaction', term);
+
+  // The search of the older blocks may take long, so a key that has a value comes first.
+  if (position?.location !== undefined) {
+    const state = await chain?.ledger.value(text).catch(() => undefined);
+    if (state?.value === undefined) return explorerAddress('transaction', term);
+  }
 
   const { evidence = [] } = /^[0-9a-f]{32}$/.test(term) ? await fetchJson('v1/evidence', evidenceSchema) : {};
   return evidence.some(({ id }) => id === term) ? explorerAddress('evidence', term) : explorerAddress('key', text);

@@ -17,6 +17,7 @@ import { chain, decided, digestsOf, options } from '../../support/storage-compli
 
 t.setTimeout(0);
 
+const everything = { heights: [ALL_HEIGHTS], direction: 'down' } as const;
 const HEIGHT = 2;
 const damages: Record<string, (disk: MemoryDisk, digest: Hash) => unknown> = {
   'its index entry is lost': () => {},
@@ -77,15 +78,15 @@ t.test(
     const account = new TimeBudget({ isBusy: () => true, now: () => 0 }).accountOfAddress('a', 'http').scopedTo(owner);
     const search = new BundleSearch(log);
     const absent = digestsOf(0)[0]!;
-    const abandoned = search.findHeight(absent, ALL_HEIGHTS, account).catch((error) => error);
+    const abandoned = search.findHeight(absent, everything, account).catch((error) => error);
     await eventually('the search waits for its time account', () => account.queuedSteps > 0);
     owner.cancel();
     t.equal(await abandoned, ABANDONED);
     t.ok(lists < 10_000, `it has read ${lists} lists`);
 
-    t.equal((await search.findHeight(absent, ALL_HEIGHTS)).height, undefined);
+    t.equal((await search.findHeight(absent, everything)).height, undefined);
     await log.write(records.at(-1)!);
-    t.equal((await search.findHeight(absent, ALL_HEIGHTS)).height, undefined);
+    t.equal((await search.findHeight(absent, everything)).height, undefined);
     t.equal(lists, 10_001);
   },
 );

@@ -58,6 +58,7 @@ import { Handshake } from '../../../protocol/wire/handshake.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
 import { eventually } from '../eventually.ts';
 import { MemoryDisk } from '../memory-disk.ts';
+import type { MemoryVolume } from '../memory-segments.ts';
 import * as fixture from '../wire/fixtures.ts';
 import { genesisWith } from '../wire/fixtures.ts';
 
@@ -104,10 +105,14 @@ export class FakeReplica implements ReplicaPort {
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   #writes: Promise<unknown> = Promise.resolve();
 
-  static async open(changes: Partial<Parameters> = {}): Promise<FakeReplica> {
+  /** With a volume, `sealAll` moves each block into a segment of its own. */
+  static async open(changes: Partial<Parameters> = {}, volume?: MemoryVolume): Promise<FakeReplica> {
     const options = { sha256, chainId, floor: null, retainBlocks: 'all', recentBytesMax: 1 << 20 } as const;
     const disk = new MemoryDisk();
-    const { log } = await openLogStore(disk.open(), options);
+    const { log } = await openLogStore(volume?.open() ?? disk.open(), {
+      ...options,
+      ...(volume && { segmentBytes: 1, onDamage: () => {} }),
+    });
     return new FakeReplica(log, disk, changes);
   }
 
@@ -207,6 +212,15 @@ export class FakeReplica implements ReplicaPort {
     this.#writes = this.#writes.then(turn).then(() => this.log.write(decided.flatMap(recordsOf)));
     for (const events of this.#subscribers) events.onDecided?.(decided as Proven[]);
     return this.#writes.then(() => undefined);
+  }
+
+  /** Writes a checkpoint at the head, and seals the blocks below it. */
+  async sealAll(): Promise<void> {
+    const { block } = this.blocks.at(-1)!;
+    const content = encodeCheckpointContent(fixture.positionOf(block));
+    const certificate = encodeCheckpointCertificate(fixture.checkpoint(block));
+    await this.log.write([{ type: 'checkpoint', height: block.header.height, content, certificate }]);
+    await this.log.seal();
   }
 
   /** As if a checkpoint had been taken from peers: nothing at or below this height is here. */
@@ -408,6 +422,8 @@ interface WorldOptions {
   readonly http?: Partial<HttpLimits>;
   readonly listen?: Partial<HttpListen>;
   readonly parameters?: Partial<Parameters>;
+  /** Gives the log a folder for segments. */
+  readonly volume?: MemoryVolume;
 }
 
 const httpSigner: ClientSigner = {
@@ -417,7 +433,7 @@ const httpSigner: ClientSigner = {
 };
 
 export async function world(test: { teardown(done: () => unknown): void }, options: WorldOptions = {}): Promise<World> {
-  const replica = await FakeReplica.open(options.parameters);
+  const replica = await FakeReplica.open(options.parameters, options.volume);
   const metrics = new Metrics();
   metrics.attachReplica(replica, 'node-1');
   const self = replicas[1]!;
