@@ -131,6 +131,7 @@ export class DiskWatch {
   #polling: Promise<void>;
   #pruning: Promise<void> | null = null;
   #measuring: Promise<void> | null = null;
+  #summing: Promise<void> | null = null;
   /** The payloads that were decided since the last measurement began. */
   #unmeasuredBytes = 0;
   /** The log's head at the last check. */
@@ -237,6 +238,14 @@ export class DiskWatch {
     this.outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES_MIN ? Math.ceil(days) : null;
 
     meter.gauge('synod_disk_days_to_full', days);
-    meter.gauge('synod_log_bytes', await log.sizeBytes());
+
+    // [SEG-9] The first sum reads the size of every segment, and a start waits for this check.
+    this.#summing ??= log
+      .sizeBytes()
+      .then((bytes) => meter.gauge('synod_log_bytes', bytes))
+      .catch(() => undefined) // as in #pollAndReschedule
+      .finally(() => {
+        this.#summing = null;
+      });
   }
 }

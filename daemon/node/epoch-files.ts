@@ -17,7 +17,7 @@ import { native } from '../../crypto/native.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHeight, type Epoch, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { nextStoredHeight } from '../../protocol/chain/gaps.ts';
+import { lowestContiguousHeight, nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -79,14 +79,19 @@ export async function addEpochsFromLog(chain: EpochChain, log: LogStore, own: Ep
     if (chain.last.epoch === epoch) break;
   }
 
-  await assertLogMatchesEpochs(log, chain);
+  await assertLogMatchesEpochs(log, chain, own);
   if (chain.rulesOutEpoch(own)) throw historyForkError(own.epoch - 1, own.start.height);
 }
 
 /** [EPO-30] Throws if the log and a known epoch proof disagree about the last block of an epoch. */
-async function assertLogMatchesEpochs(log: LogStore, { documents }: EpochChain): Promise<void> {
-  for (const { epoch, start } of documents) {
+async function assertLogMatchesEpochs(log: LogStore, chain: EpochChain, own: EpochDocument): Promise<void> {
+  const isOwnProved = chain.last.epoch >= own.epoch && !chain.rulesOutEpoch(own);
+  for (const { epoch, start } of chain.documents) {
     const { height, hash } = start;
+    // [SEG-9] The log's own epoch names an end, whose hash covers all earlier blocks. Only a gap breaks that chain.
+    const isImplied = isOwnProved && epoch <= own.epoch && height >= lowestContiguousHeight(log);
+    if (isImplied) continue;
+
     if (height < Math.max(1, log.lowest) || height > log.head) continue;
     const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 0, headersOnly: true });
     const header = blocks[0]?.bytes.header;
