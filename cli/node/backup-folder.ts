@@ -24,7 +24,7 @@ import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { listFolderContent } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
-import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
+import { fileNameOf, overlaps, parseFileNames } from '../../storage/segments/names.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError } from '../shared/errors.ts';
 import { loadNodeConfigAsOwner } from '../shared/network.ts';
@@ -180,7 +180,10 @@ export function listLostBlocksOfBackup(data: string, changes: LogChanges, salvag
   const hasDamagedEngine = log.head < to || findings.some(({ fields }) => fields.kind !== 'segment');
   if (changes.isEngineChanged) reportChange(join(data, 'log'), hasDamagedEngine);
   for (const file of changes.segments)
-    reportChange(segmentPath(join(data, 'log'), file), isSegmentDamaged(file, findings));
+    reportChange(
+      segmentPath(join(data, 'log'), file),
+      isSegmentDamaged(file, findings) || overlaps(salvaged.lost, file),
+    );
 
   const cutOff = log.head < to ? [{ from: log.head + 1, to }] : [];
   return [...salvaged.lost, ...cutOff].reduce(withGap, listed);
