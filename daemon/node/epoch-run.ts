@@ -10,7 +10,7 @@ import { randomBytes } from 'node:crypto';
 import { native } from '../../crypto/native.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
-import { decodeStoredCertificate, guardRecoveryOf } from '../../keys/guard/recovery.ts';
+import { guardRecoveryOf } from '../../keys/guard/recovery.ts';
 import type { GuardState } from '../../keys/guard/rules.ts';
 import { isFrozen } from '../../keys/guard/sign-state.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -72,6 +72,8 @@ export interface EpochRunStart {
   /** The core that has ended the previous epoch in this process. */
   readonly before?: Core;
   readonly self: ReplicaId;
+  /** The certificate of the log's head, at a start. Without a certificate, no client believes the head. */
+  readonly headCertificate?: Certificate | null;
 }
 
 export interface EpochRun {
@@ -87,7 +89,7 @@ export interface EpochRun {
  */
 export function beginEpochRun(
   parts: LastingParts,
-  { own, from, guard, marks: state, self, before }: EpochRunStart,
+  { own, from, guard, marks: state, self, before, headCertificate }: EpochRunStart,
 ): EpochRun {
   const { config, genesis, log, clock, disk, metrics, evidence, recorder, logger, testHooks } = parts;
   const { epoch } = own;
@@ -132,7 +134,8 @@ export function beginEpochRun(
     blockSigner: isByzantine(own.protocol)
       ? undefined
       : { self, epoch, sign: (membership) => guard.signDecided(membership) },
-    head: initialHeadOf(from, genesis),
+    // The epoch proof shows the end of an earlier epoch.
+    head: { ...initialHeadOf(from, genesis), certificate: headCertificate?.epoch === epoch ? headCertificate : null },
   });
 
   return { own, self, core, replica };
@@ -162,19 +165,17 @@ export function createRecorder(context: NodeContext, own: EpochDocument, self: R
 function initialHeadOf(
   { log: recovered, inherited }: EpochRunStart['from'],
   genesis: Genesis,
-): { height: Height; hash: Hash; certificate: Certificate | null } {
+): { height: Height; hash: Hash } {
   const { head } = inherited?.chainState ?? new ChainState({ crypto: native, genesis });
-  const here = { height: head.header.height, hash: asHash(head.hash), certificate: null };
+  const here = { height: head.header.height, hash: asHash(head.hash) };
   if (recovered === null) return here;
 
-  const certified = recovered.decided.findLast((block) => block.certificate !== null)?.certificate ?? null;
-  const certificate = certified === null ? null : decodeStoredCertificate(certified);
   const last = recovered.decided.at(-1);
-  if (last !== undefined) return { height: last.height, hash: last.hash, certificate };
+  if (last !== undefined) return { height: last.height, hash: last.hash };
 
   if (recovered.checkpoint !== null) {
     const { height, header } = recovered.checkpoint;
-    return { height, hash: blockHash(native.sha256, header), certificate };
+    return { height, hash: blockHash(native.sha256, header) };
   }
   return here;
 }

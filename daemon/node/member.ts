@@ -75,7 +75,7 @@ import {
   signStatePathOf,
 } from './node-keys.ts';
 import { startBackfill } from './observer.ts';
-import { openNodeLog } from './own-log.ts';
+import { openNodeLog, readHeadCertificate } from './own-log.ts';
 import { stopIfEpochRecovered } from './recovered-epoch.ts';
 import { openServices, type Services } from './services.ts';
 import { watchLeadershipTransferRequests } from './transfer-leadership.ts';
@@ -217,10 +217,11 @@ export class MemberNode {
     const recorder = createRecorder(context, own, membership.self);
     const disk = resources.closeOnExit(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
     const lastWrite = resources.closeOnExit(new LastWriteFile(config.dataDir));
+    const headCertificate = await readHeadCertificate(log);
 
     return new MemberNode(
       { ...context, guards, lastWrite, epochs, log, clock: new Clock(), disk, evidence, recorder },
-      { own, from: { log: recovered }, guard, marks: guard.state, self: membership.self },
+      { own, from: { log: recovered }, guard, marks: guard.state, self: membership.self, headCertificate },
     );
   }
 

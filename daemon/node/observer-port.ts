@@ -16,14 +16,13 @@ import type { Decided } from '../../protocol/core.ts';
 import type { Proven } from '../../protocol/engine/crash-proof.ts';
 import { activeGrantAt, type Grants } from '../../protocol/engine/grants.ts';
 import type { Observer } from '../../protocol/engine/observer.ts';
-import { assertDecoded } from '../../protocol/engine/recover.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad } from '../../protocol/explanation.ts';
-import { decodeCertificate } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { Relay } from '../gateway/relay.ts';
 import type { MemberReachability, Meter, OwnBundle, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import { nextBlockTime, QuorumClock } from '../shared/quorum-clock.ts';
+import { readHeadCertificate } from './own-log.ts';
 
 export interface ObserverPortParts {
   readonly observer: Observer;
@@ -54,10 +53,7 @@ export class ObserverPort implements ReplicaPort {
    * A follower leaves a silent source only if another node shows a certificate for the next block.
    */
   static async open(parts: ObserverPortParts): Promise<ObserverPort> {
-    const { height } = parts.observer;
-    const { blocks } = await parts.log.readDecidedRange({ from: height, to: height, bytesMax: 1, headersOnly: true });
-    const stored = blocks[0]?.certificate;
-    return new ObserverPort(parts, stored ? assertDecoded(decodeCertificate(stored)) : null);
+    return new ObserverPort(parts, await readHeadCertificate(parts.log));
   }
 
   private constructor(parts: ObserverPortParts, certificate: Certificate | null) {

@@ -6,13 +6,15 @@
 // the recovery leaves out, the node refuses to start.
 
 import { native } from '../../crypto/native.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import { assertDecoded } from '../../protocol/engine/recover.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
-import { isRefusal } from '../../protocol/wire/codec.ts';
+import { decodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import { checkAndHardLinkFiles, listDamagedCopies } from '../../storage/damage/preserve-files.ts';
 import { isVolumeFull, StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
@@ -55,6 +57,13 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
   if (!isUnderRepair && (await own.log.findSegmentsAboveHead()) > 0)
     throw new StorageError('storage-damaged', { kind: 'engine', why: 'it is missing, or older than the segments' });
   return own;
+}
+
+/** [LOG-22] Returns the certificate of the log's last block. Null if the log has only a checkpoint at its head. */
+export async function readHeadCertificate(log: LogStore): Promise<Certificate | null> {
+  const { blocks } = await log.readDecidedRange({ from: log.head, to: log.head, bytesMax: 1, headersOnly: true });
+  const stored = blocks[0]?.certificate;
+  return stored ? assertDecoded(decodeCertificate(stored)) : null;
 }
 
 /**
