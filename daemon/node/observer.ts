@@ -64,7 +64,7 @@ import { type NodeContext, openNodeContext } from './node-context.ts';
 import { chooseReadingKey, membershipStatusIn, type OwnKey, probeGuard, withSignStates } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { ObserverWriter } from './observer-writer.ts';
-import { openNodeLog } from './own-log.ts';
+import { assertSegmentsInChain, openNodeLog } from './own-log.ts';
 import { stopIfEpochRecovered } from './recovered-epoch.ts';
 import { readRecoveryState, verifyRecoveryState } from './recovery-state.ts';
 import { openServices } from './services.ts';
@@ -582,7 +582,9 @@ async function tryInstallCheckpoint(following: ObserverContext, answerMs?: numbe
 
 /** Makes a checkpoint the log's head. */
 async function installState(following: ObserverContext, state: FetchedState | OwnState): Promise<void> {
-  const { observer, port, writeRecords, saveEpochs, config, logger } = following;
+  const { observer, port, writeRecords, saveEpochs, config, epochs, logger } = following;
+  await assertSegmentsInChain(port.log, epochs);
+
   // Store the earlier epoch proofs first, because this log will not have their blocks.
   await saveEpochs();
   await writeRecords(observer.install(state));

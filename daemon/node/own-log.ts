@@ -7,12 +7,15 @@
 
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { assertDecoded } from '../../protocol/engine/recover.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
+import type { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { decodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import { checkAndHardLinkFiles, listDamagedCopies } from '../../storage/damage/preserve-files.ts';
@@ -51,12 +54,34 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
   const kv = resources.closeOnExit(await openStoreAndMakeRoom(config, logger));
   const own = await openOwnLog(kv, { config, genesis, logger, floor, lastWrite, onDamage: healer.onDamage });
   resources.closeOnExit(own.log);
+  if ((await own.log.findSegmentsAboveHead()) === 0) return own;
+
+  const epochs = await readEpochs(config.epochsFile, genesis, logger);
+  if (epochs !== null) await assertSegmentsInChain(own.log, epochs);
 
   // [DMG-11] Without a repair, the node would fetch the segments' blocks again, or never learn that it has them.
   const isUnderRepair = listDamagedCopies(config.logDir).length > 0;
-  if (!isUnderRepair && (await own.log.findSegmentsAboveHead()) > 0)
-    throw new StorageError('storage-damaged', { kind: 'engine', why: 'it is missing, or older than the segments' });
-  return own;
+  if (isUnderRepair) return own;
+  throw new StorageError('storage-damaged', { kind: 'engine', why: 'it is missing, or older than the segments' });
+}
+
+/**
+ * [DMG-11] Throws if the end of an epoch rules out the segments above the log's head. Call this before a checkpoint
+ * passes those segments, because the log then takes them over by their names alone.
+ * @throws HistoryError history-fork
+ */
+export async function assertSegmentsInChain(log: LogStore, epochs: EpochChain): Promise<void> {
+  const last = await log.readFromSegment(asHeight(await log.findSegmentsAboveHead()));
+  const header = last && decodeHeader(last.bytes.header);
+  if (last && header) assertBlockInChain({ ...header, hash: last.hash }, epochs);
+}
+
+/** [REC-24] [EPO-30] @throws HistoryError history-fork if the known end of the block's epoch rules the block out */
+function assertBlockInChain(block: Parameters<EpochChain['rulesOutBlock']>[0], epochs: EpochChain): void {
+  if (!epochs.rulesOutBlock(block)) return;
+  const { epoch, height } = block;
+  const isRecovered = epochs.endBlockOf(epoch)?.recovery !== undefined;
+  throw isRecovered ? blocksLeftOutError(epoch, height) : historyForkError(epoch, height);
 }
 
 /** [LOG-22] Returns the certificate of the log's last block. Null if the log has only a checkpoint at its head. */
@@ -126,10 +151,7 @@ async function applyAcceptedRecovery(
   const observer = new Observer({ crypto: native, genesis }, recovered);
   const { height, hash } = observer;
   const { epoch } = document;
-  if (epochs.rulesOutBlock({ epoch, height, hash })) {
-    const isRecovered = epochs.endBlockOf(epoch)?.recovery !== undefined;
-    throw isRecovered ? blocksLeftOutError(epoch, height) : historyForkError(epoch, height);
-  }
+  assertBlockInChain({ epoch, height, hash }, epochs);
 
   // A later epoch is known, so this one has an end and a proof.
   const blocks = acceptedBlocksUpTo(epochs.endBlockOf(epoch)!, own);
