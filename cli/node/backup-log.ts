@@ -27,6 +27,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { logFilesIn } from '../../storage/damage/preserve-files.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
+import { parseFileNames } from '../../storage/segments/names.ts';
 import { isOwnName } from './backup-files.ts';
 
 const TRIES_MAX = 200;
@@ -45,6 +46,8 @@ export interface PinnedLog {
   readonly bytes: number;
   /** The names in the folder of segments. They include every file to which the cut refers. */
   readonly segmentNames: readonly string[];
+  /** The segments ended at this height before the cut, so the head of a sound log is above it. */
+  readonly sealedBefore: number;
   /** Copies all but the segments. */
   copyTo(directory: string): Promise<void>;
   close(): void;
@@ -60,6 +63,7 @@ export async function pinLog(directory: string): Promise<PinnedLog> {
       return {
         bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
         segmentNames: [...new Set([...namesBefore, ...(await segments.list())])],
+        sealedBefore: parseFileNames(namesBefore).at(-1)?.to ?? 0,
         copyTo: (to) => copyPinnedFiles(files, to),
         close: () => closeAll(files),
       };

@@ -1,8 +1,8 @@
 // [DMG-14] Decides which numbered backups `synod backup --keep n` deletes.
 //
-// The newest n backups stay. But if the newest backup has a gap, an older one may hold the only copy of those blocks.
-// So for each block in a gap, the newest backup that has the block stays too. That backup goes when the node has the
-// block again, or has pruned it.
+// The newest n backups stay. But if the newest backup has a gap, or ends below an older one, the older one may hold the
+// only copy of those blocks. So for each such block, the newest backup that has the block stays too. That backup goes
+// when the node has the block again, or has pruned it.
 //
 // Example: with `--keep 2`, block 9,000 is lost between the backups 4 and 5. After backup 7, the folder has the
 // backups 4, 6 and 7.
@@ -17,7 +17,8 @@ import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
 import type { NodeFiles } from '../shared/node-files.ts';
 import { type BackedUpLog, findNewestBackup, listNumberedBackups, readManifest } from './backup-folder.ts';
 
-const missingBlocksOf = ({ gaps, lost = [] }: BackedUpLog): readonly Gap[] => lost.reduce(withGap, gaps);
+const missingBlocksOf = ({ gaps, lost = [], to }: BackedUpLog): readonly Gap[] =>
+  [...lost, { from: to + 1, to: Number.POSITIVE_INFINITY }].reduce(withGap, gaps);
 
 /** Returns those of the `wanted` blocks that the backup has. An older manifest does not name its lowest block. */
 function storedBlocksOf(log: BackedUpLog, wanted: readonly Gap[]): readonly Gap[] {
@@ -25,7 +26,7 @@ function storedBlocksOf(log: BackedUpLog, wanted: readonly Gap[]): readonly Gap[
   return missingBlocksOf(log).reduce(gapsWithout, intersect(wanted, { from: lowest, to: log.to }));
 }
 
-/** Deletes this member's old backups in the folder. Returns the backups that stay only for a gap's blocks. */
+/** Deletes this member's old backups in the folder. Returns the backups that stay only for missing blocks. */
 export function deleteOldBackups(out: string, keep: number, { config, genesis }: NodeFiles): string[] {
   const all = listNumberedBackups(out);
   const own = all

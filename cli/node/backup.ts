@@ -50,7 +50,7 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import { withGap } from '../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
-import { describeStorageDamage, errorMessageOf, isDamage, type StorageError } from '../../storage/errors.ts';
+import { describeStorageDamage, errorMessageOf, isDamage, StorageError } from '../../storage/errors.ts';
 import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
 import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
@@ -346,19 +346,24 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
 
     const requireRoom = (bytes: number) => requireFreeSpace(config, folder, bytes);
     const names = pinned.segmentNames;
-    return { offer, segments: await copySegments({ nodeLogDir: config.logDir, logDir, names, previous, requireRoom }) };
+    const segments = await copySegments({ nodeLogDir: config.logDir, logDir, names, previous, requireRoom });
+    return { offer, segments, sealedBefore: pinned.sealedBefore };
   };
 
   // An auxiliary runs no application (CHP-10).
   const isAuxiliary = isAuxiliaryIn(loadNodeEpochs(files).last, config.member);
   const host = isAuxiliary ? null : createAppHost(config);
-  const { offer, segments } = await (host === null
+  const { offer, segments, sealedBefore } = await (host === null
     ? copySnapshotAndLog('empty')
     : withAppSnapshot(files, host, copySnapshotAndLog));
 
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
   const copy = { genesis, epochs, logDir, segments: segments.copied };
   const { log, sealed, findings } = await withSalvagedLog(copy, async ({ log, recovered, lost, findings }) => {
+    // [DMG-11] The copy would lose the segments above its head.
+    if (log.head < sealedBefore && (await log.findSegmentsAboveHead()) > 0)
+      throw new StorageError('storage-damaged', { kind: 'engine', why: 'it lacks its state until the repair ends' });
+
     const isEpochUnproved = epochs.last.epoch < epochOfLog(native.sha256, genesis, recovered).epoch;
     if (isEpochUnproved) copyProofFiles(config, folder, ['epochs']);
 

@@ -9,6 +9,7 @@ import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import { setField } from '../../lab/bench/harness/cluster.ts';
 import { type ForgePlan, forgeBlocks } from '../../lab/bench/harness/forge.ts';
+import { logFilesIn } from '../../storage/damage/preserve-files.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { filesIn, harms } from '../support/chaos/damage-net.ts';
@@ -117,6 +118,26 @@ t.test('[DMG-14] rotation keeps the newest backup that has a lost block, until t
   rmSync(segmentPath(1));
   writeFileSync(segmentPath(2, 'pruned'), '');
   t.same([await rotate(), lostInBackup()], [[6], []], 'a pruned block is not lost');
+});
+
+t.test('[DMG-11] [DMG-14] a log that lacks its state or its newest blocks replaces no backup', async (t) => {
+  const { cwd, at, run } = await createArchive(t);
+  await run(BACK_UP);
+  for (const name of logFilesIn(at(NODE, 'data/log'))) rmSync(at(NODE, 'data/log', name));
+
+  const node = new Program(['start', NODE], { cwd });
+  await node.printed('has lost its state');
+  await node.end('SIGTERM');
+  t.match(await run(BACK_UP), { code: 1, stderr: /lacks its state.*\[storage-damaged\]/ });
+  t.same(readdirSync(at('backups')), ['backup-000001']);
+
+  step(t, 'the node begins again with an empty log');
+  rmSync(at(NODE, 'data/log'), { recursive: true });
+  await forgeBlocks(at('net'), { blocks: 10, transactionBytes: 100 });
+  t.match(await run(BACK_UP), { code: 0, stderr: /backup-000001 is kept/ });
+  await forgeBlocks(at('net'), { blocks: BLOCKS - 10, transactionBytes: 100 });
+  await run(BACK_UP);
+  t.same(readdirSync(at('backups')), ['backup-000003']);
 });
 
 t.test('[DMG-13] damage to a backup costs its blocks, but a damaged key or manifest is refused', async (t) => {
