@@ -126,6 +126,10 @@ export async function verifyBackupFiles(data: string, { withKeys }: { withKeys: 
   const unlisted = findUnlistedFile(manifest, own);
   if (unlisted !== undefined) throw unlistedFileError(join(data, unlisted));
 
+  // Some files say something by their names alone, such as the revocation of a token.
+  const missing = manifest.files?.find((path) => !path.startsWith('log/') && !existsSync(join(data, path)));
+  if (withKeys && missing !== undefined) throw backupDamagedError(join(data, missing));
+
   let isEngineChanged = false;
   for (const path of Object.keys(manifest.sha256)) {
     if ((path.startsWith('../') && !withKeys) || (await hasListedHash(data, manifest, path))) continue;

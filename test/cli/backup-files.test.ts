@@ -8,6 +8,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
@@ -115,6 +116,17 @@ t.test('[REC-40] a link, and an own name outside the manifest, are refused', asy
   symlinkSync(at('net/genesis.json'), at(backup, 'data/log/.DS_Store'));
   t.match(await run(`restore ${backup} --to nowhere --force`), { code: 2, stderr: /is a link.*not-a-backup/ });
   t.notOk(existsSync(at('nowhere')));
+});
+
+t.test('[DMG-13] a backup that has lost a revocation is refused', async (t) => {
+  const tokens = new TokenStore(at('net/node-1/data'));
+  await tokens.create('stolen', ['submit']);
+  await tokens.revoke('stolen');
+  await run('backup net/node-1 --out revoked');
+
+  // The file is empty, and some transports drop such files.
+  rmSync(at('revoked', filesIn(at('revoked')).find((path) => path.includes('revoked.'))!));
+  t.match(await run('restore revoked --to nowhere --new-key'), { code: 2, stderr: /revoked\.\w+ is missing/ });
 });
 
 t.test('[AUTH-15] [AUTH-16] the commands bring a token back with its client key', async (t) => {
