@@ -14,8 +14,8 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
+import { answerOfObservingMember, type MemberAnswer } from '../inspect/reports/overview.ts';
 import { decodeReport, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
-import { WITHOUT_PROMISES } from '../inspect/why/damage.ts';
 import type { NodeConnection } from '../remote/node-connection.ts';
 import type { RemoteNodes } from '../remote/remote-nodes.ts';
 
@@ -41,6 +41,7 @@ export interface PollRequest {
 export class ReportPoller {
   /** The reason why there is no report. */
   problem = 'silent';
+  repairProgress: MemberAnswer['repairProgress'];
   /** False until the first answer or failure. */
   isSettled = false;
   /** The least by which this host's clock is ahead of the member's; negative: behind. Null if unknown. */
@@ -155,7 +156,10 @@ export class ReportPoller {
     this.#reportBytes = message.report.length;
     const report = decodeReport(message.report);
     if (report === null) return 'report-malformed';
-    if (report.damage?.some(({ part, isHealed }) => part === 'promises' && !isHealed)) return WITHOUT_PROMISES;
+
+    const observing = answerOfObservingMember(report);
+    this.repairProgress = observing?.repairProgress;
+    if (observing !== null && this.#memberKey !== undefined) return observing.problem;
     // A new member briefly remains an observer, which has no peers.
     if (report.explanation.peers.length === 0 && this.#memberKey !== undefined) return 'still-observer';
 

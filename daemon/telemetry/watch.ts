@@ -12,7 +12,12 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import type { Member } from '../../protocol/base/types.ts';
 import type { NetworkOverview } from '../inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../inspect/reports/health-checker.ts';
-import { type MemberAnswer, OverviewBuilder, type OverviewParts } from '../inspect/reports/overview.ts';
+import {
+  answerOfObservingMember,
+  type MemberAnswer,
+  OverviewBuilder,
+  type OverviewParts,
+} from '../inspect/reports/overview.ts';
 import type { SelfReport } from '../inspect/reports/self-report.ts';
 import { RemoteNodes } from '../remote/remote-nodes.ts';
 import { POLL_MS, ReportPoller } from './poller.ts';
@@ -63,7 +68,9 @@ export class NetworkWatch {
 
     const answers = new Map<string, MemberAnswer>([...this.pollers].filter(([, { isSettled }]) => isSettled));
     const report = own?.();
-    if (localNode && report && (isObserver || report.explanation.peers.length > 0))
+    const observing = report && !isObserver ? answerOfObservingMember(report) : null;
+    if (localNode && observing) answers.set(localNode, observing);
+    else if (localNode && report && (isObserver || report.explanation.peers.length > 0))
       answers.set(localNode, { report, problem: '' });
     // An observer that has not answered yet must not look healthy.
     else if (isObserver && this.pollers.has(localNode)) answers.set(localNode, this.pollers.get(localNode)!);

@@ -39,7 +39,7 @@ import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../../protocol/verify/verify.ts';
 import { classifyConnectionError } from '../why/connection-failures.ts';
-import { describeDamage, remedyFor, WITHOUT_PROMISES } from '../why/damage.ts';
+import { type DamagePart, describeDamage, REPAIRING_LOG, remedyFor, WITHOUT_PROMISES } from '../why/damage.ts';
 import { isFault } from '../why/diagnosis.ts';
 import { assessHealth, healthStatusOf } from '../why/health.ts';
 import type { DescribedCause, HealthAssessment } from '../why/health-types.ts';
@@ -59,6 +59,8 @@ export interface MemberAnswer {
   readonly report: SelfReport | null;
   readonly ageMs?: number;
   readonly problem: string;
+  /** Counts only if the problem is REPAIRING_LOG. */
+  readonly repairProgress?: { readonly height: number; readonly goal: number } | undefined;
 }
 
 /** By the name of a member, or of the health checker's own observer. A node that has not been asked is absent. */
@@ -214,12 +216,10 @@ export class OverviewBuilder {
       !isFault(cause) && (cause.code === 'uplink-full' || /served|idle/.test(assessment.code));
     const ranksFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !assessment.isOutage);
     const causes = [
-      ...findings.filter(ranksFirst).map(findingToCause),
-      ...[...answers].flatMap(([name, { problem }]) =>
-        problem === WITHOUT_PROMISES ? findingToCause(observingMemberFinding(name)) : [],
-      ),
+      ...findings.filter(ranksFirst).map((each) => findingToCause(each)),
+      ...[...answers].flatMap(([name, answer]) => observingMemberCause(name, answer) ?? []),
       ...reported.filter((cause) => !ranksLast(cause)),
-      ...findings.filter((each) => !ranksFirst(each)).map(findingToCause),
+      ...findings.filter((each) => !ranksFirst(each)).map((each) => findingToCause(each)),
       ...unheard.flatMap(({ who }) => who).map((name) => findingToCause(missingReportFinding(name, answers))),
       ...reported.filter(ranksLast),
     ];
@@ -285,21 +285,39 @@ function missingReportFinding(name: string, answers: Answers): Finding {
   return { code: 'report-missing', who: [name], words };
 }
 
-function observingMemberFinding(name: string): Finding {
-  const words = describeDamage({ part: 'promises', what: 'the member only observes', isHealed: false }, name);
-  return { code: 'damaged', who: [name], words };
+/** [DMG-7] [DMG-11] Returns the answer that takes the place of a member's report, if damage makes it only observe. */
+export function answerOfObservingMember({ damage, explanation }: SelfReport): MemberAnswer | null {
+  const isDamaged = (part: DamagePart) => damage?.some((each) => each.part === part && !each.isHealed);
+  if (isDamaged('promises')) return { report: null, problem: WITHOUT_PROMISES };
+
+  // An observer has no peers.
+  const { peers, height, highestSeen: goal } = explanation;
+  if (!isDamaged('log') || peers.length > 0) return null;
+  return { report: null, problem: REPAIRING_LOG, repairProgress: { height, goal } };
 }
 
-function findingToCause(finding: Finding): DescribedCause {
+/** Returns the damage for which a member only observes, or null. */
+function observingMemberCause(name: string, { problem, repairProgress }: MemberAnswer): DescribedCause | null {
+  if (problem !== WITHOUT_PROMISES && problem !== REPAIRING_LOG) return null;
+
+  const part = problem === WITHOUT_PROMISES ? 'promises' : 'log';
+  const progress =
+    part === 'log' && repairProgress
+      ? `, and has reached block ${repairProgress.height} of ${repairProgress.goal}`
+      : '';
+  const words = describeDamage({ part, what: `the member only observes${progress}`, isHealed: false }, name);
+  return findingToCause({ code: 'damaged', who: [name], words }, `at ${name}, ${remedyFor(part)}`);
+}
+
+function findingToCause(finding: Finding, remedy = remedyOf(finding)): DescribedCause {
   const { who, code } = finding;
-  const action = { code: 'look', who, count: who.length, words: remedyOf(finding) } as const;
+  const action = { code: 'look', who, count: who.length, words: remedy } as const;
   return { ...finding, since: null, by: [], isClaim: code === 'accused', action };
 }
 
 function remedyOf({ code, who: [name] }: Finding): string {
   if (code === 'read-refused')
     return "run this in a member's folder as its user, with --passphrase-file if its node has never run; or give --key with a key that has a grant";
-  if (code === 'damaged') return `at ${name}, ${remedyFor('promises')}`;
   if (code === 'fork') return 'stop the clients, and find the faulty members with `synod audit forks`';
   if (code === 'accused') return `verify the evidence of ${name} with \`synod audit evidence\``;
   if (code === 'report-missing') return `check the address and the log of ${name}`;

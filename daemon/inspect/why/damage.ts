@@ -76,3 +76,5 @@ export const remedyFor = (part: DamagePart): string =>
 
 /** [DMG-7] The reason why the report of a member that only observes is of no further use. */
 export const WITHOUT_PROMISES = 'without-promises';
+/** [DMG-11] The same for a member that observes until its new log has a state, or enough blocks. */
+export const REPAIRING_LOG = 'repairing-log';

@@ -83,6 +83,10 @@ wide?.test('[DMG-11] if all peers are down, the node replays its blocks with ope
   const waiting = await eventually('node-0 answers', () => net.status('node-0'));
   t.match(waiting, { ready: false, height: 0, node: { observer: true } });
   t.equal((await net.get('node-0', '/v1/blocks/5')).status, 503, 'a block is not called missing');
+  const progress = /the log of node-0 is damaged \(the member only observes, and has reached block \d+ of 13\d\d\)/;
+  await eventually('`synod why` shows the progress', async () =>
+    progress.test((await net.synod('why', '--network', 'net')).stdout),
+  );
 
   await eventually('the log is healed', async () => (await net.damage('node-0'))?.every(({ isHealed }) => isHealed));
   t.match(outputOf(net), 'replaying the stored blocks');
