@@ -39,6 +39,8 @@ export interface CopyOptions extends Omit<RebuildContext, 'epochs'> {
   readonly floors: readonly LogPosition[];
   /** The temporary folder is made in this one. */
   readonly parent: string;
+  /** Is called before the copy is built, when the copies of killed processes are deleted. Throws if it would not fit. */
+  readonly requireRoom?: () => Promise<void>;
 }
 
 /** A closed log. */
@@ -63,6 +65,8 @@ export async function withLogCopy<Result>(
   let lock: { close(): Promise<void> } | undefined;
   try {
     lock = await lockWithoutEngine(engine, join(folder, 'lock'));
+    if (options.parent === directory) await deleteAbandonedCopies(directory, folder);
+    await options.requireRoom?.();
     await assertFilesIntact(directory);
 
     await mkdir(join(folder, 'files'));
@@ -77,6 +81,13 @@ export async function withLogCopy<Result>(
     await lock?.close();
     await rm(folder, { recursive: true, force: true });
   }
+}
+
+/** Deletes the copies that killed conversions have left in a log's directory. Call this only with the engine's lock. */
+export async function deleteAbandonedCopies(directory: string, ownFolder = ''): Promise<void> {
+  for (const name of await readdir(directory))
+    if (name.startsWith(COPY_PREFIX) && name !== basename(ownFolder))
+      await rm(join(directory, name), { recursive: true, force: true });
 }
 
 /** Takes the lock that the engine would take. A log without the file has never been opened in this place. */
@@ -157,10 +168,8 @@ async function restoreEverything(
  */
 export async function replaceLogWithCopy(directory: string, copy: LogCopy): Promise<string> {
   const old = (await findEngine(directory))!; // it was copied
-  for (const name of await readdir(directory)) {
-    const isOldCopy = name.startsWith(COPY_PREFIX) && !copy.directory.includes(name);
-    if (isOldCopy || isOfOtherEngine(directory, old, name)) await rm(join(directory, name), { recursive: true });
-  }
+  for (const name of await readdir(directory))
+    if (isOfOtherEngine(directory, old, name)) await rm(join(directory, name), { recursive: true });
 
   for (const name of [SEGMENTS_FOLDER, 'BACKEND', 'FORMAT']) await rm(join(copy.directory, name));
   await syncDirectory(copy.directory);

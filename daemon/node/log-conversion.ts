@@ -10,11 +10,12 @@
 
 import { rm } from 'node:fs/promises';
 import { native } from '../../crypto/native.ts';
+import { errnoOf } from '../../keys/errors.ts';
 import { encodeSignState } from '../../keys/guard/sign-state.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { replaceLogWithCopy, withLogCopy } from '../../storage/convert.ts';
 import type { Backend } from '../../storage/engine-location.ts';
-import { describeStorageDamage, isDamage, noSpaceError, StorageError } from '../../storage/errors.ts';
+import { describeStorageDamage, isDamage, isVolumeFull, noSpaceError, StorageError } from '../../storage/errors.ts';
 import { noPosition, requiredPositions } from '../../storage/journal.ts';
 import { findUnavailableEngine } from '../../storage/open.ts';
 import type { NodeConfig } from '../config.ts';
@@ -41,13 +42,16 @@ interface StartParts extends ConversionParts {
 export async function convertLog(parts: ConversionParts, signStates: readonly OpenSignState[], backend: Backend) {
   const { config, genesis } = parts;
   const { logDir, dataDir } = config;
-  const { needed, free } = await measureRoomForRepair(config);
-  if (free < needed) throw noSpaceError('converting the log', needed, free);
+  const requireRoom = async () => {
+    const { needed, free } = await measureRoomForRepair(config);
+    if (free < needed) throw noSpaceError('converting the log', needed, free);
+  };
 
   const [latest, ...others] = signStates.toSorted((a, b) => b.state.floor.sequence - a.state.floor.sequence);
   const floors = requiredPositions({ floor: latest?.state.floor ?? null, lastWrite: await readLastWrite(dataDir) });
 
-  await withLogCopy(logDir, { crypto: native, genesis, backend, floors, parent: logDir }, async (copy) => {
+  const options = { crypto: native, genesis, backend, floors, parent: logDir, requireRoom };
+  await withLogCopy(logDir, options, async (copy) => {
     const aside = await replaceLogWithCopy(logDir, copy);
 
     // The old files are sound, so the lagging floor alone leads a repair to their last write.
@@ -57,7 +61,9 @@ export async function convertLog(parts: ConversionParts, signStates: readonly Op
       await latest.file.write(encodeSignState({ ...latest.state, floor: copy.position }));
 
     await rm(aside, { recursive: true });
-  }).catch((error) => {
+  }).catch(async (error) => {
+    // On a full volume, even the lock fails.
+    if (errnoOf(error) === 'ENOSPC' || isVolumeFull(error)) await requireRoom();
     if (!isDamage(error)) throw error;
     throw new StorageError('storage-conversion-failed', { reason: describeStorageDamage(error) }, error);
   });

@@ -18,6 +18,7 @@ import { knowsRules } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { decodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
+import { deleteAbandonedCopies } from '../../storage/convert.ts';
 import { checkAndHardLinkFiles, listDamagedCopies } from '../../storage/damage/preserve-files.ts';
 import { isVolumeFull, StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
@@ -103,6 +104,8 @@ async function openStoreAndMakeRoom(config: NodeConfig, logger: Logger): Promise
 
   try {
     const kv = await openStore(config.logDir, { onFallback: (warning) => logger.warn({}, warning) });
+    // If this fails, the next start tries again.
+    await deleteAbandonedCopies(config.logDir).catch(() => undefined);
     // If this fails, the open log tries again.
     await pruneIfDiskShort().catch(() => false);
     return kv;

@@ -5,6 +5,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statS
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { loadNodeFiles, withNodeLog, withSignStateLocks } from '../../../cli/shared/node-files.ts';
+import { convertLog } from '../../../daemon/node/log-conversion.ts';
 import { forgeBlocks } from '../../../lab/bench/harness/forge.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { isWriteAhead } from '../../../storage/damage/engine-files.ts';
@@ -149,6 +150,25 @@ t.test('a start finishes a conversion that was interrupted during the switch', n
     net.start('node-0');
     await assertVotes(t, net);
   }
+});
+
+t.test('the copy of a killed conversion goes at the next try, and at the next start', needsRocks, async (t) => {
+  const net = new DamageNet(t);
+  await net.init();
+  await forgeBlocks(net.path('.'), { blocks: 10, transactionBytes: 100 });
+  const abandonCopy = () => mkdirSync(logOf(net, '.synod-copy-killed/log'), { recursive: true });
+  const listCopies = () => readdirSync(logOf(net)).filter((name) => name.startsWith('.synod-copy-'));
+
+  abandonCopy();
+  const files = await loadNodeFiles(net.path('node-0'));
+  const withoutRoom = { ...files, config: { ...files.config, diskReserveMiB: 2 ** 40 } };
+  await t.rejects(convertLog(withoutRoom, [], 'classic-level'), { code: 'storage-no-room' });
+  t.same(listCopies(), [], 'before the room is measured');
+
+  abandonCopy();
+  net.start('node-0');
+  await eventually('node-0 answers', () => net.status('node-0'));
+  t.same(listCopies(), []);
 });
 
 t.test('nothing is converted while a process uses the log', needsRocks, async (t) => {
