@@ -295,6 +295,10 @@ class Log implements LogStore {
     return (this.#catalog?.damaged.size ?? 0) > 0;
   }
 
+  get damagedSegments(): readonly HeightRange[] {
+    return [...(this.#catalog?.damaged ?? [])];
+  }
+
   get sealed(): readonly HeightRange[] {
     return this.#readView.sealed;
   }
@@ -492,10 +496,10 @@ class Log implements LogStore {
     await this.#sealer?.runAll();
   }
 
-  async adoptSegments(lowest: number): Promise<void> {
+  async adoptSegments(lowest: number, excluded: readonly Gap[] = []): Promise<void> {
     this.#assertUsable();
     // Adoption changes no file, so a log that keeps its segments may do it too.
-    await (this.#sealer ?? (this.#catalog && this.#createSealer(this.#catalog)))?.adoptFiles(lowest);
+    await (this.#sealer ?? (this.#catalog && this.#createSealer(this.#catalog)))?.adoptFiles(lowest, excluded);
   }
 
   async findSegmentsAboveHead(): Promise<number> {

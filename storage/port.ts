@@ -125,8 +125,13 @@ export interface LogStore {
   seal(): Promise<void>;
   /** The reason why the last attempt to write a segment has failed, or null. The log works on, and tries again. */
   readonly sealingProblem: StorageError | null;
-  /** [SEG-5] Takes the blocks of its gaps, from `lowest` on, from the files that an earlier engine has sealed. */
-  adoptSegments(lowest: number): Promise<void>;
+  /** The files that are known to be damaged, and wait to be written again. */
+  readonly damagedSegments: readonly HeightRange[];
+  /**
+   * [SEG-5] Takes the blocks of its gaps, from `lowest` on, from the files that an earlier engine has sealed.
+   * The `excluded` heights stay gaps.
+   */
+  adoptSegments(lowest: number, excluded?: readonly Gap[]): Promise<void>;
   /** The heights whose blocks are in segment files. */
   readonly sealed: readonly HeightRange[];
   /** Returns a block of a segment file, although the log may not have decided it yet. Undefined if it is damaged. */

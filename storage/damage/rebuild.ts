@@ -28,6 +28,7 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { horizonAbove } from '../../protocol/base/bounds.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import { type Gap, withGap } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, LogRecord } from '../../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
@@ -102,7 +103,14 @@ export async function restoreDecided(log: LogStore, salvage: Salvage, context: R
 /** Closes the log's gaps, as far as the segments and the salvage have their blocks. */
 export async function restoreOldBlocks(log: LogStore, salvage: Salvage): Promise<void> {
   const { lowest, head } = await salvage.readExtent();
-  await log.adoptSegments(lowest);
+
+  // [SEG-5] Until a damaged file is written again, the old engine may have the only sound copy of a healed block.
+  let healed: readonly Gap[] = [];
+  for (const { from, to } of log.damagedSegments)
+    for (const { number } of await salvage.readRecords(keys.decided(from), keys.decided(to + 1)))
+      if (await salvage.readDecided(number)) healed = withGap(healed, { from: number, to: number });
+
+  await log.adoptSegments(lowest, healed);
   for (const { from, to } of log.gaps) await fillGap(log, salvage, Math.max(from, lowest), Math.min(to, head));
 }
 

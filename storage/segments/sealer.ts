@@ -196,12 +196,12 @@ export class Sealer {
   }
 
   /** [SEG-5] Records the heights of the log's gaps as sealed, as far as files cover them. Reads no file. */
-  adoptFiles(lowest: number): Promise<void> {
+  adoptFiles(lowest: number, excluded: readonly HeightRange[]): Promise<void> {
     const { catalog, state, commit } = this.#host;
     const findCovered = () =>
-      gapsWithout(state.bounds.gaps, { from: 0, to: lowest - 1 }).flatMap((gap) =>
-        catalog.findUncovered(gap).reduce(gapsWithout, [gap]),
-      );
+      [{ from: 0, to: lowest - 1 }, ...excluded]
+        .reduce(gapsWithout, state.bounds.gaps)
+        .flatMap((gap) => catalog.findUncovered(gap).reduce(gapsWithout, [gap]));
 
     return this.runExclusively(async () => {
       if (findCovered().length === 0) return;

@@ -4,12 +4,13 @@
 import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { loadNodeFiles, withNodeLog, withSignStateLocks } from '../../../cli/shared/node-files.ts';
+import { loadNodeFiles, withCheckedLog, withNodeLog, withSignStateLocks } from '../../../cli/shared/node-files.ts';
 import { convertLog } from '../../../daemon/node/log-conversion.ts';
-import { forgeBlocks } from '../../../lab/bench/harness/forge.ts';
-import { asHeight } from '../../../protocol/base/types.ts';
+import { type ForgePlan, forgeBlocks } from '../../../lab/bench/harness/forge.ts';
+import { asHash, asHeight } from '../../../protocol/base/types.ts';
 import { isWriteAhead } from '../../../storage/damage/engine-files.ts';
 import { setLogAside } from '../../../storage/damage/preserve-files.ts';
+import type { LogStore } from '../../../storage/log-store.ts';
 import { lockEngine, openStore } from '../../../storage/open.ts';
 import { needsRocks } from '../../support/backends.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
@@ -112,6 +113,37 @@ t.test('the segments stay, and a command reads the log without RocksDB', needsRo
     t.ok(await log.readInclusionProof(asHeight(3), asHeight(299)), 'old blocks can be proved'),
   );
 });
+
+t.test(
+  '[SEG-5] a healed block survives, although its damaged segment is not written again yet',
+  needsRocks,
+  async (t) => {
+    const net = new DamageNet(t);
+    await net.init();
+    const bodies: Uint8Array[] = [];
+    const onBlock: ForgePlan['onBlock'] = (_, { transactions }) => void bodies.push(transactions[0]!);
+    await forgeBlocks(net.path('.'), { blocks: 150, transactionBytes: 100, segmentBytes: 50_000, onBlock });
+
+    const files = await loadNodeFiles(net.path('node-0'));
+    const height = asHeight(10);
+    const withLog = <Result>(use: (log: LogStore) => Promise<Result>) =>
+      withCheckedLog(files, null, ({ log }) => use(log), { onDamage() {} });
+    const copy = await withLog(async (log) => {
+      const block = (await log.readDecided(height))!;
+      return { ...block, bundles: (await log.readBundleDigests([block])).map(asHash) };
+    });
+
+    // No node has block 20, so the file cannot be written again.
+    const path = logOf(net, 'segments', filesIn(logOf(net, 'segments')).find((name) => name.endsWith('.segment'))!);
+    const bytes = readFileSync(path);
+    for (const lost of [10, 20]) bytes[bytes.indexOf(bodies[lost - 1]!)]! ^= 0xff;
+    writeFileSync(path, bytes);
+    t.equal(await withLog((log) => log.fill([copy])), 'stored');
+
+    await net.ok('node', 'convert-log', NODE);
+    t.same(await withLog(async (log) => log.gaps), [{ from: 20, to: 20 }]);
+  },
+);
 
 t.test('a log that would lose anything stays, and the advice leads to its repair', needsRocks, async (t) => {
   const net = await createRaftNet(t);
