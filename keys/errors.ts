@@ -104,10 +104,6 @@ export class GuardRefusal extends CodedError<GuardRefusalCode> {
 const advice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-file-mode': 'run chmod 600 on it',
   'key-passphrase': 'wrong passphrase or damaged file',
-  'guard-missing': 'this replica must not vote until it was readmitted',
-  'guard-damaged': 'this replica must not vote until it was readmitted',
-  'guard-copied': 'this replica must not vote until it was readmitted',
-  'guard-memory-lost': 'this key must not be used any more: give the replica another one',
   'guard-lock-unavailable': 'on Linux, install the flock command of util-linux',
 };
 

@@ -9,17 +9,19 @@
 //   the node cannot repair its log         --log       the engine is moved aside, and after a fork the segments too
 //   the sign-state is lost or may be old   --readmit   a new sign-state in quarantine replaces it
 //   the directory was moved                --moved     the sign-state is accepted at its new location
+//   the key can never vote again           --new-key   a new key replaces it (new-key.ts)
 //   --readmit was a mistake                --undo      the replaced sign-state comes back, if the quarantine lasts
 //
 // In quarantine a replica follows the chain, but does not vote until its forgotten votes no longer matter.
 //
 // The invariants:
 //   - Without an option the command only checks, and records the damage that it finds.
-//   - A log or a sign-state is never deleted, only renamed.
+//   - [DMG-15] Only this command chooses a repair, and it advises none that it would refuse.
+//   - A log, a key or a sign-state is never deleted, only renamed.
 //   - `--readmit` first checks that a quorum of the other members can vote meanwhile (shared/quorum-check.ts).
 //   - If a node has two keys, `--readmit` treats both: if one sign-state is lost, the other may be outdated.
-//   - Paxos and Raft have no quarantine, so `--log` and `--readmit` are refused there. The member needs a new key.
-//     Only a member whose epoch a recovery ends may use `--log`.
+//   - Paxos and Raft have no quarantine, so a member there needs `--new-key` in place of `--readmit`.
+//     Its `--log` needs a new key too, unless a recovery ends its epoch.
 // The command cannot check the operator's claim behind `--moved`. If the original has voted since the copy, the replica
 // may vote twice.
 //
@@ -27,13 +29,12 @@
 // sign-state is a copy, and advises `--readmit`. After that, node-3 starts, catches up, and votes again when its
 // quarantine has ended.
 
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { mkdir, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
-import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
+import { describeDamage } from '../../daemon/inspect/why/damage.ts';
 import { recordForkOrRollback } from '../../daemon/node/history-error.ts';
 import { deleteLastWriteFile, readLastWrite } from '../../daemon/node/last-write.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
@@ -49,17 +50,18 @@ import {
   undoQuarantine,
 } from '../../keys/guard/sign-state-file.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
-import { asEpoch, type Member } from '../../protocol/base/types.ts';
-import { describeGaps, gapsWithout } from '../../protocol/chain/gaps.ts';
+import { asEpoch } from '../../protocol/base/types.ts';
+import { describeGaps, type Gap, gapsWithout } from '../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { listDamagedCopies, removeHardLinks } from '../../storage/damage/preserve-files.ts';
 import { describeStorageDamage, isDamage, StorageError } from '../../storage/errors.ts';
 import { listFolderContent, syncDirectory } from '../../storage/files.ts';
-import { requiredPositions } from '../../storage/journal.ts';
+import { noPosition, requiredPositions } from '../../storage/journal.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
-import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
+import { announceDefaultTarget, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import {
   assertSignStateNotRolledBack,
   loadNodeFiles,
@@ -70,9 +72,11 @@ import {
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
-import { suggestStartCommand } from '../shared/systemd-advice.ts';
+import { asidePathOf, listMovedAsideFiles, moveAside } from './aside-files.ts';
 import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
+import { describeRetiredKey, describeStepsToStart, replaceKey } from './new-key.ts';
 import { checkStoppedState } from './repair-state.ts';
+import { isMember, needsNewKey } from './restore-advice.ts';
 import { diagnoseSignedStates, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
 
 const define = () =>
@@ -82,10 +86,7 @@ const define = () =>
       'Check the files of a stopped replica, and repair them if some were lost or damaged, or were moved to ' +
         "another disk. The log is the block store. The sign-state is the file that records the replica's votes to " +
         'prevent double-signing; a replica refuses to start from a copy of that file. Without an option, the ' +
-        'command reads all stored data, and reports what is wrong and which option to use. ' +
-        'Only pbft allows --log and --readmit; with the ' +
-        'other protocols, give the member a new key with `synod change member rotate`. They allow --log only if a ' +
-        'recovery leaves out blocks of the log.',
+        'command reads all stored data, and reports what is wrong and which option to use.',
     )
     .addArgument(nodeArgument())
     .option(
@@ -115,6 +116,18 @@ const define = () =>
           'is the one that --readmit replaced, and puts it back; possible only during the quarantine',
       ).conflicts(['readmit', 'moved', 'log']),
     )
+    .addOption(
+      new Option(
+        '--new-key',
+        'use this if the key is lost, or if a member under Paxos or Raft has lost its sign-state or the end of its ' +
+          'log; the command replaces the key, and prints the steps with which the network accepts the new one',
+      ).conflicts(['readmit', 'moved', 'undo']),
+    )
+    .option(
+      '--passphrase-file <file>',
+      'with --new-key: read the passphrase of the new key from the first line of this file (default: ' +
+        '`passphraseFile` in the config, or else SYNOD_PASSPHRASE)',
+    )
     .option('--signed-states', SIGNED_STATES_HELP)
     .option(
       '--force',
@@ -124,8 +137,7 @@ const define = () =>
     .addHelpText(
       'after',
       `
-The command never deletes a log or a sign-state; it renames the old one. If both are lost, give --log and --readmit
-together.
+The command never deletes a log, a key or a sign-state; it renames the old one.
 
 --readmit: First make sure that no other process will ever run with this key, on any host, because it could
 double-sign. A quorum of the other members must vote during the quarantine, so the command asks them first. Readmit
@@ -138,9 +150,8 @@ have the names that --readmit gave them.
 --moved: The directory must have been copied after the replica had stopped. If the original has run since then, even
 once, the copied sign-state is outdated and the replica could double-sign. In that case use --readmit.
 
-With every protocol except pbft, --log and --readmit are refused, because nothing can replace the lost data. Give
-such a replica a new key with \`synod change member rotate\`. Only a frozen member, or one that has accepted a
-recovery and has not voted since, may use --log.
+With every protocol except pbft, a member cannot vote again with a key whose promises are lost. So --readmit is
+refused there, and --log needs --new-key, unless the member is frozen, or has not voted since it accepted a recovery.
 
 The exit code is 1 if a problem remains.
 
@@ -148,6 +159,7 @@ Examples:
   $ synod node repair net/node-3
   $ synod node repair net/node-3 --log
   $ synod node repair net/node-3 --readmit
+  $ synod node repair net/node-3 --new-key
   $ synod node repair net/node-3 --undo
   $ synod node repair net/node-3 --moved`,
     );
@@ -157,47 +169,58 @@ type Options = OptionsOf<typeof define>;
 export const repairCommand = () => define().action(repairNode);
 
 async function repairNode(node: string | undefined, options: Options): Promise<void> {
+  if (options.newKey === true) {
+    const config = loadNodeConfigAsOwner(node);
+    announceDefaultTarget({ network: node });
+    await replaceKey(config, options.passphraseFile);
+  }
+
   const files = await loadNodeFiles(node);
-  announceDefaultTarget({ network: node });
-
-  const memoryLostError = new GuardError('guard-memory-lost', { member: files.config.member });
-  // If the log is in another epoch than the latest known one, `synod start` reports any problem.
-  const isCrashFaultMode = !isByzantine(loadNodeEpochs(files).last.protocol);
-  // Paxos and Raft have no quarantine, so a replica that has lost data must never vote with this key again (CFT-R-1).
-  const refuseIfMemoryIsNeeded = async (repairs: readonly string[]) => {
-    if (!isCrashFaultMode) return;
-    if (repairs.some((repair) => repair !== '--log' && repair !== '--signed-states')) throw memoryLostError;
-    if (repairs.includes('--log') && !(await hasLeftEpochByRecovery(files))) throw memoryLostError;
-  };
-  await refuseIfMemoryIsNeeded([options.readmit ? '--readmit' : [], options.log ? '--log' : []].flat());
-
+  if (options.newKey !== true) announceDefaultTarget({ network: node });
   const damage = new DamageRecord(files.config.dataDir);
+  await applyRepairs(files, damage, options);
+
+  const { advice, checks, epoch } = await diagnoseFiles(
+    files,
+    damage,
+    ['synod node repair', node ?? []].flat().join(' '),
+  );
+  for (const each of damage.all)
+    await writeLine(`${new Date(each.at).toISOString()}: ${describeDamage(each, files.config.member)}`);
+
+  const isSound = advice.length + checks.length === 0 && damage.all.every(({ isHealed }) => isHealed);
+  if (!isSound) process.exitCode = EXIT.failure;
+  for (const check of checks) await writeLine(`first: ${check}`);
+  if (advice.length > 0) return writeLine(['next: synod node repair', node ?? [], advice].flat().join(' '));
+
+  const steps = describeStepsToStart(files, epoch, node);
+  await writeLine(`${isSound && steps.length === 1 ? 'nothing to repair; ' : ''}${steps.join('\n')}`);
+}
+
+async function applyRepairs(files: NodeFiles, damage: DamageRecord, options: Options): Promise<void> {
+  const { last } = loadNodeEpochs(files);
+  // Paxos and Raft have no quarantine, so a member that has lost data must never vote with this key again (CFT-R-1).
+  const losesPromises = options.readmit === true || (options.log === true && (await needsLogToVote(files, last)));
+  if (losesPromises && needsNewKey(files, last))
+    throw new GuardError('guard-memory-lost', { member: files.config.member });
+
   if (options.readmit === true) await quarantineKeys(files, damage, options.force === true);
   if (options.undo === true) await undoReadmit(files);
   // Check for an old, unbound sign-state now. Once the log is moved aside, a start would mistake it for a new one.
   if (options.moved === true || options.log === true)
     for (const key of files.keys) await assertSignStateNotRolledBack(files.config, key);
   if (options.moved === true) for (const key of files.keys) await acceptSignStateLocation(key);
-  if (options.log === true) await replaceLog(files, damage, { isHistoryWrong: damage.has('fork') || isCrashFaultMode });
-  if (options.signedStates === true) await repairSignedStates(files, damage);
 
-  const { advice, questions, start } = await diagnoseFiles(files, damage);
-  const where = node === undefined ? '' : ` ${node}`;
-  for (const each of damage.all) {
-    const sentence = `${new Date(each.at).toISOString()}: ${describeDamage(each, files.config.member)}`;
-    await writeLine(each.isHealed ? sentence : `${sentence}; ${remedyFor(each.part)}`);
+  if (options.log === true) {
+    const isLeftOut = !isByzantine(last.protocol) && (await hasLeftEpochByRecovery(files));
+    await replaceLog(files, damage, { isHistoryWrong: damage.has('fork') || isLeftOut });
   }
-
-  const next = `next: ${suggestStartCommand(files.config.file, `synod start${where}${start}`)}`;
-  if (advice.length === 0 && damage.all.every(({ isHealed }) => isHealed))
-    return writeLine(`nothing to repair; ${next}`);
-
-  process.exitCode = EXIT.failure;
-  if (advice.length === 0) return writeLine(next);
-  await refuseIfMemoryIsNeeded(advice);
-  for (const question of questions) await writeLine(`first: ${question}`);
-  await writeLine(`next: synod node repair${where} ${advice.join(' ')}`);
+  if (options.signedStates === true) await repairSignedStates(files, damage);
 }
+
+/** True if the member's key could never vote again without the promises in its log. */
+const needsLogToVote = async (files: NodeFiles, epoch: EpochDocument): Promise<boolean> =>
+  needsNewKey(files, epoch) && !(await hasLeftEpochByRecovery(files));
 
 /**
  * [REC-38] True if the key that signed last is frozen, or has not voted since an accepted recovery.
@@ -219,69 +242,95 @@ async function hasLeftEpochByRecovery(files: NodeFiles): Promise<boolean> {
 interface Diagnosis {
   /** The options that would repair the replica. */
   readonly advice: readonly string[];
-  /** Checks for the operator to make first: perhaps nothing is lost. */
-  readonly questions: readonly string[];
-  /** Extra arguments for `synod start`. */
-  readonly start: string;
+  /** What the operator should try first: perhaps nothing is lost. */
+  readonly checks: readonly string[];
+  /** The latest epoch that the log or the epoch proofs show. */
+  readonly epoch: EpochDocument;
 }
 
-/** Prints the state of the files. */
-async function diagnoseFiles(files: NodeFiles, damage: DamageRecord): Promise<Diagnosis> {
-  const advice = new Set(await diagnoseSignedStates(files, damage));
-  const questions = new Set<string>();
+/** Prints the state of the files. `command` is this command without options. */
+async function diagnoseFiles(files: NodeFiles, damage: DamageRecord, command: string): Promise<Diagnosis> {
+  const { config } = files;
+  const advice = await diagnoseSignedStates(files, damage);
+  const { floor, isMemoryLost, isQuarantined, checks } = await diagnoseSignStates(files, damage, command);
 
-  let floor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
+  const log = await diagnoseLog(files, floor, damage);
+  if (log !== null && log.lost.length > 0) checks.push(describeSegmentRemedy(config.logDir));
+  const { last } = loadNodeEpochs(files);
+  const epoch = log !== null && log.epoch.epoch > last.epoch ? log.epoch : last;
+
+  const state = hasNodeEverRun(config) ? await checkStoppedState(files, damage) : null;
+  if (state !== null) await writeLine(`application: ${state.words}`);
+
+  const retired = describeRetiredKey(files, epoch);
+  if (retired !== null) return { advice: ['--new-key', ...advice], checks: [retired], epoch };
+
+  // A key that awaits its rotation is no member's key yet, but a quarantine would never let it vote either.
+  const hasNoQuarantine = !isByzantine(epoch.protocol) && epoch.members.some(({ name }) => name === config.member);
+  const lacksVotes = isMemoryLost || damage.has('rollback');
+  const lacksPromises = damage.has('promises') || (damage.has('fork') && (await needsLogToVote(files, epoch)));
+  if (hasNoQuarantine && (lacksVotes || lacksPromises || isQuarantined)) advice.push('--new-key');
+  else if (lacksVotes) advice.push('--readmit');
+
+  if (damage.has('fork')) advice.push('--log');
+  return { advice, checks, epoch };
+}
+
+/** Prints the state of each sign-state. As at a start, `floor` is that of the key that signed last. */
+async function diagnoseSignStates(files: NodeFiles, damage: DamageRecord, command: string) {
+  const summaries: SignStateSummary[] = [];
+  const checks = new Set<string>();
+  let isMemoryLost = false;
+
   for (const key of files.keys) {
     const { signState, owner, label } = key;
     const name = label === '' ? 'sign-state' : `sign-state of ${label}`;
     try {
       const summary = await inspectSignState(signState, owner);
       if (summary === undefined) throw new GuardError('guard-missing', { path: signState });
-      // As at startup, use the floor of the key that signed last.
-      if (summary.floor.sequence > floor.sequence) floor = summary.floor;
+      summaries.push(summary);
       if (existsSync(identityNotePathOf(signState))) await pinOrCheckFileIdentity(signState);
       await assertSignStateNotRolledBack(files.config, key);
       // A key that has replaced the member's key has forgotten nothing (DMG-9).
-      if (!summary.hasSigned && !isMember(files, loadNodeEpochs(files).last.members))
-        await damage.recordHealed('rollback');
+      if (!summary.hasSigned && !isMember(files))
+        for (const part of ['rollback', 'promises'] as const) await damage.recordHealed(part);
       if (damage.has('rollback')) throw new GuardError('guard-behind', { path: signState });
       await writeLine(`${name}: ${describeSignState(summary)}`);
     } catch (error) {
       const words = error instanceof GuardError ? lossDescriptions[error.code] : undefined;
       if (!(error instanceof GuardError) || words === undefined) throw error;
       await writeLine(`${name}: ${words} [${error.code}]`);
-      advice.add('--readmit');
-      const question = questionsFor[error.code]?.(dirname(signState));
-      if (question !== undefined) questions.add(question);
+      isMemoryLost = true;
+      const check = checksFor[error.code]?.(dirname(signState), command);
+      if (check !== undefined) checks.add(check);
     }
   }
-  if (!advice.has('--readmit')) await damage.recordHealed('sign-state');
+  if (!isMemoryLost) await damage.recordHealed('sign-state');
 
-  let start = '';
+  const floor = summaries.reduce((last, each) => (each.floor.sequence > last.sequence ? each.floor : last), noPosition);
+  const isQuarantined = summaries.length > 0 && summaries.every((each) => each.quarantined);
+  return { floor, isMemoryLost, isQuarantined, checks: [...checks] };
+}
+
+/** Prints the state of the log, and records its damage. Returns null if the log cannot be read. */
+async function diagnoseLog(files: NodeFiles, floor: LogPosition, damage: DamageRecord): Promise<CheckedLog | null> {
   try {
-    const { words, members } = await checkWholeLog(files, floor, damage);
-    await writeLine(`log: ${words}`);
-    // The node must observe until it reaches the epoch in which it is a member.
-    if (!isMember(files, members)) start = ' --observe';
+    const log = await checkWholeLog(files, floor, damage);
+    await writeLine(`log: ${log.words}`);
+    return log;
   } catch (error) {
     if (isDamage(error)) await damage.recordDamage('log', describeStorageDamage(error));
     else if (errnoOf(error) === 'storage-floor-passed') await recordForkOrRollback(damage, error);
     else throw error;
     await writeLine(`log: ${isDamage(error) ? 'damaged' : 'much newer than the sign-state'} [${errnoOf(error)}]`);
+    return null;
   }
-
-  const state = hasNodeEverRun(files.config) ? await checkStoppedState(files, damage) : null;
-  if (state !== null) await writeLine(`application: ${state.words}`);
-
-  if (damage.has('rollback')) advice.add('--readmit');
-  if (damage.has('fork')) advice.add('--log');
-  return { advice: [...advice], questions: [...questions], start };
 }
 
-function isMember({ config, keys }: NodeFiles, members: readonly Member[]): boolean {
-  const self = members.find(({ name }) => name === config.member);
-  return keys.some(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey));
-}
+const describeSegmentRemedy = (logDir: string): string =>
+  `if only a backup has the lost blocks, copy their segments from it to ${join(logDir, SEGMENTS_FOLDER)}, and rename ` +
+  'any file that is in the way; without a copy they stay lost, and the node serves all other blocks ' +
+  '(docs/how-to/recover.md#lost-blocks)';
 
 const lossDescriptions: Partial<Record<GuardErrorCode, string>> = {
   'guard-missing': 'missing',
@@ -290,11 +339,11 @@ const lossDescriptions: Partial<Record<GuardErrorCode, string>> = {
   'guard-copied': 'a copy, or put back from a backup',
 };
 
-const questionsFor: Partial<Record<GuardErrorCode, (directory: string) => string>> = {
+const checksFor: Partial<Record<GuardErrorCode, (directory: string, command: string) => string>> = {
   'guard-missing': (directory) =>
     `is the volume of ${directory} mounted? Was the directory moved? If its files are somewhere, put them back: then nothing is lost`,
-  'guard-copied': (directory) =>
-    `was ${directory} moved here, and has the replica not run at the old place since? Then use --moved instead`,
+  'guard-copied': (directory, command) =>
+    `if ${directory} was moved here, and the replica has not run at the old place since, run \`${command} --moved\` instead`,
 };
 
 function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: SignStateSummary): string {
@@ -304,18 +353,21 @@ function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: Sign
   return `valid, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
 }
 
-/**
- * Checks all of the log, and records lost blocks. Returns a description, and the members of its last epoch.
- * @throws StorageError
- */
+interface CheckedLog {
+  readonly words: string;
+  readonly epoch: EpochDocument;
+  readonly lost: readonly Gap[];
+}
+
+/** Checks all of the log, and records lost blocks. @throws StorageError */
 async function checkWholeLog(
   { config, genesis }: NodeFiles,
   floor: LogPosition,
   damage: DamageRecord,
-): Promise<{ readonly words: string; readonly members: readonly Member[] }> {
+): Promise<CheckedLog> {
   if (!existsSync(config.logDir)) {
     if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
-    return { words: 'none yet', members: genesis.initial.members };
+    return { words: 'none yet', epoch: epochOfLog(native.sha256, genesis, null), lost: [] };
   }
 
   const lastWrite = await readLastWrite(config.dataDir);
@@ -324,14 +376,15 @@ async function checkWholeLog(
   const describeLog = async ({ log, recovered }: OwnLog) => {
     for (const finding of findings) await damage.recordDamage('log', describeStorageDamage(finding));
 
-    const { epoch, members } = epochOfLog(native.sha256, genesis, recovered);
+    const epoch = epochOfLog(native.sha256, genesis, recovered);
     const lost = listLostBlocks(log, config.logDir);
     const missing = lost.reduce(gapsWithout, log.gaps);
     const status = findings.length + lost.length === 0 ? 'valid' : 'damaged';
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
     const gaps = missing.length === 0 ? '' : ` (${describeGaps(missing)})`;
     const loss = lost.length === 0 ? '' : `; ${describeLostBlocks(lost)} [blocks-lost]`;
-    return { words: `${status}, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}${loss}`, members };
+    const inEpoch = epoch.epoch === 0 ? '' : `, in epoch ${epoch.epoch}`;
+    return { words: `${status}, ${blocks}${gaps}${inEpoch}${loss}`, epoch, lost };
   };
   const onDamage = (error: StorageError) => void findings.push(error);
   return withCheckedLog({ config, genesis, lastWrite }, isBound ? floor : null, describeLog, { onDamage });
@@ -459,33 +512,4 @@ async function isAtRecordedLocation(path: string): Promise<boolean> {
     if (error instanceof GuardError && error.code === 'guard-copied') return false;
     throw error;
   }
-}
-
-const ASIDE = '.aside-';
-
-function asidePathOf(path: string): string {
-  const stamp = new Date().toISOString().replace(/[-:.]/g, '');
-  let aside = `${path}${ASIDE}${stamp}`;
-  for (let again = 2; existsSync(aside); again++) aside = `${path}${ASIDE}${stamp}-${again}`;
-  return aside;
-}
-
-/**
- * `noteOf` returns the path of the file's note.
- * The note moves second, because a file without its note is never put back (REC-12).
- */
-async function moveAside(path: string, noteOf?: (path: string) => string): Promise<void> {
-  const aside = asidePathOf(path);
-  await rename(path, aside);
-  if (noteOf !== undefined && existsSync(noteOf(path))) await rename(noteOf(path), noteOf(aside));
-  await syncDirectory(dirname(path));
-  await writeLine(`${path}: moved to ${basename(aside)}`);
-}
-
-function listMovedAsideFiles(path: string): string[] {
-  const directory = dirname(path);
-  if (!existsSync(directory)) return [];
-  const names = readdirSync(directory).filter((name) => name.startsWith(`${basename(path)}${ASIDE}`));
-  const files = names.map((name) => join(directory, name));
-  return files.filter((file) => !files.some((other) => identityNotePathOf(other) === file));
 }

@@ -26,14 +26,13 @@ export function describeRecoveryNeeds(files: NodeFiles): string {
     : `warning: if the network loses its quorum, no recovery is possible: ${words}`;
 }
 
-/** [CFT-R-1] True if the restored key could never vote again. */
-export const needsNewKey = (files: NodeFiles): boolean =>
-  !isByzantine(loadNodeEpochs(files).last.protocol) && isMember(files);
+/** [CFT-R-1] True if the node's key could never vote again after a loss of its promises. */
+export const needsNewKey = (files: NodeFiles, epoch = loadNodeEpochs(files).last): boolean =>
+  !isByzantine(epoch.protocol) && isMember(files, epoch);
 
-/** True if the replica is a member in the backup's last epoch. */
-export function isMember(files: NodeFiles): boolean {
+/** True if the replica is a member in this epoch, by default the last one that its files prove. */
+export function isMember(files: NodeFiles, epoch = loadNodeEpochs(files).last): boolean {
   const { config, keys } = files;
-  const { last } = loadNodeEpochs(files);
-  const self = last.members.find(({ name }) => name === config.member);
+  const self = epoch.members.find(({ name }) => name === config.member);
   return self !== undefined && keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
 }

@@ -33,6 +33,7 @@ import { HighWaterMarks, isCertified, readCertifiedState } from '../../daemon/ap
 import { hasApp } from '../../daemon/app/host.ts';
 import { pendingSnapshotFolder, readSavedState } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
+import { inspectUnusedSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
@@ -47,7 +48,7 @@ import { CommandError } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, DATA_DIRECTORY, requireEmptyDirectory } from '../shared/network-files.ts';
-import type { NodeFiles } from '../shared/node-files.ts';
+import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { requirePassphrase } from '../shared/passphrase.ts';
@@ -74,6 +75,7 @@ import {
 } from './backup-folder.ts';
 import { segmentPath } from './backup-segments.ts';
 import { blocksLostError, withSalvagedLog } from './lost-blocks.ts';
+import { describeStepsToStart } from './new-key.ts';
 import { describeRecoveryNeeds, isMember, needsNewKey } from './restore-advice.ts';
 import { replaceSignedStatesIfLost } from './signed-states.ts';
 
@@ -129,7 +131,7 @@ Then restore, and start the node. The quarantine ends by itself, and \`synod why
 While this replica does not vote, a quorum of the other members must vote, so the command asks them first. Restore
 one member, wait until its quarantine has ended, and only then restore the next one.
 If you have only a plain copy of a node's directory, put the copy in place without the file data/sign-state, and run
-\`synod node repair CONFIG --readmit\`.
+\`synod node repair CONFIG\`.
 With every protocol except pbft, give --new-key: a replica that has lost its sign-state never votes with that key again.
 The backup is only read, so it may be on a read-only medium. Files that synod never writes are reported, and left out.
 If the backup has lost blocks, the command restores all others, and exits with 9.
@@ -292,9 +294,8 @@ function describeTokens(config: NodeConfig, to: string, isPermissioned: boolean)
 async function printStepsForNewKey(files: NodeFiles, to: string, secret: SecretKey): Promise<void> {
   const { member } = files.config;
   await writeLine(`${to}: ${member}, with a new key: ${toHex(secret.publicKey)}`);
-  await writeLine(
-    `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${member}=${join(to, NEW_KEY_FILE)}, or \`synod change member rotate\` with that file as --key`,
-  );
+  const restored = await loadNodeFiles(to, readNodeConfig, inspectUnusedSignState);
+  for (const line of describeStepsToStart(restored, loadNodeEpochs(files).last, to)) await writeLine(line);
   await writeLine(describeRecoveryNeeds(files));
 }
 
@@ -303,7 +304,7 @@ async function printStepsToStart(files: NodeFiles, to: string, passphraseFile: s
   const file = join(to, CONFIG_FILE);
   await writeLine(`${to}: ${config.member}, in quarantine`);
   if (needsNewKey(files)) {
-    await writeLine(`next: delete ${to}, and restore again with --new-key, because this key can never vote again`);
+    await writeLine(`next: synod node repair ${to} --new-key, because this key can never vote again`);
     return writeLine(describeRecoveryNeeds(files));
   }
 

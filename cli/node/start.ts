@@ -202,7 +202,7 @@ export async function runNode(
     lifecycle.onRoleStarted = () => saveLastError(config.file, null);
     const outcome = await lifecycle.run(genesis, asObserver === true);
     if (outcome === 'fatal') {
-      recordLastError(lifecycle.fatal);
+      printStartError(recordLastError(lifecycle.fatal));
       flushAndExit(EXIT.failure);
     }
     if (typeof outcome === 'string') return;

@@ -148,7 +148,7 @@ async function refuseIfNetworkGoesOn(files: NodeFiles): Promise<void> {
   if (sign !== null)
     throw recoveryUnneededError(
       sign,
-      'Start this member. If it has lost its log or its sign-state, `synod change member rotate` gives it a new key. To recover all the same, stop the other members first.',
+      'Start this member. If it has lost its log or its sign-state, run `synod node repair CONFIG`. To recover all the same, stop the other members first.',
     );
 }
 

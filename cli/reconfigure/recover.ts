@@ -107,20 +107,19 @@ export function recoverCommand() {
       'after',
       `
 Use a recovery only if the network cannot continue otherwise. While a quorum still votes, bring back one member at a
-time: with \`synod change member rotate\`, or under pbft with \`synod node repair --readmit\`.
+time, as \`synod node repair\` says.
 
-The steps:
-  0. Make sure that a quorum of the operators still have their keys. \`recover freeze --plan\` names them, and changes
-     nothing.
-  1. Give a new key to each member that has lost its sign-state: \`synod restore BACKUP --to DIR --new-key\`. Without
-     a backup, write the config as before, and run \`synod keys generate FILE --sign-state GENESIS\`.
-  2. Stop each member and each observer, including the restored ones, and run \`recover freeze\` there. A frozen
-     member never votes again until it has accepted a recovery.
-  3. Collect all files from step 2. \`recover draft --plan\` shows what would be lost, and \`--out\` writes the
-     recovery.
-  4. A quorum of the operators signs the recovery with \`synod change sign\`. Each new key signs it with \`synod
-     change member promote --at 0\`.
-  5. On each member, run \`recover accept\`, and then start the node.
+The steps, in which NODE is a node's directory, and NAME its name:
+  1. At each member that has lost its directory: \`synod restore BACKUP --to NODE --new-key\`.
+     At each other member that has lost its sign-state: \`synod node repair NODE --new-key\`.
+     Without a backup, see docs/how-to/recover.md.
+  2. At each node, also at observers: stop the node.
+     At one member: \`synod recover freeze NODE --plan\`, which names the operators who must still have their keys.
+     At each node: \`synod recover freeze NODE --out NAME.memory\`.
+     A frozen member never votes again until it has accepted a recovery.
+  3. At one member: \`synod recover draft *.memory --key NAME=KEY --network NODE --out recovery.json\`.
+     Give all files of step 2, and --key for each new key. With --plan in place of --out, nothing is written.
+     The command prints the last steps: the operators and the new keys sign, and every node accepts the recovery.
 
 Examples:
   $ synod recover freeze net/node-0 --out node-0.memory
@@ -247,7 +246,7 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
   await writeLine(`next, a quorum of operators: synod change sign ${out} --key OPERATOR.key --network GENESIS.json`);
   await writeLine(`next, each new key: synod change member promote ${out} --key REPLICA.key --at 0`);
-  await writeLine(`last, at each member: synod recover accept ${out} --network NODE, and start the node`);
+  await writeLine(`last, at each node: synod recover accept ${out} --network NODE, and start the node`);
 }
 
 function parseNameValuePairs(flag: string, texts: readonly string[] = []): [string, string][] {

@@ -20,7 +20,7 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fetchLatestEpochs, loadReaderKey, type ReaderOptions, resolveMemberUrl } from './clients.ts';
-import { inspectKeyFile } from './key-files.ts';
+import { tryInspectKeyFile } from './key-files.ts';
 import { readLastError } from './last-error.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, localUrl, type Network } from './network.ts';
 import { describeHttpProblem, fetchJsonOrProblem } from './replica-http.ts';
@@ -52,13 +52,9 @@ export const createNetworkWatch = (
     urlOf: (member) => resolveMemberUrl(member, replicas, epochs) ?? usableAddress(member.address),
   });
 
-/** Returns undefined if the key file is missing or unreadable. A diagnosis must work in that case too. */
 function tryReadPublicKey(file: string): Uint8Array | undefined {
-  try {
-    return fromHex(inspectKeyFile(file).publicKey);
-  } catch {
-    return undefined;
-  }
+  const stated = tryInspectKeyFile(file);
+  return stated && fromHex(stated.publicKey);
 }
 
 /**

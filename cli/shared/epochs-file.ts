@@ -39,7 +39,8 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
     remedy:
       'forged' in chain
         ? forgedEpochError(chain.forged, file).remedy
-        : 'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
+        : 'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document. ' +
+          "If this is a node's own file, rename the file, and run this command again: the node fetches the proofs anew.",
   });
 }
 

@@ -7,12 +7,16 @@
 // The code in brackets is stable, so scripts may match it. The sentence and the remedy may change. A user's mistake
 // never shows a stack trace. An unknown error is a bug: it shows its stack, and asks for a report. `npm run docs`
 // copies the table `commandErrors` to docs/reference/errors.md.
+//
+// [DMG-15] An error does not know the node's protocol, role or history, so it chooses no repair. It gives one of three
+// remedies: remove the cause that the system has named, take an operator's file from a backup, or ask `node repair`.
 
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
 import { AppError } from '../../daemon/app/app-process.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
 import { TlsFileError } from '../../daemon/http/certificate.ts';
+import { FROM_BACKUP } from '../../daemon/inspect/why/damage.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
 import {
   GuardError,
@@ -50,6 +54,7 @@ export const commandErrors = {
   'config-unreadable': [usage, 'the config cannot be read; check its path and owner'],
   'config-invalid': [usage, 'the config is wrong; correct the named field'],
   'config-genesis': [usage, 'the config disagrees with the genesis document; correct the named field'],
+  'file-unusable': [failure, 'the system refuses a file; check its owner and mode, its volume, and the disk'],
   'access-open': [usage, 'the node serves callers without a token; add `--close` or `--leave-open`'],
   'tls-unreadable': [
     failure,
@@ -226,18 +231,25 @@ export const appMissingError = (module: string): CommandError =>
   });
 
 const selfRepairAdvice =
-  'A running node repairs its log by itself, if the volume has room for the repair. Start the node, ' +
-  'and do what `synod why` says. If the start fails again, move the node to a sound disk (docs/how-to/recover.md). ' +
-  'Keep the log, because it may hold the only copy of old blocks.';
+  'A running node repairs its log by itself, if the volume has room for the repair. Start the node, and do what ' +
+  '`synod why` says. Then run this command again. If the start fails, move the node to a sound disk ' +
+  '(docs/how-to/recover.md). Keep the log, because it may hold the only copy of old blocks.';
+
+const askRepair = 'Run `synod node repair CONFIG`, which names the repair.';
+const configFromBackup = `If the config is lost or damaged, ${FROM_BACKUP}.`;
+const genesisFromBackup = `If genesis.json is lost or has changed, ${FROM_BACKUP}.`;
+const keyFromBackup =
+  `If a node's key file is lost or damaged, ${FROM_BACKUP}. ` +
+  'If no backup has the key, run `synod node repair CONFIG --new-key`.';
+const sameGenesis = `${genesisFromBackup} All nodes need the same bytes: new line ends or a byte order mark make another chain.`;
 
 const remedies: Record<ConfigProblem['refused'], string> = {
-  'config-unreadable': 'Give the path of a config.json as `synod init` writes it, readable for this user.',
-  'config-invalid': 'Correct this field; docs/reference/config.md lists all of them.',
-  'genesis-unreadable': 'Give the path of the genesis.json that all members of this network hold, byte for byte.',
-  'genesis-invalid': 'Take the genesis.json of the other members, byte for byte: its hash is the chain id.',
-  'genesis-older':
-    'Use the release that founded this network, or found a new one (docs/how-to/upgrade.md). If the document is new, do not accept it.',
-  'config-genesis': 'Make the config agree with the genesis document.',
+  'config-unreadable': `Give the path of a config.json as \`synod init\` writes it. ${configFromBackup}`,
+  'config-invalid': `Correct this field; docs/reference/config.md lists all of them. ${configFromBackup}`,
+  'genesis-unreadable': `Give the path of the genesis.json that all members of this network hold. ${genesisFromBackup}`,
+  'genesis-invalid': `Take the genesis.json of the other members, byte for byte: its hash is the chain id. ${genesisFromBackup}`,
+  'genesis-older': `Use the release that founded this network, or found a new one (docs/how-to/upgrade.md). If the document is new, do not accept it. ${genesisFromBackup}`,
+  'config-genesis': `Make the config agree with the genesis document. ${configFromBackup} ${genesisFromBackup}`,
 };
 
 /** Returns the value, or throws the config problem as a `CommandError`. */
@@ -246,7 +258,7 @@ export function unwrapOrThrow<T extends object>(value: T | ConfigProblem): T {
   throw new CommandError({
     code: value.refused,
     sentence: `${value.file}: ${value.field}: ${value.problem}`,
-    remedy: remedies[value.refused],
+    remedy: findFileAdvice(value.field === '(file)' ? value.problem : '') ?? remedies[value.refused],
   });
 }
 
@@ -255,39 +267,37 @@ const isConfigProblem = (value: object): value is ConfigProblem =>
 
 const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-file-exists': 'Give another path.',
-  'key-file-missing': 'Give the path of a file that `synod init` or `synod keys generate` wrote.',
+  'key-file-missing': `Give the path of a file that \`synod init\` or \`synod keys generate\` wrote. ${keyFromBackup}`,
+  'key-file-invalid': keyFromBackup,
+  'key-seed-invalid': keyFromBackup,
+  'key-mismatch': keyFromBackup,
   'key-file-mode': 'Run chmod 600 on it, and ask who may have read it. A Kubernetes secret needs `defaultMode: 0440`.',
   'key-file-owner': 'Run the command as the user who owns the key file.',
-  'key-not-member':
-    "Check `key`, `nextKey` and `member` in the config, and that the genesis document is this network's.",
+  'key-not-member': askRepair,
   'not-a-member':
     'This node was removed from the members, or has not been added yet. `synod start --observe` follows the ' +
     'chain until the node is a member.',
   'key-device': 'Nothing was signed. Check --key and --sign-with (docs/how-to/sign-in-a-device.md).',
   'key-passphrase':
     'One passphrase opens both `key` and `nextKey` of a replica. To change the passphrase of one, run ' +
-    '`synod keys decrypt FILE` and `synod keys encrypt FILE`.',
+    `\`synod keys decrypt FILE\` and \`synod keys encrypt FILE\`. ${keyFromBackup}`,
   'key-without-sign-state':
     'Make a new key together with its sign-state, and name that key in the config: `synod keys generate FILE ' +
     '--sign-state GENESIS`.',
   'key-passphrase-encoding': 'Save the passphrase as UTF-8, or switch the terminal to UTF-8.',
   'key-passphrase-missing':
     'Give --passphrase-file FILE, name a passphraseFile in the config, or set SYNOD_PASSPHRASE.',
-  'guard-missing':
-    'Is the volume of the data directory mounted, and was the directory not moved? If it is lost, `synod node repair CONFIG --readmit` brings the replica back, at first without its vote.',
-  'guard-damaged': '`synod node repair CONFIG --readmit` brings the replica back, at first without its vote.',
-  'guard-copied':
-    'If the original replica still runs, do not start this copy. If the original stopped before the copy and ' +
-    'has not run since, use `synod node repair CONFIG --moved`. Otherwise `synod node repair CONFIG --readmit` brings the ' +
-    'replica back, at first without its vote.',
-  'guard-wrong-owner':
-    'Each key needs its own sign-state, and genesis.json must be unchanged, byte for byte: new line ends or a byte order mark make another chain.',
+  'guard-missing': `Is the volume of the data directory mounted, and was the directory not moved? ${askRepair}`,
+  'guard-damaged': askRepair,
+  'guard-copied': `If the original replica still runs, do not start this copy. ${askRepair}`,
+  'guard-wrong-owner': `${sameGenesis} If the key file is an older one, ${FROM_BACKUP}. If both are right, rename the sign-state file, and run \`synod node repair CONFIG\`.`,
   'guard-unbound':
     'Check the document: `synod genesis show FILE --party DIR`. To join a running network, run `synod genesis join` with an empty folder.',
   'guard-frozen': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
-  'guard-behind': 'Stop any second process with this key. Then run `synod node repair CONFIG`, which names the repair.',
+  'guard-behind': `Stop any second process with this key. ${askRepair}`,
   'guard-memory-lost':
-    'Do not start this replica with this key again. Give it a new one (`synod change member rotate`), start it with `--observe`, and let the other operators sign. If the network has lost its majority: `synod recover --help`.',
+    'Run `synod node repair CONFIG --new-key`, which gives the member a new key, and prints the further steps.',
+  'guard-poisoned': 'Check the disk and its free space, then start again.',
   'guard-locked':
     'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
   'guard-lock-unavailable': 'On Linux, install the flock command (util-linux).',
@@ -296,10 +306,10 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
 const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-damaged': selfRepairAdvice,
   'storage-lost-writes': selfRepairAdvice,
-  'storage-floor-passed': 'The sign-state may be an old copy. Run `synod node repair CONFIG`, which names the repair.',
+  'storage-floor-passed': `The sign-state may be an old copy. ${askRepair}`,
   'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod node repair CONFIG` checks the files.',
   'storage-read-failed': 'Check the disk; `synod node repair CONFIG` checks the files.',
-  'storage-wrong-chain': 'Is dataDir right, and genesis.json that of this network, byte for byte?',
+  'storage-wrong-chain': `Is dataDir right? ${sameGenesis}`,
   'storage-format-newer': 'Install the version of synod that wrote the log, or a later one.',
   'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
   'storage-locked': 'Is the replica running already?',
@@ -317,6 +327,36 @@ const fullVolumeAdvice =
   'The volume is full. Set `retainMiB` well below its size, and start again: the node then deletes its oldest segments.\n' +
   '  If `retainMiB` is set already, the log has no segment that may go: it is of release 0.4, or the chain or the application needs its blocks.\n' +
   '  Then add 512 MiB to the volume, or move the folder data/log to a larger volume and leave a symbolic link.';
+
+/** By the system's code or words. The engines give only the words. */
+const fileAdvice: readonly (readonly [RegExp, string])[] = [
+  [
+    /\b(EROFS|EBUSY)\b|read-only file system|resource busy/i,
+    'Mount the volume for writing, and let no single file of a node be a mount point. If the system has made the volume read-only, check the disk first.',
+  ],
+  [
+    /\b(EACCES|EPERM)\b|permission denied|operation not permitted/i,
+    "Check owner and mode of the file and of its folders. A node's user must be able to write all of the node's data.",
+  ],
+  [
+    /\b(EISDIR|ENOTDIR|ELOOP)\b|(is|not) a directory/i,
+    'The path leads to a folder where a file belongs, or the reverse. Correct the path, or rename what is in the way.',
+  ],
+  [/\b(ENOSPC|EDQUOT)\b/, 'Free some space on the volume, or enlarge it.'],
+  [/\bEIO\b|input\/output error/i, 'Check the disk. If it fails, move the node (docs/how-to/recover.md).'],
+];
+
+/** Returns the remedy if this reason shows that the system has refused a file. It precedes the remedy of any code. */
+function findFileAdvice(reason: unknown): string | undefined {
+  const advice = fileAdvice.find(([pattern]) => pattern.test(String(reason)))?.[1];
+  return advice && `${advice} Then run this command again.`;
+}
+
+const otherSystemAdvice: Readonly<Record<string, string>> = {
+  ENOENT: 'Check the path, and that its volume is mounted.',
+  EADDRINUSE: 'Is the node running already? Otherwise stop the program that has this port, or choose another port.',
+  EADDRNOTAVAIL: 'Give an address of this host.',
+};
 
 /** These errors may be temporary, so a supervisor should retry. */
 const transientCodes: readonly string[] = ['guard-locked', 'guard-poisoned', 'key-file-io'];
@@ -355,7 +395,7 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       sentence,
       error.code,
       transientCodes.includes(error.code) ? failure : usage,
-      keyAdvice[error.code],
+      findFileAdvice(error.fields.errno ?? error.cause) ?? keyAdvice[error.code],
     );
   }
 
@@ -364,7 +404,7 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       appendFields(storageSentences[error.code], error.fields),
       error.code,
       failure,
-      isVolumeFull(error) ? fullVolumeAdvice : storageAdvice[error.code],
+      isVolumeFull(error) ? fullVolumeAdvice : (findFileAdvice(error.fields.reason) ?? storageAdvice[error.code]),
     );
 
   if (error instanceof AppError)
@@ -394,7 +434,13 @@ export function explainError(error: unknown): { readonly text: string; readonly 
     return explainError(usageError(error.message.replace(/^error: /, '').replaceAll('\n', ' ')));
   }
 
-  if (isSystemError(error)) return formatError(error.message, error.code.toLowerCase(), failure);
+  if (isSystemError(error)) {
+    const advice = 'address' in error ? undefined : findFileAdvice(error.code);
+    if (advice !== undefined) return formatError(error.message, 'file-unusable', failure, advice);
+    const remedy = otherSystemAdvice[error.code] ?? 'Remove the cause that the system names, and try again.';
+    return formatError(error.message, error.code.toLowerCase(), failure, remedy);
+  }
+
   const stack = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { text: `synod: this is a bug, please report it with these lines [internal]\n${stack}\n`, exit: failure };
 }

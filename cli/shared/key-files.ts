@@ -10,7 +10,7 @@ import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { passphraseSource } from '../../daemon/config.ts';
-import { KeyError } from '../../keys/errors.ts';
+import { errnoOf, KeyError } from '../../keys/errors.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
@@ -38,9 +38,19 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
     return { publicKey, encrypted: encrypted !== undefined };
   } catch (error) {
     if (error instanceof KeyError) throw error;
-    const isMissing = error instanceof Error && 'code' in error && error.code === 'ENOENT';
+    const errno = errnoOf(error);
+    if (errno === 'EACCES' || errno === 'EIO') throw new KeyError('key-file-io', { path, errno });
     // Hide the parsers' messages, because they quote the file's content.
-    throw new KeyError(isMissing ? 'key-file-missing' : 'key-file-invalid', { path });
+    throw new KeyError(errno === 'ENOENT' ? 'key-file-missing' : 'key-file-invalid', { path });
+  }
+}
+
+/** Returns undefined if the key file is missing or unreadable. A diagnosis must work in that case too. */
+export function tryInspectKeyFile(path: string): ReturnType<typeof inspectKeyFile> | undefined {
+  try {
+    return inspectKeyFile(path);
+  } catch {
+    return undefined;
   }
 }
 

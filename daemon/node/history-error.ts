@@ -6,7 +6,7 @@
 // error carries a remedy for the operator.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { errnoOf } from '../../keys/errors.ts';
+import { errnoOf, GuardError } from '../../keys/errors.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -26,12 +26,15 @@ export class HistoryError extends Error {
   }
 }
 
+const FORK_REMEDY =
+  'Somebody has signed two histories. Keep this log for `synod audit forks` (`synod audit export --offline`). Run `synod node repair CONFIG`, which names the repair.';
+
 /** The error for a log that differs from the history that ended the epoch. */
 export const historyForkError = (epoch: number, height: number): HistoryError =>
   new HistoryError(
     'history-fork',
     `the log has another history than the one that ended epoch ${epoch}: see block ${height}`,
-    'Somebody signed both with keys of that epoch. Keep this log for `synod audit forks` (`synod audit export --offline`), and start again with an empty dataDir.',
+    FORK_REMEDY,
   );
 
 /** The error for a log that has decided a block which an accepted recovery leaves out. */
@@ -39,7 +42,7 @@ export const blocksLeftOutError = (epoch: number, height: number): HistoryError 
   new HistoryError(
     'history-fork',
     `the recovery that ended epoch ${epoch} leaves out blocks of this log: see block ${height}`,
-    `To give up those blocks, ${GIVE_UP_BLOCKS}, and start again. An observer can start with an empty dataDir instead.`,
+    `To give up those blocks, ${GIVE_UP_BLOCKS}, and start again.`,
   );
 
 /** How a node whose log does not fit a recovery gets an empty one. */
@@ -78,14 +81,20 @@ export const unknownRulesError = ({ epoch, rules }: EpochDocument): HistoryError
     'Install a version that knows these rules (`synod --version`), and start again. The data needs no repair.',
   );
 
-/** [DMG-9] Records the error that ends a node, if it shows a fork or a rollback. A core's assertions have no codes. */
-export async function recordForkOrRollback(damage: DamageRecord, error: unknown): Promise<void> {
-  const code = errnoOf(error);
+/** Returns the error with a code, if it is a core's assertion that shows a fork or a rollback. Those have no codes. */
+export function withHistoryCode<Thrown>(error: Thrown): Thrown | HistoryError | GuardError {
+  if (errnoOf(error) !== undefined) return error;
   const message = errorMessageOf(error);
-  if (code === 'history-fork' || /more than f replicas are faulty|a decided block never changes/.test(message))
-    await damage.recordDamage('fork', `a fork: ${message}`);
-  if (message.startsWith('guard-behind: '))
-    await damage.recordDamage('rollback', 'a rollback: a peer has shown a forgotten vote');
+  if (message.startsWith('guard-behind: ')) return new GuardError('guard-behind', {}, error);
+  const isFork = /more than f replicas are faulty|a decided block never changes/.test(message);
+  return isFork ? new HistoryError('history-fork', message, FORK_REMEDY) : error;
+}
+
+/** [DMG-9] Records the error that ends a node, if it shows a fork or a rollback. */
+export async function recordForkOrRollback(damage: DamageRecord, error: unknown): Promise<void> {
+  const code = errnoOf(withHistoryCode(error));
+  if (code === 'history-fork') await damage.recordDamage('fork', `a fork: ${errorMessageOf(error)}`);
+  if (code === 'guard-behind') await damage.recordDamage('rollback', 'a rollback: a peer has shown a forgotten vote');
   if (code === 'storage-floor-passed')
     await damage.recordDamage('rollback', 'a rollback: the sign-state is older than the log');
 }

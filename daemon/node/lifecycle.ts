@@ -40,7 +40,7 @@ import type { Logger } from '../ports.ts';
 import { awaitLastBlockTaken, isLastBlockNeeded } from './departure.ts';
 import { readEpochs } from './epoch-files.ts';
 import { fetchEpochsBeforeStart } from './epoch-scout.ts';
-import { recordForkOrRollback } from './history-error.ts';
+import { recordForkOrRollback, withHistoryCode } from './history-error.ts';
 import { maybeConvertLog } from './log-conversion.ts';
 import { LogHealer } from './log-healer.ts';
 import { MemberNode } from './member.ts';
@@ -161,7 +161,7 @@ export class NodeLifecycle {
     const end = (await Promise.race([done, interrupted.then(() => undefined)])) ?? 'none';
 
     this.#stopCurrentRole = null;
-    this.fatal = node.fatal;
+    this.fatal = withHistoryCode(node.fatal);
     if (end !== 'fatal' && !this.#stopping.signal.aborted) await node.stop();
     return end;
   }

@@ -29,6 +29,6 @@ const highestRememberedView = (s: PbftState): number => Math.max(s.view.number, 
 function assertSignatureRemembered(isRemembered: boolean): void {
   assert(
     isRemembered,
-    'guard-behind: this key signed a vote that the guard does not remember. The disk was rolled back, or a second process has the key: stop that, then synod node repair CONFIG --readmit',
+    'guard-behind: this key signed a vote that the guard does not remember. The disk was rolled back, or a second process has the key',
   );
 }

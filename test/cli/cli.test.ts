@@ -400,8 +400,11 @@ tap.test(
     noted(ino, 0n);
     t.equal((await synod(['node', 'repair', config])).code, 0, 'where nobody knows when it was born, the inode counts');
     noted(ino + 1n, isBirthKept ? birthtimeNs + 1n : 0n);
-    t.match(await synod(['node', 'repair', config]), { code: 1, stdout: /a copy.*\[guard-copied\]/ });
-    complains(t, await quietStart(config), 'guard-copied', 2, /--moved[\s\S]*--readmit/);
+    t.match(await synod(['node', 'repair', config]), {
+      code: 1,
+      stdout: /a copy.*\[guard-copied\][\s\S]*--moved[\s\S]*--readmit/,
+    });
+    complains(t, await quietStart(config), 'guard-copied', 2, /synod node repair CONFIG/);
     complains(t, await synod(['node', 'repair', config, '--moved', '--readmit']), 'usage', 2, /readmit/);
     const marks = readFileSync(signState);
     t.match(await synod(['node', 'repair', config, '--moved']), {
@@ -438,8 +441,8 @@ tap.test(
       stdout: /missing \[guard-missing\][\s\S]*first: is the volume of .* mounted\? Was the directory moved\?/,
     });
     for (const way of ['--log', '--moved'])
-      complains(t, await synod(['node', 'repair', config, way]), 'guard-missing', 2, /readmit/);
-    complains(t, await quietStart(config), 'guard-missing', 1, /repair CONFIG --readmit/);
+      complains(t, await synod(['node', 'repair', config, way]), 'guard-missing', 2, /synod node repair CONFIG/);
+    complains(t, await quietStart(config), 'guard-missing', 1, /synod node repair CONFIG/);
   },
 );
 
@@ -512,6 +515,27 @@ tap.test(
     await ok('node', 'repair', own, '--readmit', '--force');
     t.ok(existsSync(join(home, 'new.key.sign-state')));
     complains(t, await quietStart(config), 'config-genesis', 2, /node-9/);
+
+    step(t, 'DMG-16: a new key replaces both keys, and keeps them');
+    writeFileSync(own, JSON.stringify({ ...rest, nextKey: 'new.key' }));
+    const oldKeys = ['new.key', 'replica.key'].map((name) => readFileSync(join(home, name)));
+    t.match(await ok('node', 'repair', own, '--new-key'), {
+      stdout:
+        /valid, has signed nothing yet[\s\S]*--observe\nthen: synod change member rotate node-3 --key \S+new\.key /,
+    });
+    const aside = readdirSync(home).filter((name) => /\.key\.aside-/.test(name));
+    t.same(
+      aside.sort().map((name) => readFileSync(join(home, name))),
+      oldKeys,
+    );
+
+    step(t, 'DMG-16: a lost key gets a passphrase');
+    rmSync(key);
+    complains(t, await synod(['node', 'repair', config, '--new-key']), 'usage', 2, /--passphrase-file/);
+    t.ok(existsSync(`${key}.sign-state`), 'a refusal changes nothing');
+    writeFileSync(join(dir, 'passphrase'), 'secret\n');
+    await ok('node', 'repair', config, '--new-key', '--passphrase-file', join(dir, 'passphrase'));
+    t.match(await ok('keys', 'show', key), { stdout: / {2}encrypted/ });
   },
 );
 

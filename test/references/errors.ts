@@ -113,7 +113,7 @@ export const errorsPage = (): string =>
       codesOf(exits).map((name) => [String(EXIT[name]), exits[name]]),
     ),
     '## Commands',
-    'A command prints `synod: SENTENCE [CODE]`, and then the remedy.\nAn error of the system has its own code, such as `enoent`, and a command also passes on those of the [SDK](#sdk).',
+    'A command prints `synod: SENTENCE [CODE]`, and then the remedy.\nAny other error of the system than `file-unusable` has its own code, such as `enoent`, and a command also passes on those of the [SDK](#sdk).',
     table(
       ['code', 'exit', 'meaning'],
       [

@@ -3,38 +3,37 @@
 
 import { z } from 'zod';
 
+/** [DMG-15] The remedy for an operator's file. The file may be newer than the backup, so nothing overwrites it. */
+export const FROM_BACKUP = 'copy it from the newest backup, and keep any old file under another name';
+
+const ASK_REPAIR = 'stop the node, and run `synod node repair`';
+
 /** The most urgent part comes first. `remedy` is null if the node repairs the part by itself. */
 export const damageParts = {
   fork: {
     noun: 'the history',
-    remedy:
-      'keep the log for `synod audit forks`, since two histories are signed; `synod node repair --log` then sets the log aside',
+    remedy: `keep the log for \`synod audit forks\`, since two histories are signed; ${ASK_REPAIR}`,
   },
-  rollback: {
-    noun: 'the record of votes',
-    remedy: 'stop any second process with this key, and run `synod node repair`',
-  },
-  'sign-state': { noun: 'the sign-state', remedy: 'stop the node, and run `synod node repair`' },
+  rollback: { noun: 'the record of votes', remedy: `stop any second process with this key; ${ASK_REPAIR}` },
+  'sign-state': { noun: 'the sign-state', remedy: ASK_REPAIR },
   promises: {
     noun: 'the undecided part of the log',
-    remedy:
-      'give the member a new key (`synod change member rotate`), if the problem persists while the other members decide blocks',
+    remedy: `if this lasts while the other members decide blocks, ${ASK_REPAIR}`,
   },
   'signed-states': {
     noun: 'the record of signed states',
-    remedy:
-      'stop the node, run `synod node repair --signed-states`, and start the node; if the record then stays ' +
-      'incomplete, start the applications of the other members, or give this member a new key',
+    remedy: `${ASK_REPAIR}; if the record then stays incomplete, start the applications of the other members, or give this member a new key`,
   },
   setup: {
     noun: "an operator's file",
-    remedy: 'put the file back from a backup before the next start, or revoke it if it is a token',
+    remedy: `if it is a token, run \`synod node token revoke TOKEN\`; if it is another file, ${FROM_BACKUP}`,
   },
   tokens: {
     noun: 'the set of tokens',
     remedy:
-      'run `synod node token import` with a new export of another node, or with `--from-backup` and the tokens that ' +
-      '`synod node token list` shows on hold, or else with `--none` (docs/how-to/tokens.md)',
+      'if another node has the tokens, run `synod node token import` with its new export; if `synod node token list` ' +
+      'shows tokens on hold, run `synod node token import --from-backup TOKEN`; if neither is so, run ' +
+      '`synod node token import --none` (docs/how-to/tokens.md)',
   },
   log: { noun: 'the log', remedy: null },
   epochs: { noun: 'the file of epoch proofs', remedy: null },
@@ -69,7 +68,7 @@ export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, nod
 
 const SELF_REPAIR = 'check the disk; a running node repairs this by itself, if any node has an intact copy';
 /** [DMG-13] The log may be the only copy of its other blocks, so no advice sets it aside. */
-const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, and take the lost blocks from a backup (docs/how-to/recover.md#lost-blocks)`;
+const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, ${ASK_REPAIR} (docs/how-to/recover.md#lost-blocks)`;
 
 export const remedyFor = (part: DamagePart): string =>
   damageParts[part].remedy ?? (part === 'log' ? LOG_REPAIR : SELF_REPAIR);

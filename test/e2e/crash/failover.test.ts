@@ -88,7 +88,7 @@ t.test('CFT-R-1: a replica that lost its memory does not start under its key, an
   for (const flag of ['--readmit', '--log']) {
     const ran = await synod('node', 'repair', config, flag);
     refused(ran, 'guard-memory-lost', flag);
-    t.match(ran.stderr, /Give it a new one \(`synod change member rotate`\)/);
+    t.match(ran.stderr, /synod node repair CONFIG --new-key/);
   }
   // A backup has no marks: it is there to be read, not to vote.
   const copy = join(folder, 'copy');
@@ -97,5 +97,5 @@ t.test('CFT-R-1: a replica that lost its memory does not start under its key, an
   // e2e/damage/log tests a lost log.
   renameSync(join(node, 'data', 'sign-state'), join(node, 'data', 'sign-state.lost'));
   refused(await synod('start', config), 'guard-missing', 'the sign-state is lost');
-  refused(await synod('node', 'repair', config), 'guard-memory-lost', 'and nothing makes up for it');
+  t.match(await synod('node', 'repair', config), { code: 1, stdout: /next: .* --new-key\n$/ }, 'only a new key helps');
 });

@@ -181,7 +181,7 @@ wide?.test('[DMG-9] a node that has seen its rollback keeps saying so', async (t
   await net.kill(['node-3']);
   for (const file of filesIn(data())) if (!snapshot.has(file)) rmSync(data(file));
   for (const [file, bytes] of snapshot) writeFileSync(data(file), bytes);
-  t.match(await net.synod('start', 'net/node-3'), { code: 1, stdout: /guard-behind/ });
+  t.match(await net.synod('start', 'net/node-3'), { code: 1, stderr: /\[guard-behind\]/ });
   t.match(await net.synod('start', 'net/node-3'), { code: 2, stderr: /\[guard-behind\]/ });
   t.match(await net.synod('node', 'repair', 'net/node-3'), { code: 1, stdout: /rolled back[\s\S]*next: .* --readmit/ });
   await net.up(['node-2']);
