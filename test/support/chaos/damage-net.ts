@@ -1,4 +1,5 @@
-// A busy network with a ledger, whose files the tests damage. A node that ends by itself fails the test.
+// A busy network with a ledger, whose files the tests damage. By default, a node that ends by itself
+// fails the test.
 
 import {
   closeSync,
@@ -24,7 +25,7 @@ import { EpochNet } from '../hosts/epoch-net.ts';
 import { testdir } from '../testdir.ts';
 
 const PATIENCE_MS = 180_000;
-const app = modulePath('test/support/ledgers/registers.ts');
+export const app = modulePath('test/support/ledgers/registers.ts');
 
 /** Each changes a file in place, as a disk would. `at` is a position from 0 to 1. */
 export const harms = {
@@ -57,12 +58,14 @@ export const filesIn = (folder: string): string[] =>
 export class DamageNet extends EpochNet {
   readonly random: Random;
   names: string[] = [];
+  /** The hashes of the recoveries that the users accept. */
+  recoveries: Uint8Array[] = [];
   readonly #user = new UserKey(new Uint8Array(32).fill(7));
   #payments = 0;
 
-  constructor(t: Test) {
+  constructor(t: Test, { allowsExits = false } = {}) {
     super(t, testdir(t));
-    this.forbidExits();
+    if (!allowsExits) this.forbidExits();
     const seed = Number(process.env.SYNOD_SEED ?? 1);
     t.comment(`SYNOD_SEED=${seed}`);
     this.random = new Random(seedOf(seed));
@@ -70,8 +73,13 @@ export class DamageNet extends EpochNet {
 
   path = (name: string, ...parts: string[]): string => join(this.dir, 'net', name, ...parts);
 
-  /** The `patients` scrub quickly. By default all nodes do. */
+  /** Writes the files, and starts the nodes. The `patients` scrub quickly. By default all nodes do. */
   async found(protocol: string, hasApp = true, patients?: readonly string[]): Promise<void> {
+    await this.writeFiles(protocol, hasApp, patients);
+    await this.up();
+  }
+
+  async writeFiles(protocol: string, hasApp: boolean, patients?: readonly string[]): Promise<void> {
     const parameters = ['viewTimeoutMs=1000', 'checkpointInterval=16', 'window=2'].flatMap((each) => ['--param', each]);
     await this.ok(
       'init',
@@ -93,7 +101,6 @@ export class DamageNet extends EpochNet {
     // A test may damage the config.
     const apis = new Map(this.names.map((name) => [name, this.api(name)]));
     this.api = (name) => apis.get(name)!;
-    await this.up();
   }
 
   async up(names = this.names): Promise<void> {
@@ -155,7 +162,7 @@ export class DamageNet extends EpochNet {
 
   ledger(name: string): LedgerClient {
     const genesis = readFileSync(join(this.dir, 'net/genesis.json'));
-    return new LedgerClient({ genesis, url: this.api(name), timeoutMs: PATIENCE_MS });
+    return new LedgerClient({ genesis, recoveries: this.recoveries, url: this.api(name), timeoutMs: PATIENCE_MS });
   }
 
   /** Writes a register through this node. Throws unless the outcome is proved. */

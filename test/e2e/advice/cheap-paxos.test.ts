@@ -1,0 +1,13 @@
+// An operator follows the printed advice under Cheap Paxos: at a main, at the auxiliary and at an observer.
+// support/advice/operator.ts explains how. A case that no protocol affects is in only one file of this folder.
+// Suite: wide, split.
+
+import t from 'tap';
+import * as days from '../../support/advice/cases.ts';
+import { OBSERVER } from '../../support/advice/site.ts';
+
+t.setTimeout(0);
+
+const cases = new days.Cases(t, 'cheap-paxos', ['node-1', 'node-2', OBSERVER]);
+cases.addCommonCases();
+cases.add('both mains are lost', days.lostQuorum(['node-0', 'node-1']));
