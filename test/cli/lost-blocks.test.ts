@@ -77,7 +77,7 @@ t.test('[DMG-13] a lost block is a gap for every command, and the advice brings 
   t.match(await run('restore keys --to other --new-key --history backups'), reported);
   for (const node of [NODE, 'restored']) {
     const repair = await run(`node repair ${node}`);
-    t.match(repair, { code: 1, stdout: /log: damaged, blocks 1 to 330; block 100 is lost.*keep this log/s });
+    t.match(repair, { code: 1, stdout: /log: damaged, blocks 1 to 330; block 100 is lost.*only a backup has/s });
     t.notMatch(repair.stdout, '--log');
   }
 
