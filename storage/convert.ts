@@ -13,6 +13,7 @@
 
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { toHex } from '../crypto/bytes.ts';
 import { describeGaps, gapsWithout } from '../protocol/chain/gaps.ts';
@@ -90,8 +91,22 @@ export async function deleteAbandonedCopies(directory: string, ownFolder = ''): 
       await rm(join(directory, name), { recursive: true, force: true });
 }
 
+/** Changes nothing in the log, which may be damaged. @throws StorageError `storage-locked` if a process has it open */
+export async function assertLogNotOpen(directory: string): Promise<void> {
+  const engine = await findEngine(directory).catch(() => undefined);
+  const folder = await mkdtemp(join(tmpdir(), COPY_PREFIX));
+  try {
+    await (await lockWithoutEngine(engine ?? { folder: directory }, join(folder, 'lock')))?.close();
+  } catch (error) {
+    // The command that uses the log reports any other problem.
+    if (error instanceof StorageError && error.code === 'storage-locked') throw error;
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
 /** Takes the lock that the engine would take. A log without the file has never been opened in this place. */
-async function lockWithoutEngine({ folder: engineFolder }: EngineLocation, folder: string) {
+async function lockWithoutEngine({ folder: engineFolder }: Pick<EngineLocation, 'folder'>, folder: string) {
   const file = resolve(engineFolder, 'LOCK');
   if (!existsSync(file)) return undefined;
 

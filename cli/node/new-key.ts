@@ -16,15 +16,13 @@ import { native } from '../../crypto/native.ts';
 import { loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { FROM_BACKUP } from '../../daemon/inspect/why/damage.ts';
 import { signStatePathOf } from '../../daemon/node/node-keys.ts';
-import { errnoOf } from '../../keys/errors.ts';
 import { identityNotePathOf } from '../../keys/guard/file-identity.ts';
-import { SlotFile } from '../../keys/guard/slot-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { unwrapOrThrow } from '../shared/errors.ts';
 import { tryInspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { createSignState } from '../shared/network-files.ts';
-import type { NodeFiles } from '../shared/node-files.ts';
+import { assertNodeStopped, type NodeFiles } from '../shared/node-files.ts';
 import { writeLine } from '../shared/output.ts';
 import { requirePassphrase } from '../shared/passphrase.ts';
 import { loadNodeEpochs } from '../shared/quorum-check.ts';
@@ -40,12 +38,13 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
   const signState = signStatePathOf(config, path);
   const oldKeys = [...new Set([config.key, path])];
   const oldSignStates = [...new Set(oldKeys.map((key) => signStatePathOf(config, key)))];
-  for (const each of oldSignStates) await assertNotLocked(each);
 
   const file = passphraseFile ?? config.passphraseFile ?? undefined;
   const isPlain = file === undefined && tryInspectKeyFile(path)?.encrypted === false;
   const passphrase = isPlain ? null : await requirePassphrase({ file, purpose: 'the new key', isNew: true });
 
+  // The question for the passphrase may have taken long.
+  await assertNodeStopped(config);
   for (const each of oldKeys.filter(existsSync)) await moveAside(each);
   for (const each of oldSignStates.filter(existsSync)) await moveAside(each, identityNotePathOf);
   await rm(identityNotePathOf(signState), { force: true });
@@ -55,15 +54,6 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
   await writeKeyFile(path, secret, passphrase);
   await createSignState(signState, secret, genesis);
   await writeLine(`${path}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
-}
-
-/** @throws GuardError guard-locked if a replica runs with this sign-state */
-async function assertNotLocked(signState: string): Promise<void> {
-  try {
-    await (await SlotFile.open(signState))?.file.close();
-  } catch (error) {
-    if (errnoOf(error) !== 'guard-damaged') throw error;
-  }
 }
 
 /** If an epoch change has replaced the node's key, returns where the member's current key may be. Otherwise null. */

@@ -63,6 +63,7 @@ import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
 import { announceDefaultTarget, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import {
+  assertNodeStopped,
   assertSignStateNotRolledBack,
   loadNodeFiles,
   type NodeFiles,
@@ -177,6 +178,7 @@ async function repairNode(node: string | undefined, options: Options): Promise<v
 
   const files = await loadNodeFiles(node);
   if (options.newKey !== true) announceDefaultTarget({ network: node });
+  await assertNodeStopped(files.config);
   const damage = new DamageRecord(files.config.dataDir);
   await applyRepairs(files, damage, options);
 

@@ -11,13 +11,14 @@ import { basename, relative } from 'node:path';
 import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
-import { hasNodeEverRun, type OpenSignState } from '../../daemon/node/node-keys.ts';
-import { GuardError } from '../../keys/errors.ts';
+import { hasNodeEverRun, type OpenSignState, signStatePathOf } from '../../daemon/node/node-keys.ts';
+import { errnoOf, GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
 import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
+import { SlotFile } from '../../keys/guard/slot-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { withLogCopy } from '../../storage/convert.ts';
+import { assertLogNotOpen, withLogCopy } from '../../storage/convert.ts';
 import { assertTablesIntact, checkAndHardLinkFiles, removeHardLinks } from '../../storage/damage/preserve-files.ts';
 import type { StorageError } from '../../storage/errors.ts';
 import { requiredPositions } from '../../storage/journal.ts';
@@ -81,6 +82,20 @@ export async function loadNodeFiles(
     keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
   }
   return { config, genesis, keys };
+}
+
+/**
+ * [DMG-15] Refuses a running node. A member locks its sign-state, but an observer only locks its log.
+ * @throws GuardError guard-locked, StorageError storage-locked
+ */
+export async function assertNodeStopped(config: NodeConfig): Promise<void> {
+  for (const key of [config.key, config.nextKey ?? config.key])
+    try {
+      await (await SlotFile.open(signStatePathOf(config, key)))?.file.close();
+    } catch (error) {
+      if (errnoOf(error) !== 'guard-damaged') throw error;
+    }
+  await assertLogNotOpen(config.logDir);
 }
 
 /**

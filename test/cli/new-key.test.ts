@@ -1,0 +1,42 @@
+// `synod node repair` in the hands of an unlucky operator: on a running node, with two keys, and without epoch proofs.
+// Suite: wide.
+
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { findFreePortRange } from '../../cli/shared/ports.ts';
+import { setField } from '../../lab/bench/harness/cluster.ts';
+import { filesIn } from '../support/chaos/damage-net.ts';
+import { Program, synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+const NODE = 'net/node-0';
+
+async function createNetwork(t: Test, protocol: string) {
+  const cwd = testdir(t);
+  const at = (name: string) => join(cwd, NODE, name);
+  const run = (line: string) => synod(line.split(' '), { cwd });
+  await run(`init net --unencrypted --protocol ${protocol}`);
+
+  /** Generates `new.key`, and names it in this field of the config. */
+  const addKey = async (field: 'key' | 'nextKey') => {
+    await run(`keys generate ${NODE}/new.key --unencrypted --sign-state net/genesis.json`);
+    setField(at('config.json'), field, 'new.key');
+  };
+  const listAsideFiles = () => filesIn(at('.')).filter((name) => name.includes('.aside-'));
+  return { cwd, at, run, addKey, listAsideFiles };
+}
+
+t.test('[DMG-15] no repair changes a node that runs as an observer', async (t) => {
+  const { cwd, run, listAsideFiles } = await createNetwork(t, 'raft');
+  const port = await findFreePortRange('127.0.0.1', 2);
+  await run(`observe net/genesis.json ${NODE}/observer --init --unencrypted --port ${port}`);
+  const node = new Program(['start', `${NODE}/observer`, '--observe'], { cwd });
+  t.teardown(() => node.end());
+  await node.printed('observing');
+
+  for (const option of ['--new-key', '--log', '--readmit'])
+    t.match(await run(`node repair ${NODE}/observer ${option}`), { code: 1, stdout: /^$/, stderr: /storage-locked/ });
+  t.same(listAsideFiles(), []);
+});
