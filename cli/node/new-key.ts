@@ -16,6 +16,7 @@ import { native } from '../../crypto/native.ts';
 import { loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { FROM_BACKUP } from '../../daemon/inspect/why/damage.ts';
 import { signStatePathOf } from '../../daemon/node/node-keys.ts';
+import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { identityNotePathOf } from '../../keys/guard/file-identity.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -48,6 +49,10 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
   for (const each of oldKeys.filter(existsSync)) await moveAside(each);
   for (const each of oldSignStates.filter(existsSync)) await moveAside(each, identityNotePathOf);
   await rm(identityNotePathOf(signState), { force: true });
+
+  // [DMG-9] No key that has forgotten anything is left.
+  const damage = new DamageRecord(config.dataDir);
+  for (const part of ['rollback', 'promises'] as const) await damage.recordHealed(part);
 
   const secret = SecretKey.generate();
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });

@@ -77,7 +77,7 @@ import { asidePathOf, listMovedAsideFiles, moveAside } from './aside-files.ts';
 import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
 import { describeRetiredKey, describeStepsToStart, replaceKey } from './new-key.ts';
 import { checkStoppedState } from './repair-state.ts';
-import { isMember, needsNewKey } from './restore-advice.ts';
+import { needsNewKey } from './restore-advice.ts';
 import { diagnoseSignedStates, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
 
 const define = () =>
@@ -293,9 +293,6 @@ async function diagnoseSignStates(files: NodeFiles, damage: DamageRecord, comman
       summaries.push(summary);
       if (existsSync(identityNotePathOf(signState))) await pinOrCheckFileIdentity(signState);
       await assertSignStateNotRolledBack(files.config, key);
-      // A key that has replaced the member's key has forgotten nothing (DMG-9).
-      if (!summary.hasSigned && !isMember(files))
-        for (const part of ['rollback', 'promises'] as const) await damage.recordHealed(part);
       if (damage.has('rollback')) throw new GuardError('guard-behind', { path: signState });
       await writeLine(`${name}: ${describeSignState(summary)}`);
     } catch (error) {

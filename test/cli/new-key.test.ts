@@ -4,6 +4,7 @@
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
+import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { setField } from '../../lab/bench/harness/cluster.ts';
 import { filesIn } from '../support/chaos/damage-net.ts';
 import { Program, synod } from '../support/program.ts';
@@ -39,4 +40,16 @@ t.test('[DMG-15] no repair changes a node that runs as an observer', async (t) =
   for (const option of ['--new-key', '--log', '--readmit'])
     t.match(await run(`node repair ${NODE}/observer ${option}`), { code: 1, stdout: /^$/, stderr: /storage-locked/ });
   t.same(listAsideFiles(), []);
+});
+
+t.test('[DMG-9] only `--new-key` ends a rollback, and lost epoch proofs do not', async (t) => {
+  const { at, run, addKey } = await createNetwork(t, 'pbft');
+  // The member's key came with an epoch whose proof the node has lost.
+  await addKey('key');
+  await new DamageRecord(at('data')).recordDamage('rollback', 'a peer has shown a forgotten vote');
+
+  t.match(await run(`node repair ${NODE}`), { code: 1, stdout: /rolled back/ });
+  t.ok(new DamageRecord(at('data')).has('rollback'));
+  t.match(await run(`node repair ${NODE} --new-key`), { code: 0 });
+  t.notOk(new DamageRecord(at('data')).has('rollback'));
 });
