@@ -5,8 +5,8 @@
 // has signed nothing, so its empty sign-state is true, and the log stays. The new key takes the name of the old file.
 // So the config does not change, and a config from any backup names the right file.
 //
-// The old keys are renamed before their sign-states, and the new key is written before its sign-state. After a crash in
-// between, a start finds no key or no sign-state, and its error leads to this repair again.
+// The old sign-states are renamed first, and the new one is written last. So after a crash in between, no key has a
+// sign-state. Otherwise the old key could come back from a backup, and vote with a sign-state that was rolled back.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
@@ -46,8 +46,8 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
 
   // The question for the passphrase may have taken long.
   await assertNodeStopped(config);
-  for (const each of oldKeys.filter(existsSync)) await moveAside(each);
   for (const each of oldSignStates.filter(existsSync)) await moveAside(each, identityNotePathOf);
+  for (const each of oldKeys.filter(existsSync)) await moveAside(each);
   await rm(identityNotePathOf(signState), { force: true });
 
   // [DMG-9] No key that has forgotten anything is left.

@@ -53,3 +53,9 @@ t.test('[DMG-9] only `--new-key` ends a rollback, and lost epoch proofs do not',
   t.match(await run(`node repair ${NODE} --new-key`), { code: 0 });
   t.notOk(new DamageRecord(at('data')).has('rollback'));
 });
+
+t.test('[DMG-16] a key from a backup never meets the sign-state of an interrupted repair', async (t) => {
+  const { run } = await createNetwork(t, 'raft');
+  const { stdout } = await run(`node repair ${NODE} --new-key`);
+  t.match(stdout, /sign-state: moved to .*\n.*replica\.key: moved to /);
+});
