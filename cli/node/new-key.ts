@@ -19,9 +19,11 @@ import { signStatePathOf } from '../../daemon/node/node-keys.ts';
 import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { identityNotePathOf } from '../../keys/guard/file-identity.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { unwrapOrThrow } from '../shared/errors.ts';
-import { tryInspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
+import { unwrapOrThrow, usageError } from '../shared/errors.ts';
+import { inspectKeyFile, tryInspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { createSignState } from '../shared/network-files.ts';
 import { assertNodeStopped, type NodeFiles } from '../shared/node-files.ts';
 import { writeLine } from '../shared/output.ts';
@@ -34,6 +36,8 @@ import { isMember } from './restore-advice.ts';
 /** Renames the node's keys and sign-states, and writes new ones. The key is encrypted, unless the old one was not. */
 export async function replaceKey(config: NodeConfig, passphraseFile: string | undefined): Promise<void> {
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
+  assertNoMemberKeyRemains(config, genesis);
+
   // Without the file of `key`, `nextKey` is the node's only key.
   const path = config.nextKey ?? config.key;
   const signState = signStatePathOf(config, path);
@@ -59,6 +63,21 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
   await writeKeyFile(path, secret, passphrase);
   await createSignState(signState, secret, genesis);
   await writeLine(`${path}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
+}
+
+/** Refuses if only one of two keys is lost, and the other is the member's key. A quorum may depend on that key. */
+function assertNoMemberKeyRemains(config: NodeConfig, genesis: Genesis): void {
+  const { key, nextKey, file, member } = config;
+  if (nextKey === null) return;
+  const [remaining, other] = [key, nextKey].filter((path) => tryInspectKeyFile(path) !== undefined);
+  if (remaining === undefined || other !== undefined) return;
+
+  const self = loadEpochs(genesis, ownEpochsFile(config)).last.members.find(({ name }) => name === member);
+  if (self === undefined || toHex(self.publicKey) !== inspectKeyFile(remaining).publicKey) return;
+  throw usageError(
+    `${member} needs no new key, because its key is in ${remaining}`,
+    `In ${file}, set \`key\` to that file, and remove \`nextKey\`. Then run \`synod node repair CONFIG\`.`,
+  );
 }
 
 /** If an epoch change has replaced the node's key, returns where the member's current key may be. Otherwise null. */

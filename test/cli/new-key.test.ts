@@ -1,6 +1,7 @@
 // `synod node repair` in the hands of an unlucky operator: on a running node, with two keys, and without epoch proofs.
 // Suite: wide.
 
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
@@ -58,4 +59,18 @@ t.test('[DMG-16] a key from a backup never meets the sign-state of an interrupte
   const { run } = await createNetwork(t, 'raft');
   const { stdout } = await run(`node repair ${NODE} --new-key`);
   t.match(stdout, /sign-state: moved to .*\n.*replica\.key: moved to /);
+});
+
+t.test('[DMG-16] the loss of one of two keys does not cost the key that votes', async (t) => {
+  const { at, run, addKey, listAsideFiles } = await createNetwork(t, 'raft');
+  await addKey('nextKey');
+  rmSync(at('new.key'));
+  t.match(await run(`start ${NODE}`), { stderr: /key-file-missing[\s\S]*--new-key/ });
+
+  writeFileSync(at('passphrase'), 'secret\n');
+  const repair = `node repair ${NODE} --new-key --passphrase-file ${NODE}/passphrase`;
+  t.match(await run(repair), { code: 2, stderr: /remove `nextKey`/ });
+  t.same(listAsideFiles(), []);
+  setField(at('config.json'), 'nextKey', undefined);
+  t.match(await run(`node repair ${NODE}`), { code: 0, stdout: /nothing to repair; next: synod start \S+\n$/ });
 });
