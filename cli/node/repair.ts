@@ -77,7 +77,7 @@ import { asidePathOf, listMovedAsideFiles, moveAside } from './aside-files.ts';
 import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
 import { describeRetiredKey, describeStepsToStart, replaceKey } from './new-key.ts';
 import { checkStoppedState } from './repair-state.ts';
-import { needsNewKey } from './restore-advice.ts';
+import { isMember } from './restore-advice.ts';
 import { diagnoseSignedStates, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
 
 const define = () =>
@@ -203,7 +203,7 @@ async function applyRepairs(files: NodeFiles, damage: DamageRecord, options: Opt
   const { last } = loadNodeEpochs(files);
   // Paxos and Raft have no quarantine, so a member that has lost data must never vote with this key again (CFT-R-1).
   const losesPromises = options.readmit === true || (options.log === true && (await needsLogToVote(files, last)));
-  if (losesPromises && needsNewKey(files, last))
+  if (losesPromises && (await mayVoteInCrashFaultMode(files, last)))
     throw new GuardError('guard-memory-lost', { member: files.config.member });
 
   if (options.readmit === true) await quarantineKeys(files, damage, options.force === true);
@@ -222,7 +222,15 @@ async function applyRepairs(files: NodeFiles, damage: DamageRecord, options: Opt
 
 /** True if the member's key could never vote again without the promises in its log. */
 const needsLogToVote = async (files: NodeFiles, epoch: EpochDocument): Promise<boolean> =>
-  needsNewKey(files, epoch) && !(await hasLeftEpochByRecovery(files));
+  (await mayVoteInCrashFaultMode(files, epoch)) && !(await hasLeftEpochByRecovery(files));
+
+/** [CFT-R-1] The epoch proofs may be lost or old. A key that has been in a later epoch counts as a member's key. */
+async function mayVoteInCrashFaultMode(files: NodeFiles, epoch: EpochDocument): Promise<boolean> {
+  if (isByzantine(epoch.protocol)) return false;
+  if (isMember(files, epoch)) return true;
+  for (const key of files.keys) if (((await readValidSignState(key))?.epoch ?? 0) > epoch.epoch) return true;
+  return false;
+}
 
 /**
  * [REC-38] True if the key that signed last is frozen, or has not voted since an accepted recovery.

@@ -1,12 +1,16 @@
 // `synod node repair` in the hands of an unlucky operator: on a running node, with two keys, and without epoch proofs.
 // Suite: wide.
 
-import { rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { loadNodeFiles } from '../../cli/shared/node-files.ts';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { DamageRecord } from '../../daemon/shared/damage-record.ts';
+import { encodeSignState } from '../../keys/guard/sign-state.ts';
+import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { setField } from '../../lab/bench/harness/cluster.ts';
+import { asEpoch, asView } from '../../protocol/base/types.ts';
 import { filesIn } from '../support/chaos/damage-net.ts';
 import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -73,4 +77,18 @@ t.test('[DMG-16] the loss of one of two keys does not cost the key that votes', 
   t.same(listAsideFiles(), []);
   setField(at('config.json'), 'nextKey', undefined);
   t.match(await run(`node repair ${NODE}`), { code: 0, stdout: /nothing to repair; next: synod start \S+\n$/ });
+});
+
+t.test('[CFT-R-1] a member that has lost its epoch proofs is not repaired as an observer', async (t) => {
+  const { at, run, addKey } = await createNetwork(t, 'raft');
+  await addKey('key');
+  const { signState, owner } = (await loadNodeFiles(at('.'))).keys[0]!;
+  const { file, state } = (await openSignState(signState, owner))!;
+  await file.write(encodeSignState({ ...state, marks: { ...state.marks, epoch: asEpoch(1), view: asView(3) } }));
+  await file.close();
+
+  const before = readFileSync(signState);
+  for (const option of ['--log', '--readmit'])
+    t.match(await run(`node repair ${NODE} ${option}`), { code: 2, stderr: /guard-memory-lost/ });
+  t.same(readFileSync(signState), before);
 });
