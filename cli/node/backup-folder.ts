@@ -199,13 +199,21 @@ export function listLostBlocksOfBackup(data: string, changes: LogChanges, salvag
  */
 export const listNumberedBackups = (folder: string): string[] =>
   listFolderContent(folder)
-    .filter((name) => /^backup-\d{6}$/.test(name))
+    .filter(isNumberedBackup)
     .sort()
     .map((name) => resolve(folder, name));
 
 /** Returns the newest complete backup in the folder, or the folder itself if it has none. */
 export const findNewestBackup = (folder: string): string =>
   listNumberedBackups(folder).findLast((each) => existsSync(join(each, CONFIG_FILE))) ?? resolve(folder);
+
+export const isNumberedBackup = (path: string): boolean => /(^|\/)backup-\d{6}$/.test(path);
+
+/** Returns the folder `data` of the backup at this path, which may also be that folder itself. */
+export function findBackupData(path: string): string {
+  const inner = join(findNewestBackup(path), DATA_DIRECTORY);
+  return existsSync(inner) ? inner : resolve(path);
+}
 
 /**
  * [REC-7] Returns the files of a backup. Throws unless the directory is self-contained, and each key's sign-state is
@@ -239,8 +247,7 @@ export async function openBackup(from: string, loadNodeConfig = loadNodeConfigAs
  * `path` is that folder, the backup, or a folder of numbered backups.
  */
 export async function openBackupData(path: string, genesis: Genesis) {
-  const inner = join(findNewestBackup(path), DATA_DIRECTORY);
-  const data = existsSync(inner) ? inner : resolve(path);
+  const data = findBackupData(path);
   const isFile = lstatSync(join(data, MANIFEST_FILE), { throwIfNoEntry: false })?.isFile();
   const manifest = isFile ? readManifest(data) : null;
   if (!manifest?.log)

@@ -21,7 +21,7 @@
 
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { join, relative, resolve } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { withAcceptedRecoveries } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
@@ -38,7 +38,7 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Gap } from '../../protocol/chain/gaps.ts';
-import { describeStorageDamage, isDamage } from '../../storage/errors.ts';
+import { describeStorageDamage, errorMessageOf, isDamage } from '../../storage/errors.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
 import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
@@ -60,11 +60,14 @@ import { copyOwnFolder, copyReadableBytes, HELD_TOKENS_FILE, listBackupEntries }
 import {
   describeBlocks,
   describeOutcomes,
+  findBackupData,
   findNewestBackup,
   isAuxiliaryBackup,
   isInsideDirectory,
+  isNumberedBackup,
   type LogChanges,
   listLostBlocksOfBackup,
+  listNumberedBackups,
   MANIFEST_FILE,
   NO_CHANGES,
   openBackup,
@@ -213,6 +216,7 @@ async function restoreNode(
     await copyBackup(config, data, dataDir);
     lost = (await checkRestoredLog(files, source, dataDir).catch(throwUnlessForced)) ?? lost;
     await holdTokens(from, dataDir);
+    await addLaterRevocations(from, history, dataDir);
 
     // The operator may have put the passphrase into the backup, and the restored config must not point there.
     if (passphraseFile !== null && isInsideDirectory(from, passphraseFile))
@@ -401,6 +405,22 @@ async function holdTokens(from: string, dataDir: string): Promise<void> {
   const tokens = new TokenStore(dataDir);
   const file = join(from, HELD_TOKENS_FILE);
   await (existsSync(file) ? tokens.hold(readFileSync(file)) : tokens.markRestored());
+}
+
+/** [AUTH-16] A revocation can only refuse a token, so it counts from any backup, without a check of that backup. */
+async function addLaterRevocations(from: string, history: string | undefined, dataDir: string): Promise<void> {
+  const series = isNumberedBackup(from) ? listNumberedBackups(dirname(from)) : [];
+  const others = series.map((backup) => join(backup, DATA_DIRECTORY));
+  if (history !== undefined) others.push(findBackupData(history));
+
+  const revoked = new Set<string>();
+  for (const other of others)
+    try {
+      for (const hash of new TokenStore(other).listRevoked()) revoked.add(hash);
+    } catch (error) {
+      printNotice(`the revoked tokens in ${other} are unknown: ${errorMessageOf(error)}`);
+    }
+  await new TokenStore(dataDir).addRevoked([...revoked]);
 }
 
 /** Returns the lines that tell the operator what was restored, and which blocks may be lost. */

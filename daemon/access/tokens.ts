@@ -164,6 +164,10 @@ export class TokenStore {
     return existsSync(join(this.#directory, REVOKED + hash));
   }
 
+  listRevoked(): string[] {
+    return listFolderContent(this.#directory).flatMap((file) => /^revoked\.([0-9a-f]{64})$/.exec(file)?.[1] ?? []);
+  }
+
   async addRevoked(hashes: readonly string[]): Promise<void> {
     for (const hash of hashes) await this.#writeFile(REVOKED + hash, '');
   }
@@ -178,7 +182,7 @@ export class TokenStore {
     return {
       at: new Date().toISOString(),
       tokens: Object.fromEntries(records.filter(([, record]) => record !== null)),
-      revoked: listFolderContent(this.#directory).flatMap((file) => /^revoked\.(\w{64})$/.exec(file)?.[1] ?? []),
+      revoked: this.listRevoked(),
     };
   }
 

@@ -149,3 +149,20 @@ t.test('[AUTH-15] [AUTH-16] the commands bring a token back with its client key'
   t.match((await run('node token create new held --role read --json')).stderr, 'Make a new backup');
   t.match((await run('node token revoke shop held')).stderr, `synod grant revoke ${shop.clientKey}`);
 });
+
+t.test('[AUTH-16] a restore takes the revocations of every backup that it is shown', async (t) => {
+  const tokens = new TokenStore(at('net/node-0/data'));
+  await tokens.create('kept', ['submit']);
+  await run('backup net/node-0 --out series --keep 2');
+  await tokens.revoke('old');
+  await run('backup net/node-0 --out series --keep 2');
+  await tokens.revoke('shop');
+  await run('backup net/node-0 --out elsewhere --with-log');
+
+  const restored = await run('restore series/backup-000001 --to informed --new-key');
+  t.match(restored, { code: 0, stdout: '--from-backup kept shop`' });
+  t.match(await run('node token import informed --from-backup old'), { code: 2, stderr: 'On hold are: kept, shop.' });
+
+  const withHistory = await run('restore series --to better-informed --new-key --history elsewhere/data');
+  t.match(withHistory, { code: 0, stdout: '--from-backup kept`' });
+});
