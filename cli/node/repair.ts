@@ -214,7 +214,7 @@ async function applyRepairs(files: NodeFiles, damage: DamageRecord, options: Opt
   if (options.moved === true) for (const key of files.keys) await acceptSignStateLocation(key);
 
   if (options.log === true) {
-    const isLeftOut = !isByzantine(last.protocol) && (await hasLeftEpochByRecovery(files));
+    const isLeftOut = (await mayVoteInCrashFaultMode(files, last)) && (await hasLeftEpochByRecovery(files));
     await replaceLog(files, damage, { isHistoryWrong: damage.has('fork') || isLeftOut });
   }
   if (options.signedStates === true) await repairSignedStates(files, damage);

@@ -1,13 +1,17 @@
-// A member of PBFT whose segments hold blocks that a recovery has left out. Real processes.
+// `node repair --log` after a recovery, which may have left out blocks of the segments. Real processes.
 // Suite: wide.
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { readControlFile } from '../../../cli/shared/control-file.ts';
+import { loadNodeFiles } from '../../../cli/shared/node-files.ts';
 import { toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
 import { copyForgedLog, forgeBlocks } from '../../../lab/bench/harness/forge.ts';
 import { logFilesIn } from '../../../storage/damage/preserve-files.ts';
+import { openLogStore } from '../../../storage/log-store.ts';
+import { openStore } from '../../../storage/open.ts';
 import { eventually } from '../../support/eventually.ts';
 import { namesOf, RecoveryNet } from '../../support/hosts/recovery-net.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -69,4 +73,30 @@ t.test('[DMG-11] [REC-24] a node without its engine also stops if only its peers
   const { digest } = readControlFile(net.path('recovery.json'));
   await net.ok('recover', 'accept', toHex(digest), '--network', 'net/node-0');
   await assertStopsAndReturns(t, net);
+});
+
+t.test('[DMG-3] a key that has never voted is no reason to set the segments aside after a recovery', async (t) => {
+  const net = new RecoveryNet(t, testdir(t));
+  const three = namesOf(3);
+  await net.init({ protocol: 'raft', parameters: { checkpointInterval: 16, window: 2 } });
+  net.separateHosts(three);
+  for (const name of three) net.start(name);
+  await net.write('node-0', BASE);
+  await Promise.all(three.map(net.stop));
+  for (const name of three) await net.freeze(name);
+  await net.signRecovery(three, [], three);
+  await net.accept('node-0');
+
+  const { config, genesis } = await loadNodeFiles(net.path('net/node-0'));
+  const chain = { sha256: native.sha256, chainId: genesis.chainId, floor: null };
+  const { log } = await openLogStore(await openStore(config.logDir), {
+    ...chain,
+    retainBlocks: 'all',
+    segmentBytes: 2_000,
+  });
+  await log.seal();
+  await log.close();
+
+  const { stdout } = await net.ok('node', 'repair', 'net/node-0', '--new-key', '--log');
+  t.match(stdout, 'the replica keeps its segments');
 });
