@@ -39,7 +39,9 @@ t.test('each case of a split file runs in exactly one suite, and all run if the 
 
 t.test('a file asks for its part if and only if it has the mark `split`', async (t) => {
   // Without the mark, no suite would run the other part.
-  const asking = tests.filter(({ path, text }) => !path.includes('/suite.') && /\b(runsIn|casesOf)\(/.test(text));
+  // `Cases` of support/advice/cases.ts asks for the file that uses it.
+  const asks = /\b(runsIn|casesOf|Cases)\(/;
+  const asking = tests.filter(({ path, text }) => !/\/(suite\.|advice\/cases)/.test(path) && asks.test(text));
   const split = testFiles().filter(({ suites }) => suites.length > 1);
   t.strictSame(asking.map(({ path }) => path).sort(), split.map(({ name }) => `test/${name}.test.ts`).sort());
 
