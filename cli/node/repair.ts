@@ -407,8 +407,7 @@ async function replaceLog(files: NodeFiles, damage: DamageRecord, { isHistoryWro
 
   const positions = files.keys.map(({ signState, owner }) => ({ path: signState, owner }));
   await recordLogLoss(positions, async () => {
-    if (keepsSegments) await moveEngineAside(logDir);
-    else if (existsSync(logDir)) await moveAside(logDir);
+    if (existsSync(logDir)) await moveLogAside(logDir, { keepsSegments });
     await deleteLastWriteFile(dataDir);
   });
 
@@ -420,16 +419,17 @@ async function replaceLog(files: NodeFiles, damage: DamageRecord, { isHistoryWro
   );
 }
 
-/** Moves all but the segments into a hidden folder of the log, which may be a mount point. */
-async function moveEngineAside(logDir: string): Promise<void> {
+/** Moves the log's files into a hidden folder of the log. The log may be a mount point, which cannot be renamed. */
+async function moveLogAside(logDir: string, { keepsSegments }: { keepsSegments: boolean }): Promise<void> {
   const names = [...listFolderContent(logDir), ...listDamagedCopies(logDir).map((folder) => basename(folder))];
-  const aside = asidePathOf(join(logDir, '.synod-engine'));
+  const aside = asidePathOf(join(logDir, '.synod-log'));
   await mkdir(aside, { mode: 0o700 });
-  for (const name of names) if (name !== SEGMENTS_FOLDER) await rename(join(logDir, name), join(aside, name));
+  for (const name of names)
+    if (!(keepsSegments && name === SEGMENTS_FOLDER)) await rename(join(logDir, name), join(aside, name));
 
   await removeHardLinks(logDir, true);
   for (const folder of [aside, logDir]) await syncDirectory(folder);
-  await writeLine(`${logDir}: the engine's files are moved to ${basename(aside)}`);
+  await writeLine(`${logDir}: ${keepsSegments ? "the engine's" : 'all'} files are moved to ${basename(aside)}`);
 }
 
 /**

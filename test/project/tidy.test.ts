@@ -88,6 +88,7 @@ t.test('folders are filled in one way', async (t) => {
     'cli/shared/key-files.ts',
     'cli/shared/chain-file.ts',
     'cli/node/repair.ts',
+    'cli/node/aside-files.ts',
   ];
   renamers.push(...['folder', 'catalog', 'offline-pruning'].map((name) => `storage/segments/${name}.ts`));
   // These also rename a hidden folder that they have made themselves, inside the log's directory.

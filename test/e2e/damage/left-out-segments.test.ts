@@ -12,8 +12,10 @@ import { copyForgedLog, forgeBlocks } from '../../../lab/bench/harness/forge.ts'
 import { logFilesIn } from '../../../storage/damage/preserve-files.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { openStore } from '../../../storage/open.ts';
+import { lacksNamespaces } from '../../support/advice/site.ts';
 import { eventually } from '../../support/eventually.ts';
 import { namesOf, RecoveryNet } from '../../support/hosts/recovery-net.ts';
+import { synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -46,7 +48,13 @@ async function createRecoveredNet(t: Test): Promise<RecoveryNet> {
 async function assertStopsAndReturns(t: Test, net: RecoveryNet): Promise<void> {
   net.start('node-0');
   t.match(await net.exitOf('node-0'), { code: 2, stderr: /\[history-fork\]\n.*node repair --log/ });
-  await net.ok('node', 'repair', 'net/node-0', '--log');
+
+  // If this machine allows it, the log is a mount point, which cannot be renamed.
+  const script = 'mount --bind "$0" "$0" && exec "$@"';
+  const mount = ['unshare', '--map-root-user', '--mount', 'sh', '-c', script, net.path('net/node-0/data/log')];
+  const through = lacksNamespaces ? [] : mount;
+  const repair = await synod(['node', 'repair', net.path('net/node-0'), '--log'], { through });
+  t.match(repair, { code: 0, stdout: 'all files are moved' });
   net.start('node-0');
   await net.inEpoch(1, four);
 
