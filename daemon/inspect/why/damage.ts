@@ -22,7 +22,7 @@ export const damageParts = {
   },
   'signed-states': {
     noun: 'the record of signed states',
-    remedy: `${ASK_REPAIR}; if the record then stays incomplete, start the applications of the other members, or give this member a new key`,
+    remedy: `${ASK_REPAIR}; if the record then stays incomplete, start the applications of the other members`,
   },
   setup: {
     noun: "an operator's file",
@@ -66,7 +66,8 @@ export type Damage = z.output<typeof damageSchema>;
 export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, node: string): string =>
   `${damageParts[part].noun} of ${node} ${isHealed ? `was damaged (${what}), and has been repaired` : `is damaged (${what})`}`;
 
-const SELF_REPAIR = 'check the disk; a running node repairs this by itself, if any node has an intact copy';
+const SELF_REPAIR =
+  'check the disk; if the node may not write its files, correct their owner and mode; a running node repairs this by itself, if any node has an intact copy';
 /** [DMG-13] The log may be the only copy of its other blocks, so no advice sets it aside. */
 const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, ${ASK_REPAIR} (docs/how-to/recover.md#lost-blocks)`;
 

@@ -459,6 +459,11 @@ export function recommendAction(causes: readonly Cause[]): Action | null {
   const pinned = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
   if (first.code === 'disk-low' && pinned !== undefined) return actionForCause(pinned);
 
+  // An application fails for as long as its state is damaged.
+  const isDamagedState = (cause: Cause) => cause.code === 'damaged' && cause.part === 'state';
+  const damaged = others.find((cause) => isDamagedState(cause) && first.who.every((id) => cause.who.includes(id)));
+  if (first.code === 'application' && first.stage === 'failed' && damaged !== undefined) return actionForCause(damaged);
+
   const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
   const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
   return actionForCause(isWaiting && away !== undefined ? away : first);

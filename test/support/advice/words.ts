@@ -1,7 +1,7 @@
 // All that the automatic operator understands besides commands. If the program's advice needs another entry here,
 // first try to say it with the words that are here already.
 
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { setField } from '../../../lab/bench/harness/cluster.ts';
@@ -25,6 +25,11 @@ const isHarmed = ({ site, node }: Reading, file: string): boolean => site.facts.
 const isKeyHarmed = (reading: Reading): boolean => isHarmed(reading, 'replica.key');
 const hasBackup = ({ site, node }: Reading): boolean => existsSync(site.backupsOf(node));
 
+function hasReadOnlyFile({ site, node }: Reading): boolean {
+  const found = spawnSync('find', [site.path(node, 'data'), '-not', '-perm', '-u+w'], { encoding: 'utf8' });
+  return site.facts.unprivileged.has(node) && found.stdout !== '';
+}
+
 /** A clause that begins with "if" counts only if one of these is true. */
 export const conditions: Table<(reading: Reading) => boolean> = [
   [/if the config is lost or damaged/i, (reading) => isHarmed(reading, 'config.json')],
@@ -34,6 +39,7 @@ export const conditions: Table<(reading: Reading) => boolean> = [
   [/if no backup has the key/i, (reading) => isKeyHarmed(reading) && !hasBackup(reading)],
   [/if both are right/i, (reading) => !isKeyHarmed(reading) && !isHarmed(reading, 'genesis.json')],
   [/if this is a node's own file/i, () => true],
+  [/if the node may not write its files/, hasReadOnlyFile],
   [/if it is a token/, ({ text }) => text.includes('(the token ')],
   [/if it is another file/, ({ text }) => !text.includes('(the token ')],
   [/shows tokens on hold/, (reading) => !isHarmed(reading, 'data/tokens-held')],
@@ -104,6 +110,7 @@ export const deeds: Table<Deed> = [
   [/set `key` in (\S+) to (\S+),/, (_, [, config, key]) => setField(config!, 'key', key)],
   [/copy their segments from it to (\S+),/, (reading, [, folder]) => copySegments(reading, folder!)],
   [/Check owner and mode/, (reading) => makeWritable(firstPathIn(reading))],
+  [/correct their owner and mode/, ({ site, node }) => makeWritable(site.path(node))],
   [/Mount the volume for writing/, ({ site, node }) => site.facts.readOnlyMounts.delete(node)],
   // No advice should say this. The judge of copies needs an operator who would obey.
   [
