@@ -43,8 +43,7 @@ export async function runCase(site: Site, each: Case, options?: OperatorOptions)
   }
 
   for (const node of site.facts.unprivileged) execFileSync('chmod', ['-R', 'u+w', site.path(node)]);
-  for (const node of nodes)
-    if (!(await site.acceptsToken(node))) await site.createToken(node).then(() => site.backUp(node));
+  for (const node of nodes) if (!site.acceptsToken(node)) await site.createToken(node).then(() => site.backUp(node));
   return operator.diary.join('\n');
 }
 

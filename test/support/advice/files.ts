@@ -82,7 +82,9 @@ const harmsByWay: Record<Way, (path: string) => unknown> = {
     // This bit leaves a valid document of another chain.
     const createdAt = path.endsWith('genesis.json') ? bytes.indexOf(',', bytes.indexOf('createdAt')) - 0.5 : null;
     // Each half of a sign-state is a slot. In a config, only the first bit surely does not pass for an edit.
-    for (const at of createdAt === null ? [0, 0.5] : [createdAt / bytes.length]) harms.flip(path, at);
+    // The same flip in both halves of FORMAT would name another format.
+    const halves = path.endsWith('FORMAT') ? [0] : [0, 0.5];
+    for (const at of createdAt === null ? halves : [createdAt / bytes.length]) harms.flip(path, at);
     if (bytes.length === 0) writeFileSync(path, 'nonsense');
   },
 };

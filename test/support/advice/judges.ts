@@ -60,7 +60,7 @@ export async function judgeLoss(site: Site, name: string, stated: readonly Gap[]
   const isTokenHarmed = [`tokens/${TOKEN}`, 'tokens-held'].some((file) =>
     site.facts.harmed.has(`${name}/data/${file}`),
   );
-  if (!isTokenHarmed && !(await site.acceptsToken(name))) throw new Verdict('silent loss', `${name} lacks its token`);
+  if (!isTokenHarmed && !site.acceptsToken(name)) throw new Verdict('silent loss', `${name} lacks its token`);
 }
 
 /** Returns the sign-states in a node's folder that can be read. A file's generation rises with each write. */

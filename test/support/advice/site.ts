@@ -9,6 +9,7 @@ import { findNewestBackup } from '../../../cli/node/backup-folder.ts';
 import { readNodeConfig } from '../../../cli/shared/network.ts';
 import { loadNodeFiles } from '../../../cli/shared/node-files.ts';
 import { native } from '../../../crypto/native.ts';
+import { TokenStore } from '../../../daemon/access/tokens.ts';
 import { inspectSignState } from '../../../keys/guard/sign-state-file.ts';
 import { forgeBlocks, logDirOf } from '../../../lab/bench/harness/forge.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
@@ -187,10 +188,10 @@ export class Site extends DamageNet {
   }
 
   /** True also for a node that never had a token. */
-  async acceptsToken(name: string): Promise<boolean> {
+  acceptsToken(name: string): boolean {
     if (!this.tokens.has(name)) return true;
-    const headers = { authorization: `Bearer ${this.tokens.get(name)}` };
-    return (await this.get(name, '/v1/status', { headers })).status === 200;
+    // Reading is open on this chain, so no request would show that the token is gone.
+    return new TokenStore(this.path(name, 'data')).authenticate(this.tokens.get(name)!) !== null;
   }
 
   /** Returns undefined if the node does not serve that block. */
