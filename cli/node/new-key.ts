@@ -32,6 +32,7 @@ import { loadNodeEpochs } from '../shared/quorum-check.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { moveAside } from './aside-files.ts';
 import { isMember } from './restore-advice.ts';
+import { replaceSignedStatesIfLost } from './signed-states.ts';
 
 /** Renames the node's keys and sign-states, and writes new ones. The key is encrypted, unless the old one was not. */
 export async function replaceKey(config: NodeConfig, passphraseFile: string | undefined): Promise<void> {
@@ -51,12 +52,16 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
   // The question for the passphrase may have taken long.
   await assertNodeStopped(config);
   for (const each of oldSignStates.filter(existsSync)) await moveAside(each, identityNotePathOf);
+
+  // [SIGN-5] Only the old keys can have signed a state that a lost record has held.
+  const doubted = oldKeys.flatMap((key) => tryInspectKeyFile(key)?.publicKey ?? []);
+  await replaceSignedStatesIfLost(config.dataDir, doubted);
   for (const each of oldKeys.filter(existsSync)) await moveAside(each);
   await rm(identityNotePathOf(signState), { force: true });
 
   // [DMG-9] No key that has forgotten anything is left.
   const damage = new DamageRecord(config.dataDir);
-  for (const part of ['rollback', 'promises'] as const) await damage.recordHealed(part);
+  for (const part of ['rollback', 'promises', 'signed-states'] as const) await damage.recordHealed(part);
 
   const secret = SecretKey.generate();
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });

@@ -78,7 +78,7 @@ import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
 import { describeRetiredKey, describeStepsToStart, replaceKey } from './new-key.ts';
 import { checkStoppedState } from './repair-state.ts';
 import { isMember } from './restore-advice.ts';
-import { diagnoseSignedStates, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
+import { diagnoseSignedStates, isDoubtEndless, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
 
 const define = () =>
   new Command('repair')
@@ -261,7 +261,7 @@ interface Diagnosis {
 /** Prints the state of the files. `command` is this command without options. */
 async function diagnoseFiles(files: NodeFiles, damage: DamageRecord, command: string): Promise<Diagnosis> {
   const { config } = files;
-  const advice = await diagnoseSignedStates(files, damage);
+  const recordAdvice = await diagnoseSignedStates(files, damage);
   const { floor, isMemoryLost, isQuarantined, checks } = await diagnoseSignStates(files, damage, command);
 
   const log = await diagnoseLog(files, floor, damage);
@@ -273,14 +273,15 @@ async function diagnoseFiles(files: NodeFiles, damage: DamageRecord, command: st
   if (state !== null) await writeLine(`application: ${state.words}`);
 
   const retired = describeRetiredKey(files, epoch);
-  if (retired !== null) return { advice: ['--new-key', ...advice], checks: [retired], epoch };
+  if (retired !== null) return { advice: ['--new-key'], checks: [retired], epoch };
 
   // A key that awaits its rotation is no member's key yet, but a quarantine would never let it vote either.
   const hasNoQuarantine = !isByzantine(epoch.protocol) && epoch.members.some(({ name }) => name === config.member);
   const lacksVotes = isMemoryLost || damage.has('rollback');
   const lacksPromises = damage.has('promises') || (damage.has('fork') && (await needsLogToVote(files, epoch)));
-  if (hasNoQuarantine && (lacksVotes || lacksPromises || isQuarantined)) advice.push('--new-key');
-  else if (lacksVotes) advice.push('--readmit');
+  const cannotVoteAgain = hasNoQuarantine && (lacksVotes || lacksPromises || isQuarantined);
+  const readmit = lacksVotes ? ['--readmit'] : [];
+  const advice = cannotVoteAgain || isDoubtEndless(files, epoch) ? ['--new-key'] : [...recordAdvice, ...readmit];
 
   if (damage.has('fork')) advice.push('--log');
   return { advice, checks, epoch };

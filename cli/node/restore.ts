@@ -80,7 +80,7 @@ import { segmentPath } from './backup-segments.ts';
 import { blocksLostError, withSalvagedLog } from './lost-blocks.ts';
 import { describeStepsToStart } from './new-key.ts';
 import { describeRecoveryNeeds, isMember, needsNewKey } from './restore-advice.ts';
-import { replaceSignedStatesIfLost } from './signed-states.ts';
+import { publicKeysOf, replaceSignedStatesIfLost } from './signed-states.ts';
 
 /** Stored beside the key that it replaces. */
 const NEW_KEY_FILE = 'new.key';
@@ -228,7 +228,7 @@ async function restoreNode(
     // Adopt only a certified state, because another member's record of its own signatures proves nothing (REC-29).
     const known = readCertifiedState(data);
     const epochs = loadNodeEpochs(files);
-    await replaceSignedStatesIfLost(dataDir, keys);
+    await replaceSignedStatesIfLost(dataDir, publicKeysOf(keys));
     const marks = new HighWaterMarks(dataDir, epochs);
     if (known !== null && isCertified(known, epochs)) marks.tryApply({ type: 'certified', state: known });
     await marks.flush();

@@ -1,12 +1,17 @@
 // [SIGN-5] `synod node repair --signed-states`: replaces a lost record of signed states by one in which the node's keys
 // are in doubt. An empty record would let the member contradict what it has signed. A key in doubt signs no state until
 // the other members have certified a newer one, so the command is safe under every protocol, and asks nobody.
+//
+// Under Cheap Paxos, every quorum of statements needs every main. There the doubt would never end, so the member needs
+// a new key.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { findSigningRecordProblem, writeSigningRecord } from '../../daemon/app/certified.ts';
+import { findSigningRecordProblem, readDoubtedKeys, writeSigningRecord } from '../../daemon/app/certified.ts';
 import type { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
+import { mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { NodeFiles } from '../shared/node-files.ts';
 import { writeLine } from '../shared/output.ts';
 
@@ -26,12 +31,26 @@ export async function diagnoseSignedStates(
   return ['--signed-states'];
 }
 
-/** Returns false, and changes nothing, if the record is sound. */
-export async function replaceSignedStatesIfLost(dataDir: string, keys: NodeFiles['keys']): Promise<boolean> {
+/** True if the member's key is in doubt, or would be after a repair, and the other members cannot end that doubt. */
+export function isDoubtEndless({ config: { dataDir, member }, keys }: NodeFiles, epoch: EpochDocument): boolean {
+  const signers = mainMembers(epoch);
+  const self = signers.find(({ name }) => name === member);
+  if (self === undefined || signers.length > quorumsOf(epoch).quorum) return false;
+
+  // A node that has its next key already needs no other.
+  const ownKey = toHex(self.publicKey);
+  if (publicKeysOf(keys).some((key) => key !== ownKey)) return false;
+  return findSigningRecordProblem(dataDir) !== undefined || readDoubtedKeys(dataDir).includes(ownKey);
+}
+
+/** Returns false, and changes nothing, if the record is sound. `doubted` has public keys in hex. */
+export async function replaceSignedStatesIfLost(dataDir: string, doubted: readonly string[]): Promise<boolean> {
   if (findSigningRecordProblem(dataDir) === undefined) return false;
-  await writeSigningRecord(dataDir, { ...EMPTY_RECORD, doubted: keys.map(({ owner }) => toHex(owner.publicKey)) });
+  await writeSigningRecord(dataDir, { ...EMPTY_RECORD, doubted });
   return true;
 }
+
+export const publicKeysOf = (keys: NodeFiles['keys']): string[] => keys.map(({ owner }) => toHex(owner.publicKey));
 
 export async function repairSignedStates(
   { config: { dataDir }, keys }: NodeFiles,
@@ -39,7 +58,7 @@ export async function repairSignedStates(
 ): Promise<void> {
   // Make sure that the member is stopped: a running member locks its sign-states, and this call then throws.
   for (const { signState, owner } of keys) await inspectSignState(signState, owner);
-  if (!(await replaceSignedStatesIfLost(dataDir, keys))) return;
+  if (!(await replaceSignedStatesIfLost(dataDir, publicKeysOf(keys)))) return;
   await damage.recordHealed('signed-states');
   await writeLine('signed states: replaced; the member signs again when the others have certified a new state');
 }

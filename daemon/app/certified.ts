@@ -82,6 +82,8 @@ export const readCertifiedState = (dataDir: string): Certified | null => readSig
 /** Returns what is wrong with a node's record, or undefined. */
 export const findSigningRecordProblem = (dataDir: string): string | undefined => readSigningRecord(dataDir).problem;
 
+export const readDoubtedKeys = (dataDir: string): readonly string[] => readSigningRecord(dataDir).content.doubted;
+
 /** Resolves to the file's text when the record is durable. */
 export async function writeSigningRecord(dataDir: string, content: Content): Promise<string> {
   const text = withChecksum(JSON.stringify(content).slice(1));

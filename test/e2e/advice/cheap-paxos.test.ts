@@ -10,4 +10,5 @@ t.setTimeout(0);
 
 const cases = new days.Cases(t, 'cheap-paxos', ['node-1', 'node-2', OBSERVER]);
 cases.addCommonCases();
+cases.add('[SIGN-5] a main loses only its record of signed states', days.lostFile('node-1', 'data/app-certified.json'));
 cases.add('both mains are lost', days.lostQuorum(['node-0', 'node-1']));

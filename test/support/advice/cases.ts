@@ -64,6 +64,11 @@ export const harmedFiles = (node: string, group: Group, way: Way): Case => ({
   harm: (site) => harmGroup(site, node, group, way),
 });
 
+export const lostFile = (node: string, path: string): Case => ({
+  nodes: [node],
+  harm: (site) => harmFiles(site, node, [entryOf(path)!], 'lost'),
+});
+
 export const readOnlyMount = (node: string, folder: string): Case => ({
   nodes: [node],
   harm: (site) => site.facts.readOnlyMounts.set(node, site.path(node, folder)),
