@@ -107,7 +107,7 @@ const httpSchema = z.strictObject({
       certFile: path.describe(
         'With `tls`, the HTTP API speaks only HTTPS. This PEM file has the certificate, followed by its ' +
           'intermediate certificates. The node reloads both files when they change, and keeps the old pair if ' +
-          'the new one is invalid.',
+          'clients would refuse the new one. Without a usable pair the node runs, and every handshake fails.',
       ),
       keyFile: path.describe("This PEM file has the certificate's private key, without a passphrase."),
     })
@@ -120,7 +120,7 @@ const httpSchema = z.strictObject({
     .describe(
       'The HTTP API answers under these host names, besides `host`, `localhost` and IP addresses. Add the name ' +
         'of your load balancer, and of each site whose pages may call the API. Other names are refused, which ' +
-        'protects against DNS rebinding.',
+        'protects against DNS rebinding. If the list is not empty, the certificate of `tls` must have one of its names.',
     ),
   keepAliveSeconds: intBetween(1, 3_600)
     .default(120)

@@ -72,8 +72,12 @@ pid=$(systemctl show -P MainPID synod)
 while sleep 2; do
   [ "$pid" != 0 ] && [ "$(systemctl show -P MainPID synod)" = "$pid" ] || not_started
   # Only exit code 1 means "not yet". A node without an HTTP API cannot be probed.
-  if /opt/synod/bin/synod node probe $config 2>/dev/null || [ $? -ne 1 ]; then break; fi
+  code_of_probe=0
+  notice=$(/opt/synod/bin/synod node probe $config 2>&1) || code_of_probe=$?
+  [ $code_of_probe -eq 1 ] || break
 done
+# A probe that passes may still say that the node has no usable TLS certificate.
+if [ $code_of_probe -eq 0 ] && [ -n "$notice" ]; then printf '%s\n' "$notice" >&2; fi
 systemctl enable --quiet --now $units synod-backup.timer
 
 if ! systemctl start synod-backup; then

@@ -96,8 +96,8 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
   ];
 
   if (overview.chain.access === 'permissioned') checks.push(await runCheck('access', () => checkAccess(config)));
-  const tls = config.http?.tls;
-  if (tls) checks.push(await runCheck('tls', () => checkCertificate(tls, Date.now())));
+  const { tls, names = [] } = config.http ?? {};
+  if (tls) checks.push(await runCheck('tls', () => checkCertificate(tls, names, Date.now())));
   const tried = await testSwitchableDriverSettings(epochs.last.app, config.appOptions).catch(failedTrialResult);
   if (tried) checks.push({ check: 'worst-block', result: tried.remedy === null ? 'ok' : 'warn', ...tried });
 

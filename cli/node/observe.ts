@@ -27,7 +27,7 @@ import {
   type NodeConfigDocument,
   recoveriesFile,
 } from '../../daemon/config.ts';
-import { loadKeyPair } from '../../daemon/http/certificate.ts';
+import { loadKeyPair } from '../../daemon/http/key-pair.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
@@ -148,7 +148,8 @@ async function applyOptions(file: string, document: NodeConfigDocument, options:
   if (Boolean(tlsCert) !== Boolean(tlsKey)) throw usageError('--tls-cert and --tls-key need each other', 'Give both.');
 
   const tls = tlsCert && tlsKey ? { certFile: resolve(tlsCert), keyFile: resolve(tlsKey) } : undefined;
-  if (tls) await loadKeyPair(tls);
+  // A pod repeats its options at each start, which a half-finished renewal must not stop (HTTP-14).
+  if (tls && !isDeepStrictEqual(tls, document.http?.tls)) await loadKeyPair(tls);
   const http = {
     ...options.http,
     ...(port && { port }),

@@ -21,6 +21,7 @@ import { errorMessageOf } from '../../storage/errors.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { httpUrlOf, nodeArgument, readNetwork, readNodeConfig } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
+import { printNotice } from '../shared/output.ts';
 import { answerBytesMax, fetchJsonOrProblem, isCertificateProblem } from '../shared/replica-http.ts';
 
 /** The proofs of this many epochs, in hex, fill at most half of an answer. */
@@ -66,6 +67,14 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile, 
   const url = `${base}/${ready ? 'readyz' : 'healthz'}`;
   const answer = await fetchJsonOrProblem(url, timeout);
   if ('status' in answer && answer.status === 200) return;
+
+  // The node's event loop has sent the refusal, so the node is alive. A restart would only stop its votes (HTTP-14).
+  if ('problem' in answer && answer.problem === 'handshake-refused') {
+    const sentence = `${url}: the node runs, but refuses every TLS handshake`;
+    const remedy = 'Repair the files of `http.tls`; `synod doctor` says what is wrong. The node needs no restart.';
+    if (ready) throw new CommandError({ code: 'probe-failed', sentence, remedy });
+    return printNotice(`${sentence}. ${remedy}`);
+  }
 
   throw new CommandError({
     code: 'probe-failed',

@@ -13,7 +13,6 @@ import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, defaultPruningWarning, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
-import { loadKeyPair } from '../../daemon/http/certificate.ts';
 import type { NodeLifecycle } from '../../daemon/node/lifecycle.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
 import { resolveAppModule } from '../../daemon/process/project-files.ts';
@@ -84,7 +83,7 @@ export function startCommand() {
 The node logs to standard output.
 On the first SIGTERM or SIGINT, the node finishes its current work and exits with code 0. A second signal ends it at
 once. SIGHUP reloads log.level from the config; all other settings need a restart.
-The files of http.tls are reloaded when they change.
+The files of http.tls are reloaded when they change. If they are unusable, the node runs, and its handshakes fail.
 Exit code 1 means that a fatal error occurred or a file is missing, and that a later start may work.
 
 Examples:
@@ -117,7 +116,6 @@ async function checkSetupAndLoadGenesis(config: NodeConfig, asObserver: boolean)
       'Remove `--app`, or `app` from the config.',
     );
   if (config.app !== undefined && !existsSync(config.app)) throw appMissingError(config.app);
-  if (config.http?.tls) await loadKeyPair(config.http.tls);
   await checkDriver(config.app, config.appOptions);
 
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));

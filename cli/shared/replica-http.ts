@@ -251,6 +251,7 @@ const problems: Readonly<Record<string, string>> = {
   econnrefused: 'nobody listens there',
   econnreset: 'the connection was reset; if the node has TLS, use https://',
   eproto: 'the TLS handshake failed; if the node has no TLS, use http://',
+  'handshake-refused': 'it refuses the TLS handshake; if its `http.tls` is unusable, `synod doctor` there says why',
   enotfound: 'no such host',
   eai_again: 'its name server does not answer',
   'not-json': 'the server there is not a synod replica',
@@ -314,6 +315,8 @@ function parseSanitizedJson(bytes: Uint8Array): unknown {
 
 function problemCodeOf(error: unknown): string {
   if (error instanceof SyntaxError) return 'not-json';
+  // Node has the same code for the server's alert and for an answer that is not TLS.
+  if (error instanceof Error && error.message.includes('alert handshake failure')) return 'handshake-refused';
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   return typeof code === 'string' ? code.toLowerCase() : 'failed';
 }

@@ -1,99 +1,44 @@
-// Loads the certificate and the key of the HTTP API, and reloads them while the node runs.
+// Keeps the certificate and the key of the HTTP API up to date, and says what is wrong with them.
 //
 // Certbot, cert-manager and operators replace the two files at any time, one after the other, and often through
 // symbolic links. File events miss some of that, so the node reads both files every second and compares their content.
+// key-pair.ts judges a pair as a client would.
 //
-// Invariant [HTTP-11]: the pair in use is replaced only by a matching pair that is valid now. At the start there is no
-// older pair, so an expired certificate is accepted with a warning: it must not keep a member from voting.
+// Invariants:
+//   - [HTTP-11] The pair in use is never replaced by a worse one. So a good pair is replaced only by a good pair.
+//   - [HTTP-14] No content of the files ends the node or its start, because votes do not use this certificate.
+//     Without a usable pair the ports listen, and every handshake fails.
 //
 // Example: a renewal writes the certificate, and two seconds later the key. In between the node logs one warning, and
-// serves the old pair. Then new connections get the new pair, and open connections go on.
+// serves the old pair. Then new connections get the new pair, and open connections go on. If the node restarts in
+// between, it votes, and its handshakes fail until the key is there.
 
-import { X509Certificate } from 'node:crypto';
-import { readFile, stat } from 'node:fs/promises';
-import { createSecureContext } from 'node:tls';
-import { isKeyOfCertificate } from '../../keys/tls-key.ts';
-import { errorMessageOf } from '../../storage/errors.ts';
-import { fileBytesMax } from '../config.ts';
 import type { Logger, Meter } from '../ports.ts';
 import { hostTime } from '../shared/quorum-clock.ts';
+import {
+  type CertificateFacts,
+  type CertificateProblem,
+  clientOptionsOf,
+  judgeKeyPair,
+  type KeyPair,
+  loadKeyPair,
+  problemKinds,
+  type TlsClientOptions,
+  type TlsFiles,
+  toUnusableProblem,
+} from './key-pair.ts';
 
 const RELOAD_MS = 1_000;
-/** A certificate is due for renewal in this last part of its life. Automatic renewals come earlier. */
-const RENEWAL = { share: 1 / 5, msMax: 14 * 86_400_000 };
-
-export interface TlsFiles {
-  readonly certFile: string;
-  readonly keyFile: string;
-}
-
-export interface KeyPair {
-  readonly pem: { readonly cert: string; readonly key: string };
-  readonly validFrom: number;
-  readonly validTo: number;
-}
-
-export class TlsFileError extends Error {
-  readonly code: 'tls-unreadable' | 'tls-invalid';
-
-  constructor(code: TlsFileError['code'], files: TlsFiles, field: keyof TlsFiles, problem: string) {
-    super(`http.tls.${field}: ${files[field]}: ${problem}`);
-    this.code = code;
-  }
-}
-
-/**
- * Returns the pair in the files, whatever its dates. Returns `known` itself if the files still hold that pair.
- * @throws TlsFileError
- */
-export async function loadKeyPair(files: TlsFiles, known?: KeyPair): Promise<KeyPair> {
-  const cert = await readPem(files, 'certFile');
-  const key = await readPem(files, 'keyFile');
-  if (cert === known?.pem.cert && key === known.pem.key) return known;
-
-  const parseOrThrow = <Parsed>(field: keyof TlsFiles, expected: string, parser: () => Parsed): Parsed => {
-    try {
-      return parser();
-    } catch (error) {
-      throw new TlsFileError('tls-invalid', files, field, `not ${expected} (${errorMessageOf(error)})`);
-    }
-  };
-  const leaf = parseOrThrow('certFile', 'a certificate in PEM format', () => new X509Certificate(cert));
-  const isMatch = parseOrThrow('keyFile', 'an unencrypted key in PEM format', () => isKeyOfCertificate(key, leaf));
-
-  // OpenSSL itself accepts a key of another algorithm, and then fails every handshake.
-  if (!isMatch) throw new TlsFileError('tls-invalid', files, 'keyFile', 'the key does not belong to the certificate');
-  parseOrThrow('certFile', 'a usable chain of certificates', () => createSecureContext({ cert, key }));
-
-  return { pem: { cert, key }, validFrom: Date.parse(leaf.validFrom), validTo: Date.parse(leaf.validTo) };
-}
-
-async function readPem(files: TlsFiles, field: keyof TlsFiles): Promise<string> {
-  try {
-    // Reading a pipe could block one of the threads that write the log.
-    const stats = await stat(files[field]);
-    if (!stats.isFile() || stats.size > fileBytesMax) throw new Error(`not a file of at most ${fileBytesMax} bytes`);
-    return await readFile(files[field], 'utf8');
-  } catch (error) {
-    throw new TlsFileError('tls-unreadable', files, field, errorMessageOf(error));
-  }
-}
-
-export const isValidAt = ({ validFrom, validTo }: KeyPair, now: number): boolean => validFrom <= now && now <= validTo;
-
-export function needsRenewalAt(pair: KeyPair, now: number): boolean {
-  const marginMs = Math.min(RENEWAL.msMax, RENEWAL.share * (pair.validTo - pair.validFrom));
-  return !isValidAt(pair, now) || now > pair.validTo - marginMs;
-}
-
-export const describeValidity = ({ validFrom, validTo }: KeyPair): string =>
-  `the certificate is valid from ${new Date(validFrom).toISOString()} to ${new Date(validTo).toISOString()}`;
 
 /** A node reopens its HTTP API when its role changes, and the files may be invalid just then. */
 const pairsInUse = new WeakMap<TlsFiles, KeyPair>();
 
+const severityOf = (problem: CertificateProblem | null): number => (problem ? problemKinds.indexOf(problem.kind) : -1);
+
 interface WatcherParts {
   readonly files: TlsFiles;
+  /** `http.names`. */
+  readonly names: readonly string[];
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   readonly meter: Pick<Meter, 'gauge'>;
 }
@@ -103,20 +48,32 @@ export class CertificateWatcher {
   readonly #subscribers: ((pair: KeyPair) => void)[] = [];
   readonly #timer = setInterval(() => void this.reload(), RELOAD_MS).unref();
   #reloading: Promise<void> | null = null;
-  #lastWarning: string | null = null;
+  #facts: CertificateFacts = { problem: null, warnings: [] };
 
-  /** @throws TlsFileError */
+  /** Resolves when the files have been judged once. Never rejects. */
   static async open(parts: WatcherParts): Promise<CertificateWatcher> {
-    if (!pairsInUse.has(parts.files)) pairsInUse.set(parts.files, await loadKeyPair(parts.files));
-    return new CertificateWatcher(parts);
+    const watcher = new CertificateWatcher(parts);
+    await watcher.reload();
+    return watcher;
   }
 
   private constructor(parts: WatcherParts) {
     this.#parts = parts;
   }
 
-  get pair(): KeyPair {
-    return pairsInUse.get(this.#parts.files)!; // `open` has set it
+  /** Undefined until the files have held a usable pair. */
+  get pair(): KeyPair | undefined {
+    return pairsInUse.get(this.#parts.files);
+  }
+
+  /** What a client gets from this node, as of the last reload. */
+  get facts(): CertificateFacts {
+    return this.#facts;
+  }
+
+  /** The options of `https.request` with which the node calls itself, at any of its addresses. */
+  get clientOptions(): TlsClientOptions {
+    return this.pair ? clientOptionsOf(this.pair, this.#parts.names) : {};
   }
 
   subscribe(onReload: (pair: KeyPair) => void): void {
@@ -126,8 +83,8 @@ export class CertificateWatcher {
   /** Reads the files now, unless a read is in progress. Never rejects. */
   reload(): Promise<void> {
     this.#reloading ??= this.#maybeReplacePair()
-      .then(() => this.#reportProblem(needsRenewalAt(this.pair, hostTime()) ? describeValidity(this.pair) : null))
-      .catch((error) => this.#reportProblem(`${errorMessageOf(error)}; the old certificate stays in use`))
+      .catch((error): CertificateFacts => ({ problem: toUnusableProblem(error), warnings: [] }))
+      .then((facts) => this.#recordFacts(facts))
       .finally(() => (this.#reloading = null));
     return this.#reloading;
   }
@@ -136,22 +93,51 @@ export class CertificateWatcher {
     clearInterval(this.#timer);
   }
 
-  async #maybeReplacePair(): Promise<void> {
-    const { files, logger } = this.#parts;
-    const pair = await loadKeyPair(files, this.pair);
-    if (pair === this.pair) return;
-    if (!isValidAt(pair, hostTime())) throw new TlsFileError('tls-invalid', files, 'certFile', describeValidity(pair));
+  /** Takes the pair in the files, unless it is worse than the pair in use. Returns the facts that hold afterwards. */
+  async #maybeReplacePair(): Promise<CertificateFacts> {
+    const { files, names } = this.#parts;
+    const inUse = this.pair && (await judgeKeyPair(this.pair, names, hostTime()));
 
-    for (const onReload of this.#subscribers) onReload(pair);
-    pairsInUse.set(files, pair);
-    logger.info({ validTo: new Date(pair.validTo).toISOString() }, 'the TLS certificate is reloaded');
+    let problem: CertificateProblem;
+    try {
+      const pair = await loadKeyPair(files, this.pair);
+      if (inUse && pair === this.pair) return inUse;
+
+      const offered = await judgeKeyPair(pair, names, hostTime());
+      const isWorse = inUse !== undefined && severityOf(offered.problem) > severityOf(inUse.problem);
+      if (offered.problem === null || !(isWorse || offered.problem.kind === 'unusable')) {
+        this.#usePair(pair);
+        return offered;
+      }
+      problem = offered.problem;
+    } catch (error) {
+      problem = toUnusableProblem(error);
+    }
+
+    if (inUse === undefined) return { problem, warnings: [] };
+    const words = `the old certificate stays in use, because the new files are worse: ${problem.words}`;
+    return { ...inUse, warnings: [{ kind: 'not-reloaded', words, remedy: problem.remedy }, ...inUse.warnings] };
   }
 
-  /** Sets the metric, and logs each new problem once. */
-  #reportProblem(problem: string | null): void {
+  #usePair(pair: KeyPair): void {
+    for (const onReload of this.#subscribers) onReload(pair);
+    pairsInUse.set(this.#parts.files, pair);
+    this.#parts.logger.info({ validTo: new Date(pair.leaf.validTo).toISOString() }, 'the TLS certificate is loaded');
+  }
+
+  /** Sets the metric, and logs each new finding once. */
+  #recordFacts(facts: CertificateFacts): void {
     const { logger, meter } = this.#parts;
-    meter.gauge('synod_http_certificate_problem', Number(problem !== null));
-    if (problem !== null && problem !== this.#lastWarning) logger.warn({ problem }, 'renew the TLS certificate');
-    this.#lastWarning = problem;
+    const findingsOf = ({ problem, warnings }: CertificateFacts) => (problem ? [problem, ...warnings] : warnings);
+    const logged = findingsOf(this.#facts).map(({ words }) => words);
+    this.#facts = facts;
+
+    meter.gauge('synod_http_certificate_problem', Number(findingsOf(facts).length > 0));
+    for (const finding of findingsOf(facts)) {
+      if (logged.includes(finding.words)) continue;
+      const message =
+        finding === facts.problem ? 'clients cannot use the TLS certificate' : 'renew the TLS certificate';
+      logger.warn({ problem: finding.words, remedy: finding.remedy }, message);
+    }
   }
 }

@@ -235,6 +235,7 @@ export class HttpApi {
         epochs,
       }),
       health: this.#health,
+      certificate: options.certificate,
       metrics,
       node,
       evidence: options.evidence,

@@ -6,14 +6,14 @@
 //   2. When its first bytes have arrived, it waits until its address can pay for a handshake (access/budget.ts).
 //   3. After the handshake, the TLS socket takes over the slot of the TCP socket.
 
-import { constants } from 'node:crypto';
 import type { ServerOptions } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { Socket } from 'node:net';
 import type { TimeBudget } from '../access/budget.ts';
 import { RequestScope } from '../access/scheduling.ts';
 import { addressGroup } from '../transport/handshake-slots.ts';
-import type { CertificateWatcher, KeyPair } from './certificate.ts';
+import type { CertificateWatcher } from './certificate.ts';
+import { serverOptionsOf } from './key-pair.ts';
 
 export interface HttpsParts {
   readonly certificate: CertificateWatcher;
@@ -25,17 +25,14 @@ export interface HttpsParts {
   releaseSlot(socket: Socket): void;
 }
 
-/** A renegotiation would be a handshake for which nobody pays. */
-const tlsOptionsOf = ({ pem }: KeyPair) =>
-  ({ ...pem, minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_RENEGOTIATION }) as const;
-
 /** Node has no public link from a TLS socket to its TCP socket, but both have the same addresses. */
 const endpointsOf = (socket: Socket): string => `${socket.localAddress} ${socket.remoteAddress} ${socket.remotePort}`;
 
 export function createHttpsServer(options: ServerOptions, parts: HttpsParts): Server {
   const { certificate, budget } = parts;
-  const server = createServer({ ...options, ...tlsOptionsOf(certificate.pair) });
-  certificate.subscribe((pair) => server.setSecureContext(tlsOptionsOf(pair)));
+  // Without a pair, the server answers every handshake with an alert (HTTP-14).
+  const server = createServer({ ...options, ...(certificate.pair && serverOptionsOf(certificate.pair)) });
+  certificate.subscribe((pair) => server.setSecureContext(serverOptionsOf(pair)));
 
   const nodeListeners = server.listeners('connection');
   const startHandshake = (socket: Socket) => {

@@ -29,6 +29,7 @@ import {
   serveResults,
   serveStatement,
 } from './app-routes.ts';
+import type { CertificateWatcher } from './certificate.ts';
 import type { DeliverRoute } from './deliver.ts';
 import type { EventStreams } from './events.ts';
 import { type Exchange, jsonReply, type Route, type RouteResult } from './exchange.ts';
@@ -59,6 +60,8 @@ export interface RouteParts {
   readonly transactions: TransactionsRoute;
   readonly deliveries: DeliverRoute;
   readonly health: LoopHealth;
+  /** Absent without `http.tls`. */
+  readonly certificate?: Pick<CertificateWatcher, 'facts'> | undefined;
   readonly metrics: MetricsSource;
   readonly node: NodeInfo;
   /** Absent if the node keeps no evidence. */
@@ -383,8 +386,12 @@ const operations = [
     summary: 'Can this node serve a user now? For a load balancer.',
     description: 'A refusal gives the same reason as /v1/why. Do not restart the node for it.',
     answer: schemas.ready,
-    problems: notReadyCodes,
-    handle({ replica, report }) {
+    problems: [...notReadyCodes, 'certificate-unusable'],
+    handle({ replica, report, certificate }) {
+      // Nodes often share a certificate, and a proxy may verify none. So its dates and names do not count (HTTP-14).
+      if (certificate?.facts.problem?.kind === 'unusable')
+        return httpProblem('certificate-unusable', undefined, { retryAfterSeconds: 1 });
+
       const own = report();
       const { explanation } = own;
       const reason = findNotReadyReason(own, replica.document);

@@ -307,8 +307,9 @@ async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts)
   const observer = role.transport.self === null ? { observer: config.member } : {};
   if (config.http === null) return null;
 
-  const files = config.http.tls;
-  const certificate = files && resources.closeOnExit(await CertificateWatcher.open({ files, logger, meter: metrics }));
+  const { tls: files, names } = config.http;
+  const certificate =
+    files && resources.closeOnExit(await CertificateWatcher.open({ files, names, logger, meter: metrics }));
   return resources.closeOnExit(
     await HttpApi.listen({
       ...role.http,

@@ -543,7 +543,7 @@ export const seriesTable = {
   synod_followed_blocks_total: { type: 'counter', help: 'Counts the blocks sent to clients that follow the chain.' },
   synod_http_certificate_problem: {
     type: 'gauge',
-    help: "Is 1 while the HTTP API's certificate is invalid or expires soon, or while its files cannot be reloaded.",
+    help: "Is 1 while clients cannot use the HTTP API's certificate, while it or its issuer expires soon, while its chain is outdated, or while its files cannot be reloaded.",
   },
   synod_http_connections: { type: 'gauge', help: 'The number of open connections of the HTTP API.' },
   synod_http_requests_total: {

@@ -107,13 +107,13 @@ t.test('AUTH-14, WHY-27: from the lesson to tokens and TLS', { timeout: 0 }, asy
   const env = { NODE_EXTRA_CA_CERTS: ca.file, SYNOD_TOKEN_FILE: 'tokens' };
   t.match((await synod(['why', '--replica', secure], { cwd: net.dir, env })).stdout, 'computed this health status');
 
-  step(t, 'a broken key file fails no probe, but the doctor and the next start name it');
+  step(t, 'a broken key file fails no probe, but the doctor names it, and new options are checked');
   writeFileSync(join(net.dir, 'tls.key'), '');
   t.match(await run('node probe net/own'), { code: 0 });
   t.match((await run('doctor net/own')).stdout, /^access +ok .*\ntls +fail +http.tls.keyFile/m);
   await net.kill();
-  t.match(await run(OBSERVE), { code: 2, stderr: /http.tls.keyFile.*\[tls-invalid\]/ });
-  t.match((await run('why --network net/own')).stdout, /do: remove what ended observer-.*tls-invalid/);
+  t.match(await run(`${OBSERVE} --init --tls-cert tls.crt --tls-key tls.key`), { code: 0 }, 'as a pod repeats it');
+  t.match(await run(`${OBSERVE} --tls-cert ca.crt --tls-key tls.key`), { code: 2, stderr: /keyFile.*\[tls-invalid\]/ });
 });
 
 t.test(

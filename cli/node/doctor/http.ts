@@ -3,34 +3,24 @@
 import { type AccessSettings, listOpenFields } from '../../../daemon/access/openness.ts';
 import {
   describeValidity,
-  isValidAt,
+  judgeKeyPair,
   loadKeyPair,
-  needsRenewalAt,
-  TlsFileError,
   type TlsFiles,
-} from '../../../daemon/http/certificate.ts';
-import { commandErrors } from '../../shared/errors.ts';
+  toUnusableProblem,
+} from '../../../daemon/http/key-pair.ts';
 import { describeOpenFields } from '../anonymous-access.ts';
 import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
-/** Checks that the files hold a matching pair, and that the certificate needs no renewal. */
-export async function checkCertificate(files: TlsFiles, now: number): Promise<DoctorFinding> {
-  const pair = await loadKeyPair(files).catch((error: unknown) => {
-    if (error instanceof TlsFileError) return error;
-    throw error;
-  });
-  if (pair instanceof TlsFileError) {
-    const [, remedy] = commandErrors[pair.code];
-    return failureFinding(pair.message, remedy);
-  }
+/** Judges the pair in the files, which a running node may have refused in favour of its old pair. */
+export async function checkCertificate(files: TlsFiles, names: readonly string[], now: number): Promise<DoctorFinding> {
+  const pair = await loadKeyPair(files).catch(toUnusableProblem);
+  if ('remedy' in pair) return failureFinding(pair.words, pair.remedy);
 
-  const validity = describeValidity(pair);
-  if (!needsRenewalAt(pair, now)) return okFinding(validity);
+  const { problem, warnings } = await judgeKeyPair(pair, names, now);
+  if (problem !== null) return failureFinding(problem.words, problem.remedy);
 
-  return (isValidAt(pair, now) ? warningFinding : failureFinding)(
-    validity,
-    `renew ${files.certFile}; the node needs no restart`,
-  );
+  const [warning] = warnings;
+  return warning ? warningFinding(warning.words, warning.remedy) : okFinding(describeValidity(pair.leaf));
 }
 
 /** Checks a node of a permissioned chain. */

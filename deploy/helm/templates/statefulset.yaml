@@ -100,6 +100,7 @@ spec:
             - --app-socket=/run/synod-app/app.sock
             {{- end }}
           # Each probe starts Node. A start may take ten minutes, for a log that needs repair.
+          # A node without a usable certificate passes the first two probes, and is not ready.
           startupProbe: { exec: { command: [synod, node, probe] }, periodSeconds: 5, timeoutSeconds: 20, failureThreshold: 120 }
           livenessProbe: { exec: { command: [synod, node, probe] }, periodSeconds: 30, timeoutSeconds: 20, failureThreshold: 4 }
           readinessProbe: { exec: { command: [synod, node, probe, --ready] }, periodSeconds: 10, timeoutSeconds: 20 }
@@ -148,7 +149,8 @@ spec:
         - { name: passphrase, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # mode 0440
         {{- end }}
         {{- with .Values.tlsSecret }}
-        - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
+        # A member must vote also while its certificate is missing.
+        - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288, optional: true } }
         {{- end }}
         {{- with $observer.genesisConfigMap }}
         - { name: genesis, configMap: { name: {{ . | quote }} } }

@@ -11,9 +11,11 @@ import t, { type Test } from 'tap';
 import { checkCertificate } from '../../../cli/node/doctor/http.ts';
 import { LedgerClient } from '../../../client/index.ts';
 import { isExemptFromTls } from '../../../daemon/access/roles.ts';
-import { CertificateWatcher, type TlsFiles } from '../../../daemon/http/certificate.ts';
+import { CertificateWatcher } from '../../../daemon/http/certificate.ts';
+import { judgeKeyPair, loadKeyPair, type TlsFiles } from '../../../daemon/http/key-pair.ts';
 import type { HttpLimits } from '../../../daemon/http/limits.ts';
 import { ACCEPTORS } from '../../../daemon/transport/acceptors.ts';
+import { errnoOf } from '../../../keys/errors.ts';
 import { PrivateCa } from '../../support/certificates.ts';
 import { eventually } from '../../support/eventually.ts';
 import { synod } from '../../support/program.ts';
@@ -26,10 +28,23 @@ const ca = new PrivateCa(folder);
 const second = ca.issue('second');
 const expired = ca.issue('expired', { fromDay: -9, toDay: -1 });
 
-async function serve(t: Test, http: Partial<HttpLimits> = {}) {
+const names = ['page.example', 'localhost'];
+const issuer = ca.issueAuthority('issuer', { toDay: 300 });
+const staleIssuer = ca.issueAuthority('stale-issuer', { fromDay: -9, toDay: -1 });
+const underStaleIssuer = ca.issue('under-stale', { by: staleIssuer, chain: [staleIssuer] });
+const misnamed = ca.issue('misnamed', { hosts: 'DNS:other.example,IP:127.0.0.1' });
+const withRareKey = ca.issue('rare', { curve: 'secp256k1' });
+
+function copyPair(from: TlsFiles, to: TlsFiles): void {
+  copyFileSync(from.certFile, to.certFile);
+  copyFileSync(from.keyFile, to.keyFile);
+}
+
+async function serve(t: Test, http: Partial<HttpLimits> = {}, files = ca.issue('first')) {
   const seen = { warnings: [] as string[], gauge: 0 };
   const parts = {
-    files: ca.issue('first'),
+    files,
+    names,
     logger: { info() {}, warn: (fields: object) => void seen.warnings.push(JSON.stringify(fields)) },
     meter: { gauge: (_: string, value: number) => void Object.assign(seen, { gauge: value }) },
   };
@@ -74,10 +89,7 @@ t.test('the SDK trusts a private CA only if it is given, and plain HTTP gets no 
 t.test('HTTP-11: a bad reload keeps the old pair, and a good one keeps the open connections', async (t) => {
   const { http, certificate, parts, seen } = await serve(t, { headersMsMax: 70_000, requestMsMax: 70_000 });
   const { certFile, keyFile } = parts.files;
-  const install = (from: TlsFiles) => {
-    copyFileSync(from.certFile, certFile);
-    copyFileSync(from.keyFile, keyFile);
-  };
+  const install = (from: TlsFiles) => copyPair(from, parts.files);
   const otherAlgorithm = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
   const faults: [RegExp, () => void][] = [
     [/not a usable chain/, () => appendFileSync(certFile, ca.pem.slice(0, 200))],
@@ -87,6 +99,10 @@ t.test('HTTP-11: a bad reload keeps the old pair, and a good one keeps the open 
     [/is valid from/, () => install(expired)],
     [/not a certificate/, () => writeFileSync(certFile, 'junk')],
     [/is valid from/, () => install(ca.issue('future', { fromDay: 1 }))],
+    [/the issuer .*stale-issuer.* is valid from/, () => install(underStaleIssuer)],
+    [/for none of http.names/, () => install(misnamed)],
+    [/refuse the certificate's chain/, () => install(ca.issue('mixed', { by: issuer, chain: ['ca'] }))],
+    [/no handshake succeeds/, () => install(withRareKey)],
     [/ENOENT/, () => rmSync(keyFile)],
   ];
   for (const [warning, damage] of faults) {
@@ -95,6 +111,7 @@ t.test('HTTP-11: a bad reload keeps the old pair, and a good one keeps the open 
       certificate.reload().then(() => warning.test(`${seen.warnings.at(-1)}`)),
     );
     t.strictSame([await ask(http.port), seen.gauge], ['first 200', 1], `${warning}`);
+    t.match(certificate.facts, { problem: null, warnings: [{ kind: 'not-reloaded' }] });
   }
 
   const { length } = seen.warnings;
@@ -108,6 +125,66 @@ t.test('HTTP-11: a bad reload keeps the old pair, and a good one keeps the open 
   install(second);
   await eventually('the timer reloads the files', async () => (await ask(http.port)) === 'second 200');
   t.strictSame([await askOnOldConnection(), seen.gauge], ['first 200', 0]);
+});
+
+t.test('HTTP-11, HTTP-14: a node without a good pair listens, and takes each pair that is no worse', async (t) => {
+  const files = { certFile: join(folder, 'late.crt'), keyFile: join(folder, 'late.key') };
+  const { http, certificate, seen } = await serve(t, {}, files);
+  /** Returns the name of the served certificate, or the client's error. */
+  const shakeHands = async (options: object) => {
+    const socket = connectTls({ host: '127.0.0.1', port: http.port, ...options });
+    return once(socket, 'secureConnect')
+      .then(() => socket.getPeerCertificate().subject.CN, errnoOf)
+      .finally(() => socket.destroy());
+  };
+  const offer = async (pair: TlsFiles) => {
+    copyPair(pair, files);
+    // The first call may join a read that began before the copy.
+    await certificate.reload();
+    await certificate.reload();
+    const served = await shakeHands({ rejectUnauthorized: false });
+    return [certificate.facts.problem?.kind, served, await shakeHands(certificate.clientOptions)];
+  };
+
+  t.match(seen, { gauge: 1, warnings: [/ENOENT/] });
+  await t.rejects(fetch(`http://127.0.0.1:${http.port}/healthz`), 'there is no plain HTTP');
+  t.match(await offer({ ...second, keyFile: expired.keyFile }), ['unusable', /HANDSHAKE_FAILURE/, /HANDSHAKE_FAILURE/]);
+  t.match(await offer(withRareKey), ['unusable', /HANDSHAKE_FAILURE/, /HANDSHAKE_FAILURE/]);
+  t.strictSame(await offer(underStaleIssuer), ['refused', 'under-stale', 'CERT_HAS_EXPIRED']);
+  t.strictSame(await offer(misnamed), ['wrong-name', 'misnamed', 'ERR_TLS_CERT_ALTNAME_INVALID']);
+  t.match(await offer(expired), ['wrong-name', 'misnamed']);
+  t.match(await offer(ca.issue('renewed', { hosts: 'DNS:other.example' })), ['wrong-name', 'renewed']);
+  t.strictSame(await offer(second), [undefined, 'second', 'second']);
+  t.equal(seen.gauge, 0);
+
+  const belowOldRoot = ca.issueAuthority('below-old-root', { by: staleIssuer, toDay: 300 });
+  const crossSigned = ca.issue('cross-signed', { by: belowOldRoot, chain: [belowOldRoot, staleIssuer] });
+  t.strictSame(
+    await offer(crossSigned),
+    [undefined, 'cross-signed', 'cross-signed'],
+    'HTTP-13: an old root is harmless',
+  );
+  t.match(certificate.facts.warnings, [{ kind: 'chain-outdated', words: /stale-issuer/ }]);
+});
+
+t.test('HTTP-13: a pair that has passed its handshake still expires, also with its issuer', async (t) => {
+  const short = ca.issueAuthority('short-issuer', { toDay: 9 });
+  const pair = await loadKeyPair(ca.issue('long', { by: short, chain: [short, 'ca'] }));
+  const judgeIn = (days: number) => judgeKeyPair(pair, names, Date.now() + days * 86_400_000);
+
+  t.strictSame(await judgeIn(0), { problem: null, warnings: [] });
+  t.match(await judgeIn(8), { problem: null, warnings: [{ kind: 'expires-soon', words: /^the issuer/ }] });
+  t.match(await judgeIn(10), { problem: { kind: 'refused', words: /^the issuer/ } });
+});
+
+t.test('HTTP-13: one name is enough, also as a wildcard or an address, and no name needs none', async (t) => {
+  const pair = await loadKeyPair(ca.issue('wildcard', { by: issuer, hosts: 'DNS:*.firm.example,IP:10.0.0.1' }));
+  const kindWith = async (...list: string[]) => (await judgeKeyPair(pair, list, Date.now())).problem?.kind;
+
+  t.equal(await kindWith(), undefined);
+  t.equal(await kindWith('page.example', 'node.firm.example'), undefined);
+  t.equal(await kindWith('page.example', '10.0.0.1'), undefined);
+  t.equal(await kindWith('page.example', 'firm.example'), 'wrong-name');
 });
 
 t.test('HTTP-12: an unfinished handshake is displaced, times out, and ends with the API', async (t) => {
@@ -151,12 +228,14 @@ t.test('a port is plain only if all its roles ask for that, and the main port ne
 });
 
 t.test('the doctor warns before a certificate expires, and fails afterwards', async (t) => {
-  const resultIn = async (days: number) => (await checkCertificate(second, Date.now() + days * 86_400_000)).result;
+  const resultIn = async (days: number) =>
+    (await checkCertificate(second, names, Date.now() + days * 86_400_000)).result;
   t.strictSame(await Promise.all([20, 25, 31].map(resultIn)), ['ok', 'warn', 'fail']);
+  t.match(await checkCertificate(misnamed, names, Date.now()), { result: 'fail', remedy: /add it to `http.names`/ });
 });
 
 t.test('the doctor gives an invalid file and a missing file their own remedies', async (t) => {
-  const checkWith = (keyFile: string) => checkCertificate({ ...second, keyFile }, Date.now());
+  const checkWith = (keyFile: string) => checkCertificate({ ...second, keyFile }, names, Date.now());
   t.match(await checkWith(second.certFile), { result: 'fail', remedy: /give a certificate and its unencrypted key/ });
   t.match(await checkWith(`${second.keyFile}.missing`), { result: 'fail', remedy: /check its path/ });
 });

@@ -103,5 +103,17 @@ t.test(
     const request = { ca: ca.pem, headers: { host: 'north-http' }, signal: AbortSignal.timeout(60_000) };
     t.match(await fetchBounded(`https://127.0.0.1:${port}/v1/deliver`, request, 1 << 20), { status: 401 });
     t.match(await fetchBounded(`http://127.0.0.1:${port + 1}/metrics`, request, 1 << 20), { status: 200 });
+
+    // HTTP-14: the next pod starts during a renewal, and only its readiness probe fails.
+    await observer.end();
+    fs.writeFileSync(join(root, 'etc/synod-tls/tls.key'), '');
+    await run(executable, ...inPod(init.args));
+    const restarted = new Program(inPod(node.args), { executable, cwd: volume });
+    t.teardown(() => restarted.end());
+    await restarted.printed('observing');
+    const probe = (kind: string) => run(executable, ...node[kind].exec.command.slice(1), volume);
+    await t.resolves(probe('startupProbe'));
+    await t.resolves(probe('livenessProbe'));
+    await t.rejects(probe('readinessProbe'), { code: 1, stderr: /refuses every TLS handshake/ });
   },
 );
