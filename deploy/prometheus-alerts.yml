@@ -203,6 +203,17 @@ groups:
           summary: "The TLS certificate of {{ $labels.member }} expires soon, or cannot be reloaded"
           description: "Run `synod doctor` there, and replace the files of `http.tls`."
 
+      - alert: SynodReaderLags
+        expr: >-
+          (synod_reader_lag_seconds > 300 and synod_reader_silent_seconds < 3600)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The reader with the token {{ $labels.token }} lags behind {{ $labels.member }}"
+          description: "Check that the reader runs. If it is gone for good, revoke its token."
+
       - alert: SynodQuarantined
         expr: >-
           (synod_quarantined == 1)

@@ -104,7 +104,7 @@ export class TokenStore {
     const name = TOKEN.exec(token)?.[1] ?? '';
     const record = this.readRecord(name) ?? this.#ownRecord;
     if (record === null || !timingSafeEqual(hashToken(token, record), Buffer.from(record.hash, 'hex'))) return null;
-    if (this.#isRevoked(record) || Date.parse(record.until ?? '') <= Date.now()) return null;
+    if (this.#hasEnded(record)) return null;
 
     return {
       name: name || 'operator',
@@ -112,6 +112,16 @@ export class TokenStore {
       clientKey: record.clientKey,
       deriveSecretKey: () => deriveClientKey(token, record.salt),
     };
+  }
+
+  /** True if this holder's token has a file here, and is valid now. */
+  isStillValid({ name, clientKey }: Pick<TokenHolder, 'name' | 'clientKey'>): boolean {
+    const record = this.readRecord(name);
+    return record?.clientKey === clientKey && !this.#hasEnded(record);
+  }
+
+  #hasEnded(record: TokenRecord): boolean {
+    return this.#isRevoked(record) || Date.parse(record.until ?? '') <= Date.now();
   }
 
   listNames(): string[] {

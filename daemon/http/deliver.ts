@@ -1,5 +1,6 @@
 // GET /v1/deliver: one page of the users' transactions after a position (client/follow/delivery.ts). If there are none,
-// the request waits for a block (long polling). The node keeps nothing about a reader between two requests.
+// the request waits for a block (long polling). No answer depends on a reader's earlier requests, which the node
+// remembers only to measure the reader's lag (telemetry/reader-lag.ts).
 //
 // A page comes from one of two places:
 //   memory    The newest blocks. All readers at one position share one page, and pay the plain price for their copy.
@@ -31,10 +32,12 @@ import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
 import { isBlockMissing, nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { yieldToEventLoop } from '../access/budget.ts';
+import type { TokenHolder } from '../access/tokens.ts';
 import type { RefusalFinality } from '../gateway/finality.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { type LogMark, markInBlock, type ReaderLags, type ReaderProgress } from '../telemetry/reader-lag.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
 import { type Exchange, isProblem, type Reply } from './exchange.ts';
 import type { HeightWaits } from './height-waits.ts';
@@ -54,6 +57,7 @@ interface Page {
   readonly next: string;
   /** `ahead`: the node has later blocks. `level`: it has none. Both mean that the page is empty. */
   readonly state: 'filled' | 'ahead' | 'level';
+  readonly progress: ReaderProgress;
 }
 
 interface PageRequest {
@@ -69,6 +73,9 @@ export interface DeliverRouteParts {
   readonly epochs: EpochChain;
   readonly finality: RefusalFinality | undefined;
   readonly heightWaits: HeightWaits;
+  readonly lags?: ReaderLags | undefined;
+  /** Returns the holder of the request's token, also if the role is open. */
+  readonly findTokenHolder?: (exchange: Exchange) => TokenHolder | null;
   /** True if /readyz answers 200. */
   readonly isReady: () => boolean;
 }
@@ -102,12 +109,17 @@ export class DeliverRoute {
     const first = query.has('from') ? await this.#resolveStartPosition(exchange) : (query.get('after') ?? START);
     if (isProblem(first)) return first;
 
+    const { lags, findTokenHolder } = this.#parts;
+    const holder = exchange.bearer ?? findTokenHolder?.(exchange);
+    if (holder) await lags?.maybeLoadHead();
+
     for (let after = first; !this.#draining; ) {
       const head = this.#parts.replica.head().height;
       const page = await account.runWhenSolvent(() => this.#getPage(after, limit, exchange));
       if (isProblem(page)) return query.has('from') && after === first ? asStartProblem(page, query) : page;
       // A wait for the next block is no delay of the service.
       counted?.end(SERVED);
+      if (holder) lags?.recordProgress(holder, page.progress);
 
       const leftMs = until - performance.now();
       if (page.state === 'filled' || leftMs <= 0) {
@@ -253,7 +265,7 @@ export class DeliverRoute {
     if (position.height > 0 && blocks[0] !== undefined && !isPositionInBlock(position, blocks[0]))
       return foreignPositionProblem(position, this.#parts.replica, 'after');
 
-    const { transactions, next = after } = collectPageTransactions(position, limit, blocks);
+    const { transactions, first, next = after } = collectPageTransactions(position, limit, blocks);
     account.charge(transactions.length * account.prices.transaction);
 
     const head = this.#parts.replica.head().height;
@@ -264,7 +276,8 @@ export class DeliverRoute {
     const text = `{"transactions":[${transactions.join()}],"next":"${next}","current":${current},"head":${head}}\n`;
     const reply = { status: 200, contentType: 'application/json', body: Buffer.from(text, 'latin1') };
     const emptyState = reached < head ? 'ahead' : 'level';
-    return { reply, next, state: isFilled ? 'filled' : emptyState };
+    const progress = first ? { oldestUnread: first } : { emptyThrough: reached };
+    return { reply, next, state: isFilled ? 'filled' : emptyState, progress };
   }
 }
 
@@ -292,17 +305,22 @@ export const foreignPositionProblem = ({ epoch }: ReaderPosition, { document }: 
 const transactionJson = ({ position, height, time, submitter, data }: DeliveredTransaction): string =>
   `{"position":"${position}","height":${height},"time":${time},"submitter":"${submitter}","data":"${toBase64(data)}"}`;
 
-/** Returns the transactions of a page as JSON, and its last position. Without blocks there is no such position. */
+/**
+ * Returns the transactions of a page as JSON, the mark of the first one, and the page's last position.
+ * Without blocks there is no such position.
+ */
 function collectPageTransactions(position: ReaderPosition, limit: number, blocks: readonly DeliveredBlock[]) {
   const transactions = [];
   let bytes = 0;
+  let first: LogMark | undefined;
   for (const block of blocks)
     for (const each of transactionsAfter(position, block)) {
+      first ??= markInBlock(block.header, each.height === position.height ? position.count : 0);
       transactions.push(transactionJson(each));
       bytes += each.data.length;
-      if (transactions.length >= limit || bytes >= PAGE.bytesMax) return { transactions, next: each.position };
+      if (transactions.length >= limit || bytes >= PAGE.bytesMax) return { transactions, first, next: each.position };
     }
 
   const last = blocks.at(-1);
-  return { transactions, next: last && positionFormatter(last)(last.header.transactionCount) };
+  return { transactions, first, next: last && positionFormatter(last)(last.header.transactionCount) };
 }

@@ -49,6 +49,7 @@ import type { Gateway } from '../gateway/gateway.ts';
 import { type RequestKind, requestKinds } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-store.ts';
+import type { ReaderLags } from '../telemetry/reader-lag.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
 import { ANONYMOUS, classifyAppAnswer, HUNG_UP, kindOfQuery, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
@@ -122,6 +123,8 @@ export interface HttpApiOptions {
   readonly epochs: EpochChain;
   readonly node: NodeInfo;
   readonly feed: Reporter;
+  /** Default: no lag is measured. */
+  readonly readerLags?: ReaderLags;
   /** Signs the bundles of requests without a token. */
   readonly signer: ClientSigner;
   readonly time?: ChainTime;
@@ -216,6 +219,8 @@ export class HttpApi {
       finality: gateway.finality,
       heightWaits,
       epochs,
+      lags: options.readerLags,
+      findTokenHolder: ({ request }) => options.access?.findTokenHolder(request.headers.authorization) ?? null,
       isReady,
     });
 

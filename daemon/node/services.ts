@@ -40,6 +40,7 @@ import { RemoteNodes } from '../remote/remote-nodes.ts';
 import { deferred } from '../shared/deferred.ts';
 import { hostTime } from '../shared/quorum-clock.ts';
 import { openIncidentFile } from '../telemetry/incident-file.ts';
+import { ReaderLags, type ReaderToken } from '../telemetry/reader-lag.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { AppSubmitter } from './app-submitter.ts';
@@ -105,6 +106,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   });
 
   const access = resources.closeOnExit(new Access(config, replica, epochs));
+  const readerLags = openReaderLags(context, role);
   const { reporter, incidents } = await openReporter(context, role, app, (): Transport => transport);
 
   const onError = createFailureReporter({ meter: metrics, logger });
@@ -142,6 +144,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
     app,
     time,
     feed: reporter,
+    readerLags,
     limits: limits.http,
     gateway,
     onError,
@@ -245,6 +248,21 @@ function openApp({ config, logger, metrics, resources, damage }: NodeContext, ro
   return { app, time };
 }
 
+function openReaderLags({ config, metrics, resources }: NodeContext, { replica }: RoleParts): ReaderLags {
+  const tokens = new TokenStore(config.dataDir);
+  const isTokenValid = (token: ReaderToken) => {
+    try {
+      return tokens.isStillValid(token);
+    } catch {
+      return true; // An unreadable file must fail neither a scrape nor a status. The token's requests report it.
+    }
+  };
+
+  const lags = resources.closeOnExit(new ReaderLags({ replica, isTokenValid }));
+  metrics.collectReaderLags = () => lags.collectLags();
+  return lags;
+}
+
 async function openReporter(
   context: NodeContext,
   role: RoleParts,
@@ -298,7 +316,10 @@ async function openTransport(
 }
 
 type SocketLimits = ReturnType<typeof computeSocketLimits>;
-type HttpParts = Pick<HttpApiOptions, 'access' | 'app' | 'time' | 'feed' | 'limits' | 'gateway' | 'onError'>;
+type HttpParts = Pick<
+  HttpApiOptions,
+  'access' | 'app' | 'time' | 'feed' | 'readerLags' | 'limits' | 'gateway' | 'onError'
+>;
 
 /** Returns null if the config has no HTTP API. */
 async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts): Promise<HttpApi | null> {

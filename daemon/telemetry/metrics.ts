@@ -22,6 +22,7 @@ import { isPeerResponsive } from '../inspect/why/diagnosis.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { LoopDelays } from '../process/event-loop-delay.ts';
 import { FastHistogram, LabelledCells, type Labels } from './fast-histogram.ts';
+import type { ReaderLag } from './reader-lag.ts';
 import { consensusGauges, type SeriesShape, seriesTable, slowSeconds } from './series.ts';
 
 const DAY_MS = 86_400_000;
@@ -69,6 +70,8 @@ export class Metrics implements Meter {
   readonly registry = new Registry();
   /** Called at each scrape. */
   backupAgeMs = (): number => 0;
+  /** Called at each scrape. */
+  collectReaderLags = (): readonly ReaderLag[] => [];
   readonly #series = new Map<string, Series>();
   readonly #loopDelay = new LoopDelays();
   #replica: ScrapedReplica | null = null;
@@ -128,6 +131,7 @@ export class Metrics implements Meter {
       const missing = gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
       this.gauge('synod_log_missing_blocks', missing);
       this.gauge('synod_backup_age_ms', this.backupAgeMs());
+      this.#setReaderGauges();
 
       const depths = this.#replica.queueDepths?.();
       if (depths !== undefined) {
@@ -159,6 +163,22 @@ export class Metrics implements Meter {
       if (series.type !== 'gauge' || name === 'synod_evidence_kept') continue;
       for (const labels of series.cells.values())
         if (labels.peer !== undefined && !names.includes(labels.peer)) series.metric.remove(labels);
+    }
+  }
+
+  /** Tokens come and go, so no old value may stay. */
+  #setReaderGauges(): void {
+    const lags = this.collectReaderLags();
+    const fields = {
+      synod_reader_lag_transactions: 'transactions',
+      synod_reader_lag_ms: 'ms',
+      synod_reader_silent_ms: 'silentMs',
+    } as const;
+
+    for (const [name, field] of Object.entries(fields)) {
+      const { metric, scale } = this.#getSeries(name, 'gauge');
+      metric.reset();
+      for (const lag of lags) metric.set({ token: lag.token }, lag[field] * scale);
     }
   }
 

@@ -541,6 +541,21 @@ export const seriesTable = {
   },
   synod_follow_streams: { type: 'gauge', help: 'The number of open streams on which clients follow the chain.' },
   synod_followed_blocks_total: { type: 'counter', help: 'Counts the blocks sent to clients that follow the chain.' },
+  synod_reader_lag_transactions: {
+    type: 'gauge',
+    help: "The number of transactions that this token's reader of /v1/deliver has not processed yet (consumer lag).",
+    labels: ['token'],
+  },
+  synod_reader_lag_seconds: {
+    type: 'gauge',
+    help: "The age of the oldest transaction that this token's reader has not processed yet, or 0.",
+    labels: ['token'],
+  },
+  synod_reader_silent_seconds: {
+    type: 'gauge',
+    help: "The time since this token's reader last asked for a page.",
+    labels: ['token'],
+  },
   synod_http_certificate_problem: {
     type: 'gauge',
     help: "Is 1 while clients cannot use the HTTP API's certificate, while it or its issuer expires soon, while its chain is outdated, or while its files cannot be reloaded.",

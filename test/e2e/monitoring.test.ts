@@ -11,6 +11,7 @@ import { checkDiskSpace, checkOpenFiles } from '../../cli/node/doctor/host.ts';
 import { unwrapOrThrow } from '../../cli/shared/errors.ts';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { postTransaction } from '../../cli/shared/replica-http.ts';
+import { TokenStore } from '../../daemon/access/tokens.ts';
 import { loadConfig } from '../../daemon/config.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { eventually } from '../support/eventually.ts';
@@ -111,6 +112,9 @@ t.test('a member is removed: its signature stays in the history, and its gauges 
     (await net.ok('change', 'list', ...GENESIS, '--epochs', config.epochsFile)).stdout,
     /^epoch 1, height \d+, 20.*Z\n.*\n.*node-4; not by node-2\n$/,
   );
+  // The board's panels of the lag need a reader.
+  const { token } = await new TokenStore(config.dataDir).create('ledger', ['read']);
+  await fetch(`${net.api('node-4')}/v1/deliver?timeout=0`, { headers: { authorization: `Bearer ${token}` } });
   states.healthy = await scraped(
     ...names.map(() => /^(?=.*^synod_service\{code="(idle|served)"\} 1$).*(^synod_peer_up\S+ 1\n){3}/ms),
   );
@@ -213,6 +217,7 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
     Quarantined: 'synod_quarantined 1',
     ObserverCutOff: 'synod_observer_cut_off 1',
     CertificateProblem: 'synod_http_certificate_problem 1',
+    ReaderLags: 'synod_reader_lag_seconds{token="shop"} 301\nsynod_reader_silent_seconds{token="shop"} 9',
     ViewChanges: 'synod_view_changes_total 99',
     ClockOff: 'synod_clock_offset_seconds -9',
     UplinkFull: 'synod_uplink_full 1',

@@ -26,6 +26,7 @@ const QUESTIONS = {
   'disaster recovery after quorum loss': 'recover',
   'Prometheus alerts': 'monitor',
   'hardware requirements': 'size-a-host',
+  'consumer offset': 'watch-reader-lag',
   'Helm chart': 'run-in-kubernetes',
   'API authentication': 'tokens',
   'key rotation': 'change-members',
