@@ -4,9 +4,15 @@
 // The memory is reserved against the sender's address before the first byte is read: the announced length, or the
 // largest allowed body if no length is announced. Compressed bodies are refused, so a body never grows after it has
 // been counted.
+//
+// [HTTP-16] A refusal is often ready before the body has arrived. If the node then closed the connection, the system
+// would answer the rest of the body with a reset. A client that reads only after it has sent everything, such as
+// Python's urllib, would never see the refusal, and would retry for ever. So the refusal is written at once, but its
+// response ends only after `discardBody`. nginx calls that a lingering close.
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { AddressQuota } from '../gateway/address-quota.ts';
 import { type Exchange, isProblem } from './exchange.ts';
 import { httpProblem, type Problem, standardProblem } from './problem.ts';
@@ -43,6 +49,26 @@ export async function withBody<Result>(
   }
 }
 
+/**
+ * Reads the rest of a refused request's body, keeps none of it, and charges the account for it.
+ * Resolves to true when the body has ended, and to false after more than `bytesMax` bytes. If the connection closes
+ * first, as it does at the request's deadline (`requestMsMax`), nothing waits for the result any more.
+ */
+export function discardBody(request: IncomingMessage, bytesMax: number, account: TimeAccount): Promise<boolean> {
+  return new Promise((resolve) => {
+    let bytes = 0;
+    request.once('end', () => resolve(true)).resume();
+    request.on('data', ({ length }: Buffer) => {
+      account.charge(length * account.prices.byte);
+      bytes += length;
+      if (bytes <= bytesMax) return;
+
+      request.pause();
+      resolve(false);
+    });
+  });
+}
+
 /** Copies the body into a new buffer. A chunk of one byte would keep the socket's whole buffer alive. */
 function readBody(request: IncomingMessage, bytesMax: number, tooLarge: Problem): Promise<Bytes | Problem | null> {
   return new Promise((resolve) => {
@@ -51,10 +77,7 @@ function readBody(request: IncomingMessage, bytesMax: number, tooLarge: Problem)
 
     request.on('data', (chunk: Buffer) => {
       if (bytes + chunk.length > bytesMax) {
-        // Discard the rest until the request times out.
-        // A client that is disconnected while it sends never reads the answer.
         request.removeAllListeners('data');
-        request.resume();
         resolve(tooLarge);
         return;
       }

@@ -31,7 +31,8 @@ export type RouteResult<Body = unknown> = Promise<Reply<Body> | Problem> | Reply
 export const bodySizeOf = ({ body }: Reply): number =>
   typeof body === 'string' ? Buffer.byteLength(body) : body.length;
 
-export function writeReply(response: ServerResponse, reply: Reply): void {
+/** With `discarded`, the result of `discardBody`, the response ends only when the request's body has ended. */
+export function writeReply(response: ServerResponse, reply: Reply, discarded?: Promise<boolean>): void {
   response.writeHead(reply.status, {
     ...reply.headers,
     'content-type': reply.contentType,
@@ -39,7 +40,11 @@ export function writeReply(response: ServerResponse, reply: Reply): void {
     'cache-control': 'no-store',
     'x-content-type-options': 'nosniff',
   });
-  if (response.req.method === 'HEAD') response.end();
+  if (discarded) {
+    const { socket } = response.req;
+    response.write(reply.body);
+    void discarded.then((hasEnded) => response.end(() => hasEnded || socket.destroy()));
+  } else if (response.req.method === 'HEAD') response.end();
   else if (reply.stream) reply.stream(response);
   else response.end(reply.body);
 }

@@ -10,6 +10,7 @@
 //   4. The address, or the token, needs room for one more open request, and time in its budget (access/budget.ts).
 //   5. The route's handler returns a reply (exchange.ts) or a problem (problem.ts).
 //   6. The reply needs room among the unsent answers. Otherwise it is shortened, or replaced by `busy`.
+//   7. After a refusal, the rest of the request's body is discarded, so that its sender reads the refusal (body.ts).
 //
 // Invariants:
 //   - The memory of requests, bodies and answers is bounded for all connections together (limits.ts).
@@ -54,6 +55,7 @@ import type { Reporter } from '../telemetry/reporter.ts';
 import { ANONYMOUS, classifyAppAnswer, HUNG_UP, kindOfQuery, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/handshake-slots.ts';
+import { discardBody } from './body.ts';
 import type { CertificateWatcher } from './certificate.ts';
 import { DeliverRoute } from './deliver.ts';
 import { EventStreams } from './events.ts';
@@ -448,13 +450,25 @@ export class HttpApi {
     }
 
     for (const [name, value] of this.#originPolicy.corsHeaders(request)) response.setHeader(name, value);
+    const discarded = reply.status >= 400 ? this.#maybeDiscardBody(request, account) : undefined;
     const isChargedRefusal = request.method === 'POST' ? reply.status >= 400 : !isAdmitted;
     if (isChargedRefusal) await this.#chargeForRefusal(request, account, 'surcharge');
-    const status = this.#sendReply(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
+    const route = 'route' in matched ? matched.route : ({ role: 'public' } as const);
+    const status = this.#sendReply(response, reply, route, gone, discarded);
 
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(socket.destroyed ? CLIENT_LEFT : status) });
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
+  }
+
+  /**
+   * [HTTP-16] Discards the rest of a refused request's body. Undefined if the body has arrived.
+   * Meanwhile a new connection may displace this one.
+   */
+  #maybeDiscardBody(request: IncomingMessage, account: TimeAccount): Promise<boolean> | undefined {
+    if (request.complete || request.socket.destroyed) return undefined;
+    this.#idleSockets.add(request.socket);
+    return discardBody(request, this.#limits.discardedBytesMax, account);
   }
 
   /** [FINAL-1] Returns the problem if it is final, and otherwise one that invites a retry. */
@@ -619,6 +633,7 @@ export class HttpApi {
     full: Reply,
     { role, isFeed }: Pick<Route, 'role' | 'isFeed'>,
     gone: Promise<void>,
+    discarded: Promise<boolean> | undefined,
   ): number {
     if (response.destroyed) return full.status;
     this.#answeredSockets.add(response.req.socket);
@@ -634,7 +649,7 @@ export class HttpApi {
     const writeResponse = () =>
       this.#runOrDisconnect(response, () => {
         if (this.#closing !== null) response.setHeader('connection', 'close');
-        writeReply(response, reply);
+        writeReply(response, reply, discarded);
       });
     if (role !== 'submit' && !isFeed) writeResponse();
     else if (this.#pendingWrites.push(writeResponse) === 1) setImmediate(() => this.#writePendingReplies());

@@ -18,8 +18,10 @@ export interface HttpLimits {
   readonly headerBytesMax: number;
   /** From a connection's first byte to the end of its headers. */
   readonly headersMsMax: number;
-  /** To the end of the body. */
+  /** To the end of the body, also if the request is refused. */
   readonly requestMsMax: number;
+  /** So much of a refused request's body is discarded, so that its sender gets to read the refusal (HTTP-16). */
+  readonly discardedBytesMax: number;
   /**
    * For a connection between requests.
    * Must exceed a load balancer's timeout (often 60 s), or the balancer may use a closed connection.
@@ -65,6 +67,7 @@ export const defaultHttpLimits: HttpLimits = {
   headerBytesMax: 8192,
   headersMsMax: 5_000,
   requestMsMax: 15_000,
+  discardedBytesMax: 64 << 20,
   keepAliveMsMax: 120_000,
   idleMsMax: 75_000,
   checkMs: 1_000,

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, join, posix } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { launchBrowser } from '../support/browser.ts';
@@ -27,6 +27,7 @@ const QUESTIONS = {
   'Prometheus alerts': 'monitor',
   'hardware requirements': 'size-a-host',
   'consumer offset': 'watch-reader-lag',
+  'maximum message size': '../reference/node',
   'Helm chart': 'run-in-kubernetes',
   'API authentication': 'tokens',
   'key rotation': 'change-members',
@@ -126,7 +127,7 @@ t.test("an operator's question finds its guide among the first three results", a
     await results.first().waitFor();
 
     const links = await Promise.all((await results.all()).slice(0, 3).map((result) => result.getAttribute('href')));
-    t.match(links.join(' '), `/how-to/${guide}.html`, question);
+    t.match(links.join(' '), posix.join('/how-to', `${guide}.html`), question);
   }
   await keepScreenshot('search');
 });

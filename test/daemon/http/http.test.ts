@@ -683,6 +683,56 @@ t.test('HTTP: probes find room when every connection is taken, idle ones make ro
   for (const post of posts) t.match(await post, /^HTTP\/1.1 200 /);
 });
 
+/** Sends the headers of a POST that asks for the close of its connection, and resolves when the refusal is there. */
+async function beginRefusedPost(port: number, path: string, framing: string, firstBytes = '') {
+  const socket = connect(port, '127.0.0.1').on('error', () => {});
+  const headers = `host: localhost\r\nconnection: close\r\ncontent-type: application/json\r\n${framing}`;
+  socket.write(`POST ${path} HTTP/1.1\r\n${headers}\r\n\r\n${firstBytes}`);
+  const [answer] = await once(socket, 'data');
+  const closed = new Promise((resolve) => socket.once('close', (hadError) => resolve(hadError ? 'reset' : 'ended')));
+  const send = (bytes: string) => new Promise((resolve) => socket.write(bytes, (error) => resolve(error ?? 'sent')));
+  return { status: String(answer).split(' ')[1], socket: socket.resume(), send, closed };
+}
+
+const patient = { headersMsMax: 36e5, requestMsMax: 36e5, idleMsMax: 36e5 };
+
+t.test('HTTP-16: a client that sends its whole body after a refusal gets no reset, and pays', async (t) => {
+  const { http } = await world(t, { http: patient });
+  const charges = t.capture(TimeAccount.prototype, 'charge', TimeAccount.prototype.charge);
+  // More than the system's buffers take.
+  const body = 'x'.repeat(32 << 20);
+  const chunk = (data: string) => `${data.length.toString(16)}\r\n${data}\r\n`;
+  const length = `content-length: ${body.length}`;
+
+  for (const [status, path, framing, first, rest] of [
+    ['413', '/v1/transactions', length, '', body],
+    ['404', '/v1/nothing', length, '', body],
+    ['413', '/v1/transactions', 'transfer-encoding: chunked', chunk('x'.repeat(2 << 20)), chunk(body) + chunk('')],
+  ] as const) {
+    const post = await beginRefusedPost(http.port, path, framing, first);
+    t.strictSame([post.status, await post.send(rest), await post.closed], [status, 'sent', 'ended'], framing);
+    t.ok(charges().length > 100, 'each piece is charged');
+  }
+});
+
+t.test('HTTP-16: the bytes, the time and the slot of a refused body are bounded', async (t) => {
+  const begin = async (http: object) => {
+    const { port } = (await world(t, { http: { ...patient, ...http } })).http;
+    return { port, ...(await beginRefusedPost(port, '/v1/nothing', 'content-length: 1000000000')) };
+  };
+
+  const endless = await begin({ discardedBytesMax: 1000 });
+  void endless.send('x'.repeat(2000));
+  await t.resolves(endless.closed, 'too many bytes');
+
+  const stalled = await begin({ headersMsMax: 1000, requestMsMax: 1000, checkMs: 50 });
+  await t.resolves(stalled.closed, 'too much time');
+
+  const displaced = await begin({ connectionsMax: 1 });
+  t.equal((await ask(`http://127.0.0.1:${displaced.port}/v1/genesis`)).status, 200);
+  await t.resolves(displaced.closed, 'a new connection takes the slot');
+});
+
 t.test('HTTP: methods, malformed requests, slow ones, and floods (A25)', async (t) => {
   const { url, http, replica } = await world(t, {
     http: { requestMsMax: 300, headersMsMax: 200, checkMs: 20, bodiesBytesMax: 2 << 20 },
