@@ -352,13 +352,12 @@ export class Replica implements PeerEvents {
     this.#armWakeTimer();
   }
 
-  /** Updates the gauges of throttled peers and of the uplink, at most once in `reportMs`. */
+  /** Updates the gauges of throttled peers, at most once in `reportMs`. */
   #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
 
     const peers = this.throttledPeers();
-    meter.gauge('synod_uplink_full', Number(this.isUplinkFull()));
     for (const { id, name } of this.document.members) {
       if (id !== this.view.self) meter.gauge('synod_peer_throttled', Number(peers.includes(id)), { peer: name });
       const isNewlyThrottled = peers.includes(id) && !this.#reported.peers.includes(id);

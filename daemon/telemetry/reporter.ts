@@ -224,6 +224,7 @@ export class Reporter {
     try {
       if (outflow) this.#uplinkMeter.recordSample(performance.now(), outflow(), replica);
       meter.gauge('synod_uplink_slow', Number(this.#uplinkMeter.slow !== undefined));
+      meter.gauge('synod_uplink_full', Number(this.#isUplinkFull ?? false));
 
       const overview = this.#refreshOverview();
       const { service } = overview;
@@ -240,6 +241,11 @@ export class Reporter {
       // A bug in the diagnosis must not stop a replica.
       logger.error({ error: String(error) }, 'the health check of the network failed');
     }
+  }
+
+  /** [WHY-33] A starved processor fills the send window too, so the meter must agree. Undefined at an observer. */
+  get #isUplinkFull(): boolean | undefined {
+    return this.#parts.replica.isUplinkFull?.() && this.#uplinkMeter.isFull;
   }
 
   /** The days until this node's disk is full. Null if the disk does not fill, or if the trend is too short. */
@@ -260,7 +266,7 @@ export class Reporter {
       failures: failures?.(),
       throttled: replica.throttledPeers?.(),
       reach: replica.memberReachability?.(),
-      isUplinkFull: replica.isUplinkFull?.(),
+      isUplinkFull: this.#isUplinkFull,
       slowUplink: this.#uplinkMeter.slow,
       writingMs: Math.round(replica.currentWriteMs()),
       ...ofApp,

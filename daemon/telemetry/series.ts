@@ -390,7 +390,7 @@ export const seriesTable = {
   },
   synod_uplink_full: {
     type: 'gauge',
-    help: "Is 1 while this replica's uplink stays full. Submissions then wait in the APIs.",
+    help: "Is 1 while this replica's uplink is measured to be full. Submissions then wait in the APIs.",
   },
   synod_uplink_slow: { type: 'gauge', help: "Is 1 while this replica's uplink is measured below `uplinkMbit`." },
   synod_transport_connections: {

@@ -10,8 +10,7 @@ import { begin, T } from '../support/core/why-cluster.ts';
 const thin = { mbit: 2, queueMs: 80, isFull: true, lagMs: 5, uplinkMbit: 5 };
 
 /** Returns a function that lets seconds pass, by default on a thin and full uplink, and returns the finding. */
-function metering() {
-  const meter = new UplinkMeter();
+function metering(meter = new UplinkMeter()) {
   let now = 0;
   let bytes = 0;
   return (seconds: number, changes: Partial<typeof thin> = {}) => {
@@ -36,6 +35,18 @@ t.test('a low rate counts only while the uplink is the limit', async (t) => {
   for (let i = 0; i < 5; i++) t.notOk(pass(4) ?? pass(4, { queueMs: 0 }), 'bursts');
   const steady = metering();
   t.ok(steady(7) ?? steady(2, { queueMs: 0 }) ?? steady(7), 'one fast ping hides nothing');
+});
+
+t.test('[WHY-33] an uplink is full only if it carries its rate, and pings wait behind that', async (t) => {
+  const isFullWith = (changes: Partial<typeof thin>) => {
+    const meter = new UplinkMeter();
+    metering(meter)(5, changes);
+    return meter.isFull;
+  };
+  t.ok(isFullWith({ mbit: 4.5 }));
+  t.notOk(isFullWith({ mbit: 0.5 }), 'a delay alone');
+  t.notOk(isFullWith({ mbit: 50, lagMs: 80 }), 'a starved processor on a wide uplink');
+  t.notOk(isFullWith({ mbit: 50, queueMs: 3 }), 'some peers are busy');
 });
 
 t.test('a finding outlasts a pause, and ends with its remedy or with age', async (t) => {

@@ -6,6 +6,7 @@ import type { Action, Cause, CauseCode, ReportedCause } from './causes.ts';
 import { isFault, isStoppedByLowDisks, recommendAction } from './diagnosis.ts';
 import type { MemberReports, Witness } from './facts.ts';
 import type { DescribedCause, ServiceCode } from './health-types.ts';
+import type { Report } from './schema.ts';
 import { isSlow } from './service.ts';
 import { describeAction, describeCause, type Formatter, joinMemberNames } from './words.ts';
 
@@ -150,12 +151,12 @@ export function slowDiskCauses(reports: MemberReports): ReportedCause[] {
 export const isSlowDiskCause = (cause: Cause): boolean =>
   cause.code === 'disk-slow' || (cause.code === 'stalled' && cause.what === 'disk');
 
-/**
- * Returns the time of a diagnosed slow write, or 0.
- * A replica's own vote may also be late for other reasons, which the meter shows.
- */
-function diagnosedWriteMs({ report: { service }, diagnosis }: Witness): number {
+/** Returns the time of a diagnosed slow write, or 0. */
+function diagnosedWriteMs({ report, diagnosis }: Witness): number {
   const cause = diagnosis.causes.find(isSlowDiskCause);
-  const ms = cause && 'ms' in cause ? cause.ms : 0;
-  return cause?.code === 'disk-slow' && service && service.writeMs < Math.min(ms / 4, SLOW_WRITE_MS) ? 0 : ms;
+  return cause && 'ms' in cause && !isUnmeasuredDiskCause(cause, report) ? cause.ms : 0;
 }
+
+/** [WHY-33] True if the cause blames the disk for a late vote, although the measured writes were fast. */
+export const isUnmeasuredDiskCause = (cause: Cause, { service }: Report): boolean =>
+  cause.code === 'disk-slow' && service !== undefined && service.writeMs < Math.min(cause.ms / 4, SLOW_WRITE_MS);
