@@ -118,6 +118,8 @@ export interface ReplicaPort {
   uplinkLoad?(): UplinkLoad;
   /** [RLY-2] Returns how many members answer this observer. Absent at a member. */
   memberReachability?(): MemberReachability;
+  /** True while the members refuse this observer's key. Absent at a member. */
+  isReadRefused?(): boolean;
   /** Returns the peers that keep asking for more than their share. Absent at an observer. */
   throttledPeers?(): ReplicaId[];
   /** Returns the evidence for this replica's report. Absent at an observer. */

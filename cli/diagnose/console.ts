@@ -76,7 +76,7 @@ async function serveConsole(
       query: [parameters.below.name],
     },
     publicRoute('/v1/incidents', async () => {
-      const lists = await queryMembers(network, key, 'incidents', incidentListSchema);
+      const lists = await queryMembers(network, key, 'incidents', incidentListSchema, { own: network.config });
       return jsonReply(200, mergeIncidentLists(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
     }),
     ...EXPLORER_ROUTES.map((path) => publicRoute(path, ({ request }) => relayToAnyNode(request.url ?? '', network))),

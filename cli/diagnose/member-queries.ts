@@ -20,31 +20,44 @@ import { usableAddress } from '../../protocol/epoch/address.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
 import { resolveMemberUrl } from '../shared/clients.ts';
+import { localAddressOf } from '../shared/local-address.ts';
 import type { Network } from '../shared/network.ts';
 
 /** For the handshake, and again for the answer. A silent member delays the others' answers by no more. */
 const STEP_MS = FIRST_ANSWER_MS;
 
-/** Returns the valid answers by the name of their signer. */
+interface QueryOptions {
+  readonly timeoutMs?: number;
+  readonly openSocket?: typeof openWebSocket;
+  readonly isAsked?: (name: string) => boolean;
+  readonly own?: Network['config'];
+}
+
+/** Returns the valid answers by the name of their signer. An observer with the config `own` is asked too. */
 export async function queryMembers<Detail>(
   { epochs, replicas }: Pick<Network, 'epochs' | 'replicas'>,
   key: SecretKey,
   topic: string,
   schema: z.ZodType<Detail>,
-  { timeoutMs = STEP_MS, openSocket = openWebSocket, isAsked = (_name: string): boolean => true } = {},
+  { timeoutMs = STEP_MS, openSocket = openWebSocket, isAsked = () => true, own = null }: QueryOptions = {},
 ): Promise<Map<string, Detail>> {
   const { chainId, members } = epochs.last;
   const request = { epochs, signer: clientSigner(key, chainId), crypto: native, openSocket, timeoutMs };
   // Somebody on the path could ask the member about another topic with the same nonce.
   const answerSchema = z.object({ topic: z.literal(topic), detail: schema });
 
-  const asked = members.filter(({ name }) => isAsked(name));
-  const answers = asked.map(async (member): Promise<[string, Detail][]> => {
-    const url = resolveMemberUrl(member, replicas, epochs) ?? usableAddress(member.address);
-    const json =
-      url === undefined ? null : await fetchSignedAnswer({ ...request, url, expected: member.publicKey }, topic);
+  const nodes = members.map((member): { name: string; url: string | undefined; publicKey: Bytes | undefined } => ({
+    name: member.name,
+    url: resolveMemberUrl(member, replicas, epochs) ?? usableAddress(member.address),
+    publicKey: member.publicKey,
+  }));
+  if (own && !members.some(({ name }) => name === own.member)) nodes.push({ name: own.member, ...localAddressOf(own) });
+
+  const asked = nodes.filter(({ name }) => isAsked(name));
+  const answers = asked.map(async ({ name, url, publicKey: expected }): Promise<[string, Detail][]> => {
+    const json = url && expected ? await fetchSignedAnswer({ ...request, url, expected }, topic) : null;
     try {
-      return json === null ? [] : [[member.name, answerSchema.parse(JSON.parse(Buffer.from(json).toString())).detail]];
+      return json === null ? [] : [[name, answerSchema.parse(JSON.parse(Buffer.from(json).toString())).detail]];
     } catch {
       return [];
     }

@@ -19,7 +19,7 @@ import { CommandError } from '../shared/errors.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
 import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
-import { consensusSummaryOf, formatConsensus, formatHealthStatus, formatWarning } from './why.ts';
+import { consensusSummaryOf, formatConsensus, formatHealthStatus, formatNodeWarnings, formatWarning } from './why.ts';
 
 const define = () =>
   readerCommand('status')
@@ -52,7 +52,7 @@ async function printStatus(options: OptionsOf<typeof define>): Promise<void> {
   const health = await checkHealth(options);
   if (typeof health === 'string') throw noAnswerError(health);
 
-  const { members, level, headline, service, chain } = health.overview;
+  const { members, level, headline, service, node, chain } = health.overview;
   const others = health.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
   const statuses = await Promise.all(
     others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))),
@@ -73,7 +73,7 @@ async function printStatus(options: OptionsOf<typeof define>): Promise<void> {
     }));
     const consensus = consensusSummaryOf(health.overview);
     await writeLine(
-      JSON.stringify({ healthy: level === 'well', words: headline, service, consensus, replicas, observers }),
+      JSON.stringify({ healthy: level === 'well', words: headline, service, node, consensus, replicas, observers }),
     );
   } else {
     const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
@@ -187,6 +187,7 @@ function formatStatus({ overview, answers }: HealthCheck, observers: readonly St
     ...formatStorageTable([...reporting, ...observers]),
     ...formatAppCodes(members).map(dim),
     ...formatHealthStatus(overview),
+    ...formatNodeWarnings(overview),
     ...warnings.filter(({ code }) => code === 'one-disk').flatMap(formatWarning),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>

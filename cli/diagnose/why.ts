@@ -1,12 +1,12 @@
-// `synod why`: says whether the network serves its users, and if not, names the cause and the smallest fix. This is the
-// main file of its folder.
+// `synod why`: says whether users are served, and if not, names the cause and the smallest fix. In a node's folder the
+// first line is about that node's own users. This is the main file of its folder.
 //
 // No single node can answer that question. A node that is cut off sees all others as down, and a faulty node may lie.
 // So the command asks every member for a signed report (shared/check-health.ts), and daemon/inspect/why/ weighs the
 // reports. This file only prints the result, in this order:
 //   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
 //   2. If there is a fault: the members that gave no report, and what the user's own node waits for.
-//   3. Warnings that leave the network healthy, such as an operator that enlarges everybody's proofs.
+//   3. Warnings that leave the status green, such as an old backup.
 //   4. Under Paxos and Raft: who leads, and each member's state in the protocol's words.
 //   5. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
 //      with the names of its sources.
@@ -24,11 +24,11 @@ import { buildConsensusTable } from '../../daemon/inspect/reports/consensus-tabl
 import type { Finding, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
-import { hasRecentSuccess } from '../../daemon/inspect/why/activity.ts';
 import { diagnosisToJson } from '../../daemon/inspect/why/diagnosis-json.ts';
+import type { ServiceCode } from '../../daemon/inspect/why/health-types.ts';
+import { toPrintableCheck } from '../../daemon/inspect/why/node-health.ts';
 import {
   createFormatter,
-  describeActivity,
   describePeer,
   describePosition,
   describeWait,
@@ -73,7 +73,7 @@ const define = () =>
       `
 The command asks all members for signed reports, and compares them. If your key may not read, or if you give only
 HTTP addresses, a node does that for you, and the command prints that node's answer.
-In an observer's folder, the first line says whether that observer can submit and deliver.
+In a node's folder, the first line says whether that member or observer serves its own users.
 The codes in brackets and the JSON output are stable; docs/reference/causes.md describes them.
 The exit code is 1 if there is a fault, or if the health is unknown.
 
@@ -108,9 +108,9 @@ async function printDiagnosis(subject: string | undefined, options: OptionsOf<ty
   const consensus = formatConsensus(health.overview);
   for (const line of [
     ...formatHealthStatus(health.overview),
-    ...formatLocalRefusals(health),
     ...formatSystemdAdvice(health),
     ...formatMemberDetails(health),
+    ...formatNodeWarnings(health.overview),
     ...health.overview.warnings.flatMap(formatWarning),
     ...(consensus.length > 0 ? ['', ...consensus] : []),
     ...(past ? formatIncidents(past) : []),
@@ -123,7 +123,11 @@ async function printDiagnosis(subject: string | undefined, options: OptionsOf<ty
  */
 async function fetchRecentIncidents({ reader, endpoints }: HealthCheck, sinceMs: number, timeoutMs: number) {
   const signed =
-    reader && (await queryMembers(reader.network, reader.key, 'incidents', incidentListSchema, { timeoutMs }));
+    reader &&
+    (await queryMembers(reader.network, reader.key, 'incidents', incidentListSchema, {
+      timeoutMs,
+      own: reader.network.config,
+    }));
   const lists = signed ?? new Map<string, IncidentList>();
   const oneHonest = reader && lists.size > 0 ? quorumsOf(reader.network.epochs.last).oneHonest : Infinity;
 
@@ -149,13 +153,33 @@ function formatIncidents({ incidentsFrom, incidents }: Awaited<ReturnType<typeof
   return [`${pluralize(incidents.length, 'incident')}, from the lists of ${incidentsFrom.join(', ')}`, ...lines];
 }
 
+const NETWORK_STATUS: Record<ServiceCode, string> = {
+  idle: 'a quorum works, and no known user sends requests',
+  served: 'users are served',
+  lapsed: 'known users have stopped sending requests',
+  slow: 'users are served slowly',
+  partial: 'some users are not served',
+  unknown: 'its health is unknown',
+  uncertified: 'no result can be proved',
+  stopped: 'users are not served',
+};
+
+/** Returns a line about the network, if the headline is only about the trouble of the user's own node. */
+function formatNetworkStatus({ node, level, service }: NetworkOverview): string[] {
+  const isSameOutage = level === 'stopped' && node?.code === service.code;
+  const isOwnTrouble = node?.checks.some(({ effect }) => effect === 'blocks') && !isSameOutage;
+  return isOwnTrouble ? [`  the network: ${NETWORK_STATUS[service.code]}`] : [];
+}
+
 /** Returns the headline, the other causes and the remedy. */
-export function formatHealthStatus({ level, headline, causes, action, source }: NetworkOverview): string[] {
+export function formatHealthStatus(overview: NetworkOverview): string[] {
+  const { level, headline, causes, action, source } = overview;
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const paint = { well: green, warning: yellow, stopped: red }[level];
   const first = causes.find(({ words }) => headline.includes(words));
   return [
     paint(first === undefined ? headline : `${headline} [${first.code}]`),
+    ...formatNetworkStatus(overview),
     ...causes.filter((each) => each !== first).map(({ words, code }) => paint(`  also: ${words} [${code}]`)),
     ...(action === null ? [] : [`  do: ${action}`]),
     ...(source.kind === 'replica'
@@ -194,13 +218,13 @@ export function formatWarning({ code, words }: Finding): string[] {
   return isPrinted ? [paletteFor(process.stdout).yellow(`  warning: ${words} [${code}]`)] : [];
 }
 
-/** Returns a line if the user's own node only refuses requests, which the successes at other nodes would hide. */
-function formatLocalRefusals({ overview, answers, localNode = '' }: HealthCheck): string[] {
-  const activity = answers.get(localNode)?.report?.service?.activity;
-  if (activity === undefined || overview.headline.startsWith('idle')) return [];
-
-  const onlyRefuses = activity.refusals.length > 0 && !hasRecentSuccess(activity);
-  return onlyRefuses ? [`  at ${localNode}: ${describeActivity(activity)}`] : [];
+/** Returns a line for each alert of the user's own node that the causes do not show. */
+export function formatNodeWarnings({ node, causes }: NetworkOverview): string[] {
+  const { yellow } = paletteFor(process.stdout);
+  return (node?.checks ?? [])
+    .filter((check) => check.isAlerting && !causes.some(({ code }) => code === check.code))
+    .map(toPrintableCheck)
+    .map(({ code, words, remedy }) => yellow(`  warning: ${words} [${code}]; do: ${remedy}`));
 }
 
 /** Returns the command for the first action that concerns the node of this host's unit. */
@@ -241,7 +265,7 @@ function formatMemberDetails({ overview, answers, localNode }: HealthCheck): str
 
 /** Returns the output of `--json`. Scripts depend on this form, which docs/reference/causes.md describes. */
 function healthToJson({ overview, answers }: HealthCheck) {
-  const { level, service, state, phase, headline, causes, members, mayFail, source, warnings } = overview;
+  const { level, service, node, state, phase, headline, causes, members, mayFail, source, warnings } = overview;
   const names = members.map(({ name }) => name);
   const reportToJson = (report: SelfReport) => diagnosisToJson(report, names, (id) => names[id], protocolOf(overview));
 
@@ -249,6 +273,7 @@ function healthToJson({ overview, answers }: HealthCheck) {
     healthy: level === 'well',
     level,
     service,
+    node,
     certified: state,
     state: phase,
     words: headline,

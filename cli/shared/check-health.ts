@@ -9,20 +9,20 @@ import { ClientError } from '../../client/errors.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { detectUnknownRecovery } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
-import { fromHex, toHex } from '../../crypto/bytes.ts';
+import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { type NetworkOverview, networkOverviewSchema } from '../../daemon/inspect/reports/feed.ts';
-import { OBSERVER_DOWN } from '../../daemon/inspect/reports/own-observer.ts';
+import { nodeDownCodes } from '../../daemon/inspect/reports/own-node.ts';
 import type { ReportPoller } from '../../daemon/telemetry/poller.ts';
 import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fetchLatestEpochs, loadReaderKey, type ReaderOptions, resolveMemberUrl } from './clients.ts';
-import { tryInspectKeyFile } from './key-files.ts';
 import { readLastError } from './last-error.ts';
-import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, localUrl, type Network } from './network.ts';
+import { localAddressOf } from './local-address.ts';
+import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from './network.ts';
 import { describeHttpProblem, fetchJsonOrProblem } from './replica-http.ts';
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
@@ -45,17 +45,12 @@ export const createNetworkWatch = (
     genesis,
     epochs,
     localNode,
-    localAddress: config === null ? undefined : { url: localUrl(config), publicKey: tryReadPublicKey(config.key) },
+    localAddress: config === null ? undefined : localAddressOf(config),
     timeoutMs,
     // A console outlasts a rotation of its node's key, and then needs the new pass.
     key: () => ('passes' in key && config && readOwnReaderKey(config)) || key,
     urlOf: (member) => resolveMemberUrl(member, replicas, epochs) ?? usableAddress(member.address),
   });
-
-function tryReadPublicKey(file: string): Uint8Array | undefined {
-  const stated = tryInspectKeyFile(file);
-  return stated && fromHex(stated.publicKey);
-}
 
 /**
  * [CON-7] Returns the health of the network. If only HTTP addresses are given and no node there answers, returns the
@@ -103,10 +98,13 @@ export async function checkNetworkHealth(
     if (await detectUnknownRecovery(urls, query)) throw new ClientError('recovery-unknown');
   }
 
+  // If the folder's node has itself reported the refusal, its HTTP API knows no more.
+  if (overview.node?.checks.some(({ code }) => code === 'read-refused')) return checked;
+
   const isReadRefused = overview.causes[0]?.code === 'read-refused';
-  // Do not ask other nodes about this folder's observer, because their health status would not mention it.
-  const worksThroughSources = overview.phase === 'unreachable' && overview.level !== 'stopped';
-  if (isObserverDown(overview) || (worksThroughSources && !isReadRefused)) return checked;
+  // Do not ask other nodes about this folder's node, because their health status would not mention it.
+  const hasOnlyOwnReport = overview.phase === 'unreachable' && overview.node !== undefined;
+  if (isOwnNodeDown(overview) || (hasOnlyOwnReport && !isReadRefused)) return checked;
 
   if (!isReadRefused && overview.phase !== 'unreachable') return checked;
 
@@ -117,14 +115,14 @@ export async function checkNetworkHealth(
     : checked;
 }
 
-const isObserverDown = ({ causes }: NetworkOverview): boolean => causes.some(({ code }) => code === OBSERVER_DOWN);
+const isOwnNodeDown = ({ node }: NetworkOverview): boolean => nodeDownCodes.includes(node?.checks[0]?.code ?? '');
 
 /** If this folder's node or its application is absent and has left an error, that error replaces the advice. */
 function withLastError(overview: NetworkOverview, { config }: Network): NetworkOverview {
   if (!config) return overview;
 
   const isAbsent =
-    isObserverDown(overview) || overview.members.some(({ name, own }) => name === config.member && own === null);
+    isOwnNodeDown(overview) || overview.members.some(({ name, own }) => name === config.member && own === null);
   const lacksApp = overview.causes.some(
     ({ action }) => action?.code === 'start-app' && action.who.includes(config.member),
   );

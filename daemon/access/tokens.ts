@@ -63,6 +63,8 @@ type RestoreFile = 'held' | 'lost' | 'restored';
 /** The holder of a valid token. */
 export interface TokenHolder {
   readonly name: string;
+  /** True for the node's own token, which the commands in its folder use. */
+  readonly isOfCommands?: boolean;
   readonly roles: readonly AccessRole[];
   /** The public half of `deriveSecretKey`, in hex. */
   readonly clientKey: string;
@@ -108,6 +110,7 @@ export class TokenStore {
 
     return {
       name: name || 'operator',
+      isOfCommands: name === '',
       roles: record.roles,
       clientKey: record.clientKey,
       deriveSecretKey: () => deriveClientKey(token, record.salt),

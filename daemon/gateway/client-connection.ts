@@ -92,6 +92,7 @@ export interface GatewayParts {
   readonly meter: Meter;
   readonly onError: OnFailure;
   readonly service: ServiceMeter | undefined;
+  readonly ownKeys: ReadonlySet<string> | undefined;
   readonly wire: WireContext;
   readonly tracker: ReceiptTracker;
   readonly signer: FrameSigner;
@@ -479,7 +480,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   /** Counts a request, unless a stranger makes it. A relayed bundle counts for its `signer` (RLY-6). */
   #beginRequestMetric(kind: RequestKind, signer?: Bytes): OpenRequest | undefined {
-    const { budget, replica, service } = this.#gateway;
+    const { budget, replica, service, ownKeys } = this.#gateway;
     const clientKey = signer && this.#isRelayingFor(signer) ? signer : this.#socket.clientKey;
     const key = toHex(clientKey);
 
@@ -488,7 +489,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const name = grant || budget.isNamedInConfig(clientKey) ? grant?.name || key.slice(0, 12) : undefined;
     const user =
       service?.resolveUserName(key, name) ?? (replica.document.issuers === undefined ? ANONYMOUS : undefined);
-    return user === undefined ? undefined : service?.beginRequest(user, kind);
+    if (user === undefined) return undefined;
+
+    // Reads do not count, because `clients` also admits the observers of other parties [WHY-31].
+    const isOwn = kind === 'receipt' && ownKeys?.has(key);
+    return isOwn ? service?.beginOwnRequest(user, kind) : service?.beginRequest(user, kind);
   }
 
   #endRequestMetric(key: string, result: string): void {

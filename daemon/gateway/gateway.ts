@@ -66,6 +66,8 @@ export interface GatewayOptions {
   /** Called if an answer has failed (failures.ts). */
   readonly onError: OnFailure;
   readonly service?: ServiceMeter;
+  /** The keys of this node's own users, in hex. */
+  readonly ownKeys?: ReadonlySet<string>;
   /** This replica's own key and the guard's function for statements (keys/). */
   readonly publicKey: () => Bytes;
   readonly signStatement: SignStatement;
@@ -195,6 +197,7 @@ export class Gateway {
     return {
       app: options.app,
       service: options.service,
+      ownKeys: options.ownKeys,
       time: options.time,
       finality: options.finality,
       latestMembers: () => (options.epochs?.documents?.at(-1) ?? replica.document).members,

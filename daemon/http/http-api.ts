@@ -27,7 +27,6 @@
 // why.ts and events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and
 // output of the routes, and openapi.ts makes the OpenAPI document from them.
 
-import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -52,10 +51,11 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-store.ts';
 import type { ReaderLags } from '../telemetry/reader-lag.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { ANONYMOUS, classifyAppAnswer, HUNG_UP, kindOfQuery, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { classifyAppAnswer, HUNG_UP, kindOfQuery, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/handshake-slots.ts';
 import { discardBody } from './body.ts';
+import { identifyCaller, isExplorerRoute } from './callers.ts';
 import type { CertificateWatcher } from './certificate.ts';
 import { DeliverRoute } from './deliver.ts';
 import { EventStreams } from './events.ts';
@@ -168,6 +168,8 @@ export class HttpApi {
   readonly #responseMemory: Readonly<Record<'public' | 'probe' | 'metrics' | 'chain', ResponseMemory>>;
   /** Open requests, without the first two of each connection. */
   #pipelined = 0;
+  /** When a connection last found no free slot. */
+  #fullAt = Number.NEGATIVE_INFINITY;
   #draining = false;
   #closing: Promise<void> | null = null;
 
@@ -307,6 +309,14 @@ export class HttpApi {
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
+  /** True if the connections have run out since this time, or if requests from this address wait for their turn. */
+  wasCrowdedSince(time: number, address: string): boolean {
+    const { budget } = this.#options.gateway;
+    const isQueued = (purpose: 'http' | 'https') =>
+      budget.accountOfAddress(addressGroup(address) ?? '', purpose).queuedSteps > 0;
+    return this.#fullAt >= time || isQueued('http') || isQueued('https');
+  }
+
   /** Refuses new submissions, and makes /readyz report that. Requests in flight are still answered. */
   drain(): void {
     this.#draining = true;
@@ -352,6 +362,7 @@ export class HttpApi {
   }
 
   #takeConnectionSlot(socket: Socket): void {
+    if (this.#connections.size >= this.#limits.connectionsMax) this.#fullAt = performance.now();
     if (this.#connections.size >= this.#socketsMax) return void socket.destroy();
     const open = new Set<() => void>();
     this.#connections.set(socket, open);
@@ -492,11 +503,8 @@ export class HttpApi {
     { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
   ): Promise<Reply | Problem> {
     const authorize = () => this.#authorizeRequest(listener, route, rest.request);
-    const bearer = authorize();
-
     const kind = requestKindOf(route, rest.path);
-    const counted = this.#beginRequestMetric(kind, rest.request, bearer);
-    if (kind && !counted && isProblem(bearer)) this.#options.feed.service.recordRefusal(bearer.code);
+    const { bearer, counted } = identifyCaller(this.#options, { route, kind, request: rest.request, authorize });
 
     try {
       const answer = isProblem(bearer)
@@ -540,23 +548,6 @@ export class HttpApi {
 
     const result = this.#options.access?.authorize(role, headers.authorization) ?? null;
     return result !== null && 'code' in result ? httpProblem(result.code, result.message) : result;
-  }
-
-  /** Counts a request, unless a stranger makes it, or the route serves operators. */
-  #beginRequestMetric(
-    kind: RequestKind | undefined,
-    { headers }: IncomingMessage,
-    bearer: TokenHolder | Problem | null,
-  ) {
-    const { service } = this.#options.feed;
-    if (kind === undefined || bearer === null) return kind && service.beginRequest(ANONYMOUS, kind);
-
-    const credential = createHash('sha256')
-      .update(headers.authorization ?? '')
-      .digest('hex');
-    const holder = isProblem(bearer) ? this.#options.access?.findTokenHolder(headers.authorization) : bearer;
-    const name = service.resolveUserName(credential, holder?.name);
-    return name === undefined ? undefined : service.beginRequest(name, kind);
   }
 
   async #serveWithinLimits(route: Route, rest: Omit<Exchange, 'query'>, search: string): Promise<Reply | Problem> {
@@ -682,9 +673,11 @@ function readKindOf({ method, path, isFeed }: Route, parameters: Exchange['path'
 }
 
 /** A read for something that does not exist is no failure. */
-function metricResultOf({ code, status, message }: Problem, { method }: Route): string {
+function metricResultOf({ code, status, message }: Problem, route: Route): string {
   if (code === 'app-refused' || code === 'no-outcome') return classifyAppAnswer(message);
-  if (method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status)) return code;
+  if (route.method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status)) return code;
+  // A ledger whose position is pruned or foreign can read no further.
+  if ((status === 409 || status === 410) && !isExplorerRoute(route)) return code;
   return status === 404 || code === 'search-incomplete' ? WITHDRAWN : 'bad-request';
 }
 

@@ -69,7 +69,7 @@ export interface RouteParts {
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
-  readonly reporter: Pick<Reporter, 'healthStatus' | 'incidents' | 'onMetricsScraped' | 'diskDaysToFull'>;
+  readonly reporter: Pick<Reporter, 'nodeCode' | 'healthStatus' | 'incidents' | 'onMetricsScraped' | 'diskDaysToFull'>;
   report(): Report;
 }
 
@@ -386,8 +386,8 @@ const operations = [
     summary: 'Can this node serve a user now? For a load balancer.',
     description: 'A refusal gives the same reason as /v1/why. Do not restart the node for it.',
     answer: schemas.ready,
-    problems: [...notReadyCodes, 'certificate-unusable'],
-    handle({ replica, report, certificate }) {
+    problems: [...notReadyCodes, 'certificate-unusable', 'read-refused'],
+    handle({ replica, report, certificate, reporter }) {
       // Nodes often share a certificate, and a proxy may verify none. So its dates and names do not count (HTTP-14).
       if (certificate?.facts.problem?.kind === 'unusable')
         return httpProblem('certificate-unusable', undefined, { retryAfterSeconds: 1 });
@@ -396,7 +396,12 @@ const operations = [
       const { explanation } = own;
       const reason = findNotReadyReason(own, replica.document);
       if (reason !== null) return httpProblem(reason.code, reason.message, { retryAfterSeconds: 1 });
-      return jsonReply(200, { ready: true, height: explanation.height, view: explanation.view });
+      return jsonReply(200, {
+        ready: true,
+        height: explanation.height,
+        view: explanation.view,
+        health: reporter.nodeCode,
+      });
     },
   }),
   defineRoute('getMetrics', 'metrics', '/metrics', {

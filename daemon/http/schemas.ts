@@ -432,4 +432,9 @@ export const progress = z
   .describe('If the item is unknown, the stage says so.');
 
 export const alive = z.object({ alive: z.boolean(), eventLoopDelayMs: z.object({ median: int, max: int }) });
-export const ready = z.object({ ready: z.boolean(), height: count, view: count });
+export const ready = z.object({
+  ready: z.boolean(),
+  height: count,
+  view: count,
+  health: text.optional().describe("The health status for this node's own users. It does not change readiness."),
+});

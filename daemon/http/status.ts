@@ -21,6 +21,8 @@ import type { rules } from './schemas.ts';
 /** Returns null if the replica can serve a user now. Uses the codes and words of /v1/why. */
 export function findNotReadyReason(report: Report, document: EpochDocument) {
   const { explanation } = report;
+  if (report.isReadRefused) return { code: 'read-refused' as const, message: "the members refuse this node's key" };
+
   const cause = findNotReadyCause(diagnose(report).causes, report);
   return cause
     ? { code: cause.code, message: describeCause(cause, createFormatter(explanation, memberNamesOf(document))) }

@@ -24,7 +24,7 @@ import type { PagedOutcome } from '../app/block-proofs.ts';
 import { transactionHashHex } from '../app/contract/skips.ts';
 import type { AddressQuota } from '../gateway/address-quota.ts';
 import type { DecidedBundle } from '../gateway/receipt-maker.ts';
-import { classifyAppAnswer, HUNG_UP, type OpenRequest, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { classifyAppAnswer, HUNG_UP, type OpenRequest, PROBED, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { withBody } from './body.ts';
 import { type BundleSlice, committedToJson, committedToShortJson, doReceiptsFitInAnswer } from './committed.ts';
 import { type Exchange, isProblem, jsonReply } from './exchange.ts';
@@ -144,7 +144,7 @@ export class TransactionsRoute {
 
   #recordSubmitResult(request: OpenRequest, job: Job, result: CommittedJob | Refused, hasHungUp: boolean): void {
     // The no-op of `synod node probe` does not show that users are served.
-    if (job.transactions.every(isNoOp)) request.end(WITHDRAWN);
+    if (job.transactions.every(isNoOp)) request.end('refused' in result ? WITHDRAWN : PROBED);
     if (hasHungUp) return request.end(HUNG_UP);
     if ('refused' in result) return request.end(result.refused);
 

@@ -24,6 +24,9 @@ import type { MemberReachability, Meter, OwnBundle, ReplicaEvents, ReplicaPort }
 import { nextBlockTime, QuorumClock } from '../shared/quorum-clock.ts';
 import { readHeadCertificate } from './own-log.ts';
 
+/** A refused observer tries again sooner than this. An idle chain sends no block that would show its success. */
+const READ_REFUSED_MS = 10_000;
+
 export interface ObserverPortParts {
   readonly observer: Observer;
   readonly genesis: Genesis;
@@ -47,6 +50,7 @@ export class ObserverPort implements ReplicaPort {
   /** When the observer last received a block, or fell behind. Null if it is not behind. */
   #behindSince: Millis | null = null;
   #writingSince: Millis | null = null;
+  #readRefusedAt: Millis | null = null;
 
   /**
    * [EPO-21] Returns a port whose head has its certificate from the log.
@@ -95,6 +99,7 @@ export class ObserverPort implements ReplicaPort {
     const { block, certificate } = certifiedRun.at(-1)!; // never empty
     const { height } = block.header;
     this.#head = { height, hash: block.hash, certificate };
+    this.#readRefusedAt = null;
     for (const each of certifiedRun) this.relay.onBundlesDecided(each.block.bundles);
 
     if (height > this.#highestSeen) this.#highestSeen = height;
@@ -108,6 +113,14 @@ export class ObserverPort implements ReplicaPort {
     this.#head = { height, hash: this.#parts.observer.hash, certificate: null };
     this.#behindSince = height < this.#highestSeen ? this.#parts.now() : null;
     for (const each of this.#subscribers) each.onCoreEvent?.({ type: 'checkpoint-installed', height });
+  }
+
+  recordReadRefused(): void {
+    this.#readRefusedAt = this.#parts.now();
+  }
+
+  isReadRefused(): boolean {
+    return this.#readRefusedAt !== null && this.#parts.now() - this.#readRefusedAt < READ_REFUSED_MS;
   }
 
   setWriting(underWay: boolean): void {

@@ -481,7 +481,11 @@ async function followChain(following: ObserverContext): Promise<boolean> {
 }
 
 /** Logs that the observer's key needs a grant, and pauses. */
-async function warnOfMissingGrantAndPause({ config, logger, signal }: ObserverContext, client: Client): Promise<false> {
+async function warnOfMissingGrantAndPause(
+  { config, logger, signal, port }: ObserverContext,
+  client: Client,
+): Promise<false> {
+  port.recordReadRefused();
   const remedy = `synod grant add ${toHex(client.publicKey)} --name ${config.member} --key ISSUER-KEY`;
   logger.warn({ code: 'read-refused', remedy }, 'waiting for a grant, or for an entry in `clients` at the members');
   await sleepUnlessAborted(grantPauseMs, signal);

@@ -66,6 +66,12 @@ export class Scrubber {
     ]);
   }
 
+  /** The times since damage was last found or healed, and since the last whole pass or the start. */
+  get ages(): { readonly damageAgeMs: number; readonly scrubAgeMs: number } {
+    const lastAt = Math.max(Number.NEGATIVE_INFINITY, ...this.#parts.damage.all.map(({ at }) => at));
+    return { damageAgeMs: hostTime() - lastAt, scrubAgeMs: performance.now() - this.#passedAt };
+  }
+
   async close(): Promise<void> {
     this.#closing.abort();
     await this.#ended;
@@ -85,9 +91,8 @@ export class Scrubber {
     const { config, damage, healer, log, metrics } = this.#parts;
     damage.reload();
     for (const part of damagePartNames) metrics.gauge('synod_damaged', Number(damage.has(part)), { part });
-    const lastAt = Math.max(Number.NEGATIVE_INFINITY, ...damage.all.map(({ at }) => at));
-    metrics.gauge('synod_damage_age_ms', hostTime() - lastAt);
-    metrics.gauge('synod_scrub_age_ms', performance.now() - this.#passedAt);
+    metrics.gauge('synod_damage_age_ms', this.ages.damageAgeMs);
+    metrics.gauge('synod_scrub_age_ms', this.ages.scrubAgeMs);
 
     this.#isUrgent = (await healer.advanceRepair(log)) && damage.has('log');
     if (performance.now() - this.#releasedAt < STABLE_MS) return;

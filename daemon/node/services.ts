@@ -47,6 +47,7 @@ import { AppSubmitter } from './app-submitter.ts';
 import { readBackupNote } from './backup-note.ts';
 import { createSetupCheck } from './check-setup.ts';
 import { type DiskWatch, readDiskSpace } from './disk.ts';
+import { addHostFacts, addHttpFacts } from './health-facts.ts';
 import type { NodeContext } from './node-context.ts';
 import { chooseReadingKey, type OwnKey } from './node-keys.ts';
 import { Scrubber } from './scrubber.ts';
@@ -126,6 +127,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       isAuxiliaryAt: (height) => isAuxiliaryAt(epochs.documents, config.member, height),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
+      ownKeys: new Set(Object.values(given.config.clients)),
       limits: limits.gateway,
       onError,
     }),
@@ -151,8 +153,9 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   });
 
   const checks = [createSetupCheck(given, epochs, role.signStatePaths), ...(app ? [() => app.scrub()] : [])];
-  resources.closeOnExit(new Scrubber({ ...given, log: replica.log, checks }));
+  const scrubber = resources.closeOnExit(new Scrubber({ ...given, log: replica.log, checks }));
 
+  addHostFacts(given, { reporter, replica, disk: role.disk, scrubber });
   reporter.start();
   opened.resolve(gateway);
   return {
@@ -322,7 +325,11 @@ type HttpParts = Pick<
 >;
 
 /** Returns null if the config has no HTTP API. */
-async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts): Promise<HttpApi | null> {
+async function openHttp(
+  context: NodeContext & { readonly config: { readonly ownToken: string } },
+  role: RoleParts,
+  parts: HttpParts,
+): Promise<HttpApi | null> {
   const { config, logger, metrics, resources, damage } = context;
   const { replica, epochs } = role;
   const observer = role.transport.self === null ? { observer: config.member } : {};
@@ -331,7 +338,7 @@ async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts)
   const { tls: files, names } = config.http;
   const certificate =
     files && resources.closeOnExit(await CertificateWatcher.open({ files, names, logger, meter: metrics }));
-  return resources.closeOnExit(
+  const api = resources.closeOnExit(
     await HttpApi.listen({
       ...role.http,
       ...parts,
@@ -358,6 +365,8 @@ async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts)
       },
     }),
   );
+  addHttpFacts(context, { reporter: parts.feed, http: config.http, token: config.ownToken, api, certificate });
+  return api;
 }
 
 /** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */

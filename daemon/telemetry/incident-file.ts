@@ -1,5 +1,5 @@
-// Keeps a node's incidents in a file, so that the list survives a restart. An incident is a period in which the network
-// was not well (daemon/inspect/reports/).
+// Keeps a node's incidents in a file, so that the list survives a restart. An incident is a period in which the node
+// or the network was not well (daemon/inspect/reports/).
 //
 // Every ten seconds the file's modification time is set, and the content is written only if it has changed. After a
 // crash, that time says when the node last ran. Nothing waits for the file, and no failure of it stops the node: an

@@ -29,8 +29,8 @@ const DAY_MS = 86_400_000;
 
 interface CounterSeries {
   readonly type: 'counter';
-  /** The count for each set of labels since the last scrape. */
-  readonly cells: LabelledCells<{ readonly labels: Labels; by: number }>;
+  /** The count for each set of labels since the last scrape, and before it. */
+  readonly cells: LabelledCells<{ readonly labels: Labels; by: number; scraped: number }>;
   readonly metric: Counter;
 }
 
@@ -106,6 +106,11 @@ export class Metrics implements Meter {
     metric.add(labels, value * scale);
   }
 
+  /** Returns a counter's sum over all labels. */
+  totalOf(name: string): number {
+    return [...this.#getSeries(name, 'counter').cells.values()].reduce((sum, { by, scraped }) => sum + by + scraped, 0);
+  }
+
   /** From now on every scrape reads this replica's status. */
   attachReplica(replica: ScrapedReplica, member: string): void {
     this.gauge('synod_member_info', 1, { member });
@@ -162,7 +167,7 @@ export class Metrics implements Meter {
     for (const [name, series] of this.#series) {
       if (series.type !== 'gauge' || name === 'synod_evidence_kept') continue;
       for (const labels of series.cells.values())
-        if (labels.peer !== undefined && !names.includes(labels.peer)) series.metric.remove(labels);
+        if (labels.peer && !names.includes(labels.peer)) series.metric.remove(labels);
     }
   }
 
@@ -272,6 +277,7 @@ export class Metrics implements Meter {
       if (series.type !== 'counter') continue;
       for (const cell of series.cells.values()) {
         series.metric.inc(cell.labels, cell.by);
+        cell.scraped += cell.by;
         cell.by = 0;
       }
     }
@@ -291,7 +297,7 @@ export class Metrics implements Meter {
       case 'counter':
         return {
           type: shape.type,
-          cells: new LabelledCells(labelNames, (labels) => ({ labels, by: 0 })),
+          cells: new LabelledCells(labelNames, (labels) => ({ labels, by: 0, scraped: 0 })),
           metric: new Counter(options),
         };
       case 'gauge': {

@@ -42,6 +42,7 @@ export class ReportPoller {
   /** The reason why there is no report. */
   problem = 'silent';
   repairProgress: MemberAnswer['repairProgress'];
+  observerReport: MemberAnswer['observerReport'];
   /** False until the first answer or failure. */
   isSettled = false;
   /** The least by which this host's clock is ahead of the member's; negative: behind. Null if unknown. */
@@ -100,8 +101,10 @@ export class ReportPoller {
 
     do {
       const node = { name: this.#name, url, expected: this.#key };
+      const { observerReport } = this;
       const problem = await nodes.withConnection(node, (connection) => this.#pollOverConnection(connection));
       if (signal.aborted) return;
+      if (this.observerReport === observerReport) this.observerReport = undefined;
       this.#dropReport(problem);
       // The member may have a new key.
       if (problem === 'handshake-unexpected-peer' && learnsEpochs) void nodes.fetchEpochsFrom(node);
@@ -159,9 +162,10 @@ export class ReportPoller {
 
     const observing = answerOfObservingMember(report);
     this.repairProgress = observing?.repairProgress;
-    if (observing !== null && this.#memberKey !== undefined) return observing.problem;
     // A new member briefly remains an observer, which has no peers.
-    if (report.explanation.peers.length === 0 && this.#memberKey !== undefined) return 'still-observer';
+    const onlyObserves = this.#memberKey !== undefined && (observing !== null || report.explanation.peers.length === 0);
+    this.observerReport = onlyObserves ? report : undefined;
+    if (onlyObserves) return observing?.problem ?? 'still-observer';
 
     const roundTripMs = performance.now() - at;
     this.#last = { report, at, freshMs: FRESH_MS + this.#pauseMs + 3 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) };

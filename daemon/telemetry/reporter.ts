@@ -5,9 +5,10 @@
 // itself through the client API, and can ask the other members for theirs. The rules that turn reports into a health
 // status are in daemon/inspect/. This file gathers their input, and decides when to ask.
 //
-// The reporter has three products:
+// The reporter has these products:
 //   - `report` and `encodedReport`: the core's explanation, with the state of the disk, the application and the
 //     connections. service-meter.ts adds what users get.
+//   - The node's own health, which is part of the report. health-monitor.ts gathers the facts for its checks.
 //   - The network overview: the health status from all reports (watch.ts, poller.ts). The reporter makes one each
 //     second, for the metrics and the list of incidents (incident-file.ts).
 //   - `ring`: recent blocks, view changes and epochs, for the console.
@@ -35,11 +36,14 @@ import { FeedRing } from '../inspect/reports/feed-ring.ts';
 import type { IncidentList, IncidentTracker } from '../inspect/reports/incidents.ts';
 import { blockFeedEntry, viewFeedEntry } from '../inspect/reports/network-overview.ts';
 import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
+import type { NodeFacts } from '../inspect/why/checks.ts';
+import { LOST_TOKENS } from '../inspect/why/damage.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
-import { serviceCodes } from '../inspect/why/health-types.ts';
+import { type ServiceCode, serviceCodes } from '../inspect/why/health-types.ts';
 import type { AppProgress, AppTrouble, Report } from '../inspect/why/schema.ts';
 import { overdueMs, type ServiceFigures } from '../inspect/why/service.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
+import { HealthMonitor } from './health-monitor.ts';
 import { POLL_MS } from './poller.ts';
 import { ServiceMeter } from './service-meter.ts';
 import { type Outflow, UplinkMeter } from './uplink-meter.ts';
@@ -54,7 +58,6 @@ const TROUBLE_POLL_MS = 2_000;
 /** Longer than the usual time between two scrapes. */
 const SCRAPE_MS = 150_000;
 const CODES_IN_USE = serviceCodes.filter((code) => code !== 'lapsed');
-const LOST_TOKENS = { part: 'tokens', what: 'not imported on this host yet', at: 0, isHealed: false } as const;
 
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly meter: Meter;
@@ -90,6 +93,11 @@ const digestPrefix = (digest: Bytes): number => (digest[0]! << 16) | (digest[1]!
 export class Reporter {
   readonly ring = new FeedRing();
   readonly service: ServiceMeter;
+  readonly health: HealthMonitor;
+  /** False if the node has no token and no `clients`. Then every user's success makes it healthy. */
+  hasOwnUsers = false;
+  /** The health status for this node's users, as of the last second. */
+  nodeCode: ServiceCode | undefined;
   draining = false;
   readonly #parts: ReporterParts;
   readonly #unsubscribe: () => void;
@@ -100,6 +108,7 @@ export class Reporter {
   readonly #trySampleBundle = createSampler();
   #commits: SelfReport['commits'] = [];
   #header: Bytes | null = null;
+  #network: NodeFacts['network'];
   #epoch: number;
   /** The view of the last entry of the ring. Null after an election or an epoch has begun. */
   #enteredView: number | null = null;
@@ -116,6 +125,7 @@ export class Reporter {
     const { replica, name: localNode } = parts;
     this.service = new ServiceMeter(parts.meter, () => replica.document.parameters.viewTimeoutMs);
     this.#measured = this.service.collectFigures(0, 0);
+    this.health = new HealthMonitor({ meter: parts.meter, logger: parts.logger, now: () => performance.now() });
 
     this.#watch = new NetworkWatch({
       ...parts,
@@ -147,8 +157,9 @@ export class Reporter {
     return this.#encoded.bytes;
   }
 
-  /** Begins to judge the network once a second, for the metrics and the incidents. */
+  /** Begins to judge the node and the network once a second, for the metrics, the log and the incidents. */
   start(): void {
+    this.health.sampleFacts();
     this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
   }
 
@@ -208,8 +219,7 @@ export class Reporter {
     this.#recordEpochChange();
     const overview = this.#watch.refreshOverview(this.#pollIntervalMs(now));
     this.#recordIdleLeader(overview);
-    // An observer hears no members, so without their reports it knows nothing.
-    if (this.#isMember && (overview.level !== 'well' || this.#watch.overview.isSettling)) this.#keepPollingMembers();
+    if (overview.level !== 'well' || this.#watch.overview.isSettling) this.#keepPollingMembers();
     return overview;
   }
 
@@ -220,27 +230,40 @@ export class Reporter {
   }
 
   #tick(): void {
-    const { meter, logger, incidents, replica, outflow } = this.#parts;
+    const { meter, logger } = this.#parts;
     try {
-      if (outflow) this.#uplinkMeter.recordSample(performance.now(), outflow(), replica);
-      meter.gauge('synod_uplink_slow', Number(this.#uplinkMeter.slow !== undefined));
-      meter.gauge('synod_uplink_full', Number(this.#isUplinkFull ?? false));
-
-      const overview = this.#refreshOverview();
-      const { service } = overview;
-      incidents.recordOverview(this.#isMember ? overview : null, Date.now(), performance.now());
-      meter.gauge('synod_observer_cut_off', Number(replica.memberReachability?.().isCutOff ?? false));
-
-      if (!this.#isMember) return;
-      for (const code of CODES_IN_USE) meter.gauge('synod_service', Number(code === service.code), { code });
-      meter.gauge('synod_submission_wait_ms', service.waitingMs);
-      meter.gauge('synod_users', service.users);
-      meter.gauge('synod_users_unserved', service.unserved);
-      meter.gauge('synod_failures_tolerated', overview.mayFail);
+      this.health.sampleFacts();
+      this.#judgeAndMeasure();
     } catch (error) {
-      // A bug in the diagnosis must not stop a replica.
+      // A bug in the diagnosis must neither stop a replica nor leave its last status standing.
       logger.error({ error: String(error) }, 'the health check of the network failed');
+      this.health.recordBrokenReport(error);
+      this.nodeCode = 'unknown';
     }
+
+    for (const code of CODES_IN_USE) meter.gauge('synod_service', Number(code === this.nodeCode), { code });
+    this.health.publish();
+  }
+
+  #judgeAndMeasure(): void {
+    const { meter, incidents, replica, outflow } = this.#parts;
+    if (outflow) this.#uplinkMeter.recordSample(performance.now(), outflow(), replica);
+    meter.gauge('synod_uplink_slow', Number(this.#uplinkMeter.slow !== undefined));
+    meter.gauge('synod_uplink_full', Number(this.#isUplinkFull ?? false));
+    meter.gauge('synod_observer_cut_off', Number(replica.memberReachability?.().isCutOff ?? false));
+
+    const overview = this.#refreshOverview();
+    const { service, node, mayFail, quorum } = overview;
+    this.nodeCode = node?.code;
+    this.#network = { code: service.code, mayFail, quorum };
+    incidents.recordOverview(overview, Date.now(), performance.now());
+
+    // An observer knows these figures only while it asks the members.
+    if (!this.#isMember) return;
+    meter.gauge('synod_submission_wait_ms', service.waitingMs);
+    meter.gauge('synod_users', service.users);
+    meter.gauge('synod_users_unserved', service.unserved);
+    meter.gauge('synod_failures_tolerated', mayFail);
   }
 
   /** [WHY-33] A starved processor fills the send window too, so the meter must agree. Undefined at an observer. */
@@ -266,6 +289,7 @@ export class Reporter {
       failures: failures?.(),
       throttled: replica.throttledPeers?.(),
       reach: replica.memberReachability?.(),
+      isReadRefused: replica.isReadRefused?.(),
       isUplinkFull: this.#isUplinkFull,
       slowUplink: this.#uplinkMeter.slow,
       writingMs: Math.round(replica.currentWriteMs()),
@@ -279,8 +303,10 @@ export class Reporter {
     const { certificate } = replica.head();
     const { oldestMs = null, controls = [] } = replica.explainMempool?.() ?? {};
     this.#measured = this.service.collectFigures(oldestMs ?? 0, Math.round(replica.currentWriteMs()));
+    const report = this.report();
     return {
-      ...this.report(),
+      ...report,
+      health: this.#assessOwnHealth(report),
       lowest: replica.log.lowest,
       sealingBacklog: replica.log.sealingBacklog,
       // An auxiliary fetches no old blocks, so it misses none (CHP-10).
@@ -295,6 +321,22 @@ export class Reporter {
       commits: this.#commits,
       evidence: replica.evidence?.(),
     };
+  }
+
+  #assessOwnHealth(report: Report): SelfReport['health'] {
+    const { name, replica } = this.#parts;
+    const { members, parameters } = replica.document;
+    const { ownUsers, lastFailure } = this.service;
+    const users = ownUsers.collectFigures(overdueMs(parameters.viewTimeoutMs));
+    return this.health.assess({
+      name,
+      members: members.map((member) => member.name),
+      report,
+      users: this.hasOwnUsers || users.failing ? users : undefined,
+      lastFailure,
+      network: this.#network,
+      diskDaysToFull: this.diskDaysToFull,
+    });
   }
 
   #onBlockDecided({ header, headerBytes, hash, bundles }: Block): void {

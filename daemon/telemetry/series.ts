@@ -122,8 +122,13 @@ export const seriesTable = {
   synod_member_info: { type: 'gauge', help: 'Is always 1. The label gives the name of this node.', labels: ['member'] },
   synod_service: {
     type: 'gauge',
-    help: 'Is 1 for the code that describes what users get, as this node sees the network, and 0 for the other codes.',
+    help: "Is 1 for the code that describes what this node's own users get, and 0 for the other codes.",
     labels: ['code'],
+  },
+  synod_check_failing: {
+    type: 'gauge',
+    help: 'Is 1 if this check has failed for its holding time. `peer` is the member that it concerns, or is empty.',
+    labels: ['check', 'peer'],
   },
   synod_submission_wait_seconds: {
     type: 'gauge',

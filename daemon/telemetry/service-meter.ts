@@ -1,6 +1,7 @@
 // Counts what the users of one node ask for and what they get. The client API, the HTTP API and the
 // application's own submitter call `beginRequest` when a request arrives, and its result when the answer is known.
-// The meter knows no causes, so it also sees an outage that nobody has thought of.
+// The meter knows no causes, so it also sees an outage that nobody has thought of. Its figures describe the network's
+// users. The requests of this node's own users also go to own-users.ts, which decides this node's status.
 //
 // For each kind of request, a user is in one of three states:
 //   served   Its last answer was the one that it asked for.
@@ -24,6 +25,7 @@
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { APP_FAILURES } from '../app/contract/values.ts';
+import type { NodeFacts } from '../inspect/why/checks.ts';
 import {
   type Activity,
   type Habit,
@@ -36,17 +38,21 @@ import {
   mostFrequent,
   OUTAGE_USERS,
   overdueMs,
+  RETRY_MS,
   type RequestFigures,
   type RequestKind,
   type ServiceFigures,
 } from '../inspect/why/service.ts';
 import type { Meter } from '../ports.ts';
+import { OwnUserMeter } from './own-users.ts';
 
 /** The callers that need no token and no grant. They count as one user, because one person can pose as many. */
 export const ANONYMOUS = 'anonymous';
 export const SERVED = 'served';
 /** The result of a request that says nothing about the service, unless it has waited half the overdue time. */
 export const WITHDRAWN = 'withdrawn';
+/** The result of a no-op that was ordered. It shows that the node works, but serves no user. */
+export const PROBED = 'probed';
 /** The connection has ended before the answer. */
 export const HUNG_UP = 'hung-up';
 
@@ -64,7 +70,6 @@ const FATE_PATHS: readonly string[] = Object.values(OWN_PATHS).filter((path) => 
  */
 export const kindOfQuery = (path: string): RequestKind => (FATE_PATHS.includes(path) ? 'fate' : 'value');
 
-const RETRY_MS = 3_000;
 /** Mild failures count after this many in a row, over this time. */
 const STREAK = { answers: 3, ms: 6_000 };
 /** A habit covers between one and two of these periods, and is forgotten after one without a success. */
@@ -79,7 +84,8 @@ const KNOWN = { ms: 300_000, max: 4_096 };
 /** An operator's change is also refused if another copy of it has just succeeded. */
 const OF_CHANGE = /^(control|grant)-refused$/;
 /** Anybody can get these errors at will, so they count only for a user with a name. */
-const SELF_MADE = /^(busy|client-quota|bad-request|hung-up|(body|bundle|content|query|request|transactions?)-)/;
+const SELF_MADE =
+  /^(busy|client-quota|bad-request|hung-up|\w+-pruned|(body|bundle|content|position|query|request|transactions?)-)/;
 const RECENT_MS = 10_000;
 /** The weight of each answer in a user's shares, and the shares of retries and of failures that are reported. */
 const SHARE = { weight: 1 / 8, retries: 0.3, failures: 0.75 };
@@ -91,7 +97,7 @@ const SAMPLES = { min: 3, max: 5 };
 const PAST_MAX = 600;
 
 export interface OpenRequest {
-  /** Takes `SERVED`, `WITHDRAWN`, or the code of a failure. Only the first call counts. */
+  /** Takes `SERVED`, `PROBED`, `WITHDRAWN`, or the code of a failure. Only the first call counts. */
   end(result: string): void;
   /** After `end`, counts the request anew, as if it had just arrived. The next `end` then counts too. */
   reopen(): void;
@@ -204,6 +210,7 @@ class RequestStats {
 }
 
 export class ServiceMeter {
+  readonly ownUsers: OwnUserMeter;
   readonly #meter: Pick<Meter, 'count' | 'observe'>;
   readonly #overdueMs: () => number;
   readonly #now: () => number;
@@ -214,6 +221,7 @@ export class ServiceMeter {
   #crowdedSince: number | undefined;
   readonly #refusals: { readonly at: number; readonly code: string }[] = [];
   #succeededAt: number | null = null;
+  #lastFailure: { readonly kind: RequestKind; readonly answer: string; readonly at: number } | undefined;
   /** By code. The code that was seen longest ago comes first. */
   readonly #refusalsSinceSuccess = new Map<string, { count: number; firstAt: number; lastAt: number }>();
 
@@ -222,6 +230,7 @@ export class ServiceMeter {
     this.#meter = meter;
     this.#overdueMs = () => overdueMs(viewTimeoutMs());
     this.#now = now;
+    this.ownUsers = new OwnUserMeter(now);
   }
 
   /** Notes a block with submissions. */
@@ -256,6 +265,10 @@ export class ServiceMeter {
     };
   }
 
+  get lastFailure(): NodeFacts['lastFailure'] {
+    return this.#lastFailure && { ...this.#lastFailure, msAgo: this.#now() - this.#lastFailure.at };
+  }
+
   /** Returns the name that a credential has now, or had lately. Undefined for a stranger. Give no secret. */
   resolveUserName(credential: string, name: string | undefined): string | undefined {
     if (name !== undefined) this.#namesByCredential.set(credential, { name, at: this.#now() });
@@ -265,6 +278,17 @@ export class ServiceMeter {
 
   /** `name` has 1 to 32 characters of a-z, 0-9 and -. The caller must end every request. */
   beginRequest(name: string, kind: RequestKind, arrivedAt = this.#now()): OpenRequest {
+    return this.#beginRequest({ name, isOwn: false }, kind, arrivedAt);
+  }
+
+  /** The same for one of this node's own users. */
+  beginOwnRequest(name: string, kind: RequestKind): OpenRequest {
+    return this.#beginRequest({ name, isOwn: true }, kind, this.#now());
+  }
+
+  #beginRequest(caller: { name: string; isOwn: boolean }, kind: RequestKind, arrivedAt: number): OpenRequest {
+    const { name, isOwn } = caller;
+    const own = isOwn ? this.ownUsers.beginRequest(name, kind) : undefined;
     const tally = this.#tallies.get(kind) ?? new RequestStats();
     const user = tally.users.get(name) ?? new UserStats();
     this.#tallies.set(kind, tally);
@@ -274,7 +298,7 @@ export class ServiceMeter {
     let isOpen = true;
     let reopened: OpenRequest | undefined;
     const reopen = () => {
-      reopened ??= this.beginRequest(name, kind);
+      reopened ??= this.#beginRequest(caller, kind, this.#now());
     };
     const end = (given: string) => {
       if (!isOpen) return reopened?.end(given);
@@ -282,7 +306,8 @@ export class ServiceMeter {
       user.open -= 1;
 
       const now = this.#now();
-      if (OF_CHANGE.test(given)) return;
+      if (OF_CHANGE.test(given)) return own?.end(null);
+      if (given === PROBED) return own?.pass();
       if (given !== SERVED && given !== WITHDRAWN) this.recordRefusal(given);
 
       const limitMs = this.#overdueMs() / (given === WITHDRAWN || given === HUNG_UP ? 2 : 1);
@@ -295,10 +320,15 @@ export class ServiceMeter {
       const isDone =
         (given === SERVED || isMildFailure(given)) && (kind === 'receipt' || (kind === 'outcome' && user.open === 0));
       const result = !isDone && isLate ? 'overdue' : given;
+      if (result === SERVED) own?.succeed();
+      else own?.end(result === WITHDRAWN ? null : result);
       if (result === WITHDRAWN) return;
 
       user.recordAnswer(result, now, retentionMsOf(kind));
       this.#meter.count('synod_user_requests_total', { kind, result });
+      // Nobody retries a timer, so its exception is a lasting loss.
+      const isGrave = result !== SERVED && (!isMildFailure(result) || result === 'timer-threw');
+      if (isGrave) this.#lastFailure = { kind, answer: result, at: now };
       if (result !== SERVED) return;
 
       this.#succeededAt = now;
@@ -306,7 +336,7 @@ export class ServiceMeter {
       this.#meter.observe('synod_user_request_ms', now - arrivedAt, { kind });
       tally.recordLatency(kind, Math.round(now - arrivedAt), now);
     };
-    return { end, reopen, beginFollowUp: (kind) => this.beginRequest(name, kind, arrivedAt) };
+    return { end, reopen, beginFollowUp: (kind) => this.#beginRequest(caller, kind, arrivedAt) };
   }
 
   /** `waitingMs`: the age of the oldest bundle in the mempool. `writingMs`: the age of the synced write in progress. */

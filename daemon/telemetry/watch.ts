@@ -67,15 +67,16 @@ export class NetworkWatch {
     if (isObserver && pauseMs !== null && !this.#isClosed) this.#connectToOwnObserver(localNode);
 
     const answers = new Map<string, MemberAnswer>([...this.pollers].filter(([, { isSettled }]) => isSettled));
-    const report = own?.();
-    const observing = report && !isObserver ? answerOfObservingMember(report) : null;
-    if (localNode && observing) answers.set(localNode, observing);
-    else if (localNode && report && (isObserver || report.explanation.peers.length > 0))
-      answers.set(localNode, { report, problem: '' });
-    // An observer that has not answered yet must not look healthy.
-    else if (isObserver && this.pollers.has(localNode)) answers.set(localNode, this.pollers.get(localNode)!);
+    if (isObserver) answers.delete(localNode);
 
-    return this.overview.update(answers, performance.now());
+    const report = own?.();
+    const observing = report && answerOfObservingMember(report);
+    if (localNode && report && !isObserver && (observing || report.explanation.peers.length > 0))
+      answers.set(localNode, observing ?? { report, problem: '' });
+
+    // A node that has not answered yet must not look healthy.
+    const ownAnswer = report ? { report, problem: '' } : this.pollers.get(localNode ?? '');
+    return this.overview.update(answers, performance.now(), ownAnswer);
   }
 
   /**

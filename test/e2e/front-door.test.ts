@@ -98,7 +98,7 @@ t.test('a working probe is no evidence of users, and each broken proxy fails it'
 t.test('a proxy that drops tokens makes the status idle, and a timer that throws amber', { timeout: 0 }, async (t) => {
   proxy = forwarding();
   const read = () =>
-    fetch(`${url}/v1/blocks/1`, { headers: { authorization } }).then(
+    fetch(`${url}/v1/deliver?timeout=0`, { headers: { authorization } }).then(
       (answer) => answer.text(),
       () => undefined,
     );
@@ -149,6 +149,8 @@ if (runsIn('release'))
     };
     for (const [name, event] of Object.entries(events)) {
       await event();
+      // The mistakes of a token's holder are an outage if nothing else follows them for ten seconds.
+      await post('synod-v1:noop\0\0\0');
       t.not((await says(/"level"/)).level, 'stopped', name);
     }
     await net.inEpoch(0, ['node-2']);

@@ -38,7 +38,8 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
     return ended.code === 0 && ended;
   });
   t.equal(probe.stdout, '');
-  t.match(await prints(/^(healthy|idle): 4 of 4 vote(?!.*computed this health status)/s, 'why'), { code: 0 });
+  const isWell = /^(healthy|idle): node-0 is ready to submit and deliver; 4 of 4 vote(?!.*computed this health)/s;
+  t.match(await prints(isWell, 'why'), { code: 0 });
   await ok(/^decided at height/, 'grant', 'add', 'client.key', '--key', issuer, '--name', 'node-1-shop');
   await eventually('every node has the grant', async () => {
     const { replicas } = JSON.parse((await run('status', '--json')).stdout);

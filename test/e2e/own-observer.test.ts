@@ -54,7 +54,7 @@ t.test('AUTH-14, WHY-27: from the lesson to tokens and TLS', { timeout: 0 }, asy
   step(t, 'one grant lets the programs of the host read and submit');
   const first = observe('--port', `${port}`);
   await first.printed(/synod grant add .* --key/);
-  t.match(await whySays(/^observer-\w+ cannot submit and deliver.*\[read-refused\]/), { code: 1, stdout: /grant/ });
+  t.match(await whySays(/^observer-\w+ does not serve its users.*\[read-refused\]/), { code: 1, stdout: /grant/ });
   const [, advice, key] = /synod grant add ((\w+) .*) --key /.exec(first.stdout) ?? [];
   await grant(advice);
   t.match(await whySays(/^idle: observer-\w+ is ready/), { code: 0 });

@@ -1,10 +1,8 @@
 // The health status from what users get: four real meters in virtual time, on a network that orders well.
 
 import t from 'tap';
-import { assessHealthAtObserver } from '../../daemon/inspect/reports/own-observer.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { assessHealth, healthStatusOf } from '../../daemon/inspect/why/health.ts';
-import type { HealthAssessment } from '../../daemon/inspect/why/health-types.ts';
 import type { AppProgress, Report } from '../../daemon/inspect/why/schema.ts';
 import { isSlow, overdueMs, type RequestKind, serviceSchema } from '../../daemon/inspect/why/service.ts';
 import { ANONYMOUS, classifyAppAnswer, SERVED, ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
@@ -254,36 +252,4 @@ t.test('no quorum is said to work while its applications start', async (t) => {
   const starting = (count: number) =>
     new Network().status((id) => ({ ...state(), ...(id < count && { app: { stage: 'starting', height: 0 } }) })).code;
   t.strictSame([starting(1), starting(2)], ['idle', 'slow']);
-});
-
-t.test("[WHY-27] an observer's status begins with that observer", async (t) => {
-  const own = new Network();
-  const explanation = { ...calm(asReplicaId(0), asMillis(1e6)), self: asReplicaId(4), quorum: 0, peers: [] };
-  const statusAt = (network: HealthAssessment, more: Partial<Report> | null = {}, problem = '') => {
-    const report = more && {
-      explanation,
-      draining: false,
-      writingMs: 0,
-      service: own.meters[0]!.collectFigures(0, 0),
-      ...more,
-    };
-    return healthStatusOf(assessHealthAtObserver(network, { name: 'own', report, problem }, [...'abcd']));
-  };
-  const serving = busy().status();
-  const hidden = assessHealth({ protocol: 'pbft', names: [...'abcd'], timeoutMs: T, asked: [] });
-  const reach = { have: 0, need: 3, of: 4, isCutOff: true };
-
-  own.meters[0]!.recordRefusal('token-unknown');
-  t.match(statusAt(serving), { level: 'well', headline: /^idle: own is ready.*`token-unknown`/ });
-  own.answer([0], ['ann'], SERVED, 'block');
-  t.match(statusAt(new Network().status()).headline, /^healthy: own is ready/, 'the members see no reads');
-
-  t.match(statusAt(serving, null, 'ECONNREFUSED'), { level: 'warning', headline: /^own cannot/, action: 'start own' });
-  t.match(statusAt(hidden, null, 'timeout'), { level: 'stopped', headline: /^own cannot.*no report \(timeout\)/ });
-  t.match(statusAt(serving, { reach }), { level: 'warning', headline: /^own cannot submit and deliver: .* 0 of/ });
-  t.match(statusAt(hidden, { reach }), { level: 'stopped', headline: /^the health of the network is unknown/ });
-  t.match(statusAt(hidden, { reach: { ...reach, isCutOff: false } }), { level: 'well', headline: /its sources/ });
-
-  own.answer([0], ['ann'], 'not-granted', 'receipt').wait();
-  t.match(statusAt(serving), { level: 'warning', headline: /^ann got no receipt at own: .*`not-granted`/ });
 });

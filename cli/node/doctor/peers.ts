@@ -54,7 +54,7 @@ export async function surveyMembers(config: NodeConfig, key: string | undefined,
   return { isRunning, peers, overview };
 }
 
-/** Reports the network's health. Before a start an outage is only a warning, because this node may end it. */
+/** Reports the health status. Before a start an outage is only a warning, because this node may end it. */
 export function checkService({ level, headline, action }: NetworkOverview, isRunning: boolean): DoctorFinding {
   if (level === 'well') return okFinding(headline);
   return (level === 'stopped' && isRunning ? failureFinding : warningFinding)(headline, action ?? 'run `synod why`');

@@ -11,6 +11,7 @@ import { actionCodes } from '../why/causes.ts';
 import { namedConsensusSchema } from '../why/consensus.ts';
 import { serviceCodes } from '../why/health-types.ts';
 import { networkStates } from '../why/network.ts';
+import { failingCheckSchema } from '../why/node-health.ts';
 import { codeSchema } from '../why/schema.ts';
 import { gapsSchema } from './self-report.ts';
 
@@ -133,7 +134,16 @@ export const networkOverviewSchema = z.object({
   level: z.enum(['well', 'warning', 'stopped']).describe('With a warning there is a cause, but no outage.'),
   headline: text.describe('The sentence of `synod why`.'),
   action: text.nullable(),
-  service: service.describe('The health status for users.'),
+  service: service.describe('The health status for the users of the whole network.'),
+  node: z
+    .object({
+      name: text,
+      code: z.enum(serviceCodes).describe("The health status for this node's own users."),
+      failingMs: int.describe('For how long a check that decides the status has failed.'),
+      checks: z.array(failingCheckSchema).describe('The checks that fail, the likeliest cause first.'),
+    })
+    .optional()
+    .describe("The health checker's own node, if it has one. Release 0.5 does not send this."),
   state: z
     .object({ certified: int.nullable(), waitingMs: int })
     .nullable()

@@ -23,8 +23,9 @@ const provenCodes: readonly string[] = ['fork', 'false-report', 'proven-faulty']
 
 const causeKeyOf = ({ code, who, isClaim }: DescribedCause): string => `${code} ${who} ${isClaim}`;
 
-function headlineKeyOf({ code, causes: [first] }: HealthAssessment): string {
-  return `${code === 'idle' ? 'served' : code} ${first === undefined ? '' : causeKeyOf(first)}`;
+function headlineKeyOf({ code, node, causes: [first] }: HealthAssessment): string {
+  const status = code === 'idle' ? 'served' : code;
+  return `${node?.isAtFault ? 'own' : status} ${first === undefined ? '' : causeKeyOf(first)}`;
 }
 
 export class HeadlineDebouncer {
@@ -44,7 +45,11 @@ export class HeadlineDebouncer {
 
   /** Returns the judgement to show. `now` is monotonic. */
   debounce(fresh: HealthAssessment, now: number): HealthAssessment {
-    const latest = { ...fresh, causes: this.#trackFlappingCauses(fresh.causes, now) };
+    // The cause that blocks the own node's users stays first.
+    const own = fresh.node?.isAtFault ? fresh.causes.slice(0, 1) : [];
+    const tracked = this.#trackFlappingCauses(fresh.causes.slice(own.length), now);
+    const others = tracked.filter((cause) => !own.some((each) => causeKeyOf(each) === causeKeyOf(cause)));
+    const latest = { ...fresh, causes: [...own, ...others] };
     const shown = this.#shown;
     const [first] = latest.causes;
 

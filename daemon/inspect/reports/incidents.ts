@@ -1,9 +1,10 @@
 // A node's incidents of the last seven days, and the comparison of all members' lists. It answers "what happened last
 // night?" when the network is well again. No I/O: daemon/telemetry/ stores the list.
 //
-// Each node looks at its network overview about once a second. A trouble goes through these states:
+// Each member and observer looks at its overview about once a second. A trouble goes through these states:
 //   seen    It has lasted less than 3 s in all, and is not listed. Every start has such a trouble.
-//   open    It is listed. If it returns within 60 s, it continues the same incident.
+//   open    It is listed. If it returns within 60 s, it continues the same incident, unless the node's own users
+//           then fail for another cause.
 //   closed  It has been absent for 60 s.
 // All causes of one outage form one incident, named after the cause that led for the longest time. Troubles that users
 // do not notice are kept apart by cause, so a warning that lasts for days hides no outage. A gap between two looks
@@ -92,6 +93,16 @@ const incidentKeyOf = (incident: StoredIncident): string =>
 
 const durationOf = ({ began, ended }: StoredIncident): number => ended - began;
 
+/** Returns the status that users have felt: the network's, unless this node's own users have failed. */
+function feltStatusOf({ level, service, node }: Pick<NetworkOverview, 'level' | 'service' | 'node'>): ServiceCode {
+  if (node === undefined) return service.code;
+  if (level === 'stopped') return node.code;
+
+  // Without an outage here, the failures of other users are no more than `partial`.
+  const doUsersFail = service.code === 'stopped' || node.checks.some(({ code }) => code === 'users-fail');
+  return doUsersFail ? 'partial' : service.code;
+}
+
 interface OpenIncident {
   readonly incident: StoredIncident;
   /** For how long each cause has led. */
@@ -125,12 +136,9 @@ export class IncidentTracker {
     return { at: this.#at, incidents: this.#incidents };
   }
 
-  /**
-   * Call this about once a second, with the wall clock and the monotonic one.
-   * Without an overview, only absences are noted.
-   */
+  /** Call this about once a second, with the wall clock and the monotonic one. */
   recordOverview(
-    overview: Pick<NetworkOverview, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
+    overview: Pick<NetworkOverview, 'level' | 'headline' | 'causes' | 'service' | 'state' | 'node'>,
     at: number,
     mono: number,
   ): void {
@@ -146,8 +154,8 @@ export class IncidentTracker {
     if (ms > GAP_MS) {
       const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
       this.#openOrExtendIncident({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, unserved: 0 }, ms);
-    } else if (overview !== null && overview.level !== 'well') {
-      const { level, headline, causes, service, state } = overview;
+    } else if (overview.level !== 'well') {
+      const { level, headline, causes, service, state, node } = overview;
       const cause = causes.find(({ words }) => headline.includes(words));
       const { code, who, words } = cause ?? { code: 'cause-unknown', who: [], words: 'the cause is unknown' };
       const named = { code, who: who.slice(0, WHO_MAX), words: words.slice(0, WORDS_MAX) };
@@ -156,12 +164,29 @@ export class IncidentTracker {
         service.commitMs ?? 0,
         service.code === 'uncertified' ? (state?.waitingMs ?? 0) : 0,
       ];
-      const felt = { service: service.code, waitedMs: Math.round(Math.max(...waits)), unserved: service.unserved };
-      this.#openOrExtendIncident({ ...span, level, ...named, ...felt }, ms);
+      const felt = { service: feltStatusOf(overview), waitedMs: Math.round(Math.max(...waits)) };
+      const seen = { ...span, level, ...named, ...felt, unserved: service.unserved };
+
+      if (level === 'stopped' && node?.failingMs) this.#recordOwnOutage(seen, ms, node.failingMs);
+      else this.#openOrExtendIncident(seen, ms);
     }
 
     for (const [kind, { incident }] of this.#open)
       if (at - incident.ended > QUIET_MS) this.#closeIncident(kind, incident);
+  }
+
+  /** [WHY-32] An outage of this node turns red only after some seconds, but it began with its first failure. */
+  #recordOwnOutage(seen: StoredIncident, ms: number, failingMs: number): void {
+    const kind = incidentKeyOf(seen);
+    const before = this.#open.get(kind);
+    const began = Math.max(0, seen.ended - Math.max(ms, failingMs));
+
+    // If users were served in between, a new cause is a new outage, and must not vanish behind the longer one.
+    const isAnother = before && began > before.incident.ended && !before.causes.has(`${seen.code} ${seen.who}`);
+    if (isAnother) this.#closeIncident(kind, before.incident);
+
+    if (this.#open.has(kind)) this.#openOrExtendIncident(seen, ms);
+    else this.#openOrExtendIncident({ ...seen, began }, seen.ended - began);
   }
 
   #openOrExtendIncident(seen: StoredIncident, ms: number): void {

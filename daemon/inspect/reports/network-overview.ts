@@ -25,6 +25,7 @@ import {
   signaturesNeeded,
 } from '../../../protocol/verify/verify.ts';
 import { describeChange } from '../change.ts';
+import { DISK_WARNING_DAYS } from '../why/checks.ts';
 import { consensusToJson } from '../why/consensus.ts';
 import { describeDamage } from '../why/damage.ts';
 import { diagnose, isBetweenViews, isPeerResponsive } from '../why/diagnosis.ts';
@@ -38,7 +39,6 @@ import type { FeedRing } from './feed-ring.ts';
 import { loneOperatorWarnings } from './lone-operators.ts';
 import type { SelfReport } from './self-report.ts';
 
-const DISK_WARNING_DAYS = 14;
 /** A waiting change appears in every overview, but its signatures are verified once. */
 const verifiedSignatures = new SeenSignatures(512);
 

@@ -10,7 +10,7 @@
 //   1. health-checker.ts verifies the certificates in the reports, and compares the reports with them and with each
 //      other. It sets aside the reports that are proven false or contradicted. convictions.ts verifies the evidence.
 //   2. ../why/health.ts computes the health status and its causes from the remaining reports. This file adds the
-//      findings of step 1 to the causes. At an observer, own-observer.ts adds that node's own state.
+//      findings of step 1 to the causes. own-node.ts puts the health checker's own node first.
 //   3. headline-debouncer.ts delays a change that has only just begun, so that the headline does not flicker.
 //   4. network-overview.ts adds the plain facts: members, heights, warnings and waiting changes.
 //
@@ -51,7 +51,7 @@ import { FeedRing } from './feed-ring.ts';
 import { HeadlineDebouncer } from './headline-debouncer.ts';
 import { HealthChecker } from './health-checker.ts';
 import { blockFeedEntry, buildOverviewFacts, viewFeedEntry } from './network-overview.ts';
-import { assessHealthAtObserver } from './own-observer.ts';
+import { assessHealthAtNode } from './own-node.ts';
 import type { SelfReport } from './self-report.ts';
 
 /** A member's fresh report and its age in ms, or the reason why there is none. */
@@ -59,11 +59,13 @@ export interface MemberAnswer {
   readonly report: SelfReport | null;
   readonly ageMs?: number;
   readonly problem: string;
+  /** The report of a member that only observes. It counts for that node's own status, and not for the network. */
+  readonly observerReport?: SelfReport | undefined;
   /** Counts only if the problem is REPAIRING_LOG. */
   readonly repairProgress?: { readonly height: number; readonly goal: number } | undefined;
 }
 
-/** By the name of a member, or of the health checker's own observer. A node that has not been asked is absent. */
+/** By the name of a member. A member that has not been asked is absent. */
 type Answers = ReadonlyMap<string, MemberAnswer>;
 
 export interface OverviewParts {
@@ -75,6 +77,11 @@ export interface OverviewParts {
   readonly ring?: FeedRing;
   /** The simulator has its own signatures. */
   readonly crypto?: Crypto;
+}
+
+/** Returns the assessment with another status, which does not follow from the results of users. */
+function overrule(assessment: HealthAssessment, code: 'stopped' | 'unknown', words: string): HealthAssessment {
+  return { ...assessment, code, words, detail: words, isOutage: code === 'stopped', isOfUsers: false };
 }
 
 export class OverviewBuilder {
@@ -99,8 +106,11 @@ export class OverviewBuilder {
     return this.#debouncer.isSettling;
   }
 
-  /** Returns the overview for the latest answers. Adds the changes to the ring. `now` is monotonic. */
-  update(answers: Answers, now: number): NetworkOverview {
+  /**
+   * Returns the overview for the latest answers. Adds the changes to the ring. `now` is monotonic.
+   * `own` is the answer of the health checker's own node.
+   */
+  update(answers: Answers, now: number, own?: MemberAnswer): NetworkOverview {
     const { genesis, epochs, localNode, ring, crypto = native } = this.#parts;
     const document = epochs.last;
     if (document.epoch !== this.#healthChecker.document.epoch) {
@@ -129,8 +139,8 @@ export class OverviewBuilder {
     );
 
     const ofNetwork = this.#assessHealth(answers, reports, findings, liars, now);
-    const judgement = this.#debouncer.debounce(this.#addOwnObserver(ofNetwork, answers), now);
-    const { code, figures, causes, margin, network } = judgement;
+    const judgement = this.#debouncer.debounce(this.#addOwnNode(ofNetwork, own), now);
+    const { code, figures, causes, margin, network, node } = judgement;
 
     const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
     const proven = reports.flatMap(({ explanation }) => explanation.proven);
@@ -150,6 +160,7 @@ export class OverviewBuilder {
       ...healthStatusOf(judgement),
       source: ring ? { kind: 'replica', name: localNode ?? '' } : { kind: 'console', name: 'synod console' },
       service: { code, ...figures },
+      ...(node && { node: { name: node.name, code: node.code, failingMs: node.failingMs, checks: node.checks } }),
       phase: network.state,
       causes,
       accusations: [
@@ -162,13 +173,14 @@ export class OverviewBuilder {
     return overview;
   }
 
-  #addOwnObserver(ofNetwork: HealthAssessment, answers: Answers): HealthAssessment {
-    const { localNode: name = '' } = this.#parts;
-    const names = this.#healthChecker.document.members.map((member) => member.name);
-    const answer = answers.get(name);
-    if (answer === undefined || names.includes(name)) return ofNetwork;
+  #addOwnNode(ofNetwork: HealthAssessment, own: MemberAnswer | undefined): HealthAssessment {
+    const { localNode: name } = this.#parts;
+    if (own === undefined || name === undefined) return ofNetwork;
 
-    return assessHealthAtObserver(ofNetwork, { name, report: answer.report, problem: answer.problem }, names);
+    const { members, protocol } = this.#healthChecker.document;
+    const report = own.report ?? own.observerReport ?? null;
+    const node = { name, members: members.map((member) => member.name), protocol, report, problem: own.problem };
+    return assessHealthAtNode(ofNetwork, node);
   }
 
   #assessHealth(
@@ -206,7 +218,7 @@ export class OverviewBuilder {
     if (refusing.length > quorumsOf(document).f) {
       const words = `this key has no read permission at ${refusing.join(', ')}`;
       const causes = [findingToCause({ code: 'read-refused', who: refusing, words })];
-      return { ...assessment, code: 'unknown', words: 'the health of the network is unknown', isOutage: false, causes };
+      return { ...overrule(assessment, 'unknown', 'the health of the network is unknown'), causes };
     }
 
     // A member that only this health checker cannot use comes last, because the network is not affected.
@@ -225,8 +237,8 @@ export class OverviewBuilder {
     ];
 
     // Only a proof overrules what users get.
-    const fork = { code: 'stopped', words: 'no receipt can be trusted', isOutage: true } as const;
-    return { ...assessment, margin, causes, ...(causes[0]?.code === 'fork' && fork) };
+    const isFork = causes[0]?.code === 'fork';
+    return { ...(isFork ? overrule(assessment, 'stopped', 'no receipt can be trusted') : assessment), margin, causes };
   }
 
   #appendFeedEntries(overview: NetworkOverview, reports: readonly SelfReport[]): void {

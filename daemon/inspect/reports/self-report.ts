@@ -10,6 +10,7 @@ import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { type Explanation, POOLED_CONTROLS_MAX } from '../../../protocol/explanation.ts';
 import { MEMBERS_MAX } from '../../../protocol/wire/fields.ts';
 import { diagnose } from '../why/diagnosis.ts';
+import { type NodeHealth, nodeHealthSchema } from '../why/node-health.ts';
 import { type Report, reportSchema } from '../why/schema.ts';
 import { createFormatter, describeCause } from '../why/words.ts';
 
@@ -39,6 +40,8 @@ const schema = reportSchema.extend({
   sealingBacklog: count.optional(),
   /** The members that an observer reaches. */
   reach: z.object({ have: count, need: count, of: count, isCutOff: z.boolean() }).optional(),
+  /** Only the node's own health checkers read this, so a form that is unknown here must not spoil the report. */
+  health: nodeHealthSchema.optional().catch(undefined),
   wallClock: count.optional(),
   oldestMs: count.nullable(),
   controls: z.array(bytes).max(POOLED_CONTROLS_MAX),
@@ -54,7 +57,8 @@ const schema = reportSchema.extend({
     .optional(),
 });
 
-export type SelfReport = Omit<z.output<typeof schema>, keyof Report> & Report;
+export type SelfReport = Omit<z.output<typeof schema>, keyof Report | 'health'> &
+  Report & { readonly health?: NodeHealth | undefined };
 
 export function encodeReport({ explanation, controls, certificate, header, evidence, ...rest }: SelfReport): Bytes {
   return Buffer.from(

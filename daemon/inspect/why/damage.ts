@@ -62,6 +62,9 @@ export const damageSchema = z.object({
 /** One part of a node that is damaged, or was. */
 export type Damage = z.output<typeof damageSchema>;
 
+/** The record of damage does not hold this, because the token store has its own mark. */
+export const LOST_TOKENS: Damage = { part: 'tokens', what: 'not imported on this host yet', at: 0, isHealed: false };
+
 /** Returns a sentence such as "the log of node-1 is damaged (body 7: checksum)". */
 export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, node: string): string =>
   `${damageParts[part].noun} of ${node} ${isHealed ? `was damaged (${what}), and has been repaired` : `is damaged (${what})`}`;

@@ -6,6 +6,7 @@ import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { Action } from './causes.ts';
 import type { FailureMargin } from './margin.ts';
 import type { NetworkDiagnosis, PolledReplica } from './network.ts';
+import type { FailingCheck } from './node-health.ts';
 import type { Activity } from './service.ts';
 
 /** From the best to the worst. docs/reference/causes.md gives their meanings. Only release 0.4 sends `lapsed`. */
@@ -59,14 +60,32 @@ export interface NetworkFigures {
   readonly unserved: number;
 }
 
-export interface HealthAssessment {
+/** The health checker's own node. ../reports/feed.ts describes the first fields. */
+export interface OwnNodeStatus {
+  readonly name: string;
   readonly code: ServiceCode;
+  readonly failingMs: number;
+  readonly checks: readonly FailingCheck[];
+  /** The successes that count for this node. */
+  readonly activity: Activity;
+  /** True if the first cause is one that blocks this node's users. */
+  readonly isAtFault: boolean;
+}
+
+export interface HealthAssessment {
+  /** The status of the network. */
+  readonly code: ServiceCode;
+  readonly node?: OwnNodeStatus;
   /** The first part of the headline, which says what users get. If they are served, the rest of a healthy headline. */
   readonly words: string;
+  /** `words` without the words that name the status, if it has any. */
+  readonly detail?: string;
   /** Decides between "healthy" and "idle". Absent unless the code is `idle` or `served`, and users are counted. */
   readonly activity?: Activity;
   /** True if somebody must act now. */
   readonly isOutage: boolean;
+  /** True if only the failures of users give the status. */
+  readonly isOfUsers?: boolean;
   readonly figures: NetworkFigures;
   /** The most important cause comes first. */
   readonly causes: readonly DescribedCause[];

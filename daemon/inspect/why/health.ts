@@ -14,6 +14,7 @@
 //   activity.ts   decides between "healthy" and "idle"
 //   batches.ts    the batch that holds up a block
 //   causes.ts     the types of all causes and actions
+//   checks.ts     whether one node serves its own users, and its list of checks
 //   diagnosis.ts  the causes that one replica's report shows
 //   network.ts    combines those causes, and finds the ones that only several reports show
 //   service.ts    the figures about users
@@ -76,30 +77,49 @@ function estimateServiceFigures({ at, mempool, waits }: Explanation): ServiceFig
 }
 
 /** Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
-export function healthStatusOf({ code, words, isOutage, causes, margin, activity }: HealthAssessment) {
+export function healthStatusOf(assessment: HealthAssessment) {
+  const { code, words, detail = words, isOutage, causes, node } = assessment;
   const [first] = causes;
   const action = first?.action?.words ?? null;
-  const makeStatus = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
-  const isServed = code === 'idle' || code === 'served';
-  const good = code === 'served' ? 'users are served' : 'a quorum works, and no known user sends requests';
-  if (isServed) {
-    if (first === undefined) return makeStatus('well', describeFaultless(activity, words));
 
-    const limit = code === 'served' ? `${good}, and ${first.words}` : first.words;
-    if (!isFault(first)) return makeStatus('well', describeFaultless(activity, words, limit));
-
-    // Nobody counts the users that know only an absent member.
-    const isMemberAway = code === 'served' && first.code === 'member-away' && !first.isClaim;
-    const except = isMemberAway ? `not at ${joinNames(first.who)}: ` : '';
-    return makeStatus('warning', `degraded: ${good}, but ${except}${first.words}; ${describeMayFail(margin)}`);
+  if (node?.isAtFault && first !== undefined) {
+    const status = isOutage
+      ? `${node.name} does not serve its users`
+      : `degraded: ${node.name} may not serve its users`;
+    return makeStatus(isOutage ? 'stopped' : 'warning', `${status}: ${first.words}`, action);
   }
+  if (code === 'idle' || code === 'served') return statusWhileNetworkServes(assessment, action);
 
   const level = isOutage ? 'stopped' : 'warning';
+  const own = node && `${node.name} ${node.code === 'served' ? 'serves its users' : 'is ready'}`;
+  const status = own && !isOutage ? `degraded: ${own}, but ${detail}` : words;
   if (first !== undefined && !nonBlockingCodes.includes(first.code))
-    return makeStatus(level, `${words}: ${first.words}`);
-  if (code === 'unknown') return makeStatus(level, first === undefined ? words : `${words}: ${first.words}`);
-  return {
-    ...makeStatus(level, `${words}; the cause is unknown`),
-    action: 'read the logs, and run `synod doctor` on each host',
-  };
+    return makeStatus(level, `${status}: ${first.words}`, action);
+  if (code === 'unknown') return makeStatus(level, first === undefined ? status : `${status}: ${first.words}`, action);
+  return makeStatus(level, `${status}; the cause is unknown`, 'read the logs, and run `synod doctor` on each host');
+}
+
+function makeStatus(level: 'well' | 'warning' | 'stopped', headline: string, action: string | null) {
+  return { level, headline, action };
+}
+
+/** Returns the status of a network that is `idle` or `served`, at a node that nothing blocks. */
+function statusWhileNetworkServes(assessment: HealthAssessment, action: string | null) {
+  const { code, words, causes, margin, node } = assessment;
+  const [first] = causes;
+  const { activity } = node ?? assessment;
+  const position = node ? `${node.name} is ready to submit and deliver; ${words}` : words;
+  if (first === undefined) return makeStatus('well', describeFaultless(activity, position), action);
+
+  const isServed = (node?.code ?? code) === 'served';
+  const withoutOwnUsers =
+    code === 'served' ? 'other users are served' : 'a quorum works, and no known user sends requests';
+  const good = isServed ? 'users are served' : withoutOwnUsers;
+  const limit = isServed ? `${good}, and ${first.words}` : first.words;
+  if (!isFault(first)) return makeStatus('well', describeFaultless(activity, position, limit), action);
+
+  // Nobody counts the users that know only an absent member.
+  const isMemberAway = code === 'served' && first.code === 'member-away' && !first.isClaim;
+  const except = isMemberAway ? `not at ${joinNames(first.who)}: ` : '';
+  return makeStatus('warning', `degraded: ${good}, but ${except}${first.words}; ${describeMayFail(margin)}`, action);
 }

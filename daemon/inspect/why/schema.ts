@@ -175,6 +175,7 @@ export const reportSchema = z.object({
     .object({ have: count, need: count, of: count, isCutOff: z.boolean() })
     .optional()
     .describe('Only at an observer: `have` of the `of` members answer it, and `need` make a quorum.'),
+  isReadRefused: z.boolean().optional().describe('Only at an observer: true while the members refuse its key.'),
   isLagging: z.boolean().optional().describe('True if the state is being rebuilt, or is overdue while others are not.'),
   /** Null if the node runs no application. Absent if the report is simulated or recorded. */
   state: z
@@ -234,7 +235,7 @@ export const reportSchema = z.object({
     .max(127)
     .optional()
     .describe("Members that ask for more than their share of this replica's time."),
-  isUplinkFull: z.boolean().optional().describe("True if this replica's uplink stays full."),
+  isUplinkFull: z.boolean().optional().describe("True if this replica's uplink was measured to be full."),
   slowUplink: z
     .object({ mbit: z.number().min(0), needMbit: count })
     .optional()

@@ -21,6 +21,8 @@ export const OUTAGE_USERS = 3;
 export const MEMORY_MS = 20_000;
 /** These answers are no service, but a user or the ledger may have chosen them. So they never make an outage. */
 export const isMildFailure = (code = ''): boolean => /^(app-refused|bad-request|hung-up|timer-threw)$/.test(code);
+/** A user fails only after this time, which leaves room for a retry. */
+export const RETRY_MS = 3_000;
 /** A report lists this many codes of refusals. */
 export const LISTED_REFUSALS = 8;
 
@@ -51,7 +53,7 @@ const requestsSchema = z.object({
   habits: z.array(habitSchema).max(LISTED_USERS).optional().describe("Known users' successes of the last minutes."),
 });
 
-const activitySchema = z.object({
+export const activitySchema = z.object({
   lastSuccessMsAgo: count.nullable().describe("Null if no user request has succeeded since the node's start."),
   refusals: z
     .array(z.object({ code: name, count, firstMsAgo: count, lastMsAgo: count }))

@@ -28,13 +28,13 @@ const NEARLY_ALL = 4;
 const stopCodes: readonly CauseCode[] = ['no-quorum', 'working-set', 'view-change'];
 const awayCodes: readonly CauseCode[] = ['member-away', 'cut-off', 'primary-silent'];
 
-type ServiceStatus = Pick<HealthAssessment, 'code' | 'words' | 'activity'> & {
+type ServiceStatus = Pick<HealthAssessment, 'code' | 'words' | 'detail' | 'activity' | 'isOfUsers'> & {
   readonly isOutage?: boolean;
   readonly answers?: ReportedCause[];
 };
 
 const outageStatus = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
-const slowStatus = (words: string): ServiceStatus => ({ code: 'slow', words: `slow, ${words}` });
+const slowStatus = (words: string): ServiceStatus => ({ code: 'slow', words: `slow, ${words}`, detail: words });
 
 export const serviceStatusOf = (reports: MemberReports, margin: FailureMargin): ServiceStatus =>
   statusIfNotOrdering(reports) ??
@@ -103,7 +103,9 @@ function statusIfUsersFail(reports: MemberReports): ServiceStatus | null {
     return {
       code: isOutage ? ('stopped' as const) : ('partial' as const),
       words: isOutage ? `users are not served, ${lack}` : lack,
+      detail: lack,
       isOutage,
+      isOfUsers: true,
       answers: answer === 'overdue' ? [] : [{ cause, by: who }],
       weight: isOutage ? Number.MAX_SAFE_INTEGER : names.length,
     };

@@ -34,7 +34,7 @@ const SERVICE: Record<NetworkOverview['service']['code'], string> = {
 const WAIT_MS = 1000;
 
 export function Figures({ overview, blocks }: History) {
-  const { at, head, level, service, state } = overview;
+  const { at, head, level, service, state, node } = overview;
   const { code, waitingMs, commitMs, usualMs, users, unserved } = service;
   const last = blocks.at(-1);
   const felt = [
@@ -46,7 +46,13 @@ export function Figures({ overview, blocks }: History) {
 
   return (
     <dl class="sheet figures">
-      <Figure name="Users" value={SERVICE[code]} more={felt.flat().join(', ')} bad={level === 'stopped'} />
+      {node && <Figure name={`Users of ${node.name}`} value={SERVICE[node.code]} more="" bad={level === 'stopped'} />}
+      <Figure
+        name={node ? 'All users' : 'Users'}
+        value={SERVICE[code]}
+        more={felt.flat().join(', ')}
+        bad={level === 'stopped' && (node === undefined || node.code === code)}
+      />
       {ms !== null && (
         <Figure name="Time to commit" value={formatDuration(ms)} more={commitMs === null ? 'usually' : usual} />
       )}

@@ -110,7 +110,7 @@ function Origin({ chain, source, epoch }: NetworkOverview) {
 
 function Network({ history, lost }: { history: History; lost: boolean }) {
   const { overview } = history;
-  const { members, quorum, mayFail, accusations, warnings } = overview;
+  const { members, quorum, mayFail, accusations, warnings, node } = overview;
   // Without a quorum nobody's vote counts. The seats then show who answers, and so how many must return.
   const noQuorum = overview.causes.some(({ code }) => code === 'no-quorum');
   const seats = members.map(({ name, state }, id) => ({
@@ -124,6 +124,9 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
   const causes = overview.causes.filter(
     ({ words }) => !overview.headline.includes(words) && !accusations.some((each) => each.words === words),
   );
+  const alerts = (node?.checks ?? [])
+    .filter((check) => check.isAlerting && !overview.causes.some(({ code }) => code === check.code))
+    .map(({ code, peers, words, remedy }) => ({ code, who: peers, words: `${words}: ${remedy}` }));
   const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a quorum is ${quorum}: ${margin}`;
 
   return (
@@ -141,6 +144,7 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
       <Members {...overview} noQuorum={noQuorum} />
       <Distances {...overview} />
       <Findings title="Other causes" tone="warn" findings={causes} />
+      <Findings title={`Warnings of ${node?.name}`} tone="warn" findings={alerts} />
       <Findings title="Early warnings" tone="warn" findings={warnings} />
       <PendingChanges {...overview} />
       <IncidentsCard {...overview} />

@@ -71,6 +71,29 @@ t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) 
   t.same(blame(overviewOf(at(rival), proof(rival))), ['fork ']);
 });
 
+t.test("[WHY-27] a fork is red at a member, also while other parties' users fail", async (t) => {
+  const rival = fx.chain(2, 5)[1]!;
+  const users = [...'xyz'].map((name) => ({ name, ageMs: 0, mustRetry: false, failure: { code: 'busy', ms: 60_000 } }));
+  const requests = [{ kind: 'receipt' as const, ms: null, usualMs: null, users }];
+  const answers = fx.members.map(({ id, name }) => {
+    const block = id === 3 ? rival : high!;
+    const explanation = { ...fx.calm(id), ...at(block) };
+    const service = { waitingMs: 0, quietMs: 0, writeMs: 0, requests };
+    const certificate = encodeCertificate(proof(block));
+    const report = decodeReport(
+      encodeReport({ ...rest, controls: [], commits: [], explanation, service, certificate }),
+    );
+    return [name, { problem: '', report }] as const;
+  });
+  const builder = new OverviewBuilder({ genesis: context.genesis, epochs, localNode: names[0]! });
+  t.match(builder.update(new Map(answers), 0, answers[0]![1]), {
+    level: 'stopped',
+    headline: /^no receipt can be trusted/,
+    service: { unserved: 3 },
+    node: { code: 'stopped' },
+  });
+});
+
 t.test('[CON-5] the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
   for (const claim of [{ height: 900 }, { view: 4 }, { primary: 3 }, { epoch: 1 }]) {
     t.same(blame(overviewOf(claim, proof(), DISPUTE_MS - 1)), []);

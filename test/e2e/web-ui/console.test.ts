@@ -60,7 +60,8 @@ t.test('the console of a network', async (t) => {
 
   step(t, 'a healthy network has a small first view');
   t.match((await page.goto(url))?.headers()['content-security-policy'], /default-src 'none'/);
-  await headline(/^(Healthy|Idle).*4 of 4 vote/);
+  await headline(/^(Healthy|Idle): node-0 is ready/);
+  await page.locator('.headline .more', { hasText: '4 of 4 vote' }).waitFor();
   await page.getByText('served by node-0, which you must trust').waitFor();
   t.equal(
     await page
