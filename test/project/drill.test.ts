@@ -3,7 +3,14 @@
 import t from 'tap';
 import { Random } from '../../lab/sim/random.ts';
 import { badDays, daysOf } from '../support/drill/days.ts';
-import { type Call, type Sighting, wrongSightings } from '../support/drill/judgement.ts';
+import {
+  type Call,
+  type HealthStatus,
+  type Probe,
+  type Sighting,
+  signalsOf,
+  wrongSightings,
+} from '../support/drill/judgement.ts';
 
 type Story = readonly (readonly [from: number, to: number, end: Call['end']])[];
 
@@ -43,6 +50,39 @@ t.test('red and pages are wrong without an outage', async (t) => {
   t.ok(isWrong(three, 'red', 61));
   t.notOk(isWrong(three, 'page', 70), 'Prometheus lags');
   t.notOk(isWrong([], 'amber', 1));
+});
+
+t.test("a node's word about itself is held against the users and against its own /readyz", async (t) => {
+  /** Returns a probe for each second from 0 to 99. */
+  const probesOf = (node: string, isUnreadyAt: (second: number) => boolean): Probe[] =>
+    Array.from({ length: 100 }, (_, i) => ({ node, from: i * 1000, to: i * 1000 + 5, isReady: !isUnreadyAt(i) }));
+  const probes = [...probesOf('east', (second) => second >= 20 && second < 50), ...probesOf('west', () => false)];
+  const isWrongAt = (node: string, signal: Sighting['signal'], second: number, calls: Call[] = []) =>
+    wrongSightings([{ node, signal, from: second * 1000, to: second * 1000, words: '' }], calls, probes).length > 0;
+
+  t.notOk(isWrongAt('east', 'red', 40), 'the balancer hides this outage');
+  t.ok(isWrongAt('west', 'red', 40), "another node's trouble is no reason");
+  t.ok(isWrongAt('east', 'red', 10), 'before the trouble');
+  t.ok(isWrongAt('east', 'red', 61), 'long after the trouble');
+  t.notOk(isWrongAt('west', 'red', 20, callsOf('a', outage)), 'one user is enough');
+  t.ok(isWrongAt('west', 'red', 101, three), 'long after the outage');
+  t.equal(wrongSightings([{ signal: 'page', from: 4e4, to: 4e4, words: '' }], [], probes).length, 1, 'nobody is paged');
+
+  t.ok(isWrongAt('east', 'green', 31), 'an unready node says that it serves');
+  t.notOk(isWrongAt('east', 'green', 29), 'it has ten seconds to notice');
+  t.notOk(isWrongAt('east', 'green', 49.5), 'it may have just recovered');
+  t.ok(isWrongAt('west', 'green', 16, three), 'a ready node says that it serves during an outage');
+});
+
+t.test('a status gives one signal about the network, and one about the node', async (t) => {
+  const signals = (level: HealthStatus['level'], service: string, node?: string) =>
+    Object.values(signalsOf({ level, service: { code: service }, ...(node && { node: { code: node } }) })).join(' ');
+  t.equal(signals('well', 'served', 'idle'), 'green green');
+  t.equal(signals('warning', 'served', 'served'), 'green green', 'a warning hides no green');
+  t.equal(signals('warning', 'served', 'partial'), 'green amber');
+  t.equal(signals('stopped', 'served', 'stopped'), 'green red');
+  t.equal(signals('warning', 'stopped', 'served'), 'red amber', "the node's amber hides no red of the network");
+  t.equal(signals('stopped', 'unknown'), 'red red', 'release 0.5');
 });
 
 t.test('a starved machine causes no false finding', async (t) => {

@@ -19,11 +19,12 @@ export async function rollingRestart(net: Consortium): Promise<void> {
   }
 }
 
-/** In a stopped node's folder, `synod why` asks the other members, and its advice names the unit. */
+/** In a stopped node's folder, `synod why` also asks the other members, and its advice names the unit. */
 async function hearsOfOwnUnit({ name, shell }: Party): Promise<void> {
   const look = async () => {
     const { text } = await shell.attempt(pages.recover('synod why'));
-    return /users are served.*on this host: sudo systemctl status synod; sudo systemctl restart synod$/ms.test(text);
+    const isTrue = /does not run \[node-down\]\n {2}the network: users are served/.test(text);
+    return isTrue && /on this host: sudo systemctl status synod; sudo systemctl restart synod$/m.test(text);
   };
   await eventually(`${name} is told to start its unit`, look, { pauseMs: 2_000 });
 }

@@ -1,29 +1,35 @@
 // Records all the time what the users get, and what synod says. judgement.ts compares the two records.
 //
 // The witness has three sources: a member's health status, the `/readyz` of all members, and the alerts of Prometheus.
+// A health status gives two sightings: one about the network, and one about the member itself.
 // A node polls its peers often while somebody reads its health status. So the witness asks one member at a time, as an
 // operator would, and moves on after a few answers.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../eventually.ts';
-import { type Call, isInOutage, OVERDUE_MS, type Sighting, wrongSightings } from './judgement.ts';
+import {
+  type Call,
+  type HealthStatus,
+  isInOutage,
+  OVERDUE_MS,
+  type Probe,
+  type Sighting,
+  signalsOf,
+  wrongSightings,
+} from './judgement.ts';
 import type { Site } from './machines.ts';
 import type { Party } from './party.ts';
 import type { Prometheus } from './services.ts';
 
 const LOOK_MS = 1_000;
 const LOOKS_AT_ONE_MEMBER = 15;
-const SIGNALS = { well: 'green', warning: 'amber', stopped: 'red' } as const;
 
 type Source = 'status' | 'readyz' | 'alerts';
-/** The drill prints a sighting if its `gist` is new. */
-type Seen = Pick<Sighting, 'signal' | 'words'> & { readonly gist?: string };
-
-interface HealthStatus {
-  readonly level: keyof typeof SIGNALS;
-  readonly service: { readonly code: string };
-  readonly headline: string;
-}
+/** The drill prints a sighting if its `gist` is new. `own` is what a node has said about itself. */
+type Seen = Pick<Sighting, 'signal' | 'words'> & {
+  readonly gist?: string;
+  readonly own?: Pick<Sighting, 'signal' | 'node'>;
+};
 
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 
@@ -31,6 +37,8 @@ export class Witness {
   readonly #site: Site;
   readonly #calls: { -readonly [Field in keyof Call]: Call[Field] }[] = [];
   readonly #seen: Record<Source, Sighting[]> = { status: [], readyz: [], alerts: [] };
+  readonly #seenAtNodes: Sighting[] = [];
+  readonly #probes: Probe[] = [];
   #watching: Promise<unknown> = Promise.resolve();
   #isClosed = false;
   #looks = 0;
@@ -64,7 +72,7 @@ export class Witness {
   open(members: () => readonly Party[], prometheus: Prometheus): void {
     this.#watching = Promise.all([
       this.#watch('status', () => this.#askStatus(members())),
-      this.#watch('readyz', () => askReadiness(members(), this.#silent)),
+      this.#watch('readyz', () => askReadiness(members(), this.#silent, this.#probes)),
       this.#watch('alerts', () => askAlerts(prometheus)),
     ]);
   }
@@ -79,8 +87,10 @@ export class Witness {
       const from = performance.now();
       const seen = await look();
       if (seen === null) continue;
-      const { signal, words, gist = words } = seen;
-      this.#seen[source].push({ from, to: performance.now(), signal, words });
+      const { signal, words, gist = words, own } = seen;
+      const sighting = { from, to: performance.now(), signal, words };
+      this.#seen[source].push(sighting);
+      if (own) this.#seenAtNodes.push({ ...sighting, ...own });
       if (gist !== told) this.#site.tell(`witness: ${words}`);
       told = gist;
     }
@@ -96,11 +106,11 @@ export class Witness {
       this.#looks = (turn + 1) * LOOKS_AT_ONE_MEMBER;
       return null;
     }
-    const { level, service, headline }: HealthStatus = JSON.parse(answer.text);
-    // A warning about something else must not hide that the first sentence says "users are served".
-    const signal = level === 'warning' && ['idle', 'served'].includes(service.code) ? 'green' : SIGNALS[level];
-    const gist = `${level}, ${signal === 'green' ? 'served' : service.code}`;
-    return { signal, gist, words: `${member.name} says ${gist}: ${headline}` };
+    const status: HealthStatus & { readonly headline: string } = JSON.parse(answer.text);
+    const { network, node } = signalsOf(status);
+    const gist = `${status.level}, network ${network}, itself ${node}`;
+    const words = `${member.name} says ${gist}: ${status.headline}`;
+    return { signal: network, gist, words, own: { signal: node, node: member.name } };
   }
 
   get #callsSoFar(): Call[] {
@@ -139,14 +149,18 @@ export class Witness {
   async seesCalm(): Promise<void> {
     const since = performance.now();
     const isCalm = ({ from, signal }: Sighting) => from > since && signal !== 'red' && signal !== 'page';
-    await eventually('all alarms have ended', () => Object.values(this.#seen).every((all) => all.some(isCalm)));
+    await eventually('all alarms have ended', () =>
+      [...Object.values(this.#seen), this.#seenAtNodes].every((all) => all.some(isCalm)),
+    );
   }
 
   /** Returns a line for each wrong sighting so far. */
   get objections(): string[] {
-    return wrongSightings(Object.values(this.#seen).flat(), this.#callsSoFar).map(
-      ({ from, signal, words }) => `${signal} at ${seconds(from)}: ${words}`,
-    );
+    return wrongSightings(
+      [...Object.values(this.#seen).flat(), ...this.#seenAtNodes],
+      this.#callsSoFar,
+      this.#probes,
+    ).map(({ from, signal, words, node = 'the network' }) => `${signal} about ${node} at ${seconds(from)}: ${words}`);
   }
 
   get summary(): string {
@@ -167,8 +181,12 @@ async function ask(url: string, timeoutMs: number, token?: string) {
 }
 
 /** It is red if no node is ready. It is never green, because a node stays ready although its users fail. */
-async function askReadiness(members: readonly Party[], silent: Set<Party>): Promise<Seen | null> {
+async function askReadiness(members: readonly Party[], silent: Set<Party>, probes: Probe[]): Promise<Seen | null> {
+  const from = performance.now();
   const answers = await Promise.all(members.map(({ api }) => ask(`${api.url}/readyz`, OVERDUE_MS)));
+  for (const [i, { name }] of members.entries())
+    if (answers[i]) probes.push({ from, to: performance.now(), node: name, isReady: answers[i].status === 200 });
+
   silent.clear();
   for (const member of members.filter((_, i) => answers[i] === null)) silent.add(member);
   if (answers.every((answer) => answer === null)) return null;
