@@ -31,6 +31,7 @@ import {
   measureFsyncTimes,
 } from './doctor/host.ts';
 import { checkAccess, checkCertificate } from './doctor/http.ts';
+import { checkLastStart, checkRecordedDamage, listFailingChecks } from './doctor/node.ts';
 import { checkClock, checkPeers, checkService, checkVersions, surveyMembers } from './doctor/peers.ts';
 
 const define = () =>
@@ -38,7 +39,7 @@ const define = () =>
     .summary("check a node's host and its connections for common problems")
     .description(
       "Check a node's host for common problems, before a start or while the node runs. The checks cover the " +
-        "network's health, the clock, the disk, the limit of open files, ports, peers, file permissions, versions, " +
+        'health of the node and the network, the last start, the clock, the disk, the limit of open files, ports, peers, file permissions, versions, ' +
         'access without a token, the TLS certificate, ' +
         "the retention of blocks, the last backup, the proof of the node's epoch and, with `evm`, the time that " +
         'geth needs for the worst block.',
@@ -83,6 +84,12 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
 
   const checks = [
     await runCheck('service', () => checkService(overview, isRunning)),
+    ...(isRunning
+      ? listFailingChecks(overview)
+      : [
+          await runCheck('last-start', () => checkLastStart(config)),
+          await runCheck('damaged', () => checkRecordedDamage(config)),
+        ]),
     await runCheck('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
     await runCheck('disk-sync', () => checkFsyncTimes(measureFsyncTimes(config.dataDir), parameters.viewTimeoutMs)),
     await runCheck('disk-space', () => checkDiskSpace(config)),

@@ -102,6 +102,7 @@ t.test("WHY-31, WHY-32: a ledger's grant ends, at a member and at an observer", 
       { status: 200, text: '"health":"stopped"' },
       'no other node would do better',
     );
+    t.match(await net.synod('doctor', `net/${name}`), { code: 1, stdout: /^users-fail +fail/m });
     t.not((await whySays('node-1', /./)).level, 'stopped', 'another firm is not woken');
 
     step(t, `${name}: a revoked token is no user`);

@@ -1,19 +1,19 @@
 // The check of `synod doctor` that asks whether this node has a useful backup.
 //
 // Backups belong on other hosts, so the check cannot look at them. Instead `synod backup` leaves a note in the data
-// directory, and the check compares that note with the node. A backup is outdated after 30 days, after a new key, or
+// directory, and the check compares that note with the node. A backup is outdated by its age, after a new key, or
 // after an epoch change. The note does not show that the backup still exists.
 
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { withLastStartedApp } from '../../../daemon/access/local-credentials.ts';
 import { hasApp } from '../../../daemon/app/host.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
+import { backupAgeMsMax } from '../../../daemon/inspect/why/checks.ts';
 import { formatDuration } from '../../../daemon/inspect/why/words.ts';
 import { backupNotePath, readBackupNote } from '../../../daemon/node/backup-note.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
 import { type DoctorFinding, okFinding, warningFinding } from './finding.ts';
 
-const AGE_MS_MAX = 30 * 86_400_000;
 const CLOCK_MS_MAX = 60_000;
 
 /** Lists the parts that make a backup outdated when they change. The epochs file grows with each epoch. */
@@ -47,5 +47,5 @@ export function checkBackup(config: NodeConfig, epoch: number, now: number): Doc
     return warningFinding(`${made}, before the last epoch change`, remedy);
   if (isLedger && lastBackup.withLog !== true)
     return warningFinding(`${made}, without the application's state`, remedy);
-  return now - lastBackup.at > AGE_MS_MAX ? warningFinding(made, remedy) : okFinding(made);
+  return now - lastBackup.at > backupAgeMsMax(isLedger) ? warningFinding(made, remedy) : okFinding(made);
 }
