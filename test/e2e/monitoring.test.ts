@@ -152,14 +152,14 @@ t.test('SIGHUP sets the log level, and then a member dies', async (t) => {
   }
   await net.kill(['node-3']);
   await node.printed('dial failed');
-  const served = /^(?=.*^synod_service\{code="(idle|served)"\} 1$).*synod_peer_up\{peer="node-3"\} 0/ms;
+  const served = /^(?=.*^synod_service\{code="(idle|served)"\} 1$).*check="member-away",peer="node-3"\} 1/ms;
   states.away = await scraped(served, served, /^$/, served);
 });
 
 t.test('a backup is started beside its original, and then the quorum is lost', async (t) => {
   edit('copy', { listen: { host: '127.0.0.1', port: port + 10 }, http: null });
   net.start('copy');
-  const duplicate = /synod_peer_duplicate\{peer="node-4"\} 1/;
+  const duplicate = /synod_check_failing\{check="duplicate-process",peer="node-4"\} 1/;
   states.duplicate = await scraped(duplicate, duplicate);
   // A node makes its verdict from the reports of its last poll, which may be older than the metrics.
   const replicas = names.flatMap((name) => ['--replica', net.api(name)]);
@@ -185,93 +185,44 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
   });
   const check = (after: Scrapes, ...expected: ReturnType<typeof firing>[]) =>
     t.equal(evaluate(dir, rules, [states.healthy, after], expected), '');
-  check(
-    states.healthy,
-    firing('.*', 'alertname', []),
-    firing('.*', 'alertname', ['SynodBackupOld'], 70),
-    firing('BackupOld', 'member', ['node-1', 'node-2', 'node-3'], 70),
-  );
+  check(states.healthy, firing('.*', 'alertname', [], 70));
   check(
     states.away,
-    firing('.*', 'alertname', ['SynodMemberAway', 'SynodReplicaDown']),
-    firing('MemberAway', 'peer', ['node-3']),
+    firing('.*', 'alertname', ['SynodCheckFails', 'SynodReplicaDown']),
+    firing('CheckFails', 'peer', ['node-3']),
     firing('ReplicaDown', 'member', ['node-3']),
   );
-  check(states.duplicate, firing('DuplicateProcess', 'peer', ['node-4']));
-  check(
-    states.stopped,
-    firing('UsersNotServed', 'member', ['node-1', 'node-2']),
-    firing('Service.*', 'member', []),
-    firing('MemberAway', 'peer', ['node-3', 'node-4']),
-  );
+  check(states.duplicate, firing('CheckFails",check="duplicate-process', 'peer', ['node-4']));
+  check(states.stopped, firing('NoNodeServes', 'job', ['synod']), firing('UsersNotServed', 'member', []));
+  check(['', '', '', ''], firing('NoNodeServes', 'job', ['synod']), firing('ReplicaDown', 'member', names));
 
-  // The remaining rules get a real scrape with changed values.
-  const faults = {
-    Evidence: 'synod_evidence_kept{peer="node-2"} 1',
-    MemberNotVoting: 'synod_peer_votes_ratio{peer="node-2"} 0',
-    Damaged: 'synod_damaged{part="log"} 1',
-    DiskLostData: 'synod_damage_age_seconds 5',
-    ScrubOld: 'synod_scrub_age_seconds 700000',
-    NoFailureTolerated: 'synod_failures_tolerated 0',
-    Behind: 'synod_highest_seen_height 999',
-    Quarantined: 'synod_quarantined 1',
-    ObserverCutOff: 'synod_observer_cut_off 1',
-    CertificateProblem: 'synod_http_certificate_problem 1',
-    ReaderLags: 'synod_reader_lag_seconds{token="shop"} 301\nsynod_reader_silent_seconds{token="shop"} 9',
-    ViewChanges: 'synod_view_changes_total 99',
-    ClockOff: 'synod_clock_offset_seconds -9',
-    UplinkFull: 'synod_uplink_full 1',
-    UplinkSlow: 'synod_uplink_slow 1',
-    ChainAhead: 'synod_chain_ahead_seconds 60',
-    DiskLow: 'synod_disk_low 1',
-    DiskFilling: 'synod_disk_days_to_full 13',
-    ApplicationDiverged: 'synod_app_diverged 1',
-  };
-  check(
-    [states.healthy[0] + Object.values(faults).join('\n')],
-    ...Object.keys(faults).map((alert) => firing(alert, 'member', ['node-1'], alert === 'ViewChanges' ? 10 : 70)),
-  );
-  const healthStatus = (values: Record<string, string>) =>
+  // The remaining cases get real scrapes with changed values: one list for node-1, and one for the other nodes.
+  const status = (values: Record<string, string>) =>
     Object.entries({ idle: '0', served: '0', ...values }).map(
       ([code, value]) => `synod_service{code="${code}"} ${value}`,
     );
-  check(
-    [states.healthy[0] + healthStatus({ unknown: '1' }).join('\n'), '', '', ''],
-    firing('ServiceUnknown', 'member', ['node-1']),
-  );
-  check(['', '', '', ''], firing('NobodyReports', 'member', names, 30));
-  check(
-    [states.healthy[0] + [...Object.values(faults), 'synod_app_up 0'].join('\n'), ...states.away.slice(1)],
-    firing('.*', 'severity', ['warning'], 70),
-  );
-  const refused = 'synod_user_requests_total{kind="receipt",result="mempool-full"}';
-  for (const [alerts, ...lines] of [
-    // The other members know better.
-    ['', ...healthStatus({ unknown: '1' })],
-    ['UsersNotServed', ...healthStatus({ uncertified: '1' })],
-    ['ServiceDegraded', ...healthStatus({ slow: '1' })],
-    ['ServiceDegraded', ...healthStatus({ partial: '1,0', stopped: '0,1' })],
-    ['', ...healthStatus({ slow: '1' }), 'synod_uplink_full 1'],
-    ['RequestsFail', `${refused} 0+5x10`],
-    ['ProbeFails', 'synod_probe_exit_code 1'],
-    ['', 'synod_probe_exit_code 1,0,1,0,1,0,1,0,1,0,1'],
-    ['ApplicationDown', 'synod_app_up 0'],
-    ['ApplicationDown', 'synod_app_up 1', 'synod_app_restarts_total 0+2x10'],
-    ['ApplicationDiverged', 'synod_app_up 0', 'synod_app_diverged 1'],
-    // A rolling restart of seven members, each the primary in its turn.
-    [
-      '',
-      ...healthStatus({ slow: '1,0', served: '0,1' }),
-      `${refused} 0,9,9,9,9,9,9,9,9`,
-      'synod_view_changes_total 7',
-      'synod_transport_shutdowns_total 6',
-    ],
-  ])
-    check(
-      [`${states.healthy[0]}${lines.join('\n')}`, ...states.healthy.slice(1)],
-      firing('.*', 'alertname', alerts ? [`Synod${alerts}`] : []),
-      ...(alerts === 'ProbeFails' ? [] : [firing('.*', 'member', alerts ? ['node-1'] : [])]),
+  const stopped = status({ stopped: '1' });
+  const usersFail = 'synod_check_failing{check="users-fail",peer=""} 1';
+  const cases: [what: string, pages: string[], first: string[], others: string[]][] = [
+    ['a user fails, and the other nodes are idle', ['UsersNotServed'], [...stopped, usersFail], status({ idle: '1' })],
+    ['a balancer has moved the users', [], [...stopped, usersFail], status({ served: '1' })],
+    ['a user has given up at once', [], [...status({ partial: '1' }), usersFail], status({ idle: '1' })],
+    ['one node is cut off', [], stopped, status({ idle: '1' })],
+    ['all nodes share an expired certificate', ['NoNodeServes'], stopped, stopped],
+    ['no result can be proved', ['NoNodeServes'], status({ uncertified: '1' }), status({ uncertified: '1' })],
+    ['all nodes catch up', [], status({ partial: '1' }), status({ partial: '1' })],
+    ['the probe fails', ['ProbeFails'], ['synod_probe_exit_code 1'], []],
+    ['the probe fails now and then', [], ['synod_probe_exit_code 1,0,1,0,1,0,1,0,1,0,1'], []],
+  ];
+  for (const [what, pages, first, others] of cases) {
+    const after = states.healthy.map((text, i) => text + (i === 0 ? first : others).join('\n'));
+    const expected = firing(
+      '.*",severity="critical',
+      'alertname',
+      pages.map((name) => `Synod${name}`),
     );
+    t.equal(evaluate(dir, rules, [states.healthy, after], [expected]), '', what);
+  }
 });
 
 const board = readFileSync(projectPath('deploy/grafana.json'), 'utf8');
