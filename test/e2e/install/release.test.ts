@@ -2,6 +2,7 @@
 // The working tree plays a made-up next release, which knows one more wire format, and later rules.
 // A second network goes through every recorded release and to the newest rules, by docs/how-to/upgrade.md.
 // It changes its members while two builds run in it.
+// The commands of both builds describe a mixed network.
 // Then members of 0.5.1 and of the working tree order together under each protocol, with a leader of either build.
 // Suite: release.
 
@@ -178,6 +179,49 @@ async function orderUnderLeader(net: MixedNet, protocol: Protocol, names: readon
     return statuses.every(({ hash }) => hash === statuses[0].hash);
   });
 }
+
+/** Waits until `why` and `status` of each build print these words in each folder. `code` is the exit code of `why`. */
+async function awaitStatus(net: MixedNet, mains: string[], folders: string[], words: RegExp, code: number) {
+  for (const main of mains)
+    for (const folder of folders)
+      for (const command of ['why', 'status'])
+        await eventually(`${command} of ${main} prints ${words} in ${folder}`, async () => {
+          const run = await synod([command, '--network', folder], { main, cwd: net.dir });
+          return run.code === (command === 'why' ? code : 0) && words.test(run.stdout);
+        });
+}
+
+t.test('WHY-27: `why` and `status` of either build describe members of 0.5.1 and of this build', async (t) => {
+  const net = new MixedNet(t, testdir(t));
+  const old = await buildRelease(builds, '0.5.1');
+  await net.command(old, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=4000');
+  for (const [index, name] of net.names.entries()) await net.run(name, index % 2 === 0 ? old : program);
+  await net.together(0);
+  const mains = [old, program];
+  const folders = ['net', 'net/node-0', 'net/node-1'];
+
+  step(t, 'all members run');
+  await awaitStatus(net, mains, folders, /^idle: .*4 of 4 vote/m, 0);
+
+  step(t, 'a member of each build stops in turn');
+  await net.stop('node-3');
+  await awaitStatus(net, mains, folders, /^degraded: .*node-3.*\[member-away\]/m, 1);
+  await net.stop('node-2');
+  await awaitStatus(net, mains, folders, /^nothing is ordered: .*\[no-quorum\]/m, 1);
+
+  step(t, "each build reads the other's incidents, and the other's status over HTTP");
+  for (const main of mains) {
+    const why = async (...args: string[]) => (await synod(['why', ...args], { main, cwd: net.dir })).stdout;
+    await eventually('the outage is an incident', async () =>
+      /from the lists of node-0, node-1\n.*no-quorum/s.test(await why('--network', 'net', '--since', '1h')),
+    );
+    for (const name of ['node-0', 'node-1'])
+      await eventually(`${name} answers`, async () =>
+        /^nothing is ordered/.test(await why('--replica', net.api(name))),
+      );
+  }
+  t.strictSame(net.penalties, []);
+});
 
 for (const protocol of protocols)
   t.test(`VER-1: ${protocol}: members of 0.5.1 and of this build order together, whichever build leads`, async (t) => {
