@@ -93,8 +93,8 @@ const define = () =>
     )
     .option(
       '--source <url>',
-      'also read from the node at this ws:// address, if the members of the genesis document are hidden or gone; ' +
-        'repeat for several',
+      'also use the node at this ws:// address, such as your own member, which is enough if the other members are ' +
+        'hidden or gone; repeat for several',
       collectValues,
     )
     .addOption(configSettingOption())

@@ -9,7 +9,8 @@
 // `runObserver` repeats these steps until it reaches its goal (daemon/loop/role.ts) or is stopped:
 //   1. Ask all known nodes for their epoch proofs. The keys of an ended epoch can sign any history of it, so the ends
 //      of the epochs must be known before any block is believed. The question is repeated every minute.
-//   2. Connect to the members and the configured sources.
+//   2. Connect to the members and the configured sources. If too few members have answered in step 1, one source is
+//      enough. So an observer behind its own party's member needs no hole in the other parties' firewalls.
 //   3. If the node is further behind than it would keep blocks, and has no application, install a certified checkpoint
 //      (state transfer). The same happens if the next blocks are pruned. backfill.ts fetches the skipped blocks later.
 //   4. Follow the blocks. The SDK's stream leaves a slow source by itself, and the relay needs the same client.
@@ -28,14 +29,14 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, ClientError, connect } from '../../client/index.ts';
+import { type Client, ClientError, type ConnectRequest, connect } from '../../client/index.ts';
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import { isAuxiliaryIn, isByzantine } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
@@ -82,6 +83,8 @@ const epochPauseMs = 3_000;
 const checkpointRoundsMax = 3;
 /** The interval for comparing epochs again. Nodes with a different history may have been unreachable before. */
 const compareEveryMs = 60_000;
+/** The time for a source to come up. It covers the attempts at both kinds of the members' addresses. */
+const sourceWaitMs = 25_000;
 /** The least time between two stable checkpoints. Each question keeps the asked node from pruning for ten seconds. */
 const stableEveryMs = 30_000;
 
@@ -158,6 +161,7 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
       hasReachedGoal,
       genesis,
       epochs,
+      unusedRound: null,
     };
 
     if (healer?.awaited?.lacksState) await repairLostState(following, healer, awaitedHeight);
@@ -240,6 +244,8 @@ interface ObserverContext extends ObserveOptions {
   readonly hasReachedGoal: () => boolean;
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
+  /** Set if a round has just ended the client. The next client needs no further round, during which users would wait. */
+  unusedRound: EpochRound | null;
 }
 
 /** [LOG-18] Fills the gaps of a member's or an observer's log, from the members and the sources. */
@@ -317,39 +323,83 @@ function listFormerPeers({ observer: { document }, epochs, config, keys }: Obser
   });
 }
 
-/**
- * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the
- * epoch's addresses, and then only the sources.
- */
-async function connectToNodes(following: ObserverContext): Promise<Client | null> {
-  const { keys, config, genesis, epochs, logger } = following;
-  // The other members may be observers too, so one node must be enough.
-  const formerPeers = listFormerPeers(following);
-  const takesAny = isRecovering(following) || Boolean(following.healer?.awaited) || formerPeers.length > 0;
-  const all = following.nodes.all.map(({ name, url, expected }) => ({
-    name,
-    url,
-    publicKey: expected && toHex(expected),
-  }));
-  const unlisted = formerPeers.filter(({ url }) => !all.some((each) => each.url === url));
-  const sources = takesAny ? [...all, ...unlisted] : config.sources;
+/** True if one node of any kind must be enough, because the other members may be observers too. */
+const takesAnyNode = (following: ObserverContext): boolean =>
+  isRecovering(following) || Boolean(following.healer?.awaited) || listFormerPeers(following).length > 0;
 
+/**
+ * [EPO-43] Connects to the members and the sources, or else only to the sources. If too few members have answered the
+ * question for their epochs, both attempts run at once, and the first client wins. Returns null if both fail.
+ */
+async function connectToNodes(following: ObserverContext, { hasEnoughMembers }: EpochRound): Promise<Client | null> {
+  const { sources } = following.config;
+  if (takesAnyNode(following)) {
+    const all = following.nodes.all.map(({ name, url, expected }) => ({
+      name,
+      url,
+      publicKey: expected && toHex(expected),
+    }));
+    const unlisted = listFormerPeers(following).filter(({ url }) => !all.some((each) => each.url === url));
+    return tryConnect(following, { replicas: [], sources: [...all, ...unlisted] });
+  }
+
+  if (hasEnoughMembers || sources.length === 0)
+    return (await connectToMembers(following)) ?? tryConnect(following, { replicas: [], sources });
+
+  const options = { connectTimeoutMs: sourceWaitMs };
+  return firstConnected([
+    (signal) => tryConnect(following, { replicas: [], sources, options, signal }),
+    (signal) => connectToMembers(following, signal),
+  ]);
+}
+
+/** Tries the members' configured addresses, and then those of the epoch. The client also gets the sources. */
+async function connectToMembers(following: ObserverContext, signal?: AbortSignal): Promise<Client | null> {
+  const { config, epochs } = following;
   const given = listOtherMembers(config, epochs);
   const named = listOtherMembers({ peers: new Map(), member: config.member }, epochs);
-  const choices = [given];
-  if (!named.every(({ url }) => given.some((each) => each.url === url))) choices.push(named);
-  if (sources.length > 0) choices.push([]);
+  const hasOtherAddresses = !named.every(({ url }) => given.some((each) => each.url === url));
 
-  for (const choice of takesAny ? [[]] : choices) {
-    const replicas = choice.map(({ name, url }) => ({ name, url }));
-    if (replicas.length + sources.length === 0) continue;
-    try {
-      return await connect({ genesis, epochs, replicas, sources, key: chooseReadingKey(keys, epochs.last) });
-    } catch (error) {
-      logger.warn({ error: String(error) }, 'too few members can be reached');
-    }
+  for (const members of hasOtherAddresses ? [given, named] : [given]) {
+    const replicas = members.map(({ name, url }) => ({ name, url }));
+    const client = await tryConnect(following, { replicas, sources: config.sources, signal });
+    if (client !== null) return client;
   }
   return null;
+}
+
+/** Returns null if no node is given, if too few answer, or if the request's signal aborts. */
+async function tryConnect(
+  { keys, genesis, epochs, logger }: ObserverContext,
+  request: Pick<ConnectRequest, 'replicas' | 'options' | 'signal'> & Required<Pick<ConnectRequest, 'sources'>>,
+): Promise<Client | null> {
+  const { replicas, sources, signal } = request;
+  if (replicas.length + sources.length === 0 || signal?.aborted) return null;
+
+  try {
+    return await connect({ ...request, genesis, epochs, key: chooseReadingKey(keys, epochs.last) });
+  } catch (error) {
+    if (!signal?.aborted) logger.warn({ error: String(error) }, 'too few members can be reached');
+    return null;
+  }
+}
+
+/** Runs all attempts at once. Returns the first client, and aborts the other attempts. Null if all fail. */
+function firstConnected(
+  attempts: readonly ((signal: AbortSignal) => Promise<Client | null>)[],
+): Promise<Client | null> {
+  const controllers = attempts.map(() => new AbortController());
+  return new Promise((resolve, reject) => {
+    const running = attempts.map(async (attempt, index) => {
+      const own = controllers[index]!;
+      const client = await attempt(own.signal);
+      if (client === null || own.signal.aborted) return;
+
+      for (const other of controllers) if (other !== own) other.abort();
+      resolve(client);
+    });
+    Promise.all(running).then(() => resolve(null), reject);
+  });
 }
 
 const warnOfFork = (logger: Logger, source: string): void =>
@@ -358,17 +408,23 @@ const warnOfFork = (logger: Logger, source: string): void =>
     'two ends of one epoch are signed: more than f of its members are faulty',
   );
 
+/** The result of asking all nodes for their epochs. */
+interface EpochRound {
+  /** True if f+1 members have answered, which a client of the members needs. */
+  readonly hasEnoughMembers: boolean;
+}
+
 /**
  * [EPO-30] Asks all nodes for their epochs before trusting any block, because the keys of an ended epoch can sign any
  * history of it. Throws if nodes report different ends and this node cannot choose. That is so if it has stored nothing
  * yet, or [EPO-31] if at least as many configured nodes disagree as agree.
  */
-async function fetchAndCompareEpochs(following: ObserverContext): Promise<void> {
+async function fetchAndCompareEpochs(following: ObserverContext): Promise<EpochRound> {
   const { observer, nodes, saveEpochs, config, epochs, logger, signal } = following;
   const before = epochs.last.epoch;
   const named = new Set([...config.peers.values(), ...config.sources.map(({ url }) => url)]);
-  const answers = [...(await nodes.fetchEpochsFromAll())];
-  if (signal.aborted) return;
+  const answers = [...(await nodes.fetchEpochsFromAll(config.sources))];
+  if (signal.aborted) return { hasEnoughMembers: false };
 
   const forks = answers.flatMap(([url, { fork }]) => (fork === null ? [] : [url]));
   for (const url of forks) warnOfFork(logger, url);
@@ -382,6 +438,10 @@ async function fetchAndCompareEpochs(following: ObserverContext): Promise<void> 
   if (epochs.last.epoch > before) await saveEpochs();
   for (const [url, answer] of answers) maybeLogUnknownRecovery(url, answer, logger);
   await stopIfRecovered(following);
+
+  const answered = new Set(answers.flatMap(([url, { code }]) => (code === null ? [url] : [])));
+  const members = listOtherMembers(config, epochs).filter(({ url, expected }) => expected && answered.has(url));
+  return { hasEnoughMembers: members.length >= quorumsOf(epochs.last).oneHonest };
 }
 
 /** [REC-35] A member that only catches up must not vote afterwards in an epoch that a recovery has ended. */
@@ -397,8 +457,10 @@ function connectUnlessStopped(following: ObserverContext): Promise<Client | null
   return new Promise((resolve, reject) => {
     const stop = () => resolve(null);
     signal.addEventListener('abort', stop);
-    fetchAndCompareEpochs(following)
-      .then(() => (signal.aborted ? null : connectToNodes(following)))
+    const { unusedRound } = following;
+    following.unusedRound = null;
+    (unusedRound ? Promise.resolve(unusedRound) : fetchAndCompareEpochs(following))
+      .then((round) => (signal.aborted ? null : connectToNodes(following, round)))
       .then((client) => (signal.aborted ? client?.close() : resolve(client)))
       .catch(reject)
       .finally(() => signal.removeEventListener('abort', stop));
@@ -433,16 +495,25 @@ async function followChain(following: ObserverContext): Promise<boolean> {
   const closeClient = () => void client.close();
   signal.addEventListener('abort', closeClient);
 
+  // [EPO-43] The client has only sources if the members were away when it connected.
+  let isFollowing = true;
+  const maybeReturnToMembers = (round: EpochRound) => {
+    const hasOnlySources = client.nodes.every(({ member }) => member === null);
+    if (!isFollowing || !hasOnlySources || !round.hasEnoughMembers || takesAnyNode(following)) return;
+    logger.info({}, 'enough members answer again, so this node connects to them');
+    following.unusedRound = round;
+    closeClient();
+  };
+
   let epochError: unknown = null;
   let reached = -1;
   let isIdle = false;
   const compareTimer = setInterval(() => {
     isIdle = givesUp && observer.height === reached;
     reached = observer.height;
-    // The client may have only sources, because the members were away when it connected.
     const shouldReconnect = !givesUp && config.sources.length > 0 && port.memberReachability().isCutOff;
     if (isIdle || shouldReconnect) return closeClient();
-    fetchAndCompareEpochs(following).catch((error: unknown) => {
+    fetchAndCompareEpochs(following).then(maybeReturnToMembers, (error: unknown) => {
       epochError = error;
       closeClient();
     });
@@ -469,10 +540,12 @@ async function followChain(following: ObserverContext): Promise<boolean> {
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'history-fork') throw historyForkError(observer.head.epoch ?? 0, observer.height);
 
+    if (following.unusedRound !== null) return false;
     if (error.code === 'read-refused') return await warnOfMissingGrantAndPause(following, client);
     logger.warn({ height: observer.height, code: error.code, error: error.message }, 'cannot follow from here');
     if (error.code !== 'pruned' || !(await tryInstallCheckpoint(following))) await sleepUnlessAborted(pauseMs, signal);
   } finally {
+    isFollowing = false;
     clearInterval(compareTimer);
     signal.removeEventListener('abort', closeClient);
     await client.close();

@@ -84,6 +84,8 @@ export class RemoteNodes implements TransferSources {
   /** [NET-8] By the name of the work, of which the code has a few. */
   readonly #lateness = new Map<string, TimeoutHistory>();
   readonly #epochDeadline: AdaptiveDeadline;
+  /** The addresses that accepted no connection when all were last asked for their epochs. */
+  #unreachable: ReadonlySet<string> = new Set();
 
   constructor(parts: RemoteNodesParts) {
     this.#parts = parts;
@@ -202,6 +204,10 @@ export class RemoteNodes implements TransferSources {
   createTransfer(options: TransferOptions): Transfer {
     const transfer = new Transfer(this, options, this.#lateness.get(options.what));
     this.#lateness.set(options.what, transfer.timeoutHistory);
+
+    // [EPO-43] Each node behind a firewall would cost a timeout, before the first useful turn.
+    for (const node of this.all)
+      if (this.#unreachable.has(node.url)) transfer.timeoutHistory.lateNodes.add(nodeIdOf(node));
     return transfer;
   }
 
@@ -210,13 +216,34 @@ export class RemoteNodes implements TransferSources {
     return learnEpochsWithDeadline(this.#epochRequest(node), this.#epochDeadline);
   }
 
-  /** Asks all nodes for their epochs at once, and then the nodes that those epochs name. Returns a map by address. */
-  async fetchEpochsFromAll(): Promise<Map<string, EpochSyncResult>> {
+  /**
+   * Asks all nodes for their epochs at once, and then the nodes that those epochs name. Returns a map by address.
+   * [EPO-43] If one of `sources` answers, the link works. A node that has not accepted the connection by then is
+   * probably behind a firewall, and gets no retry.
+   */
+  async fetchEpochsFromAll(sources: readonly { readonly url: string }[] = []): Promise<Map<string, EpochSyncResult>> {
     const answers = new Map<string, EpochSyncResult>();
+    const unreachable = new Set<string>();
     const fetchEpochs = async (node: KnownNode, timeoutMs: number) => {
-      const answer = await learnEpochs({ ...this.#epochRequest(node), timeoutMs });
+      const request = this.#epochRequest(node);
+      const openSocket: OpenSocket = (url, events) =>
+        request.openSocket(url, {
+          ...events,
+          open(binding) {
+            unreachable.delete(url);
+            events.open(binding);
+          },
+        });
+
+      unreachable.add(node.url);
+      const answer = await learnEpochs({ ...request, openSocket, timeoutMs });
       answers.set(node.url, answer);
-      return answer;
+      return { ...answer, url: node.url };
+    };
+
+    const deservesRetry = (answer: EpochSyncResult & { readonly url: string }) => {
+      const hasSourceAnswered = sources.some(({ url }) => answers.get(url)?.code === null);
+      return isLate(answer) && !(hasSourceAnswered && unreachable.has(answer.url));
     };
 
     // The request uses no key, so nodes that share an address need only one.
@@ -226,7 +253,8 @@ export class RemoteNodes implements TransferSources {
     };
 
     for (let unasked = listUnasked(); unasked.length > 0; unasked = listUnasked())
-      await queryAllWithRetry(unasked, this.#newDeadline(), fetchEpochs, isLate);
+      await queryAllWithRetry(unasked, this.#newDeadline(), fetchEpochs, deservesRetry);
+    this.#unreachable = unreachable;
     return answers;
   }
 

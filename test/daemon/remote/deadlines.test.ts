@@ -198,6 +198,57 @@ t.test('[NET-8] a node learns slow epochs from all nodes at once', async (t) => 
   t.equal(nodes.epochs.last.epoch, 1);
 });
 
+/** Returns a source, and three nodes that never accept a connection. Counts the dials of those three. */
+async function behindFirewall(t: Test) {
+  const { addresses: sources } = await serve(t, world, ['a']);
+  const hidden = ['b', 'c', 'd'].map((name) => ({ name, url: name }));
+  const dials: string[] = [];
+  const openSocket: OpenSocket = (url, events) => {
+    if (url === sources[0]!.url) return openWebSocket(url, events);
+    const isRetry = dials.includes(url);
+    dials.push(url);
+    if (isRetry) queueMicrotask(() => events.closed('refused'));
+    return { send() {}, close() {}, bufferedBytes: 0 };
+  };
+  const nodes = new RemoteNodes({ list: () => [...hidden, ...sources], epochs: newEpochs(), openSocket });
+  return { nodes, sources, dials };
+}
+
+t.test('[EPO-43] if a source answers, nodes behind a firewall get no retry, and come last', async (t) => {
+  const { nodes, sources, dials } = await behindFirewall(t);
+  await eventually('the source answers in time', async () => {
+    dials.length = 0;
+    return (await nodes.fetchEpochsFromAll(sources)).get(sources[0]!.url)?.code === null && dials.length === 3;
+  });
+
+  const firstNodes = new Set<string>();
+  for (let i = 0; i < 20; i++)
+    await nodes
+      .createTransfer({ what: 'pieces', logger })
+      .tryEachSource(async ({ node }) => !!firstNodes.add(node.name));
+  t.same([...firstNodes], ['a']);
+});
+
+t.test('[EPO-43] without a source, those nodes get their retry', async (t) => {
+  const { nodes, dials } = await behindFirewall(t);
+  await nodes.fetchEpochsFromAll();
+  t.equal(dials.length, 6);
+});
+
+t.test('[EPO-43] a fast source cannot hide the epochs of slow members', async (t) => {
+  const { addresses: sources } = await serve(t, world, ['a']);
+  const { addresses: members } = await serve(t, reconfigured, ['b', 'c', 'd']);
+  const slow = slowSockets('epochs');
+  const openSocket: OpenSocket = (url, events) => (url === sources[0]!.url ? openWebSocket : slow)(url, events);
+  const list = () => [...members, ...sources];
+  const nodes = new RemoteNodes({ list, epochs: newEpochs(), answerMs: SLOW_MS / 2, openSocket });
+  await eventually('the epoch is known', async () => {
+    await nodes.fetchEpochsFromAll(sources);
+    return nodes.epochs.last.epoch === 1;
+  });
+  t.pass();
+});
+
 t.test('[NET-8] a node learns slow epochs from one node after another, as the scout does', async (t) => {
   const nodes = await slowNodes(t, 'epochs');
   await eventually('the epoch is known', async () => (await nodes.fetchEpochsFrom(nodes.all[0]!)).epochs === 1);
