@@ -46,7 +46,9 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
     ]),
     `a change needs ${signatures} of ${operators} operators`,
     `each member needs an uplink of ${parameters.uplinkMbit} Mbit/s: if yours is slower, ask for a lower uplinkMbit`,
-    issuers.length === 0 ? 'no issuers: anybody may write' : 'issuers, each of which can admit clients:',
+    issuers.length === 0
+      ? 'no issuers: anybody may write'
+      : 'issuers, each of which can admit anybody, and revoke only its own grants:',
     ...issuers.map((issuer) => `  ${toHex(issuer)}`),
     ...(app === undefined
       ? []

@@ -102,7 +102,7 @@ export interface EpochPlan {
     readonly silent: readonly string[];
     readonly unknown: readonly string[];
   } | null;
-  /** Lines that say what the holders of removed or replaced replica keys keep. */
+  /** Lines that say what removed, suspended or rekeyed members keep, and whose grants end. */
   readonly kept: readonly string[];
   /** Facts that an operator should know before signing. */
   readonly warnings: readonly string[];

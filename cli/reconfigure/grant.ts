@@ -7,6 +7,7 @@
 // not by the clock of this host.
 
 import { writeFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
 import { z } from 'zod';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
@@ -16,6 +17,7 @@ import { formatDuration } from '../../daemon/inspect/why/words.ts';
 import { Authority } from '../../keys/authority.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Grant, grantChangeIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
+import type { EpochDocument } from '../../protocol/verify/verify.ts';
 import { withClient, withTimeout } from '../shared/clients.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
@@ -29,9 +31,12 @@ import {
   timeoutOption,
 } from '../shared/options.ts';
 import { formatTable, printNotice, writeLine } from '../shared/output.ts';
-import { fetchEpochsFromAll, fetchGrants, fetchJsonOrProblem } from '../shared/replica-http.ts';
+import { fetchEpochsFromAll, fetchGrants, fetchJsonOrProblem, type GrantLists } from '../shared/replica-http.ts';
 import { surveyCurrentEpoch } from './control.ts';
+import { describeRemainingRights } from './leavers.ts';
 import { parseName } from './member.ts';
+
+const POLL_MS = 100;
 
 const define = (name: string) =>
   networkCommand(name).addOption(timeoutOption('how long to wait for the replicas', '30s'));
@@ -101,7 +106,10 @@ Examples:
 
   const revoke = defineSigning('revoke')
     .summary('remove a client from the allowlist')
-    .description('Remove the entry that this issuer has made for a client. An entry from another issuer stays valid.');
+    .description(
+      'Remove the entry that this issuer has made for a client. An entry from another issuer stays valid, and the ' +
+        'command that submits the revocation warns of it.',
+    );
   const send = define('submit')
     .summary('submit an allowlist change that was signed offline')
     .description('Submit an allowlist change that an issuer has signed offline. This needs no key.')
@@ -187,12 +195,33 @@ async function submitGrant(
 
   const network = findNetwork(options);
   if (change.end !== NO_END) throwIfExpired(change, await fetchChainTime(network), 'nothing was submitted');
-  const { height, time } = await withClient({ network, key }, (client) =>
-    withTimeout(options.timeout, client.submit(transaction), timeoutError),
-  );
+  const { height, time, epoch } = await withClient({ network, key }, async (client) => {
+    const { height, time } = await withTimeout(options.timeout, client.submit(transaction), timeoutError);
+    return { height, time, epoch: client.epochs.last };
+  });
 
   throwIfExpired(change, time, `it was decided at height ${height}, and the client cannot write`);
   await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
+  if (change.share > 0) return;
+
+  const lists = await fetchGrantsFrom(height, epoch, network);
+  for (const line of describeRemainingRights(change.client, epoch, lists, time)) await writeLine(`warning: ${line}`);
+}
+
+/** Returns the grants at this height or later. Undefined if no node shows them soon, or if there is only one list. */
+async function fetchGrantsFrom(
+  height: number,
+  { issuers = [] }: EpochDocument,
+  { endpoints }: Network,
+): Promise<GrantLists | undefined> {
+  if (issuers.length < 2) return undefined;
+
+  // The receipt may have come from a faster member than the one that shows its grants.
+  for (const deadline = performance.now() + FIRST_ANSWER_MS; performance.now() < deadline; await sleep(POLL_MS)) {
+    const lists = await fetchGrants(endpoints, FIRST_ANSWER_MS);
+    if (lists === undefined || lists.height >= height) return lists;
+  }
+  return undefined;
 }
 
 /** Returns the earliest time that the HTTP APIs give, or 0 if none answers. An issuer's key may not read blocks. */

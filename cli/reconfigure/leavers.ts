@@ -1,46 +1,125 @@
-// Lists what the holder of a removed or replaced replica key keeps.
+// Lists the access that remains after a removal, a suspension, a new replica key or a revocation.
 //
-// The epoch ends the rights of that key. But the same people, or a thief on their host, may hold other keys, and the
-// chain does not know who holds a key. So the list goes by the names of the grants, and also names the other grants.
+// The epoch ends the rights of one replica key, and a revocation ends one issuer's grant. But the same people, or a
+// thief on their host, may hold other keys, and the chain does not know who holds a key. So the lists go by the names
+// of the grants, which are only their issuers' claims. A party that keeps its issuer key can grant itself a new key at
+// once, so the plan prints the change that removes each issuer.
 
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { NO_END } from '../../protocol/chain/grant.ts';
 import type { EpochDocument, Successor } from '../../protocol/verify/verify.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
 
-const OTHERS_SHOWN_MAX = 12;
+const NAMES_SHOWN_MAX = 12;
 
-/** Returns lines for the plan of a change; none if no replica key leaves. `lists` is undefined if no node gave them. */
-export function describeRetainedAccess(
-  { members }: EpochDocument,
-  next: Successor,
-  lists: GrantLists | undefined,
-): string[] {
+type ListedGrant = GrantLists['issuers'][number]['grants'][number];
+
+/** Returns the change that ends all grants of this issuer. The last issuer needs a successor, or the chain opens. */
+const issuerRemovalCommand = (issuer: string, issuerCount: number): string =>
+  `synod change param issuers ${issuerCount > 1 ? `--remove ${issuer}` : 'NEW-ISSUER-KEY'} --out issuers.json`;
+
+function joinGrantNames(grants: readonly ListedGrant[]): string {
+  const names = grants.map(({ name, client }) => name || client);
+  if (names.length > NAMES_SHOWN_MAX) names.push(`${names.splice(NAMES_SHOWN_MAX).length} more`);
+  return names.join(', ');
+}
+
+function describeIssuer(issuer: string, lists: GrantLists | undefined): string {
+  const grants = lists?.issuers.find((list) => list.issuer === issuer)?.grants;
+  if (grants === undefined) return `the issuer ${issuer}`;
+  return `the issuer ${issuer} (${grants.length === 0 ? 'no grants' : `grants: ${joinGrantNames(grants)}`})`;
+}
+
+/**
+ * Returns lines for the plan of a change; none if no member and no issuer loses a right.
+ * `lists` is undefined if no node gave them.
+ */
+export function describeRetainedAccess(epoch: EpochDocument, next: Successor, lists: GrantLists | undefined): string[] {
   const issuers = (next.issuers ?? []).map(toHex);
-  const replicaKeys = [...members, ...next.members].map(({ publicKey }) => toHex(publicKey));
+  const replicaKeys = [...epoch.members, ...next.members].map(({ publicKey }) => toHex(publicKey));
   const grants = (lists?.issuers ?? [])
     .flatMap(({ issuer, grants }) => (issuers.includes(issuer) ? grants : []))
     .filter(({ client }) => !replicaKeys.includes(client));
 
-  const leavers = members.filter((old) => !next.members.some(({ publicKey }) => equalBytes(publicKey, old.publicKey)));
-  return leavers.flatMap(({ name, operatorKey }) => {
-    const retained = ['the blocks that it has read, its tokens, and its other keys under `clients` in any config'];
+  const memberLines = epoch.members.flatMap(({ name, publicKey, operatorKey, isSuspended }) => {
+    const successor = next.members.find((each) => equalBytes(each.publicKey, publicKey));
+    const isNewlySuspended = !isSuspended && successor?.isSuspended;
+    if (successor !== undefined && !isNewlySuspended) return [];
+
+    const retained = isNewlySuspended
+      ? ['its vote, and the right to read']
+      : ['the blocks that it has read, its tokens, and its other keys under `clients` in any config'];
     if (next.members.some((each) => each.operatorKey && operatorKey && equalBytes(each.operatorKey, operatorKey)))
       retained.push('its operator key (`synod change member operator`)');
+    retained.push(...describeRetainedGrants(name, grants), ...describeRetainedIssuers(issuers, lists));
 
-    const own = grants.filter((grant) => `${grant.name}-`.startsWith(`${name}-`));
-    for (const grant of own) retained.push(`the grant ${grant.name} (\`synod grant revoke ${grant.client}\`)`);
-    const others = grants.filter((grant) => !own.includes(grant)).map((grant) => grant.name || grant.client);
-    if (others.length > OTHERS_SHOWN_MAX) others.push(`${others.splice(OTHERS_SHOWN_MAX).length} more`);
-    if (others.length > 0) retained.push(`any of these grants that it holds: ${others.join(', ')}`);
-
-    if (issuers.length === 0) retained.push('the right to write, like anybody on an open chain');
-    else retained.push(`any of these issuers' keys that it holds: ${issuers.join(', ')}`);
-    if (issuers.length > 0 && lists === undefined)
-      retained.push('its grants, which no node has shown (`synod grant list`)');
-
-    return [
-      `the old replica key of ${name} loses its rights, but ${name} keeps:`,
-      ...retained.map((each) => `  ${each}`),
-    ];
+    const loss = isNewlySuspended
+      ? `the replica key of ${name} may no longer write`
+      : `the old replica key of ${name} loses its rights`;
+    return [`${loss}, but ${name} keeps:`, ...retained.map((each) => `  ${each}`)];
   });
+
+  const removedIssuers = (epoch.issuers ?? []).map(toHex).filter((issuer) => !issuers.includes(issuer));
+  const issuerLines = removedIssuers.map((issuer) => `${describeIssuer(issuer, lists)} leaves, and its grants end`);
+  return [...memberLines, ...issuerLines];
+}
+
+function describeRetainedGrants(member: string, grants: readonly ListedGrant[]): string[] {
+  const own = grants.filter(({ name }) => `${name}-`.startsWith(`${member}-`));
+  const others = grants.filter((grant) => !own.includes(grant));
+
+  const lines = own.map(({ name, client }) => `the grant ${name} (\`synod grant revoke ${client}\`, by its issuer)`);
+  if (others.length > 0) lines.push(`any of these grants that it holds: ${joinGrantNames(others)}`);
+  return lines;
+}
+
+function describeRetainedIssuers(issuers: readonly string[], lists: GrantLists | undefined): string[] {
+  if (issuers.length === 0) return ['the right to write, like anybody on an open chain'];
+
+  return [
+    ...(lists === undefined ? ['its grants, which no node has shown (`synod grant list`)'] : []),
+    "any of these issuers' keys that it holds, with which it can grant itself a new key; remove its issuer next:",
+    ...issuers.flatMap((issuer) => [
+      `  ${describeIssuer(issuer, lists)}`,
+      `    ${issuerRemovalCommand(issuer, issuers.length)}`,
+    ]),
+  ];
+}
+
+/**
+ * Returns a sentence for each reason why a client can still write after one issuer's revocation at `time`.
+ * `lists` has the grants after the revocation, and is undefined if no node gave them.
+ */
+export function describeRemainingRights(
+  client: Bytes,
+  { members, issuers = [] }: EpochDocument,
+  lists: GrantLists | undefined,
+  time: number,
+): string[] {
+  // For a member's key, only the epoch decides (GRANT-6, GRANT-11).
+  const member = members.find(({ publicKey }) => equalBytes(publicKey, client));
+  if (member?.isSuspended) return [];
+  if (member !== undefined)
+    return [
+      `this key can still write, because it is the replica key of ${member.name}; ` +
+        `the operators can stop that with \`synod change member suspend ${member.name} --out suspend.json\``,
+    ];
+
+  if (lists === undefined)
+    return issuers.length < 2
+      ? []
+      : [
+          'this key can still write if another issuer has granted it, and no node has shown the grants here; ' +
+            "run `synod grant list` in a running node's folder",
+        ];
+
+  const key = toHex(client);
+  const isActive = (grant: ListedGrant) => grant.client === key && (grant.end ?? NO_END) > time;
+  return lists.issuers
+    .filter(({ grants }) => grants.some(isActive))
+    .map(
+      ({ issuer }) =>
+        `this key can still write, because the issuer ${issuer} has granted it; ask that issuer to revoke the key, ` +
+        `or have the operators remove the issuer with \`${issuerRemovalCommand(issuer, issuers.length)}\``,
+    );
 }

@@ -10,7 +10,7 @@
 
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { z } from 'zod';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
 import { signJoin } from '../../keys/join.ts';
@@ -29,7 +29,7 @@ import { usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile, requireNewFile } from '../shared/input-files.ts';
 import { openKeyFile, resolvePublicKey } from '../shared/key-files.ts';
 import { type NetworkSelection, readNetwork } from '../shared/network.ts';
-import { integerParser, type OptionsOf, passphraseFileOption } from '../shared/options.ts';
+import { collectValues, integerParser, type OptionsOf, passphraseFileOption } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
 import { appWarnings } from './app-plan.ts';
@@ -262,23 +262,31 @@ Examples:
   addDraftCommand(param, 'issuers')
     .summary('draft a change of who manages the allowlist of clients')
     .description(
-      'Draft a change that replaces the list of issuers: the keys that may put clients on the allowlist with ' +
-        '`synod grant`. A network with issuers is permissioned.',
+      'Draft a change of the list of issuers: the keys that may put clients on the allowlist with `synod grant`. ' +
+        'A network with issuers is permissioned. Give the whole new list, or else --add or --remove.',
     )
     .argument(
-      '<keys...>',
+      '[keys...]',
       `the complete new list of issuers, each as ${keyArgument}; "none" opens the network, so that anybody may ` +
         'write and read',
     )
-    .action((keys, options) => {
-      if (keys.length > ISSUERS_MAX) throw usageError(`a chain has at most ${ISSUERS_MAX} issuers`);
-      if (keys.join() === 'none')
-        process.stderr.write(
-          'warning: anybody can then read all earlier blocks, unless every config has "reading": "closed"\n',
+    .option(
+      '--add <key>',
+      `keep the present issuers, and add this one, as ${keyArgument}; repeat for several`,
+      collectValues,
+    )
+    .option('--remove <key>', 'remove this issuer, which ends all its grants; repeat for several', collectValues)
+    .action(async (keys, options) => {
+      const isEdit = options.add !== undefined || options.remove !== undefined;
+      if (isEdit === keys.length > 0) throw usageError('give either the whole list of issuers, or --add or --remove');
+
+      const issuers = isEdit ? editIssuers((await surveyCurrentEpoch(options)).epoch, options) : parseIssuers(keys);
+      if (issuers.length > ISSUERS_MAX)
+        throw usageError(
+          `a chain has at most ${ISSUERS_MAX} issuers`,
+          'Let several parties share an issuer, as docs/how-to/access.md describes.',
         );
-      return draftChange(options, [
-        { change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(resolvePublicKey) },
-      ]);
+      return draftChange(options, [{ change: 'set-issuers', issuers }]);
     });
 
   addDraftCommand(param, 'policy')
@@ -308,6 +316,35 @@ Examples:
     )
     .action((protocol, options) => draftChange(options, [{ change: 'set-protocol', protocol }]));
   return param;
+}
+
+function parseIssuers(keys: readonly string[]): Bytes[] {
+  if (keys.join() !== 'none') return keys.map(resolvePublicKey);
+  printNotice('warning: anybody can then read all earlier blocks, unless every config has "reading": "closed"');
+  return [];
+}
+
+/** Returns the epoch's issuers after these edits. Never returns an empty list, which would open the chain. */
+function editIssuers(
+  { epoch, issuers = [] }: EpochDocument,
+  { add = [], remove = [] }: { readonly add?: readonly string[]; readonly remove?: readonly string[] },
+): Bytes[] {
+  const isIssuer = (key: Bytes) => issuers.some((issuer) => equalBytes(issuer, key));
+  const added = add.map(resolvePublicKey);
+  const removed = remove.map(resolvePublicKey);
+  const mistaken = added.find(isIssuer) ?? removed.find((key) => !isIssuer(key));
+  if (mistaken !== undefined)
+    throw usageError(
+      `${toHex(mistaken)} is ${isIssuer(mistaken) ? 'already' : 'not'} an issuer in epoch ${epoch}`,
+      "`synod grant list` shows the issuers. Outside a node's folder, give --epochs FILE if a later epoch has begun.",
+    );
+
+  const edited = [...issuers.filter((issuer) => !removed.some((key) => equalBytes(key, issuer))), ...added];
+  if (edited.length > 0) return edited;
+  throw usageError(
+    'no issuer would remain, so anybody could write and read',
+    'Name a successor with --add KEY. To open the chain, run `synod change param issuers none`.',
+  );
 }
 
 /** `throwawayKey` is a new replica key that is never stored. It signs now, for as long as the change is valid. */

@@ -4,6 +4,7 @@
 // they agree. `synod genesis show` and the plan of a change print these warnings. The limits here are advice only:
 // replicas do not enforce them.
 
+import { equalBytes } from '../../crypto/bytes.ts';
 import type { EpochSettings, Parameters } from '../../protocol/chain/genesis.ts';
 import { isValidAddress } from '../../protocol/epoch/address.ts';
 
@@ -54,8 +55,12 @@ const ranges: Record<keyof Parameters, Range> = {
   },
 };
 
-/** Returns one sentence for each harmful parameter, and for each address that is invalid or shared. */
-export function settingWarnings({ parameters, members }: Pick<EpochSettings, 'parameters' | 'members'>): string[] {
+/** Returns one sentence for each harmful parameter, each invalid or shared address, and each key with two roles. */
+export function settingWarnings({
+  parameters,
+  members,
+  issuers = [],
+}: Pick<EpochSettings, 'parameters' | 'members' | 'issuers'>): string[] {
   const warnings: string[] = [];
   for (const [name, { min, max }] of Object.entries(ranges)) {
     const value = parameters[name as keyof Parameters]; // the keys of `ranges`
@@ -71,5 +76,11 @@ export function settingWarnings({ parameters, members }: Pick<EpochSettings, 'pa
     if (address !== undefined && first !== name)
       warnings.push(`${first} and ${name} have the same address: only one of them can be reached there`);
   }
+
+  for (const { name, operatorKey } of members)
+    if (operatorKey !== undefined && issuers.some((issuer) => equalBytes(issuer, operatorKey)))
+      warnings.push(
+        `the operator key of ${name} is also an issuer: every grant exposes a key that can change the network`,
+      );
   return warnings;
 }

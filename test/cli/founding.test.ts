@@ -173,6 +173,11 @@ t.test('a party is warned of harmful parameters, and of a shared address', async
   t.match(warnings({ members }), ['south and east have the same address']);
 });
 
+t.test('a party is warned if an operator key is also an issuer', async (t) => {
+  const shown = describeGenesis(load(changed(honest, { issuers: [issuer, own.operatorKey] })), Date.now());
+  t.match(shown.at(-1), /^warning: the operator key of north is also an issuer/);
+});
+
 t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key', async (t) => {
   const rival = changed(honest, { name: 'rival' });
   await accept(rival);

@@ -50,8 +50,8 @@ export async function freePort(): Promise<number> {
 export interface InitOptions extends Partial<Pick<NetworkPlan, 'protocol' | 'parameters'>> {
   /** Default: as few as the protocol needs. */
   readonly replicas?: number;
-  /** A key file, or a public key in hex. Default: an open chain. */
-  readonly issuer?: string;
+  /** Key files, or public keys in hex. Default: an open chain. */
+  readonly issuer?: string | readonly string[];
   /** The module of the application. */
   readonly app?: string;
 }
@@ -79,13 +79,13 @@ export class EpochNet {
 
   /** Writes the files of a new network with unencrypted keys, as `synod init net` does. */
   init = async ({ protocol = 'pbft', replicas, parameters = {}, issuer, app }: InitOptions = {}): Promise<void> => {
-    const issuerKey = issuer?.endsWith('.key') ? resolve(this.dir, issuer) : issuer;
+    const toPublicKey = (key: string) => toHex(resolvePublicKey(key.endsWith('.key') ? resolve(this.dir, key) : key));
     const plan = {
       directory: join(this.dir, 'net'),
       name: 'local',
       protocol,
       parameters,
-      issuers: issuerKey === undefined ? undefined : [toHex(resolvePublicKey(issuerKey))],
+      issuers: issuer === undefined ? undefined : [issuer].flat().map(toPublicKey),
       app: await resolveGenesisApp({ app: app && resolve(this.dir, app) }),
     };
     await createLocalNetwork(plan, replicas ?? membersMin(protocol));
