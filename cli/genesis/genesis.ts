@@ -32,11 +32,11 @@
 //
 // A shorter recipe must also keep these safeguards:
 //   - Only checked files of the release are installed, and the services run without privileges.
-//   - Keys are encrypted, and no passphrase is an argument. Operator and issuer keys have their own passphrases, and
-//     stay offline.
+//   - Keys are encrypted, and no passphrase is an argument. Each party has an operator key and an issuer key, which
+//     have their own passphrases and stay offline.
 //   - The application's code never runs where it can read a key. Only root can change that code, or read the stored
 //     passphrase.
-//   - The HTTP API listens on loopback, and no token exists unless somebody makes one.
+//   - The HTTP API listens on loopback by default, and no token exists unless somebody makes one.
 //   - Backups are daily and checked, hold neither a passphrase nor the real sign-state, and leave the host.
 //
 // Example: the assembler replaces the key of south with a key of its own. If south gets that document, `show` fails
@@ -61,7 +61,15 @@ import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
-import { applySetting, configSettingOption, validateConfigDocument } from '../shared/config-edits.ts';
+import {
+  applySetting,
+  configSettingOption,
+  hostNameOption,
+  httpsSettingsOf,
+  tlsCertOption,
+  tlsKeyOption,
+  validateConfigDocument,
+} from '../shared/config-edits.ts';
 import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { dropRootToOwnerOf } from '../shared/drop-root.ts';
@@ -142,7 +150,7 @@ Examples:
     .addOption(signWithOption())
     .action(async (file, options) => {
       await signPartyFile(file, await openSigningKey(options));
-      await writeLine(`next: send ${file} to the assembler`);
+      await writeLine(`next: send ${file} to the assembler, with the public key of your issuer`);
     });
 
   genesis.addCommand(defineAssemble().action(assembleGenesis));
@@ -261,6 +269,14 @@ const configuringCommand = (name: string) =>
     .option(
       '--http <host:port>',
       `serve the HTTP API here (default: 127.0.0.1, on the port of --listen plus ${HTTP_PORT_OFFSET})`,
+      parseHostAndPort,
+    )
+    .addOption(hostNameOption())
+    .addOption(tlsCertOption())
+    .addOption(tlsKeyOption())
+    .option(
+      '--metrics <host:port>',
+      'serve the metrics on this port of their own, without TLS and without a token',
       parseHostAndPort,
     )
     .addOption(configSettingOption());
@@ -396,7 +412,11 @@ function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'addr
     dataDir: DATA_DIRECTORY,
     listen: behindProxy ? { ...listen, behindProxy } : listen,
     peers: Object.fromEntries(peers),
-    http,
+    http: {
+      ...http,
+      ...httpsSettingsOf(options),
+      ...(options.metrics && { roles: { metrics: { ...options.metrics, access: 'open', tls: false } } }),
+    },
     retainBlocks: 'all',
   };
 

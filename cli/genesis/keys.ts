@@ -4,10 +4,12 @@
 // the file of its double-sign protection. `generate` creates that file only together with a new key. No command makes
 // an empty sign-state for an existing key, because that key may already have voted.
 
+import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { dropRootToOwnerOf } from '../shared/drop-root.ts';
 import { usageError } from '../shared/errors.ts';
 import { inspectKeyFile, openKeyFile, resolvePublicKey, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
@@ -16,7 +18,7 @@ import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../shared/net
 import type { OptionsOf } from '../shared/options.ts';
 import { passphraseFileOption } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { readNewKeyPassphrase, requirePassphrase } from '../shared/passphrase.ts';
+import { asksKeyboard, readNewKeyPassphrase, requirePassphrase } from '../shared/passphrase.ts';
 import { createParty } from './party-files.ts';
 
 export function keysCommand() {
@@ -30,13 +32,13 @@ export function keysCommand() {
       'after',
       `
 Examples:
-  $ synod keys generate operator.key
+  $ synod keys generate operator.key issuer.key
   $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator OPERATOR-PUBLIC-KEY
   $ synod keys show net/node-0/replica.key
   $ synod keys encrypt net/client.key --passphrase-file passphrase.txt`,
     );
 
-  keys.addCommand(defineGenerate().action(generateKey));
+  keys.addCommand(defineGenerate().action(generateKeys));
   keys.addCommand(defineShow().action(showKey));
 
   keys
@@ -64,7 +66,11 @@ const defineGenerate = () =>
       "Create a new key file, and print the public key. With --party, prepare one organisation's files for `synod " +
         'genesis` instead.',
     )
-    .argument('<file>', 'the key file to create; with --party, the directory to create')
+    .argument(
+      '<files...>',
+      'the key files to create, which share a passphrase unless you type one for each; with --party, the one ' +
+        'directory to create',
+    )
     .addOption(passphraseFileOption())
     .addOption(new Option('--unencrypted', 'store the key without a passphrase').conflicts('passphraseFile'))
     .option(
@@ -108,10 +114,29 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
   await writeLine(`next: take ${file}, which holds no secret, to the operator's machine, for \`synod genesis sign\``);
 }
 
-async function generateKey(file: string, options: GenerateOptions): Promise<void> {
+async function generateKeys(files: readonly string[], options: GenerateOptions): Promise<void> {
   const { signState, party, address, operator } = options;
-  if ((party ?? address ?? operator) !== undefined) return generateParty(file, options);
+  const isParty = (party ?? address ?? operator) !== undefined;
+  const [first = ''] = files;
+  if (files.length === 1) return (isParty ? generateParty : generateKey)(first, options);
 
+  if (isParty || signState !== undefined) throw usageError('--party and --sign-state take only one path');
+  const existing = files.find((file, index) => existsSync(file) || files.indexOf(file) < index);
+  if (existing !== undefined)
+    throw usageError(`${existing}: the file already exists, or is named twice`, 'Give a new path.');
+
+  // A mistyped passphrase must leave no file, so that the same command can be repeated.
+  const passphrases: (string | null)[] = [];
+  const isShared = !asksKeyboard(options.passphraseFile);
+  for (const file of files)
+    passphrases.push((isShared ? passphrases[0] : undefined) ?? (await readNewKeyPassphrase(options, file)));
+
+  for (const [index, file] of files.entries())
+    await writeLine(`${await writeNewKey(file, passphrases[index]!, null)}  ${file}`);
+}
+
+async function generateKey(file: string, options: GenerateOptions): Promise<void> {
+  const { signState } = options;
   if (signState === undefined && options.network !== undefined)
     throw usageError(
       '--network is only for --sign-state',
@@ -121,8 +146,11 @@ async function generateKey(file: string, options: GenerateOptions): Promise<void
   const where = typeof signState === 'string' ? { network: signState } : options;
   if (signState !== undefined) announceDefaultTarget(where);
   const genesis = signState === undefined ? null : findGenesis(where).genesis;
-  const passphrase = await readNewKeyPassphrase(options);
+  await writeLine(await writeNewKey(file, await readNewKeyPassphrase(options), genesis));
+}
 
+/** Writes a new key file, and a sign-state if a chain is given. Returns the public key in hex. */
+async function writeNewKey(file: string, passphrase: string | null, genesis: Genesis | null): Promise<string> {
   const folder = dirname(file);
   const ofNode = [join(folder, REPLICA_KEY_FILE), join(folder, DATA_DIRECTORY, 'sign-state')];
   dropRootToOwnerOf([...ofNode, ...(genesis === null ? [] : [folder])]);
@@ -130,7 +158,7 @@ async function generateKey(file: string, options: GenerateOptions): Promise<void
   const secret = SecretKey.generate();
   await writeKeyFile(file, secret, passphrase);
   if (genesis !== null) await createSignState(`${file}.sign-state`, secret, genesis);
-  await writeLine(toHex(secret.publicKey));
+  return toHex(secret.publicKey);
 }
 
 const defineShow = () =>

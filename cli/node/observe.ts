@@ -35,7 +35,11 @@ import { isLoopback } from '../shared/addresses.ts';
 import {
   applySetting,
   configSettingOption,
+  hostNameOption,
+  httpsSettingsOf,
   readConfigDocument,
+  tlsCertOption,
+  tlsKeyOption,
   validateConfigDocument,
   writeConfigDocument,
 } from '../shared/config-edits.ts';
@@ -62,7 +66,7 @@ const DEFAULT_PORT = 8100;
 
 const define = () =>
   new Command('observe')
-    .summary('make and run an observer for your own ledger')
+    .summary('make and run an observer (a node without a vote)')
     .description(
       'Run an observer (a full node without a vote) that verifies and keeps every block. By default its HTTP API ' +
         "listens on loopback, and needs no token. The first run makes the node's folder, and every run saves its " +
@@ -77,13 +81,9 @@ const define = () =>
         .argParser(parseHostAndPort)
         .conflicts('port'),
     )
-    .option(
-      '--host-name <name>',
-      'a DNS name under which callers reach the HTTP API; repeat for several',
-      collectValues,
-    )
-    .option('--tls-cert <file>', 'serve HTTPS with the certificate in this PEM file')
-    .option('--tls-key <file>', "the PEM file with that certificate's key")
+    .addOption(hostNameOption())
+    .addOption(tlsCertOption())
+    .addOption(tlsKeyOption())
     .addOption(closeOption())
     .addOption(leaveOpenOption())
     .option(
@@ -144,16 +144,14 @@ async function runObserver(file: string, folder: string, options: Options): Prom
 
 /** Writes the options into the document, and returns the resulting config. @throws CommandError, TlsFileError */
 async function applyOptions(file: string, document: NodeConfigDocument, options: Options): Promise<NodeConfig> {
-  const { port, hostName, tlsCert, tlsKey } = options;
-  if (Boolean(tlsCert) !== Boolean(tlsKey)) throw usageError('--tls-cert and --tls-key need each other', 'Give both.');
-
-  const tls = tlsCert && tlsKey ? { certFile: resolve(tlsCert), keyFile: resolve(tlsKey) } : undefined;
+  const { port } = options;
+  const { names, tls } = httpsSettingsOf(options);
   // A pod repeats its options at each start, which a half-finished renewal must not stop (HTTP-14).
   if (tls && !isDeepStrictEqual(tls, document.http?.tls)) await loadKeyPair(tls);
   const http = {
     ...options.http,
     ...(port && { port }),
-    ...(hostName && { names: [...hostName] }),
+    ...(names && { names }),
     ...(tls && { tls }),
   };
   if (Object.keys(http).length > 0) document.http = { host: LOOPBACK, port: DEFAULT_PORT, ...document.http, ...http };

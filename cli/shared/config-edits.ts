@@ -1,6 +1,7 @@
 // Changes a node's config for the commands. They edit the document, so defaults and relative paths stay as they are.
 
 import { realpathSync, statSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { Option } from 'commander';
 import { loadConfig, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
 import { readTextFile } from '../../keys/text-file.ts';
@@ -21,6 +22,28 @@ export const configSettingOption = () =>
     '--set <field=value>',
     'set a field of the config, such as retainBlocks=100000 or peers.west=ws://10.0.0.5:7000; repeat for several',
   ).argParser(collectValues);
+
+export const hostNameOption = () =>
+  new Option('--host-name <name>', 'a DNS name under which callers reach the HTTP API; repeat for several').argParser(
+    collectValues,
+  );
+export const tlsCertOption = () => new Option('--tls-cert <file>', 'serve HTTPS with the certificate in this PEM file');
+export const tlsKeyOption = () => new Option('--tls-key <file>', "the PEM file with that certificate's key");
+
+interface HttpsOptions {
+  readonly hostName?: readonly string[];
+  readonly tlsCert?: string;
+  readonly tlsKey?: string;
+}
+
+/** Returns the fields of `http` that these three options set. @throws CommandError */
+export function httpsSettingsOf({ hostName, tlsCert, tlsKey }: HttpsOptions) {
+  if (Boolean(tlsCert) !== Boolean(tlsKey)) throw usageError('--tls-cert and --tls-key need each other', 'Give both.');
+  return {
+    ...(hostName && { names: [...hostName] }),
+    ...(tlsCert && tlsKey && { tls: { certFile: resolve(tlsCert), keyFile: resolve(tlsKey) } }),
+  };
+}
 
 /** Applies `FIELD=VALUE`. Dots in the field lead into objects. A value that is no JSON counts as a string. */
 export function applySetting(config: Record<string, unknown>, setting: string): void {

@@ -18,7 +18,7 @@ import { announceSecretAccess } from '../../keys/secret-access.ts';
 import { decodeTextFile } from '../../keys/text-file.ts';
 import { usageError } from './errors.ts';
 import { fromCheckedHex } from './input-files.ts';
-import { readOrPromptPassphrase } from './passphrase.ts';
+import { asksKeyboard, readOrPromptPassphrase } from './passphrase.ts';
 
 const fileBytesMax = 8192;
 
@@ -88,8 +88,7 @@ export async function writeKeyFile(path: string, secret: SecretKey, passphrase: 
 }
 
 async function choosePassphraseSource(path: string, passphraseFile: string | undefined): Promise<PassphraseSource> {
-  const canAsk = passphraseFile === undefined && !process.env.SYNOD_PASSPHRASE;
-  if (!canAsk) return passphraseSource(passphraseFile ?? null);
+  if (!asksKeyboard(passphraseFile)) return passphraseSource(passphraseFile ?? null);
   const ask = async () => (await readOrPromptPassphrase({ file: undefined, purpose: path, isNew: false })) ?? '';
   return { from: 'ask', ask };
 }

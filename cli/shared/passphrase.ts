@@ -17,9 +17,12 @@ export interface PassphraseRequest {
   readonly isNew: boolean;
 }
 
+/** True if neither this file nor the environment gives the passphrase. The environment gives it only once. */
+export const asksKeyboard = (file: string | undefined): boolean => file === undefined && !process.env.SYNOD_PASSPHRASE;
+
 /** Returns undefined if no passphrase was given and there is no terminal. */
 export async function readOrPromptPassphrase({ file, purpose, isNew }: PassphraseRequest): Promise<string | undefined> {
-  if (file !== undefined || process.env.SYNOD_PASSPHRASE) return readPassphrase(passphraseSource(file ?? null));
+  if (!asksKeyboard(file)) return readPassphrase(passphraseSource(file ?? null));
   if (!process.stdin.isTTY || !process.stderr.isTTY) return undefined;
 
   const typed = await promptHidden(`Passphrase for ${purpose}: `);
@@ -39,11 +42,10 @@ export async function requirePassphrase(question: PassphraseRequest): Promise<st
 }
 
 /** Returns the passphrase for a new key, or null for `--unencrypted`. */
-export const readNewKeyPassphrase = async (options: {
-  readonly unencrypted?: true;
-  readonly passphraseFile?: string;
-}) =>
-  options.unencrypted ? null : requirePassphrase({ file: options.passphraseFile, purpose: 'the new key', isNew: true });
+export const readNewKeyPassphrase = async (
+  options: { readonly unencrypted?: true; readonly passphraseFile?: string },
+  purpose = 'the new key',
+) => (options.unencrypted ? null : requirePassphrase({ file: options.passphraseFile, purpose, isNew: true }));
 
 /** Reads a line from the terminal without showing it. */
 async function promptHidden(prompt: string): Promise<string> {

@@ -7,6 +7,7 @@ import t from 'tap';
 import { chainIdToWords, describeGenesis } from '../../cli/genesis/describe-genesis.ts';
 import { genesisCommand } from '../../cli/genesis/genesis.ts';
 import { initCommand } from '../../cli/genesis/init.ts';
+import { keysCommand } from '../../cli/genesis/keys.ts';
 import { createParty, readParty, signPartyFile } from '../../cli/genesis/party-files.ts';
 import { backupCommand } from '../../cli/node/backup.ts';
 import { checkPorts } from '../../cli/node/doctor/host.ts';
@@ -178,6 +179,24 @@ t.test('a party is warned if an operator key is also an issuer', async (t) => {
   t.match(shown.at(-1), /^warning: the operator key of north is also an issuer/);
 });
 
+t.test('one command makes several keys, and none if a file exists', async (t) => {
+  const generate = (...args: string[]) =>
+    keysCommand().parseAsync(['generate', ...args, '--unencrypted'], { from: 'user' });
+  await generate(at('one.key'), at('two.key'));
+  t.not(read(at('one.key')).publicKey, read(at('two.key')).publicKey);
+
+  await t.rejects(generate(at('three.key'), at('two.key')), { message: /two.key: the file already exists/ });
+  await t.rejects(generate(at('three.key'), at('four.key'), '--sign-state', honest), { message: /only one path/ });
+  t.notOk(existsSync(at('three.key')));
+});
+
+t.test('the passphrase of the environment encrypts every key of the command', async (t) => {
+  const keys = [at('operator.key'), at('issuer.key')];
+  process.env.SYNOD_PASSPHRASE = 'for both';
+  await keysCommand().parseAsync(['generate', ...keys], { from: 'user' });
+  for (const key of keys) t.ok(read(key).encrypted);
+});
+
 t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key', async (t) => {
   const rival = changed(honest, { name: 'rival' });
   await accept(rival);
@@ -249,6 +268,22 @@ const joinAs = (name: string, file: string, ...more: string[]) =>
 t.test('a later node keeps all blocks unless its operator sets a limit', async (t) => {
   await joinAs('archive', honest);
   t.equal(unwrapOrThrow(loadConfig(at('new-archive/config.json'))).retainBlocks, 'all');
+});
+
+t.test('options give a node TLS, a name and a port for its metrics', async (t) => {
+  await t.rejects(joinAs('secure', honest, '--tls-cert', 'tls.crt'), { message: /need each other/ });
+  const metrics = ['--metrics', '0.0.0.0:9100'];
+  await joinAs('secure', honest, '--tls-cert', at('c'), '--tls-key', at('k'), '--host-name', 'a.example', ...metrics);
+  await joinAs('plain', honest, ...metrics);
+
+  const roles = { metrics: { host: '0.0.0.0', port: 9100, access: 'open', tls: false } };
+  const plain = { host: '127.0.0.1', port: 8000, roles };
+  t.strictSame(read(at('new-plain/config.json')).http, plain);
+  t.strictSame(read(at('new-secure/config.json')).http, {
+    ...plain,
+    names: ['a.example'],
+    tls: { certFile: at('c'), keyFile: at('k') },
+  });
 });
 
 t.test('[EPO-40] an invalid address in the genesis document stops a founding, but no later node', async (t) => {
