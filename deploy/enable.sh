@@ -1,6 +1,8 @@
 #!/bin/sh
 # Puts the node in /var/lib/synod into service: its application, its passphrase, its units, and a checked backup.
-# Usage, as root: sh enable.sh [--observe] [APPLICATION]. APPLICATION is a module, or a folder with main.js.
+# Usage, as root: sh enable.sh [--observe] [--backups FOLDER] [APPLICATION]
+# APPLICATION is a module, or a folder with main.js.
+# FOLDER replaces /var/backups/synod, also for later runs. It should be on a volume of another host.
 #
 # The script is the same for a founder, a new member, an observer and a restored node. It never touches the node's own
 # files, and replaces neither installed code nor a stored passphrase. So after a failure you can run it again.
@@ -11,20 +13,34 @@ config=/var/lib/synod/config.json
 passphrase=/etc/synod/passphrase
 code=/srv/ledger
 observing=/etc/systemd/system/synod.service.d/observe.conf
+backing_up=/etc/systemd/system/synod-backup.service.d/folder.conf
+hiding_backups=/etc/systemd/system/synod-app.service.d/backups.conf
 
 fail() {
   printf 'enable: %s\n  %s\n' "$1" "$2" >&2
   exit 2
 }
 
+usage='Run: sh enable.sh [--observe] [--backups FOLDER] [APPLICATION]'
 observe=
-if [ "${1:-}" = --observe ]; then
-  observe=yes
+backups=
+while :; do
+  case ${1:-} in
+  --observe) observe=yes ;;
+  --backups)
+    backups=${2:-}
+    # The path goes into a unit, in which other characters have a meaning.
+    case $backups in '' | [!/]* | *[!A-Za-z0-9/._-]*) fail '--backups needs an absolute path of letters, digits and ._- [enable-usage]' "$usage" ;; esac
+    shift
+    ;;
+  *) break ;;
+  esac
   shift
-fi
+done
 [ "$(id -u)" -eq 0 ] || fail 'only root can enable a node [enable-user]' 'Use sudo.'
-[ $# -le 1 ] || fail 'too many arguments [enable-usage]' 'Run: sh enable.sh [--observe] [APPLICATION]'
+[ $# -le 1 ] || fail 'too many arguments [enable-usage]' "$usage"
 [ -f $config ] || fail "$config is missing [enable-no-node]" 'First run `synod genesis accept`, `synod genesis join`, `synod observe --init` or `synod restore`.'
+[ -z "$backups" ] || [ -d "$(dirname "$backups")" ] || fail "$(dirname "$backups") is missing [enable-usage]" 'Mount the volume for the backups first.'
 units=synod
 if grep -q '"appSocket"' $config; then units='synod-app synod'; fi
 
@@ -49,6 +65,15 @@ if [ ! -e $passphrase ]; then
   printf '%s\n' "$typed" >$passphrase
   sync $passphrase
   asked=yes
+fi
+
+if [ -n "$backups" ]; then
+  [ -d "$backups" ] || install -d -o synod -g synod -m 0700 "$backups" ||
+    fail "$backups cannot be made for the user synod [enable-backup]" 'Make that folder on the other host, and let this user write there.'
+  mkdir -p "${backing_up%/*}" "${hiding_backups%/*}"
+  printf '%s\n' '[Unit]' "RequiresMountsFor=$backups" '[Service]' "Environment=BACKUP_DIR=$backups" "ReadWritePaths=$backups" >$backing_up
+  # A backup holds the replica's key, and a mounted volume may ignore the modes of its files.
+  printf '%s\n' '[Service]' "InaccessiblePaths=-$backups" >$hiding_backups
 fi
 
 rm -f $observing
@@ -85,4 +110,10 @@ if ! systemctl start synod-backup; then
   fail 'the node runs, but has no checked backup [enable-backup]' 'Remove the cause above, or let the node catch up. Then run this again.'
 fi
 echo 'the node runs, starts at each boot, and is backed up daily; a first backup is checked'
-echo 'next: copy the backups to another host, and run `synod why --network /var/lib/synod`'
+folder=/var/backups/synod
+if [ -e $backing_up ]; then folder=$(sed -n 's/^ReadWritePaths=//p' $backing_up); fi
+volume=$(stat -L -c %d "$folder")
+if [ ! -e $backing_up ] || [ "$volume" = "$(stat -c %d /)" ] || [ "$volume" = "$(stat -L -c %d $config)" ]; then
+  echo "warning: $folder is on this host; copy it to another host every day, or run this again with --backups and a mounted folder"
+fi
+echo 'next: synod why --network /var/lib/synod'
