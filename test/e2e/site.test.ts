@@ -32,6 +32,8 @@ const QUESTIONS = {
   'API authentication': 'tokens',
   'key rotation': 'change-members',
   troubleshooting: 'find-out-why-it-stalls',
+  'a firm leaves the consortium': 'change-members',
+  'firewall ports': 'found-a-network',
 };
 const BASE = '/synod/';
 

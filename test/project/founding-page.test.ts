@@ -1,20 +1,31 @@
-// Keeps the founding simple. The drill shows that the page's commands are enough (support/drill/founding.ts).
+// Keeps a firm's recipe short and simple. e2e/install/consortium.test.ts shows that the page's commands are enough.
 
 import t from 'tap';
-import { FoundingCommands, foundingPage } from '../support/hosts/founding-page.ts';
+import { foundingCommands, foundingPage } from '../support/hosts/founding-page.ts';
 
 const steps = foundingPage.slice(0, foundingPage.indexOf('\n## Next steps'));
 
-t.test('each step of a party is one command, from the release folder on', async (t) => {
-  const commands = new FoundingCommands().left;
-  t.match(commands[0], /install\.sh$/, 'the page begins at the release folder');
-  for (const command of commands)
-    t.match(command, /^(synod|sh \S+\.sh|cp) ?[\w $./-]*$/, `one command, and no editor: ${command}`);
-  t.notMatch(steps, /`(sudo|synod|systemctl|sh|mv|cp|cd|install) (?!init`)/, 'no sentence hides a command');
-  t.notMatch(steps, /\bedit|config\.json/i, 'no sentence asks for an edit');
+t.test('a firm needs at most 14 commands from the release archive to a first receipt, with backups', async (t) => {
+  const receiptAt = foundingCommands.findIndex(({ line }) => line.includes('/v1/transactions'));
+  const lines = foundingCommands
+    .slice(0, receiptAt + 1)
+    .filter(({ place }) => !place.endsWith('for the certificate'))
+    .map(({ line }) => line);
+
+  t.match(lines[0], /^tar .*\.tar\.gz$/, 'the page begins at the archive');
+  for (const part of ['genesis assemble', '--backups']) t.match(lines.join('\n'), part, 'the count includes it');
+  t.ok(lines.length <= 14, `${lines.length} commands, for the firm that also assembles`);
 });
 
-t.test('a party meets four kinds of key, and no token', async (t) => {
-  t.strictSame([...new Set(steps.match(/\w+(?=\.key\b)/g))].sort(), ['client', 'issuer', 'operator', 'replica']);
-  t.notMatch(steps, /token/i);
+t.test('each step is one command, without JSON, an editor or an application', async (t) => {
+  for (const { line } of foundingCommands)
+    t.match(line, /^(synod|sh \S+\.sh|tar|install|curl) ?[\w $./:,-]*$/, `one plain command: ${line}`);
+  t.notMatch(steps, /`(sudo|synod|systemctl|sh|mv|cp|cd|install) (?!init`|submit`)/, 'no sentence hides a command');
+  t.notMatch(steps, /\bedit|config\.json|```json/i, 'no sentence asks for an edit');
+  t.notMatch(steps, /ledger\.js|--app/);
+});
+
+t.test('a party meets four kinds of key', async (t) => {
+  const keys = new Set(steps.match(/\w+(?<!tls)(?=\.key\b)/g));
+  t.strictSame([...keys].sort(), ['client', 'issuer', 'operator', 'replica']);
 });

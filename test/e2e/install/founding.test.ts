@@ -1,5 +1,6 @@
-// Runs the ceremony of docs/how-to/found-a-network.md without systemd, for an open chain without an application. The
-// drill runs the whole page. The hosts have their own directories and network namespaces, or else loopback addresses.
+// Runs the ceremony of docs/how-to/found-a-network.md without systemd, for an open chain without TLS.
+// consortium.test.ts runs the whole page. The hosts have their own directories and network namespaces, or else loopback
+// addresses.
 // Suite: wide.
 
 import assert from 'node:assert/strict';
@@ -8,7 +9,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { eventually } from '../../support/eventually.ts';
-import { FoundingCommands } from '../../support/hosts/founding-page.ts';
+import { foundingCommand } from '../../support/hosts/founding-page.ts';
 import { namespaces } from '../../support/hosts/namespaces.ts';
 import { Program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -38,9 +39,9 @@ const parties = [hostOf('north', 0), hostOf('south', 1), hostOf('east', 2), host
 const [north, south, east, west] = parties;
 const newHost = hostOf('west', 4, 3);
 
-const commands = new FoundingCommands();
-/** Returns the arguments of the page's next command, with the files in the current folder. */
-const next = (text: string): string => commands.next(text).replace('synod ', '').replace('/var/lib/synod', '$NAME');
+/** Returns the arguments of a command of the page, with the files in the current folder. */
+const fromPage = (text: string, before?: string): string =>
+  foundingCommand(text, before).replace('synod ', '').replace('/var/lib/synod', '$NAME');
 
 const programs: Program[] = [];
 function launch(host: Host, command: string): Program {
@@ -87,24 +88,22 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
   const refuses = async (host: Host, command: string, code: string) =>
     t.match((await launch(host, command).ended).stderr, `[${code}]`, `${command}: ${code}`);
 
-  next('install.sh');
   // Encryption is slow on purpose, so only one party does it.
-  const forOperator = next('keys generate');
-  const forNode = next('--party');
-  const signParty = next('genesis sign').replace('party.json', '$NAME/party.json');
+  const forOperator = fromPage('generate operator.key');
+  const forNode = fromPage('--operator');
+  const signParty = fromPage('genesis sign').replace('party.json', '$NAME/party.json');
   await everywhere(async (host) => {
     const plain = host === south ? '' : ' --unencrypted';
-    await ok(host, forNode.replace('$OPERATOR', (await ok(host, forOperator + plain)).trim()) + plain);
+    await ok(host, forNode.replace('$OPERATOR', (await ok(host, forOperator + plain)).slice(0, 64)) + plain);
     await ok(host, signParty);
   });
   const signState = join(east.cwd, 'east/data/sign-state');
   const unbound = readFileSync(signState);
   for (const host of parties) send(host, `${host.name}/party.json`, newHost, `${host.name}.json`);
-  next('issuer.key');
-  await ok(newHost, next('genesis assemble').replace('--issuer $ISSUER --app ledger.js', '--param viewTimeoutMs=2000'));
+  await ok(newHost, `${fromPage('genesis assemble', '--issuer')} --param viewTimeoutMs=2000`);
   for (const host of parties) send(newHost, 'genesis.json', host);
-  const show = next('genesis show');
-  const accept = next('genesis accept');
+  const show = fromPage('genesis show');
+  const accept = fromPage('genesis accept', '--http');
   const run = 'start $NAME';
   const heard = await everywhere(async (host) => {
     const [, chain = '', words] = /chain id (\w+)\n((?: +\d\.(?: +[a-z]+){4}\n){8})/.exec(await ok(host, show)) ?? [];

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { basename } from 'node:path';
 import { eventually } from '../eventually.ts';
-import { FoundingCommands } from '../hosts/founding-page.ts';
+import { foundingCommand } from '../hosts/founding-page.ts';
 import { type Consortium, everywhere, hexIn } from './consortium.ts';
 import type { Said } from './machines.ts';
 import { filled, pages } from './pages.ts';
@@ -13,51 +13,53 @@ import { configOptions, ledgerCode, type Party, RETAINED_BLOCKS } from './party.
 const PARAMETERS =
   '--param viewTimeoutMs=2000 --param blockBundlesMax=1 --param checkpointInterval=16 --param heartbeatMs=600';
 
-/** This folder stands for the storage of another host. */
-const $ELSEWHERE = '/mnt/elsewhere';
+/** The drill's days carry the backups off the hosts themselves, from the default folder. */
+const $ELSEWHERE = '/var/backups/synod';
 
 export const chainIdIn = ({ stdout }: Said): string => /^chain id (\w+)/m.exec(stdout)![1]!;
 
-/** Runs every command of the founding's page, in its order. */
+/** Runs the ceremony of the founding's page, with an application, and without TLS. */
 export async function found(net: Consortium): Promise<void> {
   const { members, software } = net;
-  const page = new FoundingCommands();
   await everywhere(members, (party) => party.boot(net.newAddress(), software));
   const unpacked = { 'synod-VERSION-linux-x64': `/media/${basename(software.release.folder)}` };
-  const install = filled(page.next('install.sh'), unpacked);
+  const install = filled(foundingCommand('install.sh'), unpacked);
   await everywhere(members, ({ host }) => host.root.run(install));
-  await makeKeys(net, page);
-  await assemble(net, page);
-  await acceptAndStart(net, page);
-  await saveAndLook(net, page);
-  assert.deepEqual(page.left, [], 'every command of the page has run');
+  await everywhere(members, makeKeys);
+  await assemble(net);
+  await acceptAndStart(net);
+  await saveAndLook(net);
 }
 
-async function makeKeys({ members }: Consortium, page: FoundingCommands): Promise<void> {
-  const forOperator = page.next('keys generate');
-  const forNode = page.next('--party');
-  const sign = page.next('genesis sign');
-  await everywhere(members, async ({ name, address, host: { root }, laptop, passphrase }) => {
-    const $OPERATOR = hexIn(await laptop.run(forOperator));
-    await root.run(
-      `SYNOD_PASSPHRASE='${passphrase}' ${filled(forNode, { $NAME: name, $ADDRESS: address, $OPERATOR })}`,
-    );
-    root.send(pages.found('/var/lib/synod/party.json'), laptop, 'party.json');
-    await laptop.run(sign);
-  });
+async function makeKeys(party: Party): Promise<void> {
+  const { name, address, host, laptop, passphrase } = party;
+  const { stdout } = await laptop.run(foundingCommand('generate operator.key'));
+  const [$OPERATOR = '', issuerKey = ''] = stdout.match(/^\w+/gm) ?? [];
+  party.issuerKey = issuerKey;
+
+  const forNode = filled(foundingCommand('--operator'), { $NAME: name, $ADDRESS: address, $OPERATOR });
+  await host.root.run(`SYNOD_PASSPHRASE='${passphrase}' ${forNode}`);
+  host.root.send(pages.found('/var/lib/synod/party.json'), laptop, 'party.json');
+  await laptop.run(foundingCommand('genesis sign'));
 }
 
-async function assemble({ members, issuer }: Consortium, page: FoundingCommands): Promise<void> {
-  const $ISSUER = hexIn(await issuer.run(page.next('issuer.key')));
+/** The drill's users are customers of all parties, so a common issuer admits them. */
+async function assemble({ members, issuer }: Consortium): Promise<void> {
+  const common = hexIn(await issuer.run('synod keys generate issuer.key'));
   for (const { name, laptop } of members) laptop.send('party.json', issuer, `${name}.json`);
   await issuer.write('ledger.js', ledgerCode(1));
-  await issuer.run(`${filled(page.next('genesis assemble'), { $ISSUER })} ${PARAMETERS}`);
+
+  const issuers = Object.fromEntries(
+    members.map(({ name, issuerKey }) => [`$ISSUER_${name.toUpperCase()}`, issuerKey!]),
+  );
+  const command = filled(foundingCommand('genesis assemble'), issuers);
+  await issuer.run(`${command} --issuer ${common} ${pages.application('--app ledger.js')} ${PARAMETERS}`);
 }
 
-async function acceptAndStart(net: Consortium, page: FoundingCommands): Promise<void> {
-  const show = page.next('genesis show');
-  const accept = page.next('genesis accept');
-  const enable = page.next('enable.sh');
+async function acceptAndStart(net: Consortium): Promise<void> {
+  const show = foundingCommand('genesis show');
+  const accept = foundingCommand('genesis accept', '--http');
+  const enable = `${filled(foundingCommand('enable.sh'), { $ELSEWHERE })} ledger.js`;
   await everywhere(net.members, async ({ host: { root }, laptop }) => {
     await net.introduce(laptop);
     await net.introduce(root);
@@ -81,14 +83,11 @@ async function acceptAndStart(net: Consortium, page: FoundingCommands): Promise<
   );
 }
 
-async function saveAndLook({ members }: Consortium, page: FoundingCommands): Promise<void> {
-  const copy = filled(page.next('/var/backups/synod'), { $ELSEWHERE });
-  const why = page.next('synod why');
+async function saveAndLook({ members }: Consortium): Promise<void> {
+  const why = foundingCommand('synod why');
   await everywhere(members, async (party) => {
     const { root } = party.host;
-    await root.quietly(`mkdir -p ${$ELSEWHERE}`);
-    await root.run(copy);
-    root.send(`${$ELSEWHERE}/synod`, party.laptop, 'backups');
+    root.send($ELSEWHERE, party.laptop, 'backups');
     party.backedUpTo = 0;
     const isWell = async () => {
       const { ok, stdout, text } = await root.attempt(why);

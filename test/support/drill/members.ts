@@ -13,7 +13,7 @@ export async function memberAdded(net: Consortium): Promise<void> {
   const newcomer = new Party(net.site, `new-${number}`, net.software.release);
   await newcomer.getHost(number, net.software);
   await net.introduce(newcomer.laptop);
-  const operator = hexIn(await newcomer.laptop.run(pages.change('synod keys generate operator.key')));
+  const operator = hexIn(await newcomer.laptop.run(pages.change('synod keys generate operator.key issuer.key')));
   const key = await observe(net, newcomer, author);
   // [RLY-1] The newcomer is still an observer.
   await net.users[0]!.isServedAt(newcomer.api.url);
@@ -77,6 +77,12 @@ export async function memberRemoved(net: Consortium): Promise<void> {
   await leaver.host.burn();
   net.members = net.members.filter((member) => member !== leaver);
   await net.enlist();
+
+  if (leaver.issuerKey === null) return;
+  const removeIssuer = pages.change('synod change param issuers --remove ISSUER-PUBLIC-KEY --out issuers.json', {
+    'ISSUER-PUBLIC-KEY': leaver.issuerKey,
+  });
+  await net.change(net.anyone(), removeIssuer);
 }
 
 export async function memberMoved(net: Consortium): Promise<void> {

@@ -49,6 +49,8 @@ export class Party {
   host!: Host;
   /** The height that was acknowledged when the newest backup began. Null if a new key or a change needs a backup. */
   backedUpTo: number | null = null;
+  /** The public key of a founder's own issuer. */
+  issuerKey: string | null = null;
   /** The drill reads the HTTP API with this token. The party's own commands have none. */
   token = '';
   passphrase: string;

@@ -6,16 +6,28 @@ import { projectPath } from '../../../daemon/process/project-files.ts';
 
 export const foundingPage = readFileSync(projectPath('docs/how-to/found-a-network.md'), 'utf8');
 
-/** Every line of every fenced block of the page, in order, without `sudo`. */
-export class FoundingCommands {
-  readonly left = [...foundingPage.matchAll(/```.*\n([\s\S]*?)\n *```/g)]
-    .flatMap(([, block]) => block!.split('\n'))
-    .map((line) => line.replace(/^sudo /, ''));
+export interface FoundingCommand {
+  /** The comment that opens the command's block, such as `on the host`. */
+  readonly place: string;
+  /** The command on one line, without `sudo`. */
+  readonly line: string;
+}
 
-  /** Takes the next command. Throws unless the command has this text. */
-  next(text: string): string {
-    const command = this.left.shift() ?? '';
-    assert(command.includes(text), `the page has "${command}" instead of ${text}`);
-    return command;
-  }
+/** Every command of the page, in order. */
+export const foundingCommands: readonly FoundingCommand[] = [...foundingPage.matchAll(/```sh\n(.*?)\n```/gs)].flatMap(
+  ([, block = '']) => {
+    const [comment = '', ...lines] = block.replace(/ \\\n +/g, ' ').split('\n');
+    assert(comment.startsWith('# '), `this block does not say where it runs: ${block}`);
+    return lines.map((line) => ({ place: comment.slice(2), line: line.replace(/^sudo /, '') }));
+  },
+);
+
+/** Returns the page's only command with this text, up to the option `before`. For tests that vary the recipe. */
+export function foundingCommand(text: string, before?: string): string {
+  const [found, ...others] = foundingCommands.filter(({ line }) => line.includes(text));
+  assert(found !== undefined && others.length === 0, `the page must have exactly one command with ${text}`);
+  if (before === undefined) return found.line;
+
+  assert(found.line.includes(` ${before} `), `no ${before} in: ${found.line}`);
+  return found.line.slice(0, found.line.indexOf(` ${before} `));
 }
