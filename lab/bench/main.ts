@@ -59,7 +59,7 @@ import { asJson, asTables, describeMachine, loadNow, revisionNow } from './repor
 import type { RunResult } from './run-result.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
-import { SWEEPS, type SweepPlan, sweep, sweepTable } from './sweeps.ts';
+import { LEDGER_LINES, SWEEPS, type SweepPlan, sweep, sweepTable } from './sweeps.ts';
 import { targetsOf } from './targets.ts';
 import { measureTradeOffs, tradeOffsTable } from './trade-offs.ts';
 
@@ -85,6 +85,7 @@ const parts = [
   'distance',
   'protocols',
   ...SWEEPS,
+  'ledger',
 ] as const;
 const skippedInHaste: readonly string[] = [
   'soak',
@@ -100,6 +101,7 @@ const skippedInHaste: readonly string[] = [
   'distance',
   'protocols',
   ...SWEEPS,
+  'ledger',
 ];
 type Part = (typeof parts)[number];
 const withOwnTable: readonly Part[] = [
@@ -113,6 +115,7 @@ const withOwnTable: readonly Part[] = [
   'distance',
   'protocols',
   ...SWEEPS,
+  'ledger',
 ];
 
 interface Options {
@@ -183,17 +186,21 @@ const program = new Command('bench')
       .choices(['rocksdb', 'classic-level'] as const)
       .default('rocksdb' as const),
   )
-  .option('--users <n...>', 'links, users: the loads (default: 4 to 1500; 1 to 10000)', wholeNumbers(1, 20_000))
+  .option(
+    '--users <n...>',
+    'links, users, ledger: the loads (default: 4 to 1500; 1 to 10000; 1 to 1000)',
+    wholeNumbers(1, 20_000),
+  )
   .option('--mbit <n...>', "links: each member's uplink; the last repeats (default: 20)", wholeNumbers(1, 100_000))
   .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', integerParser(0, 1_000), 0)
   .option('--relay', 'links: use the relay in user space, even as root')
   .option(
     '--warmup <n>',
-    'links, users, distance, protocols: seconds of load before synod is first measured',
+    'links, users, ledger, distance, protocols: seconds of load before synod is first measured',
     integerParser(0, 600),
     15,
   )
-  .option('--rounds <n>', 'links, users: how often each system gets its turn', integerParser(1, 99), 1)
+  .option('--rounds <n>', 'links, users, ledger: how often each system gets its turn', integerParser(1, 99), 1)
   .option('--results <dir>', 'links, users, distance, protocols: where their results are saved', 'bench-results')
   .option('--draw', 'measure nothing, and draw the saved results as SVG')
   .option('--json <file>', 'also write the results of the other parts to this file')
@@ -301,6 +308,10 @@ async function printOwnTables(options: Options, seconds: number, wants: (part: P
     const result = await sweep(plan, (what) => say(`${part}, ${what}`));
     process.stdout.write(`${sweepTable(result)}\n`);
     save(options.results, part, result);
+  }
+  if (wants('ledger')) {
+    const plan = { ...sweepPlan('users', options, seconds), users: options.users ?? [1, 10, 100, 1_000] };
+    process.stdout.write(`${sweepTable(await sweep(plan, (what) => say(`ledger, ${what}`), LEDGER_LINES))}\n`);
   }
   const times = { seconds: options.seconds ?? 15, warmupSeconds: options.warmup };
   if (wants('distance')) {

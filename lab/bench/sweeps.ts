@@ -1,6 +1,7 @@
 // The bench's parts `links` and `users`: measure the rate of HTTP users as their number rises, on thin uplinks and on
 // the loopback interface. CometBFT and etcd get the same load if they are on the PATH. figures.ts draws the results.
 // PBFT has a second line, whose users submit at an observer, and wait until that observer delivers their transactions.
+// The part `ledger` compares that line with the same users at one member, which is how a firm's ledger works.
 //
 // The systems run one at a time, each on a fresh cluster, and several rounds repeat the whole sequence. So a drift of
 // the machine's speed affects all systems. On thin uplinks a rate is also compared with the best possible one, at which
@@ -51,32 +52,47 @@ export interface SweepResult extends SweepPlan {
 }
 
 export const OBSERVER_LINE = 'synod via observer';
+export const MEMBER_LINE = 'synod at one member';
+
+type Line = readonly [system: Protocol | Rival, label: string];
+
+export const LEDGER_LINES: readonly Line[] = [
+  ['pbft', MEMBER_LINE],
+  ['pbft', OBSERVER_LINE],
+];
+
+const comparisonLines = ({ protocols }: SweepPlan): Line[] => [
+  ...protocols.map((name) => [name, `synod ${name}`] as const),
+  ...(protocols.includes('pbft') ? [['pbft', OBSERVER_LINE] as const] : []),
+  ...[...findRivals()].map(([name, version]) => [name, `${name} ${version}`] as const),
+];
 
 /** The load under which V8 compiles synod's code. The other programs are compiled already. */
 const WARMUP_USERS = 40;
 
-export async function sweep(plan: SweepPlan, say: (what: string) => void): Promise<SweepResult> {
+export async function sweep(
+  plan: SweepPlan,
+  say: (what: string) => void,
+  lines: readonly Line[] = comparisonLines(plan),
+): Promise<SweepResult> {
   const { links, transactionBytes, seconds } = plan;
   const loadBefore = loadNow();
   const namespaces = links !== null && isIsolated ? inNamespaces(links.mbit) : null;
   const limiter = namespaces ? 'network namespaces with tbf' : 'a relay in user space';
   const network = links === null ? 'loopback' : limiter;
-  const systems = [
-    ...plan.protocols.map((name) => [name, `synod ${name}`] as const),
-    ...(plan.protocols.includes('pbft') ? [['pbft', OBSERVER_LINE] as const] : []),
-    ...[...findRivals()].map(([name, version]) => [name, `${name} ${version}`] as const),
-  ];
-  const runs = Array.from({ length: plan.rounds }, () => systems).flat();
+  const runs = Array.from({ length: plan.rounds }, () => lines).flat();
   const points: Point[] = [];
   for (const [name, label] of runs) {
     const hosts = namespaces ?? (await hostsOf(plan, name));
     const hasObserver = label === OBSERVER_LINE;
     const system = await startSystem(name, hosts, hasObserver);
     const dialect = name === 'cometbft' || name === 'etcd' ? name : 'synod';
+    // The first member begins as the primary, and most firms' members are backups.
+    const isAtMember = label === MEMBER_LINE;
     const load = {
       dialect,
-      apis: system.apis,
-      awaitsDelivery: hasObserver,
+      apis: isAtMember ? system.apis.slice(-1) : system.apis,
+      awaitsDelivery: hasObserver || isAtMember,
       transactionBytes,
       ms: 1_000 * seconds,
     } as const;

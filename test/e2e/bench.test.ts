@@ -1,5 +1,5 @@
-// Runs the benchmarks `links`, `users`, `distance` and `protocols` at tiny sizes, and draws their results. A slow
-// machine cannot break the bounds that are asserted.
+// Runs the benchmarks `links`, `users`, `ledger`, `distance` and `protocols` at tiny sizes, and draws their results.
+// A slow machine cannot break the bounds that are asserted.
 // Suite: release.
 
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import t, { type Test } from 'tap';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import type { DistanceResult } from '../../lab/bench/distance.ts';
 import { SHAPE } from '../../lab/bench/harness/relay.ts';
-import { OBSERVER_LINE, type SweepResult } from '../../lab/bench/sweeps.ts';
+import { MEMBER_LINE, OBSERVER_LINE, type SweepResult } from '../../lab/bench/sweeps.ts';
 import { type TradeOffsResult, totalOf } from '../../lab/bench/trade-offs.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -54,6 +54,16 @@ t.test('links: the users of an observer get their transactions delivered, under 
   const served = points.map(({ users, transactions }) => transactions >= users);
   t.strictSame(served, [true, true]);
 });
+
+t.test(
+  'ledger: the users of one member get their transactions delivered, and so do those of an observer',
+  async (t) => {
+    const options = { main: modulePath('lab/bench/main.ts'), cwd: testdir(t) };
+    const run = await synod('--only ledger --seconds 1 --users 2 --warmup 0'.split(' '), options);
+    t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
+    for (const line of [MEMBER_LINE, OBSERVER_LINE]) t.match(run.stdout, new RegExp(`^${line}, n=4 +2 +[1-9]`, 'm'));
+  },
+);
 
 t.test('ceiling: the stand-ins load under this Node', async (t) => {
   const run = await synod(['--no-sign', '--no-sync', '--version'], {
