@@ -16,7 +16,7 @@ const skip = whyNoHosts();
 if (!skip) enterOwnNetwork();
 t.setTimeout(0);
 
-const PASSPHRASE = 'the passphrase of the observer';
+const PASSPHRASE = 'unused, because the lesson has no encrypted key';
 const EXAMPLE_FILES = ['python/ledger.py', 'python/production.py', 'schema.sql', 'wallet.py', 'ledger@.service'];
 
 const page = readFileSync(projectPath('docs/learn/production.md'), 'utf8');
@@ -70,7 +70,7 @@ async function prepareHost(site: Site): Promise<Shell> {
 
 /** Checks what the page claims without a command. */
 async function checkClaims(t: Test, terminal: Terminal): Promise<void> {
-  step(t, 'the observer serves a renewed certificate');
+  step(t, 'the member serves a renewed certificate');
   await terminal.run(blocks.find(({ commands }) => commands.includes('-CAkey'))!.commands);
   await terminal.run('openssl s_client -connect 127.0.0.1:8100 </dev/null | openssl x509 | cmp - tls.crt', '');
 

@@ -90,15 +90,15 @@ func run(url, path string) {
 		words := strings.Fields(line)
 		must(db.Exec("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", words[0], words[1], words[2]))
 	}
-	for observer := node(url); ; {
+	for member := node(url); ; {
 		var position string
 		must(0, db.QueryRow("SELECT position FROM reader").Scan(&position))
-		answer, err := observer.DeliverWithResponse(context.Background(), &api.DeliverParams{After: &position})
+		answer, err := member.DeliverWithResponse(context.Background(), &api.DeliverParams{After: &position})
 		if err == nil && answer.StatusCode()/100 == 4 {
 			log.Fatal(string(answer.Body))
 		}
 		if err != nil || answer.JSON200 == nil || !answer.JSON200.Current {
-			log.Print("the observer is away, cut off or behind")
+			log.Print("the node is away, cut off or behind")
 		}
 		if err != nil || answer.JSON200 == nil {
 			time.Sleep(time.Second)

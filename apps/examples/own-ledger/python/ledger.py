@@ -1,6 +1,6 @@
 """A ledger that synod orders. docs/learn/own-ledger.md explains it.
 
-    python3 python/ledger.py run URL DATABASE  applies the log, as the observer at URL delivers it
+    python3 python/ledger.py run URL DATABASE  applies the log, as the node at URL delivers it
     python3 python/ledger.py send URL...       submits each line of standard input
 """
 import base64
@@ -87,7 +87,7 @@ def run(url, path):
         if 400 <= status < 500:
             sys.exit(page['error'])
         if status != 200 or not page['current']:
-            print('the observer is away, cut off or behind', file=sys.stderr)
+            print('the node is away, cut off or behind', file=sys.stderr)
         if status != 200:
             time.sleep(1)
             continue

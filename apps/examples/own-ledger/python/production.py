@@ -5,7 +5,7 @@
     production.py run LEDGER-COPY    applies the log to data/LEDGER-COPY.db
     production.py check LEDGER-COPY  says which copies agree with this one; the exit code is 1 if any differs
 
-The file LEDGER.token has the observer's URL and a token. SSL_CERT_FILE can name a private CA.
+The file LEDGER.token has the node's URL and a token. SSL_CERT_FILE can name a private CA.
 """
 import base64
 import hashlib
@@ -152,7 +152,7 @@ def run(copy):
             apply_page(db, ledger, page)
 
         if not page['current']:
-            print('the observer is cut off or behind', file=sys.stderr)
+            print('the node is cut off or behind', file=sys.stderr)
         elif time.monotonic() >= next_report:
             maybe_report(db, copy)
             next_report = time.monotonic() + SECONDS_BETWEEN_REPORTS

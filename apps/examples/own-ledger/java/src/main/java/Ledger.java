@@ -81,16 +81,16 @@ public class Ledger {
     for (var line : Files.readAllLines(Path.of("accounts.txt")))
       sql("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", (Object[]) line.split(" "));
     db.setAutoCommit(false);
-    for (var observer = new TransactionsApi(CLIENT.setBasePath(url)); ; ) {
+    for (var member = new TransactionsApi(CLIENT.setBasePath(url)); ; ) {
       try {
-        var page = observer.deliver().after(sql("SELECT position FROM reader")).execute();
-        if (!page.getCurrent()) System.err.println("the observer is cut off or behind");
+        var page = member.deliver().after(sql("SELECT position FROM reader")).execute();
+        if (!page.getCurrent()) System.err.println("the node is cut off or behind");
         for (var transaction : page.getTransactions()) apply(transaction.getData());
         sql("UPDATE reader SET position = ?", page.getNext());
         db.commit(); // The balances, the used ids and the position change together, or not at all.
       } catch (ApiException error) {
         if (error.getCode() / 100 == 4) throw error;
-        System.err.println("the observer is away");
+        System.err.println("the node is away");
         Thread.sleep(1000);
       }
     }
