@@ -62,7 +62,7 @@ t.test('text files from Windows', async (t) => {
   fs.writeFileSync(at('pass'), fromWindows('wrong\n', 'utf8'));
   await t.rejects(openKeyFile(encrypted, at('pass')), { code: 'key-passphrase' });
   fs.writeFileSync(at('genesis.json'), fromWindows(fs.readFileSync(at('genesis.json'), 'utf8'), 'utf8'));
-  t.match(await synod(['start', node]), { code: 2, stderr: /byte for byte/ });
+  t.match(await synod(['start', node]), { code: 2, stderr: /byte order mark/ });
 });
 
 t.test('a host name may have only IPv6 addresses', async (t) => {
