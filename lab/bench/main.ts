@@ -41,7 +41,7 @@ import type { Backend } from '../../storage/engine-location.ts';
 import { measureAge } from './age.ts';
 import { measureBaselines } from './baselines.ts';
 import { measureCapacity } from './capacity.ts';
-import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
+import { type CatchUpResult, measureCatchUp, measureFirstSync } from './catch-up.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
 import { distanceTable, measureDistance, type Placement, placements } from './distance.ts';
 import { type EpochsResult, measureEpochs } from './epochs.ts';
@@ -82,6 +82,7 @@ const parts = [
   'capacity',
   'evm',
   'age',
+  'first-sync',
   'distance',
   'protocols',
   ...SWEEPS,
@@ -112,6 +113,7 @@ const withOwnTable: readonly Part[] = [
   'member',
   'evm',
   'age',
+  'first-sync',
   'distance',
   'protocols',
   ...SWEEPS,
@@ -180,7 +182,11 @@ const program = new Command('bench')
     wholeNumbers(0, 65_536),
   )
   .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', integerParser(1, 65_536))
-  .option('--blocks <n>', 'age: blocks of the older log (default: 1000000; quick: 100000)', integerParser(1, 1e9))
+  .option(
+    '--blocks <n>',
+    'age: blocks of the older log (default: 1000000; quick: 100000); first-sync: of the chain (default: 30000)',
+    integerParser(1, 1e9),
+  )
   .addOption(
     new Option('--engine <name>', 'age: the storage engine')
       .choices(['rocksdb', 'classic-level'] as const)
@@ -336,6 +342,7 @@ async function printOwnTables(options: Options, seconds: number, wants: (part: P
   // It takes half an hour, so it too runs only if it is named.
   const blocks = options.blocks ?? (options.quick ? 100_000 : 1_000_000);
   if (only?.includes('age')) process.stdout.write(`${await measureAge({ blocks, engine: options.engine }, say)}\n\n`);
+  if (only?.includes('first-sync')) process.stdout.write(`${await measureFirstSync(options.blocks ?? 30_000)}\n\n`);
   if (wants('member'))
     process.stdout.write(
       `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,

@@ -154,7 +154,9 @@ export const measureFaultyMember = (
 export const measureCrowd = (seconds: number): Promise<string> =>
   withCluster(async (cluster) => {
     const agent = new Agent({ keepAlive: true });
-    const posting = cluster.names.map((name) => poster(`${cluster.api(name)}/v1/transactions`, agent));
+    const posting: User[] = [];
+    for (const name of cluster.names)
+      posting.push(poster(`${cluster.api(name)}/v1/transactions`, await cluster.createToken(name), agent));
     const clients: Client[] = [];
     const warmRateOf = (users: readonly User[]) => rateOf(users, seconds).then(() => rateOf(users, seconds));
     try {
@@ -172,8 +174,9 @@ export const measureCrowd = (seconds: number): Promise<string> =>
     }
   });
 
-function poster(url: string, agent: Agent): User {
-  const options = { method: 'POST', agent, headers: { 'content-type': 'application/octet-stream' } };
+function poster(url: string, token: string, agent: Agent): User {
+  const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/octet-stream' };
+  const options = { method: 'POST', agent, headers };
   return async (bytes) => {
     const [response] = await once(request(url, options).end(bytes), 'response');
     if (response.statusCode !== 200) throw new Error(`bench: ${url} answered ${response.statusCode}`);

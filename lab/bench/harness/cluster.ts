@@ -31,8 +31,9 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { describeExit, LocalCluster } from '../../../cli/shared/cluster.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
-import { CONFIG_FILE, createNetwork } from '../../../cli/shared/network-files.ts';
+import { CONFIG_FILE, createNetwork, DATA_DIRECTORY } from '../../../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
+import { TokenStore } from '../../../daemon/access/tokens.ts';
 import type { Address, NodeConfigDocument } from '../../../daemon/config.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
@@ -214,6 +215,12 @@ export class BenchCluster {
   api(name: string): string {
     const { http } = configSchema.parse(JSON.parse(readFileSync(join(this.directory, name, CONFIG_FILE), 'utf8')));
     return `http://${http.host}:${http.port}`;
+  }
+
+  /** Returns a new token with which a ledger submits and reads at this node. */
+  async createToken(name: string): Promise<string> {
+    const tokens = new TokenStore(join(this.directory, name, DATA_DIRECTORY));
+    return (await tokens.create('bench', ['submit', 'read'])).token;
   }
 
   /** Suppresses the warning when this replica exits by itself. */

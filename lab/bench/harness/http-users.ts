@@ -16,11 +16,16 @@ import { Histogram, type Quantiles } from './histogram.ts';
 import { pause } from './pause.ts';
 import type { Report } from './worker-report.ts';
 
+export interface UserApi extends Address {
+  /** With a token, users of synod follow its guides: they send the token, and each gets a receipt or a delivery. */
+  readonly token?: string;
+}
+
 export interface UsersTask {
   readonly kind: 'users';
   readonly dialect: 'synod' | 'cometbft' | 'etcd';
   /** The users are spread evenly over these. */
-  readonly apis: readonly Address[];
+  readonly apis: readonly UserApi[];
   /** If true, a transaction counts only when one reader has got it from `/v1/deliver` of the first API. */
   readonly awaitsDelivery?: boolean;
   readonly users: number;
@@ -49,7 +54,6 @@ const POLL_MS = 3;
 const NAME_BYTES = 24;
 
 export async function runUsers(task: UsersTask, tell: (report: Report) => void): Promise<UsersResult> {
-  const requestOf = requestsOf(task);
   const arrivals = new Arrivals();
   const blocks = task.dialect === 'cometbft' ? new CometBlocks(task.apis[0]!, arrivals) : null;
   if (task.awaitsDelivery) await startReader(task.apis[0]!, arrivals);
@@ -64,6 +68,7 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
   let isOver = false;
   let onCommit = () => {};
   const user = async (connection: Connection) => {
+    const requestOf = requestsOf(task, connection.api);
     while (!isOver) {
       const name = prefix + String(serial++).padStart(NAME_BYTES - prefix.length, '0');
       const since = performance.now();
@@ -114,13 +119,18 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
 }
 
 /** Returns a function that makes the request for the transaction of a name. */
-function requestsOf({ dialect, transactionBytes }: UsersTask): (name: string) => string {
+function requestsOf(
+  { dialect, transactionBytes, awaitsDelivery }: UsersTask,
+  { token }: UserApi,
+): (name: string) => string {
   // The stores of CometBFT and etcd take the name as a key, and the rest as its value.
   const rest = '='.padEnd(transactionBytes - NAME_BYTES, 'x');
   const rest64 = btoa(rest);
+  const authorization = token === undefined ? '' : `Authorization: Bearer ${token}\r\n`;
   const post = (path: string, type: string, body: string) =>
-    `POST ${path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/${type}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
-  if (dialect === 'synod') return (name) => post('/v1/transactions?receipts=none', 'octet-stream', name + rest);
+    `POST ${path} HTTP/1.1\r\nHost: localhost\r\n${authorization}Content-Type: application/${type}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+  const receipts = token === undefined || awaitsDelivery ? 'none' : 'each';
+  if (dialect === 'synod') return (name) => post(`/v1/transactions?receipts=${receipts}`, 'octet-stream', name + rest);
   if (dialect === 'etcd') return (name) => post('/v3/kv/put', 'json', `{"key":"${btoa(name)}","value":"${rest64}"}`);
   return (name) =>
     post('/', 'json', `{"jsonrpc":"2.0","id":1,"method":"broadcast_tx_sync","params":{"tx":"${btoa(name)}${rest64}"}}`);
@@ -133,18 +143,18 @@ const isTaken = ({ dialect }: UsersTask, answer: string): boolean =>
 const readBuffer = Buffer.alloc(65_536);
 
 class Connection {
-  readonly #api: Address;
+  readonly api: UserApi;
   #socket: Socket | null = null;
   #answer = '';
   #resolve = (_answer: string) => {};
 
-  constructor(api: Address) {
-    this.#api = api;
+  constructor(api: UserApi) {
+    this.api = api;
   }
 
   open(): Socket {
     const onread = { buffer: readBuffer, callback: (bytes: number) => this.#read(bytes) };
-    this.#socket = connect({ ...this.#api, noDelay: true, onread });
+    this.#socket = connect({ ...this.api, noDelay: true, onread });
     return this.#socket
       .on('error', () => undefined)
       .on('close', () => {
@@ -188,11 +198,12 @@ class Arrivals {
 }
 
 /** Reads `/v1/deliver` as a ledger does, until the process ends. Resolves when the reader has its first position. */
-async function startReader(api: Address, arrivals: Arrivals): Promise<void> {
+async function startReader({ token, ...api }: UserApi, arrivals: Arrivals): Promise<void> {
+  const headers = token === undefined ? {} : { authorization: `Bearer ${token}` };
   /** Reads one page, and returns the position after it. */
   const readPage = async (query: string): Promise<string> => {
     for (; ; await pause(RETRY_MS)) {
-      const [response] = await once(get({ ...api, path: `/v1/deliver?${query}` }), 'response');
+      const [response] = await once(get({ ...api, headers, path: `/v1/deliver?${query}` }), 'response');
       // The cast: the status is checked below.
       const page = (await json(response)) as { next: string; transactions: { data: string }[] };
       if (response.statusCode === 503) continue;

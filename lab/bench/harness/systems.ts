@@ -9,19 +9,19 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { CONFIG_FILE } from '../../../cli/shared/network-files.ts';
-import type { Address } from '../../../daemon/config.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { makeObserver } from './changes.ts';
 import { BenchCluster, makeDirectory, removeDirectory, setField } from './cluster.ts';
 import { type Host, hostAndPort } from './hosts.ts';
+import type { UserApi } from './http-users.ts';
 import { pause } from './pause.ts';
 import { type Usage, usageOf } from './process-stats.ts';
 
 export type Rival = 'cometbft' | 'etcd';
 
 export interface System {
-  /** The addresses at which users submit. */
-  readonly apis: readonly Address[];
+  /** Where users submit. */
+  readonly apis: readonly UserApi[];
   usage(): Usage[];
   /** Returns the current view or term. CometBFT has none, so its users count the failed rounds. */
   view(): Promise<number>;
@@ -56,16 +56,20 @@ export async function startSystem(
     viewTimeoutMs: null,
     recorderMiB: [],
   });
+  const memberApi = async ({ api }: Host, i: number) => ({
+    ...api,
+    token: await cluster.createToken(cluster.names[i]!),
+  });
   return {
-    apis: hasObserver ? [await startObserver(cluster, hosts)] : hosts.map(({ api }) => api),
+    apis: await Promise.all(hasObserver ? [startObserver(cluster, hosts)] : hosts.map(memberApi)),
     usage: () => [...cluster.usage().values()],
     view: async () => (await cluster.lead()).view,
     stop: () => cluster.stop(),
   };
 }
 
-/** Returns the address of a new observer's HTTP API. Like a user, the observer reaches the members without a limit. */
-async function startObserver(cluster: BenchCluster, hosts: readonly Host[]): Promise<Address> {
+/** Returns a new observer's HTTP API. Like a user, the observer reaches the members without a limit. */
+async function startObserver(cluster: BenchCluster, hosts: readonly Host[]): Promise<UserApi> {
   const name = 'observer';
   const peers = hosts.map(({ api, listen }, i) => [cluster.names[i], `ws://${api.host}:${listen.port}`]);
   try {
@@ -79,7 +83,7 @@ async function startObserver(cluster: BenchCluster, hosts: readonly Host[]): Pro
   }
 
   const { hostname, port } = new URL(cluster.api(name));
-  return { host: hostname, port: Number(port) };
+  return { host: hostname, port: Number(port), token: await cluster.createToken(name) };
 }
 
 async function startRival(name: Rival, hosts: readonly Host[]): Promise<System> {
