@@ -298,6 +298,12 @@ export class TimeAccount {
     return this.#runOrQueueStep(debt, this.#connectionCost(debt), step);
   }
 
+  /** As `runWhenSolvent`, but without a promise: calls `step` in its turn, or else `abandon`. Neither may throw. */
+  callWhenSolvent(step: () => void, abandon: (reason: Error) => void): void {
+    const debt = this.#resolveDebt();
+    this.#callOrQueueStep(debt, this.#connectionCost(debt), step, abandon);
+  }
+
   /**
    * Runs a job whose price is not known in advance.
    * A time account runs one such job at a time, so it overdraws by at most one job.
@@ -327,18 +333,20 @@ export class TimeAccount {
   }
 
   #runOrQueueStep<Result>(debt: Debt, cost: number, step: () => Result): Promise<Awaited<Result>> {
-    const { owner } = this;
     const runStep = async (): Promise<Awaited<Result>> => await step();
-    if (owner?.isCancelled) return Promise.reject(ABANDONED);
+    return new Promise((resolve, abandon) => this.#callOrQueueStep(debt, cost, () => resolve(runStep()), abandon));
+  }
+
+  #callOrQueueStep(debt: Debt, cost: number, resume: () => void, abandon: (reason: Error) => void): void {
+    const { owner } = this;
+    if (owner?.isCancelled) return abandon(ABANDONED);
 
     // A job that has had its turn comes with a negative cost, and skips the queue.
     const isNext = debt.stepQueue.size === 0 || cost < 0;
-    if (isSolvent(debt) && isNext) return runStep();
+    if (isSolvent(debt) && isNext) return resume();
 
     this.#scheduleResume();
-    return new Promise((resolve, abandon) =>
-      debt.stepQueue.add({ cost, owner, abandon, resume: () => resolve(runStep()) }, debt.limits.stepsMax),
-    );
+    debt.stepQueue.add({ cost, owner, abandon, resume }, debt.limits.stepsMax);
   }
 
   #addConnectionCost(debt: Debt, micros: number): void {

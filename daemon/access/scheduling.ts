@@ -6,7 +6,7 @@
 //
 // Example: A keeps reading pages that cost 30 ms, and B values that cost 3 ms. B gets ten turns for each one of A.
 
-import { deferred } from '../shared/deferred.ts';
+import { type Deferred, deferred } from '../shared/deferred.ts';
 
 /** Ends work whose owner has left, or for which a queue has no room. This is not a bug, so one instance serves all. */
 export const ABANDONED = new Error('the work has no owner, or no place in its queue');
@@ -15,22 +15,25 @@ export const ABANDONED = new Error('the work has no owner, or no place in its qu
 export class RequestScope {
   /** The owners of one connection share their turns. */
   readonly connection: object;
-  /** Each function takes one step out of its queue. */
+  /** Each function ends one piece of work, such as a step in a queue. */
   readonly cancelCallbacks = new Set<() => void>();
   isCancelled = false;
-  readonly #cancelled = deferred<void>();
+  /** Made on demand, because most requests never wait for it. */
+  #cancelled: Deferred<void> | undefined;
 
   constructor(connection: object) {
     this.connection = connection;
   }
 
   get cancelled(): Promise<void> {
+    this.#cancelled ??= deferred();
+    if (this.isCancelled) this.#cancelled.resolve();
     return this.#cancelled.promise;
   }
 
   readonly cancel = (): void => {
     this.isCancelled = true;
-    this.#cancelled.resolve();
+    this.#cancelled?.resolve();
     for (const drop of this.cancelCallbacks) drop();
   };
 

@@ -14,39 +14,23 @@ import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import type { AddressQuota } from '../gateway/address-quota.ts';
-import { type Exchange, isProblem } from './exchange.ts';
+import type { Exchange } from './exchange.ts';
 import { httpProblem, type Problem, standardProblem } from './problem.ts';
 
-/**
- * Reads the whole body and passes it to `use`, or returns a problem.
- * The memory counts against the address until `use` has ended.
- */
-export async function withBody<Result>(
-  { request, address }: Exchange,
-  { bytesMax, memory }: { readonly bytesMax: number; readonly memory: AddressQuota },
-  use: (body: Bytes) => Promise<Result>,
-): Promise<Result | Problem> {
-  const tooLarge = httpProblem('body-too-large', `a body has at most ${bytesMax} bytes`, { field: 'content-length' });
-  const announced = request.headers['content-length'];
+const tooLarge = (bytesMax: number): Problem =>
+  httpProblem('body-too-large', `a body has at most ${bytesMax} bytes`, { field: 'content-length' });
+
+/** Returns how many bytes the body may have, or a problem. The caller reserves that many in `memory`, and then reads. */
+export function checkBodyHeaders({ request, address }: Exchange, bytesMax: number, memory: AddressQuota) {
   // Node's parser has refused a length that is not a number, or that comes with chunked encoding.
-  const length = announced === undefined ? undefined : Number(announced);
-  if (length !== undefined && length > bytesMax) return tooLarge;
+  const length = Number(request.headers['content-length'] ?? bytesMax);
+  if (length > bytesMax) return tooLarge(bytesMax);
 
   const encoding = request.headers['content-encoding'];
   if (encoding !== undefined && encoding !== 'identity')
     return standardProblem('content-encoding-unsupported', { field: 'content-encoding' });
 
-  const reserved = length ?? bytesMax;
-  if (!memory.hasRoom(address)) return httpProblem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
-  memory.adjustUsage(address, reserved);
-
-  try {
-    const body = await readBody(request, reserved, tooLarge);
-    if (body === null) return httpProblem('request-malformed', 'the body was cut off');
-    return isProblem(body) ? body : await use(body);
-  } finally {
-    memory.adjustUsage(address, -reserved);
-  }
+  return memory.hasRoom(address) ? length : httpProblem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
 }
 
 /**
@@ -69,26 +53,28 @@ export function discardBody(request: IncomingMessage, bytesMax: number, account:
   });
 }
 
-/** Copies the body into a new buffer. A chunk of one byte would keep the socket's whole buffer alive. */
-function readBody(request: IncomingMessage, bytesMax: number, tooLarge: Problem): Promise<Bytes | Problem | null> {
-  return new Promise((resolve) => {
-    const body = Buffer.allocUnsafeSlow(bytesMax);
-    let bytes = 0;
+/** Reads a body of at most `bytesMax` bytes, and calls `onEnd` once. */
+export function readBody(request: IncomingMessage, bytesMax: number, onEnd: (body: Bytes | Problem) => void): void {
+  let body: Bytes | undefined;
+  let bytes = 0;
 
-    request.on('data', (chunk: Buffer) => {
-      if (bytes + chunk.length > bytesMax) {
-        request.removeAllListeners('data');
-        resolve(tooLarge);
-        return;
-      }
+  const onData = (chunk: Buffer) => {
+    if (bytes + chunk.length > bytesMax) return finish(tooLarge(bytesMax));
 
-      body.set(chunk, bytes);
-      bytes += chunk.length;
-    });
+    // Any other chunk is copied, because a chunk of one byte could keep the socket's whole buffer alive.
+    const isWholeBuffer = chunk.length === bytesMax && chunk.buffer.byteLength === bytesMax;
+    body ??= isWholeBuffer ? chunk : Buffer.allocUnsafeSlow(bytesMax);
+    if (body !== chunk) body.set(chunk, bytes);
+    bytes += chunk.length;
+  };
+  // A short body of unknown length must not keep the whole buffer while it is queued.
+  const onComplete = () => finish(body?.length === bytes ? body : new Uint8Array(body?.subarray(0, bytes) ?? []));
+  // The event `close` also follows an error, which Node emits only if it has a listener.
+  const onClose = () => finish(httpProblem('request-malformed', 'the body was cut off'));
 
-    // A short body of unknown length must not keep the whole buffer while it is queued.
-    request.once('end', () => resolve(bytes === bytesMax ? body : new Uint8Array(body.subarray(0, bytes))));
-    request.once('error', () => resolve(null));
-    request.once('close', () => resolve(null));
-  });
+  const finish = (result: Bytes | Problem) => {
+    request.off('data', onData).off('end', onComplete).off('close', onClose);
+    onEnd(result);
+  };
+  request.on('data', onData).on('end', onComplete).on('close', onClose);
 }

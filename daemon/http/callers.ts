@@ -10,7 +10,7 @@ import type { Access } from '../access/access.ts';
 import type { TokenHolder } from '../access/tokens.ts';
 import type { RequestKind } from '../inspect/why/service.ts';
 import { ANONYMOUS, type OpenRequest, type ServiceMeter } from '../telemetry/service-meter.ts';
-import { isProblem, type Route } from './exchange.ts';
+import { type ApiRoute, isProblem } from './exchange.ts';
 import type { Problem } from './problem.ts';
 
 interface CallerParts {
@@ -19,7 +19,7 @@ interface CallerParts {
 }
 
 interface Call {
-  readonly route: Route;
+  readonly route: ApiRoute;
   /** Undefined if the route serves operators. */
   readonly kind: RequestKind | undefined;
   readonly request: IncomingMessage;
@@ -28,7 +28,7 @@ interface Call {
 }
 
 /** A look at single blocks serves no ledger. So it neither causes an outage nor hides one. */
-export const isExplorerRoute = ({ path }: Route): boolean => path.startsWith('/v1/blocks');
+export const isExplorerRoute = ({ path }: ApiRoute): boolean => path.startsWith('/v1/blocks');
 
 /** [WHY-31] Authorizes the request. `counted` is undefined for a stranger, and for a route that serves operators. */
 export function identifyCaller(parts: CallerParts, call: Call) {

@@ -1,6 +1,6 @@
 // One request as the routes see it (`Exchange`), and what they answer. A handler never writes to the socket. It returns
 // a `Reply` or a `Problem`, and http-api.ts counts the memory and sends it. Only an endless reply gets the response
-// object, through `stream`.
+// object, through `stream`. A submission returns a `LaterResult`, because thousands of them may wait at once.
 //
 // A bad request is a returned `Problem`, which callers recognise by `isProblem`. A throw means a bug or a failed read.
 
@@ -27,6 +27,18 @@ export interface Reply<Body = unknown> {
 }
 
 export type RouteResult<Body = unknown> = Promise<Reply<Body> | Problem> | Reply<Body> | Problem;
+
+/** Takes the result of one request. Exactly one of the two functions is called, and neither throws. */
+export interface Responder<Body = unknown> {
+  respond(answer: Reply<Body> | Problem): void;
+  /** Takes `ABANDONED`, a bug or a failed read. */
+  fail(error: unknown): void;
+}
+
+/** A result that comes by a callback, and so keeps no chain of promises in memory while it waits. */
+export interface LaterResult<Body = unknown> {
+  start(responder: Responder<Body>): void;
+}
 
 export const bodySizeOf = ({ body }: Reply): number =>
   typeof body === 'string' ? Buffer.byteLength(body) : body.length;
@@ -68,7 +80,7 @@ export interface Exchange {
   readonly owner: RequestScope;
 }
 
-export interface Route {
+export interface Route<Result = RouteResult> {
   /** A `public` route never needs a token. */
   readonly role: AccessRole | 'public';
   readonly method: 'GET' | 'POST';
@@ -78,8 +90,10 @@ export interface Route {
   readonly query: readonly string[];
   /** True if the route hands out new blocks to many readers. It pays the plain price, and takes its own turn. */
   readonly isFeed?: boolean;
-  handle(exchange: Exchange): RouteResult;
+  handle(exchange: Exchange): Result;
 }
+
+export type ApiRoute = Route<RouteResult | LaterResult>;
 
 /** Returns a route outside the API's table: one of the page, or of `synod console`. */
 export const publicRoute = (path: string, answer: Route['handle']): Route => ({

@@ -34,6 +34,7 @@ import querystring from 'node:querystring';
 import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
+import { assert } from '../../protocol/base/assert.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
 import type { ReadKind, TimeAccount } from '../access/budget.ts';
@@ -51,7 +52,14 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-store.ts';
 import type { ReaderLags } from '../telemetry/reader-lag.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { classifyAppAnswer, HUNG_UP, kindOfQuery, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import {
+  classifyAppAnswer,
+  HUNG_UP,
+  kindOfQuery,
+  type OpenRequest,
+  SERVED,
+  WITHDRAWN,
+} from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/handshake-slots.ts';
 import { discardBody } from './body.ts';
@@ -59,7 +67,17 @@ import { identifyCaller, isExplorerRoute } from './callers.ts';
 import type { CertificateWatcher } from './certificate.ts';
 import { DeliverRoute } from './deliver.ts';
 import { EventStreams } from './events.ts';
-import { bodySizeOf, type Exchange, isProblem, problemReply, type Reply, type Route, writeReply } from './exchange.ts';
+import {
+  type ApiRoute,
+  bodySizeOf,
+  type Exchange,
+  isProblem,
+  type LaterResult,
+  problemReply,
+  type Reply,
+  type RouteResult,
+  writeReply,
+} from './exchange.ts';
 import { HeightWaits } from './height-waits.ts';
 import { createHttpsServer } from './https-server.ts';
 import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
@@ -69,11 +87,10 @@ import { parseQuery } from './parameters.ts';
 import { httpProblem, type Problem, refusalBasisOf } from './problem.ts';
 import { BlockRoutes } from './reads.ts';
 import { ResponseMemory } from './response-memory.ts';
-import { matchRoute } from './router.ts';
+import { matchRoute, type RouteMatch } from './router.ts';
 import { bindRoutes, type MetricsSource } from './routes.ts';
 import { findNotReadyReason, LoopHealth, type NodeInfo } from './status.ts';
 import { Submitters } from './submitters.ts';
-import { TransactionsRoute } from './transactions.ts';
 import { DiagnosisRoutes } from './why.ts';
 
 /** Node's default. */
@@ -83,6 +100,7 @@ const READ_MS = { usual: 20_000, feed: 70_000 };
 /** In the metrics, as in nginx's log. */
 const CLIENT_LEFT = 499;
 const BUSY = httpProblem('busy', 'too many requests of this address or token wait', { retryAfterSeconds: 1 });
+const NO_ROOM = httpProblem('busy', 'too many answers are being read', { retryAfterSeconds: 1, mayBeOrdered: true });
 
 /** The routes that serve users. A submission also asks for its outcome (transactions.ts). */
 const USER_ROUTES: Partial<Record<RequestKind, RegExp>> = {
@@ -138,11 +156,31 @@ export interface HttpApiOptions {
   readonly onError?: (error: unknown, route: string) => void;
 }
 
+type MatchedRoute = Extract<RouteMatch<RouteResult | LaterResult>, { route: unknown }>;
+
+/** A request, from its arrival until its response or its connection closes. */
+interface Call {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  readonly startedAt: number;
+  readonly owner: RequestScope;
+  /** The client's address; for IPv6, its /64. */
+  readonly address: string;
+  /** Absent if the request fits no route. */
+  route?: ApiRoute;
+  counted?: OpenRequest | undefined;
+  /** The address or the token whose quota of open requests counts this one. */
+  quotaHolder?: string | undefined;
+  /** Releases the memory of the answer. */
+  releaseAnswer?: () => void;
+  isClosed?: true;
+}
+
 export class HttpApi {
-  readonly routes: readonly Route[];
+  readonly routes: readonly ApiRoute[];
   readonly #options: HttpApiOptions;
   readonly #limits: HttpLimits;
-  readonly #allRoutes: readonly Route[];
+  readonly #allRoutes: readonly ApiRoute[];
   readonly #events: EventStreams;
   readonly #deliveries: DeliverRoute;
   readonly #heightWaits: HeightWaits;
@@ -236,13 +274,14 @@ export class HttpApi {
       tracker,
       reads: new BlockRoutes({ replica, reader, tracker, epochs, heightWaits, time: options.time }),
       why: new DiagnosisRoutes({ replica, tracker, refusals, report, app }),
-      transactions: new TransactionsRoute({
+      transactions: {
         app,
         submitters: this.#submitters,
         parameters: () => replica.document.parameters,
         memory: new AddressQuota(limits.bodiesBytesMax, SHARE_FACTOR),
         epochs,
-      }),
+        onError: (error) => options.onError?.(error, '/v1/transactions'),
+      },
       health: this.#health,
       certificate: options.certificate,
       metrics,
@@ -383,11 +422,9 @@ export class HttpApi {
     });
   }
 
-  /**
-   * [HTTP-4] Returns a promise for the end of this response or of its connection.
-   * Null if the connection takes no more requests.
-   */
-  #tryTrackRequest(socket: Socket, response: ServerResponse): Promise<void> | null {
+  /** [HTTP-4] Counts a request until its response or its connection closes. Null if the connection takes no more. */
+  #tryOpenCall(request: IncomingMessage, response: ServerResponse): Call | null {
+    const { socket } = request;
     const open = this.#connections.get(socket);
     if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
 
@@ -395,15 +432,19 @@ export class HttpApi {
     if (this.#pipelined + pipelined > this.#limits.pipelinedTotalMax) return null;
     this.#pipelined += pipelined;
 
-    return new Promise((resolve) => {
-      const endRequest = () => {
-        if (open.delete(endRequest)) this.#pipelined -= pipelined;
-        if (!socket.destroyed) this.#idleSockets.add(socket);
-        resolve();
-      };
-      open.add(endRequest);
-      response.once('close', endRequest);
-    });
+    const address = addressGroup(socket.remoteAddress) ?? '';
+    const call: Call = { request, response, address, owner: new RequestScope(socket), startedAt: performance.now() };
+    const closeCall = () => {
+      if (!open.delete(closeCall)) return;
+      this.#pipelined -= pipelined;
+      if (!socket.destroyed) this.#idleSockets.add(socket);
+      call.isClosed = true;
+      call.releaseAnswer?.();
+      this.#runOrDisconnect(response, call.owner.cancel);
+    };
+    open.add(closeCall);
+    response.on('close', closeCall);
+    return call;
   }
 
   get #isFull(): boolean {
@@ -418,58 +459,91 @@ export class HttpApi {
     });
   }
 
-  /** Answers one request, and counts it in the metrics. */
-  async #handleRequest(listener: HttpListener, request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const startedAt = performance.now();
+  #handleRequest(listener: HttpListener, request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
-    const gone = this.#tryTrackRequest(socket, response);
-    if (gone === null) return void socket.destroy();
+    const call = this.#tryOpenCall(request, response);
+    if (call === null) return void socket.destroy();
 
     // A body that nobody reads would keep up to 64 KiB for each waiting request.
     if (request.method !== 'POST') request.resume();
     this.#answeredSockets.delete(socket);
     this.#idleSockets.delete(socket);
 
-    const matched = matchRoute(this.#allRoutes, request.method ?? '', request.url ?? '');
-    const name = 'route' in matched ? matched.route.path : 'none';
-    const address = addressGroup(socket.remoteAddress) ?? '';
-    const owner = new RequestScope(socket);
-    void gone.then(owner.cancel);
-    const account = this.#options.gateway.budget.accountOfAddress(address, 'http').scopedTo(owner);
-
-    let reply: Reply;
-    let isAdmitted = true;
+    const respond = (answer: Reply | Problem) => this.#runOrDisconnect(response, () => this.#respond(call, answer));
+    const fail = (error: unknown) => this.#runOrDisconnect(response, () => this.#respondToFailure(call, error));
     try {
-      const answer =
-        'route' in matched
-          ? await this.#authorizeAndServe(listener, matched.route, { request, owner, address, account, ...matched })
-          : (this.#originPolicy.checkHostAndOrigin(request.headers) ?? preflightReply(request) ?? matched.problem);
-      isAdmitted = !NOT_ADMITTED.includes(answer.status);
-      reply = isProblem(answer) ? problemReply(this.#makeRetryableIfProvisional(answer), request.method) : answer;
-
-      if (!('route' in matched) && isProblem(answer) && request.method === 'POST')
-        this.#options.feed.service.recordRefusal(answer.code);
-      if (!('route' in matched) && matched.allow !== null && reply.status === 405)
-        reply = { ...reply, headers: { ...reply.headers, allow: matched.allow } };
+      const result = this.#routeAndServe(listener, call);
+      if ('start' in result) result.start({ respond, fail });
+      // Even a ready answer waits for a microtask. By then, the parser has read a body that came with the headers.
+      else Promise.resolve(result).then(respond, fail);
     } catch (error) {
-      // A read error or a bug. Log the cause, but do not show it to the client.
-      this.#options.onError?.(error, name);
-      reply = problemReply(
-        { ...this.#makeRetryableIfProvisional(httpProblem('internal')), mayBeOrdered: true },
-        request.method,
-      );
+      queueMicrotask(() => fail(error));
+    }
+  }
+
+  #routeAndServe(listener: HttpListener, call: Call): RouteResult | LaterResult {
+    const { request, response } = call;
+    const matched = matchRoute(this.#allRoutes, request.method ?? '', request.url ?? '');
+    if ('route' in matched) {
+      call.route = matched.route;
+      return this.#authorizeAndServe(listener, call, matched);
     }
 
-    for (const [name, value] of this.#originPolicy.corsHeaders(request)) response.setHeader(name, value);
-    const discarded = reply.status >= 400 ? this.#maybeDiscardBody(request, account) : undefined;
-    const isChargedRefusal = request.method === 'POST' ? reply.status >= 400 : !isAdmitted;
-    if (isChargedRefusal) await this.#chargeForRefusal(request, account, 'surcharge');
-    const route = 'route' in matched ? matched.route : ({ role: 'public' } as const);
-    const status = this.#sendReply(response, reply, route, gone, discarded);
+    const answer = this.#originPolicy.checkHostAndOrigin(request.headers) ?? preflightReply(request) ?? matched.problem;
+    if (isProblem(answer) && request.method === 'POST') this.#options.feed.service.recordRefusal(answer.code);
+    if (answer.status === 405 && matched.allow !== null) response.setHeader('allow', matched.allow);
+    return answer;
+  }
 
-    const { meter } = this.#options;
-    meter.count('synod_http_requests_total', { route: name, status: String(socket.destroyed ? CLIENT_LEFT : status) });
-    meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
+  /** Counts the answer for the request's user, and sends it. */
+  #respond(call: Call, answer: Reply | Problem): void | Promise<void> {
+    const { request, route, counted } = call;
+    this.#releaseRequestQuota(call);
+    if (isProblem(answer)) {
+      if (route) counted?.end(metricResultOf(answer, route));
+      return this.#chargeAndSend(call, problemReply(this.#makeRetryableIfProvisional(answer), request.method));
+    }
+
+    // A submission stays open until it is decided, also after a 202.
+    if (route?.method === 'GET') counted?.end(request.socket.destroyed ? HUNG_UP : SERVED);
+    return this.#chargeAndSend(call, answer);
+  }
+
+  async #respondToFailure(call: Call, error: unknown): Promise<void> {
+    const { request, route, counted, owner } = call;
+    this.#releaseRequestQuota(call);
+    if (error !== ABANDONED) {
+      // A read error or a bug. Log the cause, but do not show it to the client.
+      counted?.end('internal');
+      this.#options.onError?.(error, route?.path ?? 'none');
+      const problem = { ...this.#makeRetryableIfProvisional(httpProblem('internal')), mayBeOrdered: true };
+      return await this.#chargeAndSend(call, problemReply(problem, request.method));
+    }
+
+    // Unlike a submission that is ordered late, this one has failed if it has waited long.
+    const left = route?.method === 'POST' ? WITHDRAWN : HUNG_UP;
+    counted?.end(owner.isCancelled ? left : 'busy');
+
+    // Only a client that ignores `Retry-After` uses up this time account.
+    await this.#chargeForRefusal(request, this.#accountOfAddress(call, 'refusal'), 'charge');
+    await this.#respond(call, BUSY);
+  }
+
+  #releaseRequestQuota(call: Call): void {
+    if (call.quotaHolder !== undefined) this.#requestQuota.adjustUsage(call.quotaHolder, -1);
+    call.quotaHolder = undefined;
+  }
+
+  /** Sends the reply. A refusal that costs the surcharge first waits until its address can pay. */
+  #chargeAndSend(call: Call, reply: Reply): void | Promise<void> {
+    if (reply.status < 400) return this.#sendReply(call, reply);
+
+    const { request } = call;
+    const account = this.#accountOfAddress(call);
+    const discarded = this.#maybeDiscardBody(request, account);
+    const isCharged = request.method === 'POST' || NOT_ADMITTED.includes(reply.status);
+    if (!isCharged) return this.#sendReply(call, reply, discarded);
+    return this.#chargeForRefusal(request, account, 'surcharge').then(() => this.#sendReply(call, reply, discarded));
   }
 
   /**
@@ -497,44 +571,41 @@ export class HttpApi {
   }
 
   /** Every check of a request for a route belongs in here, so that its refusal is counted. */
-  async #authorizeAndServe(
-    listener: HttpListener,
-    route: Route,
-    { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
-  ): Promise<Reply | Problem> {
-    const authorize = () => this.#authorizeRequest(listener, route, rest.request);
-    const kind = requestKindOf(route, rest.path);
-    const { bearer, counted } = identifyCaller(this.#options, { route, kind, request: rest.request, authorize });
+  #authorizeAndServe(listener: HttpListener, call: Call, { route, path, search }: MatchedRoute) {
+    const { request, owner } = call;
+    const authorize = () => this.#authorizeRequest(listener, route, request);
+    const kind = requestKindOf(route, path);
+    const { bearer, counted } = identifyCaller(this.#options, { route, kind, request, authorize });
+    call.counted = counted;
+    if (isProblem(bearer)) return bearer;
 
-    try {
-      const answer = isProblem(bearer)
-        ? bearer
-        : await this.#serveWithinLimits(
-            route,
-            { ...rest, bearer, counted, isRevoked: () => isProblem(authorize()) },
-            search,
-          );
-      // A submission stays open until it is decided, also after a 202.
-      if (isProblem(answer)) counted?.end(metricResultOf(answer, route));
-      else if (route.method === 'GET') counted?.end(rest.request.socket.destroyed ? HUNG_UP : SERVED);
-      return answer;
-    } catch (error) {
-      // Unlike a submission that is ordered late, this one has failed if it has waited long.
-      const left = kind === 'receipt' ? WITHDRAWN : HUNG_UP;
-      const unserved = rest.owner.isCancelled ? left : 'busy';
-      counted?.end(error === ABANDONED ? unserved : 'internal');
-      if (error !== ABANDONED) throw error;
+    // [BUD-3] A token's key counts as an address of its own. Probes are answered whatever else is going on.
+    const address = bearer?.clientKey ?? call.address;
+    const isProbe = route.role === 'probe' || route.role === 'metrics';
+    const isOverloaded = this.#isFull || !this.#requestQuota.hasRoom(address);
+    if (isOverloaded && !isProbe) return httpProblem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
 
-      // Only a client that ignores `Retry-After` uses up this time account.
-      await this.#chargeForRefusal(rest.request, rest.account.scopedTo(rest.owner, 'refusal'), 'charge');
-      return BUSY;
-    }
+    const query = parseQuery(search, route.query);
+    if (isProblem(query)) return query;
+
+    const reading = route.role === 'metrics' ? undefined : readKindOf(route, path);
+    const account = this.#accountOfPayer(route, call.address, bearer).scopedTo(owner, reading);
+    const isRevoked = () => isProblem(authorize());
+    const exchange = { request, path, query, address, account, bearer, isRevoked, counted, owner };
+    if (route.role === 'probe') return route.handle(exchange);
+    if (route.role === 'metrics') return this.#serveAndChargeRead(route, exchange);
+
+    call.quotaHolder = address;
+    this.#requestQuota.adjustUsage(address, 1);
+    if (reading === undefined) return route.handle(exchange);
+    const limitMs = route.isFeed ? READ_MS.feed : READ_MS.usual;
+    return owner.withTimeout(limitMs, this.#serveAndChargeRead(route, exchange, reading));
   }
 
   /** Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
   #authorizeRequest(
     { serves }: HttpListener,
-    { role }: Route,
+    { role }: ApiRoute,
     { headers }: IncomingMessage,
   ): TokenHolder | Problem | null {
     const misdirected = this.#originPolicy.checkHostAndOrigin(headers);
@@ -550,42 +621,17 @@ export class HttpApi {
     return result !== null && 'code' in result ? httpProblem(result.code, result.message) : result;
   }
 
-  async #serveWithinLimits(route: Route, rest: Omit<Exchange, 'query'>, search: string): Promise<Reply | Problem> {
-    const payer = rest.bearer ? this.#accountOfToken(rest.bearer.clientKey) : rest;
-    // Probes are answered whatever else is going on.
-    const isProbe = route.role === 'probe' || route.role === 'metrics';
-    const isOverloaded = this.#isFull || !this.#requestQuota.hasRoom(payer.address);
-    if (isOverloaded && !isProbe) return httpProblem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
-
-    const query = parseQuery(search, route.query);
-    if (isProblem(query)) return query;
-    const reading = readKindOf(route, rest.path);
-    const exchange = { ...rest, query, address: payer.address, account: payer.account.scopedTo(rest.owner, reading) };
-
-    if (route.role === 'probe') return await route.handle(exchange);
+  #accountOfPayer({ role }: ApiRoute, address: string, bearer: TokenHolder | null): TimeAccount {
+    const { budget } = this.#options.gateway;
     // A scrape is expensive. Its own time account keeps it from waiting for the other debts of its address.
-    if (route.role === 'metrics')
-      return await this.#serveAndChargeRead(route, {
-        ...exchange,
-        account: this.#options.gateway.budget.accountOfAddress(rest.address, 'metrics').scopedTo(rest.owner),
-      });
-
-    this.#requestQuota.adjustUsage(payer.address, 1);
-    try {
-      if (reading === undefined) return await route.handle(exchange);
-      return await rest.owner.withTimeout(
-        route.isFeed ? READ_MS.feed : READ_MS.usual,
-        this.#serveAndChargeRead(route, exchange, reading),
-      );
-    } finally {
-      this.#requestQuota.adjustUsage(payer.address, -1);
-    }
+    if (role === 'metrics') return budget.accountOfAddress(address, 'metrics');
+    if (bearer === null) return budget.accountOfAddress(address, 'http');
+    return budget.accountOfClient(bearer.clientKey, Buffer.from(bearer.clientKey, 'hex'), true);
   }
 
-  /** [BUD-3] Returns the time account of a token's key, which counts as an address of its own. */
-  #accountOfToken(clientKey: string): Pick<Exchange, 'address' | 'account'> {
-    const account = this.#options.gateway.budget.accountOfClient(clientKey, Buffer.from(clientKey, 'hex'), true);
-    return { address: clientKey, account };
+  /** Returns the time account that pays for a refusal, whichever token the request has. */
+  #accountOfAddress({ address, owner }: Call, reading?: ReadKind): TimeAccount {
+    return this.#options.gateway.budget.accountOfAddress(address, 'http').scopedTo(owner, reading);
   }
 
   /**
@@ -606,45 +652,52 @@ export class HttpApi {
   }
 
   /** [BUD-2] Answers a query when its address can pay for it. A feed first waits for a block, and then for its turn. */
-  async #serveAndChargeRead(route: Route, exchange: Exchange, reading: ReadKind = 'read'): Promise<Reply | Problem> {
+  async #serveAndChargeRead(route: ApiRoute, exchange: Exchange, reading: ReadKind = 'read'): Promise<Reply | Problem> {
     const { account } = exchange;
     const chargeLookup = () => account.runWhenSolvent(() => account.surcharge(account.prices.lookup));
     if (reading !== 'feed') await chargeLookup();
 
     const answer = await route.handle(exchange);
+    assert(!('start' in answer), 'only a submission answers by a callback');
     if (isProblem(answer) && reading === 'feed') await chargeLookup();
     if (!isProblem(answer))
       account[reading === 'feed' ? 'charge' : 'surcharge'](ANSWER_PASSES * answer.body.length * account.prices.byte);
     return answer;
   }
 
-  /** Returns the status of the answer. */
-  #sendReply(
-    response: ServerResponse,
-    full: Reply,
-    { role, isFeed }: Pick<Route, 'role' | 'isFeed'>,
-    gone: Promise<void>,
-    discarded: Promise<boolean> | undefined,
-  ): number {
-    if (response.destroyed) return full.status;
-    this.#answeredSockets.add(response.req.socket);
+  /** Sends the reply, unless the client has left, and counts the request in the metrics. */
+  #sendReply(call: Call, full: Reply, discarded?: Promise<boolean>): void {
+    const { request, response, route } = call;
+    const isGone = call.isClosed || response.destroyed;
+    const reply = isGone ? full : this.#reserveAnswer(call, full);
 
-    const memory = this.#responseMemory[role === 'read' || role === 'submit' ? 'chain' : role];
-    let reply = full;
-    if (!memory.hasRoom(bodySizeOf(reply))) {
-      const busy = httpProblem('busy', 'too many answers are being read', { retryAfterSeconds: 1, mayBeOrdered: true });
-      reply = reply.lean?.() ?? problemReply(busy, response.req.method);
-    }
-    void gone.then(memory.reserve(bodySizeOf(reply)));
+    const { meter } = this.#options;
+    const name = route?.path ?? 'none';
+    const status = request.socket.destroyed ? CLIENT_LEFT : reply.status;
+    meter.count('synod_http_requests_total', { route: name, status: String(status) });
+    meter.observe('synod_http_request_ms', performance.now() - call.startedAt, { route: name });
+    if (isGone) return;
 
+    this.#answeredSockets.add(request.socket);
     const writeResponse = () =>
       this.#runOrDisconnect(response, () => {
+        for (const [name, value] of this.#originPolicy.corsHeaders(request)) response.setHeader(name, value);
         if (this.#closing !== null) response.setHeader('connection', 'close');
         writeReply(response, reply, discarded);
       });
-    if (role !== 'submit' && !isFeed) writeResponse();
+    if (route?.role !== 'submit' && !route?.isFeed) writeResponse();
     else if (this.#pendingWrites.push(writeResponse) === 1) setImmediate(() => this.#writePendingReplies());
-    return reply.status;
+  }
+
+  /** [HTTP-5] Reserves memory for the reply until the call closes. Returns a shorter reply if there is no room. */
+  #reserveAnswer(call: Call, full: Reply): Reply {
+    const role = call.route?.role ?? 'public';
+    const memory = this.#responseMemory[role === 'read' || role === 'submit' ? 'chain' : role];
+    const reply = memory.hasRoom(bodySizeOf(full))
+      ? full
+      : (full.lean?.() ?? problemReply(NO_ROOM, call.request.method));
+    call.releaseAnswer = memory.reserve(bodySizeOf(reply));
+    return reply;
   }
 
   /**
@@ -658,14 +711,14 @@ export class HttpApi {
 }
 
 /** Returns what a request asks for, or undefined if its route serves operators. */
-function requestKindOf({ path }: Route, parameters: Exchange['path']): RequestKind | undefined {
+function requestKindOf({ path }: ApiRoute, parameters: Exchange['path']): RequestKind | undefined {
   const kind = requestKinds.find((each) => USER_ROUTES[each]?.test(path));
   // Unlike `decodeURIComponent`, this function does not throw.
   return kind === 'value' ? kindOfQuery(querystring.unescape(parameters.get('path') ?? '')) : kind;
 }
 
 /** [BUD-7] Returns the kind of reading whose time account pays for a request. Undefined for a submission. */
-function readKindOf({ method, path, isFeed }: Route, parameters: Exchange['path']): ReadKind | undefined {
+function readKindOf({ method, path, isFeed }: ApiRoute, parameters: Exchange['path']): ReadKind | undefined {
   if (method === 'POST') return undefined;
   const asked = parameters.get('path') ?? path;
   if (isFeed || /^(synod|\/v1)\/outcomes$/.test(asked)) return 'feed';
@@ -673,7 +726,7 @@ function readKindOf({ method, path, isFeed }: Route, parameters: Exchange['path'
 }
 
 /** A read for something that does not exist is no failure. */
-function metricResultOf({ code, status, message }: Problem, route: Route): string {
+function metricResultOf({ code, status, message }: Problem, route: ApiRoute): string {
   if (code === 'app-refused' || code === 'no-outcome') return classifyAppAnswer(message);
   if (route.method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status)) return code;
   // A ledger whose position is pruned or foreign can read no further.

@@ -7,14 +7,14 @@
 import type { Route } from './exchange.ts';
 import { httpProblem, type Problem } from './problem.ts';
 
-export type RouteMatch =
-  | { readonly route: Route; readonly path: ReadonlyMap<string, string>; readonly search: string }
+export type RouteMatch<Result> =
+  | { readonly route: Route<Result>; readonly path: ReadonlyMap<string, string>; readonly search: string }
   | { readonly problem: Problem /** The allowed methods, if the path exists. */; readonly allow: string | null };
 
 /** The question for a page of a list may hold two keys of the greatest length, in hex. */
 const urlCharsMax = 7_168;
 
-export function matchRoute(routes: readonly Route[], method: string, url: string): RouteMatch {
+export function matchRoute<Result>(routes: readonly Route<Result>[], method: string, url: string): RouteMatch<Result> {
   if (url.length > urlCharsMax)
     return { problem: httpProblem('path-invalid', `a URL has at most ${urlCharsMax} characters`), allow: null };
 

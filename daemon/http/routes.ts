@@ -32,7 +32,7 @@ import {
 import type { CertificateWatcher } from './certificate.ts';
 import type { DeliverRoute } from './deliver.ts';
 import type { EventStreams } from './events.ts';
-import { type Exchange, jsonReply, type Route, type RouteResult } from './exchange.ts';
+import { type ApiRoute, type Exchange, jsonReply, type LaterResult, type Route, type RouteResult } from './exchange.ts';
 import { buildOpenapiDocument, type Operation } from './openapi.ts';
 import { parameterLocation, parameters } from './parameters.ts';
 import { httpProblem, standardProblem } from './problem.ts';
@@ -41,7 +41,7 @@ import * as schemas from './schemas.ts';
 import { findNotReadyReason, type LoopHealth, type NodeInfo, statusToJson } from './status.ts';
 import { serveCheckpointNote, serveTile } from './tiled-log.ts';
 import { evidenceToJson, grantsToJson } from './to-json.ts';
-import type { TransactionsRoute } from './transactions.ts';
+import { beginSubmission, type TransactionsOptions } from './transactions.ts';
 import type { DiagnosisRoutes } from './why.ts';
 
 /** The text of a scrape (daemon/telemetry/metrics.ts). */
@@ -57,7 +57,7 @@ export interface RouteParts {
   readonly tracker: ReceiptTracker;
   readonly events: EventStreams;
   readonly why: DiagnosisRoutes;
-  readonly transactions: TransactionsRoute;
+  readonly transactions: TransactionsOptions;
   readonly deliveries: DeliverRoute;
   readonly health: LoopHealth;
   /** Absent without `http.tls`. */
@@ -80,7 +80,10 @@ function defineRoute<Ok extends z.core.$ZodType>(
   path: string,
   row: Omit<Operation, 'id' | 'role' | 'method' | 'path'> & {
     readonly answer: Ok;
-    readonly handle: (parts: RouteParts, exchange: Exchange) => RouteResult<NoInfer<JsonOf<Ok>>>;
+    readonly handle: (
+      parts: RouteParts,
+      exchange: Exchange,
+    ) => RouteResult<NoInfer<JsonOf<Ok>>> | LaterResult<NoInfer<JsonOf<Ok>>>;
   },
 ) {
   return { id, role, method: row.body ? 'POST' : 'GET', path, ...row } as const;
@@ -146,7 +149,7 @@ const transactions = [
       'disk-low',
       'sessions-full',
     ],
-    handle: ({ transactions }, exchange) => transactions.handlePost(exchange),
+    handle: ({ transactions }, exchange) => beginSubmission(transactions, exchange),
   }),
   defineRoute('deliver', 'read', '/v1/deliver', {
     summary: "The users' transactions after a position, in order. Waits if there are none.",
@@ -426,7 +429,7 @@ export function openapiText(): string {
   return text;
 }
 
-export const bindRoutes = (parts: RouteParts): readonly Route[] =>
+export const bindRoutes = (parts: RouteParts): readonly ApiRoute[] =>
   Object.values(routeTable)
     .flat()
     .map(({ role, method, path, parameters = [], isFeed = false, handle }) => ({

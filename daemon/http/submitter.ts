@@ -38,7 +38,6 @@ import type { Lifetime, ReceiptTracker, ReceiptWaiter, TrackerCode } from '../ga
 import type { BundleSender, UplinkQueue } from '../gateway/uplink-queue.ts';
 import { checkWriteAccess } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { deferred } from '../shared/deferred.ts';
 import { nextBlockTime } from '../shared/quorum-clock.ts';
 import { type QueuedRequest, RequestQueue } from './request-queue.ts';
 import type { Submission } from './submission.ts';
@@ -84,7 +83,7 @@ export interface CarryingBundle {
   readonly lifetime: Lifetime;
 }
 
-export interface CommittedJob extends CarryingBundle {
+export interface CommittedJob extends Pick<CarryingBundle, 'firstInBundle'> {
   /** Null if the bundle may be in blocks that this replica lacks. If there is a receipt, another replica has it. */
   readonly delivered: DecidedBundle | null;
 }
@@ -94,27 +93,37 @@ export interface Refused {
   readonly retryAfterSeconds?: number;
 }
 
-type OrRefused<T> = T | Refused;
+/** The end of a job. */
+export type JobResult = CommittedJob | Refused;
 
-/** The pending transactions of one request. Both promises always resolve, unless the replica makes no more progress. */
+/** The sender of a request, and what it waits for. */
+export interface JobOwner {
+  readonly address: string;
+  readonly connection?: object | undefined;
+  /** How long the request may take. */
+  readonly limitMs: number;
+  /** [RLY-5] True if the owner also waits until a mempool has the bundle. */
+  readonly awaitsAcceptance?: boolean;
+  /**
+   * Gets the result once, unless the job is withdrawn or the replica makes no more progress. With `awaitsAcceptance`,
+   * may get `accepted` before that. It is called outside the submitter's own steps, and must not throw.
+   */
+  onProgress(progress: JobResult | 'accepted'): void;
+}
+
+/** The pending transactions of one request. */
 export interface Job {
   readonly transactions: readonly Bytes[];
-  /** Null if the bundle's fate became unknown before a mempool had it. */
-  readonly accepted: Promise<OrRefused<CarryingBundle> | null>;
-  readonly committed: Promise<OrRefused<CommittedJob>>;
   /** Set when the job's bundle is signed. Null until then. */
   readonly position: CarryingBundle | null;
   /** Set this before a user learns `position`. The job then never moves to another bundle. */
-  isPinnedToBundle: boolean;
-  /** [RLY-5] Set this right after `submit`, if the user waits for `accepted`. */
-  awaitsAcceptance: boolean;
+  isPinnedToBundle?: true;
 }
 
 interface OpenJob extends Job, QueuedRequest {
+  readonly owner: JobOwner;
   position: CarryingBundle | null;
   attempts: number;
-  resolveAccepted(result: OrRefused<CarryingBundle> | null): void;
-  resolveCommitted(result: OrRefused<CommittedJob>): void;
 }
 
 interface Session {
@@ -186,12 +195,13 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     return checkWriteAccess(this.#replica, { client: this.#signer.publicKey, transactions });
   }
 
-  /** Queues a request that may take `limitMs`, or refuses it. */
-  submit({ transactions, bundleBytes }: Submission, from: string, limitMs: number, connection?: object): Job | Refused {
+  /** Queues a request, or refuses it. */
+  submit({ transactions, bundleBytes }: Submission, owner: JobOwner): Job | Refused {
+    const { connection, limitMs } = owner;
     if (this.#draining) return { refused: 'draining' };
 
     // Refuse at once if the request would time out in the queue. After `excessMs`, the queue is short enough.
-    const address = isSelfAuthorised({ transactions }) ? URGENT : from;
+    const address = isSelfAuthorised({ transactions }) ? URGENT : owner.address;
     const excessMs = this.#queueOf(address).estimateWaitMs(address) - queuedPartMax * limitMs;
     if (excessMs > 0) return { refused: 'busy', retryAfterSeconds: Math.ceil(excessMs / 1000) };
     if (!this.#parts.memoryQuota.hasRoom(address)) return { refused: 'busy' };
@@ -203,7 +213,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     const forbidden = this.checkGrant({ transactions });
     if (forbidden !== null) return { refused: forbidden };
 
-    const job = createJob({ transactions, bundleBytes, address, connection });
+    const job: OpenJob = { transactions, bundleBytes, address, connection, owner, position: null, attempts: 0 };
     this.#queueOf(address).add(job);
     this.#scheduleSend();
     return job;
@@ -213,16 +223,16 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     return address === URGENT ? this.#urgentQueue : this.#queue;
   }
 
-  /** Withdraws a request, unless it is already in a bundle. */
-  withdraw(job: Job): void {
+  /** Withdraws a request, and returns true. Returns false if the request is in a bundle, or has ended. */
+  tryWithdraw(job: Job): boolean {
     const open = job as OpenJob; // `submit` makes every job
-    if (this.#queueOf(open.address).delete(open)) refuseJob(open, 'busy');
+    return this.#queueOf(open.address).delete(open);
   }
 
   drain(): void {
     this.#draining = true;
     for (const queue of [this.#urgentQueue, this.#queue])
-      for (const job of queue.takeBatch(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)) refuseJob(job, 'draining');
+      notifyRefused(queue.takeBatch(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY), 'draining');
   }
 
   /**
@@ -247,12 +257,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       // A lone bundle shows the present path, even if that has become longer.
       const flightMs = this.#parts.now() - ended.sentAt;
       if (ended.isLone || flightMs < this.#shortestMs) this.#shortestMs = flightMs;
-
-      for (const job of ended.jobs) {
-        const position = bundlePositionOf(job);
-        job.resolveAccepted(position);
-        job.resolveCommitted({ ...position, delivered });
-      }
+      notifyCommitted(ended.jobs, delivered);
     }
 
     this.#scheduleSend();
@@ -264,8 +269,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
 
     if (!final) {
       flight.wasPooled = true;
-      for (const job of flight.jobs) if (job.position !== null) job.resolveAccepted(job.position);
-      return;
+      return notifyAccepted(flight.jobs);
     }
 
     // Keep the session occupied until the lookup ends. Otherwise the next bundle would get the same sequence.
@@ -281,8 +285,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       case 'busy':
         // The tracker could not check whether the bundle was ordered, or an observer has given the bundle up.
         // Neither counts as an acceptance (RLY-3).
-        for (const job of ended.jobs) job.resolveAccepted(null);
-        return this.#resolveAsUnknown(ended);
+        return this.#resolveAsUnknown(ended, { isAccepted: false });
       case 'not-granted':
       case 'grant-refused':
         // After a change of the grants, another replica could still order its copy.
@@ -323,13 +326,10 @@ export class Submitter implements ReceiptWaiter, BundleSender {
    * Tells the clients where to ask for the receipt.
    * The bundle may be in blocks that this replica lacks, so a retry could order it twice.
    */
-  #resolveAsUnknown({ session, jobs }: EndedFlight): void {
+  #resolveAsUnknown({ session, jobs }: EndedFlight, { isAccepted = true } = {}): void {
     renewSession(session);
-    for (const job of jobs) {
-      const position = bundlePositionOf(job);
-      job.resolveAccepted(position);
-      job.resolveCommitted({ ...position, delivered: null });
-    }
+    if (isAccepted) notifyAccepted(jobs);
+    notifyCommitted(jobs, null);
     this.#scheduleSend();
   }
 
@@ -416,7 +416,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (isRefusal(bundle)) return this.#refuseJobs(jobs, 'not-ordered');
     this.#beginFlight(bundle.digest, jobs, session, lifetime);
 
-    const awaitsAcceptance = jobs.some((job) => job.awaitsAcceptance);
+    const awaitsAcceptance = jobs.some(isAcceptanceAwaited);
     const isSubmitted =
       this.#tracker.tryAddWaiter(bundle, this, lifetime.above) && this.#replica.submit(bundle, { awaitsAcceptance });
     if (isSubmitted) return;
@@ -495,13 +495,13 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       if (mayRetry) {
         job.position = null;
         this.#queueOf(job.address).add(job);
-      } else refuseJob(job, 'not-ordered');
+      } else notifyRefused([job], 'not-ordered');
     }
     this.#scheduleSend();
   }
 
   #refuseJobs(jobs: readonly OpenJob[], refused: SubmitRefusal): void {
-    for (const job of jobs) refuseJob(job, refused);
+    notifyRefused(jobs, refused);
     this.#scheduleSend();
   }
 }
@@ -515,28 +515,20 @@ function renewSession(session: Session): void {
   Object.assign(session, newSession());
 }
 
-function createJob(request: QueuedRequest): OpenJob {
-  const accepted = deferred<OrRefused<CarryingBundle> | null>();
-  const committed = deferred<OrRefused<CommittedJob>>();
-  return {
-    ...request,
-    position: null,
-    isPinnedToBundle: false,
-    awaitsAcceptance: false,
-    attempts: 0,
-    accepted: accepted.promise,
-    committed: committed.promise,
-    resolveAccepted: accepted.resolve,
-    resolveCommitted: committed.resolve,
-  };
+/** Tells the owners in one microtask. So the replica first ends its step, and an owner may call the submitter. */
+function notifyOwners(jobs: readonly OpenJob[], progressOf: (job: OpenJob) => JobResult | 'accepted'): void {
+  queueMicrotask(() => {
+    for (const job of jobs) job.owner.onProgress(progressOf(job));
+  });
 }
 
-function bundlePositionOf({ position }: OpenJob): CarryingBundle {
-  assert(position !== null, 'a job in flight has its position');
-  return position;
-}
+const notifyAccepted = (jobs: readonly OpenJob[]) => notifyOwners(jobs.filter(isAcceptanceAwaited), () => 'accepted');
+const isAcceptanceAwaited = ({ owner }: OpenJob): boolean => owner.awaitsAcceptance === true;
+const notifyRefused = (jobs: readonly OpenJob[], refused: SubmitRefusal) => notifyOwners(jobs, () => ({ refused }));
 
-function refuseJob(job: OpenJob, refused: SubmitRefusal): void {
-  job.resolveAccepted({ refused });
-  job.resolveCommitted({ refused });
+function notifyCommitted(jobs: readonly OpenJob[], delivered: DecidedBundle | null): void {
+  notifyOwners(jobs, ({ position }) => {
+    assert(position !== null, 'a job that has ended in a bundle has its position');
+    return { firstInBundle: position.firstInBundle, delivered };
+  });
 }

@@ -10,10 +10,16 @@
 //
 // So a timeout has two answers. A request that is still queued is withdrawn, and gets 503. A request that is already in
 // a bundle cannot be withdrawn, and gets 202.
+//
+// Thousands of requests may wait for one block, and whatever each of them keeps alive is work for the garbage collector.
+// So a request is one `PendingSubmission`, with one entry in its submitter's queue and one in Node's list of timers.
+// Callbacks move it on: the body arrives, the time account gives it a turn, the submitter reports, or the time is over.
+// Only the application's `admit` and `wait=outcome` use promises.
 
 import { OUTCOMES_PER_REQUEST, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { parsePage } from '../../client/ledger/outcome-page.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import type { JsonOf } from '../../protocol/base/types.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { isNoOp } from '../../protocol/engine/no-op.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -23,15 +29,18 @@ import type { AppService } from '../app/app-service.ts';
 import type { PagedOutcome } from '../app/block-proofs.ts';
 import { transactionHashHex } from '../app/contract/skips.ts';
 import type { AddressQuota } from '../gateway/address-quota.ts';
+import { runCatching } from '../gateway/failures.ts';
 import type { DecidedBundle } from '../gateway/receipt-maker.ts';
-import { classifyAppAnswer, HUNG_UP, type OpenRequest, PROBED, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
-import { withBody } from './body.ts';
+import { type Deferred, deferred } from '../shared/deferred.ts';
+import { classifyAppAnswer, HUNG_UP, PROBED, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { checkBodyHeaders, readBody } from './body.ts';
 import { type BundleSlice, committedToJson, committedToShortJson, doReceiptsFitInAnswer } from './committed.ts';
-import { type Exchange, isProblem, jsonReply } from './exchange.ts';
+import { type Exchange, isProblem, jsonReply, type LaterResult, type Reply, type Responder } from './exchange.ts';
 import { parameters, parseChoice, parseInteger } from './parameters.ts';
 import { httpProblem, type Problem, standardProblem } from './problem.ts';
-import { parseSubmission } from './submission.ts';
-import type { CommittedJob, Job, Refused, Submitter } from './submitter.ts';
+import type * as schemas from './schemas.ts';
+import { parseSubmission, type Submission } from './submission.ts';
+import type { Job, JobResult, Refused, Submitter } from './submitter.ts';
 import type { Submitters } from './submitters.ts';
 
 /** The JSON overhead in the body for the largest bundle. */
@@ -47,6 +56,10 @@ const TOO_MANY_OUTCOMES = httpProblem(
   `wait=outcome takes ${OUTCOMES_PER_REQUEST}; after many epochs, that needs proofs=shared or a later epoch`,
   { field: 'wait' },
 );
+
+const APP_IS_BUSY = httpProblem('app-unavailable', 'the application is down or behind; try another replica', {
+  retryAfterSeconds: 1,
+});
 
 /** The reason why this node cannot prove a transaction's outcome now. */
 interface NoOutcome {
@@ -65,198 +78,265 @@ export interface TransactionsOptions {
   /** For the bodies that are not parsed yet. */
   readonly memory: AddressQuota;
   readonly epochs: EpochChain;
+  /** Takes an error that comes after the request's answer. */
+  readonly onError: (error: unknown) => void;
 }
 
-export class TransactionsRoute {
+type Answer = JsonOf<typeof schemas.submitted>;
+type SubmitQuery = Exclude<ReturnType<typeof parseSubmitQuery>, Problem>;
+
+export function beginSubmission(options: TransactionsOptions, exchange: Exchange): LaterResult<Answer> | Problem {
+  const wanted = parseSubmitQuery(exchange.query, options);
+  if (isProblem(wanted)) return wanted;
+
+  // The limit allows for hex, which is the wider of the two encodings.
+  const bytesMax = 2 * options.parameters().bundleBytesMax + bodyOverheadBytes;
+  const bodyBytes = checkBodyHeaders(exchange, bytesMax, options.memory);
+  return isProblem(bodyBytes) ? bodyBytes : new PendingSubmission(options, exchange, wanted, bodyBytes);
+}
+
+function parseSubmitQuery(query: Exchange['query'], { app }: TransactionsOptions) {
+  const known = parseInteger(query.get('epoch'), parameters.epoch);
+  if (isProblem(known)) return known;
+
+  const wait = parseChoice(query.get('wait'), parameters.wait);
+  if (isProblem(wait)) return wait;
+  if (wait === 'outcome' && app === undefined) return httpProblem('app-absent');
+
+  const receipts = parseChoice(query.get('receipts'), parameters.receipts);
+  if (isProblem(receipts)) return receipts;
+
+  const proofs = parseChoice(query.get('proofs'), parameters.proofs);
+  if (isProblem(proofs)) return proofs;
+
+  const waitMs = parseInteger(query.get('timeout'), parameters.timeout);
+  if (isProblem(waitMs)) return waitMs;
+
+  return { known, wait, waitMs, withReceipts: receipts === 'each', isShared: proofs === 'shared' };
+}
+
+/** One request, from the first byte of its body until its job has ended. That may be after a 202. */
+class PendingSubmission implements LaterResult<Answer> {
   readonly #options: TransactionsOptions;
+  readonly #exchange: Exchange;
+  readonly #wanted: SubmitQuery;
+  readonly #submitter: Submitter;
+  readonly #arrivedAt = performance.now();
+  /** The memory that counts against the address until the request is queued or answered. */
+  #bodyBytes: number;
+  /** Null once the request has its answer. */
+  #responder: Responder<Answer> | null = null;
+  #job: Job | null = null;
+  #timer: NodeJS.Timeout | undefined;
+  #isDecided = false;
+  #outcomeDeadline: Deferred<null> | undefined;
+  /** True if the client has left before its answer. After a 202, the client has what it asked for. */
+  #hasHungUp = false;
 
-  constructor(options: TransactionsOptions) {
+  constructor(options: TransactionsOptions, exchange: Exchange, wanted: SubmitQuery, bodyBytes: number) {
     this.#options = options;
+    this.#exchange = exchange;
+    this.#wanted = wanted;
+    this.#submitter = options.submitters.forToken(exchange.bearer ?? null);
+    this.#bodyBytes = bodyBytes;
   }
 
-  async handlePost(exchange: Exchange) {
-    const { query, owner, account, counted } = exchange;
-    const { submitters, memory } = this.#options;
-    const arrivedAt = performance.now();
-    const submitter = submitters.forToken(exchange.bearer ?? null);
+  start(responder: Responder<Answer>): void {
+    const { request, address, account, owner } = this.#exchange;
+    this.#responder = responder;
+    this.#options.memory.adjustUsage(address, this.#bodyBytes);
 
-    const wanted = this.#parseSubmitQuery(query);
-    if (isProblem(wanted)) return wanted;
-    const { wait, waitMs, withReceipts, isShared, known } = wanted;
+    readBody(request, this.#bodyBytes, (body) => {
+      if (isProblem(body)) return this.#respond(body);
+      owner.cancelCallbacks.add(this.#onDeadline);
+      account.callWhenSolvent(() => runCatching(() => this.#parseAndAdmit(body), this.#fail), this.#fail);
 
-    // The limit allows for hex, which is the wider of the two encodings.
-    const bytesMax = 2 * this.#options.parameters().bundleBytesMax + bodyOverheadBytes;
-    const job = await withBody(exchange, { bytesMax, memory }, async (body) => {
-      const queuing = account.runWhenSolvent(() => this.#parseAndQueue(submitter, body, exchange, waitMs));
-      return owner.withTimeout(Math.max(waitMs, ADMIT_MS_MIN), queuing);
+      const awaitsAdmission = this.#job === null && this.#responder !== null;
+      if (awaitsAdmission) this.#timer = setTimeout(owner.cancel, Math.max(this.#wanted.waitMs, ADMIT_MS_MIN));
     });
-    if (isProblem(job)) return job;
-
-    // The metrics count the request when its bundle is decided or refused, which may be after a 202.
-    let hasHungUp = false;
-    void job.committed.then((result) => counted && this.#recordSubmitResult(counted, job, result, hasHungUp));
-
-    let timer: NodeJS.Timeout | undefined;
-    const deadline = new Promise<null>((resolve) => {
-      const remainingMs = Math.round(arrivedAt + waitMs - performance.now());
-      timer = setTimeout(resolve, Math.max(1, remainingMs), null);
-      void owner.cancelled.then(() => resolve(null));
-    });
-
-    try {
-      return await this.#awaitReply({
-        counted,
-        submitter,
-        account,
-        job,
-        wait,
-        withReceipts,
-        isShared,
-        known,
-        deadline,
-      });
-    } finally {
-      // Only a client that leaves before the answer has hung up. After a 202, the client has what it asked for.
-      hasHungUp = owner.isCancelled;
-      clearTimeout(timer);
-    }
-  }
-
-  #parseSubmitQuery(query: Exchange['query']) {
-    const known = parseInteger(query.get('epoch'), parameters.epoch);
-    if (isProblem(known)) return known;
-
-    const wait = parseChoice(query.get('wait'), parameters.wait);
-    if (isProblem(wait)) return wait;
-    if (wait === 'outcome' && this.#options.app === undefined) return httpProblem('app-absent');
-
-    const receipts = parseChoice(query.get('receipts'), parameters.receipts);
-    if (isProblem(receipts)) return receipts;
-
-    const proofs = parseChoice(query.get('proofs'), parameters.proofs);
-    if (isProblem(proofs)) return proofs;
-
-    const waitMs = parseInteger(query.get('timeout'), parameters.timeout);
-    if (isProblem(waitMs)) return waitMs;
-
-    return { known, wait, waitMs, withReceipts: receipts === 'each', isShared: proofs === 'shared' };
-  }
-
-  #recordSubmitResult(request: OpenRequest, job: Job, result: CommittedJob | Refused, hasHungUp: boolean): void {
-    // The no-op of `synod node probe` does not show that users are served.
-    if (job.transactions.every(isNoOp)) request.end('refused' in result ? WITHDRAWN : PROBED);
-    if (hasHungUp) return request.end(HUNG_UP);
-    if ('refused' in result) return request.end(result.refused);
-
-    request.end(SERVED);
-    if (result.delivered === null) return;
-    this.#options.app?.countOutcome(request, result.delivered, result.firstInBundle, job.transactions.length);
   }
 
   /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing pays the surcharge. */
-  async #parseAndQueue(
-    submitter: Submitter,
-    body: Bytes,
-    { request: { headers }, query, address, account, owner }: Exchange,
-    waitMs: number,
-  ): Promise<Job | Problem> {
+  #parseAndAdmit(body: Bytes): void | Promise<void> {
     const { app, epochs } = this.#options;
+    const { request, account } = this.#exchange;
+    const { wait, known, isShared } = this.#wanted;
     const { prices } = account;
-    let unpaidMicros = prices.frame + passesPerByte * body.length * prices.byte;
-    const chargeAndRefuse = (answer: Problem) => {
-      account.surcharge(unpaidMicros);
-      return answer;
-    };
+    const bodyMicros = prices.frame + passesPerByte * body.length * prices.byte;
 
-    const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
-    if (isProblem(submission)) return chargeAndRefuse(submission);
+    const submission = parseSubmission(body, request.headers['content-type'], this.#options.parameters());
+    if (isProblem(submission)) return this.#chargeAndRefuse(submission, bodyMicros);
 
     // If the proofs of the outcomes would not fit into the answer, refuse before anything is ordered.
-    const wantsOutcomes = query.get('wait') === 'outcome';
-    const outcomeCount = wantsOutcomes ? submission.transactions.length : 0;
-    const knownEpoch = Number(query.get('epoch') ?? 0);
-    const proofsFit =
-      query.get('proofs') === 'shared' || doReceiptsFitInAnswer(epochs.last.epoch, outcomeCount, epochs, knownEpoch);
-    if (outcomeCount > OUTCOMES_PER_REQUEST || !proofsFit) return chargeAndRefuse(TOO_MANY_OUTCOMES);
-    unpaidMicros += submission.transactions.length * prices.transaction;
+    const { length: count } = submission.transactions;
+    if (wait === 'outcome') {
+      const proofsFit = isShared || doReceiptsFitInAnswer(epochs.last.epoch, count, epochs, known);
+      if (count > OUTCOMES_PER_REQUEST || !proofsFit) return this.#chargeAndRefuse(TOO_MANY_OUTCOMES, bodyMicros);
+    }
 
-    const accessProblem = submitter.checkGrant(submission);
-    if (accessProblem !== null) return chargeAndRefuse(refusalToProblem({ refused: accessProblem }));
+    const micros = bodyMicros + count * prices.transaction;
+    const accessProblem = this.#submitter.checkGrant(submission);
+    if (accessProblem !== null) return this.#chargeAndRefuse(refusalToProblem({ refused: accessProblem }), micros);
 
-    if (wantsOutcomes) app?.subscribeToStatements();
-    let verdict = app?.admit(submission.transactions, account) ?? 'valid';
-    if (verdict instanceof Promise) {
-      // Charge before the wait, or the time account would let its next request through for free.
-      account.charge(unpaidMicros);
-      unpaidMicros = prices.frame;
-      verdict = await verdict;
+    if (wait === 'outcome') app?.subscribeToStatements();
+    const verdict = app?.admit(submission.transactions, account) ?? 'valid';
+    if (!(verdict instanceof Promise)) return this.#queueIfValid(submission, verdict, micros);
 
+    // Charge before the wait, or the time account would let its next request through for free.
+    account.charge(micros);
+    return verdict.then((late) => {
       // If the request has timed out meanwhile, its answer has promised that nothing was submitted.
-      if (owner.isCancelled) throw ABANDONED;
-    }
-
-    if (verdict === 'busy')
-      return chargeAndRefuse(
-        httpProblem('app-unavailable', 'the application is down or behind; try another replica', {
-          retryAfterSeconds: 1,
-        }),
-      );
-    if (verdict !== 'valid') return chargeAndRefuse(httpProblem('app-refused', verdict.refused));
-
-    const job = submitter.submit(submission, address, waitMs, owner.connection);
-    if ('refused' in job) return chargeAndRefuse(refusalToProblem(job));
-
-    job.awaitsAcceptance = query.get('wait') === 'accepted';
-    account.charge(unpaidMicros);
-    return job;
-  }
-
-  /** Returns the answer when the job has come as far as `wait` asks, or at the deadline. */
-  async #awaitReply(request: PendingSubmission) {
-    const { account, job, wait, withReceipts, isShared, known, deadline } = request;
-    if (wait === 'accepted') {
-      const accepted = await Promise.race([job.accepted, deadline]);
-      if (accepted === null) return replyPendingOrWithdraw('pending', request);
-      return 'refused' in accepted ? refusalToProblem(accepted) : replyPendingOrWithdraw('accepted', request);
-    }
-
-    const committed = await Promise.race([job.committed, deadline]);
-    if (committed === null) return replyPendingOrWithdraw('pending', request);
-    if ('refused' in committed) return refusalToProblem(committed);
-
-    // Without a receipt, the bundle may be in blocks that this replica lacks.
-    const { delivered } = committed;
-    if (delivered === null) return replyPendingOrWithdraw('pending', request);
-
-    const results = wait === 'outcome' ? await this.#proveOutcomes(request, delivered) : [];
-    const outcomes = results.flatMap((result) => ('refused' in result ? [] : result));
-    const unproven = listUnprovenOutcomes(job, results, delivered.maker.chain.block.header.height);
-
-    const { epochs } = this.#options;
-    const slice: BundleSlice = { first: committed.firstInBundle, count: job.transactions.length, known };
-    const makeReply = () => {
-      const form = committedToJson(delivered, slice, { epochs, withReceipts, isShared, outcomes });
-      const reply = jsonReply(200, { ...form, ...(unproven.length > 0 && { unproven }) });
-      return { ...reply, lean: () => jsonReply(200, committedToShortJson(delivered, slice)) };
-    };
-
-    // The price of a transaction covers its position, so only an answer with proofs is charged.
-    const hasProofs = withReceipts || wait === 'outcome';
-    if (!hasProofs) return makeReply();
-    return await account.runWhenSolvent(() => {
-      const reply = makeReply();
-      account.charge(passesPerByte * reply.body.length * account.prices.byte);
-      return reply;
+      if (this.#responder !== null) this.#queueIfValid(submission, late, prices.frame);
     });
   }
 
+  #queueIfValid(submission: Submission, verdict: Awaited<ReturnType<AppService['admit']>>, unpaidMicros: number): void {
+    if (verdict === 'busy') return this.#chargeAndRefuse(APP_IS_BUSY, unpaidMicros);
+    if (verdict !== 'valid') return this.#chargeAndRefuse(httpProblem('app-refused', verdict.refused), unpaidMicros);
+
+    const { address, account, request } = this.#exchange;
+    const { wait, waitMs: limitMs } = this.#wanted;
+    const awaitsAcceptance = wait === 'accepted';
+    const owner = { address, connection: request.socket, limitMs, awaitsAcceptance, onProgress: this.#onProgress };
+    const job = this.#submitter.submit(submission, owner);
+    if ('refused' in job) return this.#chargeAndRefuse(refusalToProblem(job), unpaidMicros);
+    account.charge(unpaidMicros);
+    this.#job = job;
+
+    this.#releaseBodyAndTimer();
+    const remainingMs = Math.round(this.#arrivedAt + limitMs - performance.now());
+    this.#timer = setTimeout(this.#onDeadline, Math.max(1, remainingMs));
+  }
+
+  #chargeAndRefuse(problem: Problem, micros: number): void {
+    this.#exchange.account.surcharge(micros);
+    this.#respond(problem);
+  }
+
+  /** Called at the request's timeout, and when the client has left. */
+  readonly #onDeadline = (): void => {
+    if (this.#job === null) return this.#fail(ABANDONED);
+    if (this.#isDecided) this.#outcomeDeadline?.resolve(null);
+    else this.#respondWithLocation(this.#job, 'pending');
+  };
+
+  readonly #onProgress = (progress: JobResult | 'accepted'): void => {
+    const job = this.#job!; // the submitter reports only after `submit` has returned
+    runCatching(() => {
+      if (progress === 'accepted') return this.#respondWithLocation(job, 'accepted');
+      this.#countResult(job, progress);
+      if (this.#responder === null) return;
+      if ('refused' in progress) return this.#respond(refusalToProblem(progress));
+
+      // Without a receipt, the bundle may be in blocks that this replica lacks.
+      if (progress.delivered === null) return this.#respondWithLocation(job, 'pending');
+      if (this.#wanted.wait === 'accepted') return this.#respondWithLocation(job, 'accepted');
+      return this.#respondAsCommitted(job, progress.firstInBundle, progress.delivered);
+    }, this.#fail);
+  };
+
+  /** The metrics count a request when its bundle is decided or refused, which may be after a 202. */
+  #countResult({ transactions }: Job, result: JobResult): void {
+    const { counted } = this.#exchange;
+    if (counted === undefined) return;
+
+    // The no-op of `synod node probe` does not show that users are served.
+    if (transactions.every(isNoOp)) counted.end('refused' in result ? WITHDRAWN : PROBED);
+    if (this.#hasHungUp) return counted.end(HUNG_UP);
+    if ('refused' in result) return counted.end(result.refused);
+
+    counted.end(SERVED);
+    if (result.delivered === null) return;
+    this.#options.app?.countOutcome(counted, result.delivered, result.firstInBundle, transactions.length);
+  }
+
+  /** Answers with the URL of the request's fate. If the request is in no bundle, withdraws and refuses it. */
+  #respondWithLocation(job: Job, status: 'accepted' | 'pending'): void {
+    if (this.#responder === null) return;
+    if (job.position === null) {
+      if (this.#submitter.tryWithdraw(job)) this.#countResult(job, { refused: 'busy' });
+      return this.#respond(refusalToProblem({ refused: 'busy' }));
+    }
+
+    job.isPinnedToBundle = true;
+    const { digest, firstInBundle, lifetime } = job.position;
+    const { above, expiresAt } = lifetime;
+    const bundle = toHex(digest);
+    const transactionCount = job.transactions.length;
+
+    const slice = `first=${firstInBundle}&count=${transactionCount}`;
+    const location = `/v1/bundles/${bundle}?${slice}&above=${above}&expiresAt=${expiresAt}`;
+    this.#respond(
+      jsonReply(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location }),
+    );
+  }
+
+  #respondAsCommitted(job: Job, first: number, delivered: DecidedBundle): void | Promise<void> {
+    const { epochs } = this.#options;
+    const { account } = this.#exchange;
+    const { wait, known, withReceipts, isShared } = this.#wanted;
+    const slice: BundleSlice = { first, count: job.transactions.length, known };
+
+    const makeReply = (results: readonly OutcomeResult[]) => {
+      const outcomes = results.flatMap((result) => ('refused' in result ? [] : result));
+      const unproven = listUnprovenOutcomes(job, results, delivered.maker.chain.block.header.height);
+      const form = committedToJson(delivered, slice, { epochs, withReceipts, isShared, outcomes });
+      const { status, contentType, body } = jsonReply(200, unproven.length > 0 ? { ...form, unproven } : form);
+      return { status, contentType, body, lean: () => jsonReply(200, committedToShortJson(delivered, slice)) };
+    };
+    // The price of a transaction covers its position, so only an answer with proofs is charged.
+    if (!withReceipts && wait !== 'outcome') return this.#respond(makeReply([]));
+
+    const respondInTurn = (results: readonly OutcomeResult[]) => {
+      const chargeAndRespond = () => {
+        const reply = makeReply(results);
+        account.charge(passesPerByte * reply.body.length * account.prices.byte);
+        this.#respond(reply);
+      };
+      account.callWhenSolvent(() => runCatching(chargeAndRespond, this.#fail), this.#fail);
+    };
+    // A decided request waits for its turn even after its timeout, which only ends the wait for outcomes.
+    this.#isDecided = true;
+    if (wait !== 'outcome') return respondInTurn([]);
+
+    this.#outcomeDeadline = deferred();
+    return this.#proveOutcomes(job, delivered, this.#outcomeDeadline.promise).then(respondInTurn);
+  }
+
+  #respond(answer: Reply<Answer> | Problem): void {
+    this.#endRequest()?.respond(answer);
+  }
+
+  readonly #fail = (error: unknown): void => {
+    const responder = this.#endRequest();
+    if (responder !== null) responder.fail(error);
+    else if (error !== ABANDONED) this.#options.onError(error);
+  };
+
+  /** Releases what the request holds. Returns its responder the first time, and null after that. */
+  #endRequest(): Responder<Answer> | null {
+    const responder = this.#responder;
+    if (responder === null) return null;
+
+    const { owner } = this.#exchange;
+    this.#responder = null;
+    this.#hasHungUp = owner.isCancelled;
+    this.#releaseBodyAndTimer();
+    owner.cancelCallbacks.delete(this.#onDeadline);
+    this.#outcomeDeadline?.resolve(null);
+    return responder;
+  }
+
+  #releaseBodyAndTimer(): void {
+    clearTimeout(this.#timer);
+    if (this.#bodyBytes > 0) this.#options.memory.adjustUsage(this.#exchange.address, -this.#bodyBytes);
+    this.#bodyBytes = 0;
+  }
+
   /** Returns the proved outcome of each transaction, or the reason why this node has none now. */
-  async #proveOutcomes(
-    { job, account, deadline, counted }: PendingSubmission,
-    { maker }: DecidedBundle,
-  ): Promise<OutcomeResult[]> {
-    const app = this.#options.app!; // `handlePost` refuses wait=outcome without an application
-    const requestScope = account.owner!; // the time account of every request has one
+  async #proveOutcomes(job: Job, { maker }: DecidedBundle, deadline: Promise<null>): Promise<OutcomeResult[]> {
+    const { account, owner, counted } = this.#exchange;
+    const app = this.#options.app!; // `parseSubmitQuery` refuses wait=outcome without an application
     const { height } = maker.chain.block.header;
 
     // All requests of a block share its proofs. The result is null if the application misses the deadline.
@@ -264,7 +344,7 @@ export class TransactionsRoute {
     const outcomesOfBlock = await Promise.race([proving, deadline]);
 
     // Further queries get a scope of their own: they end at the deadline, but the request must still be answered.
-    const queryScope = new RequestScope(requestScope.connection);
+    const queryScope = new RequestScope(owner.connection);
     void deadline.then(queryScope.cancel);
 
     let queries = 0;
@@ -282,7 +362,7 @@ export class TransactionsRoute {
 
     const firstRefusal = results.find((result) => 'refused' in result)?.refused;
     const metricLabel = firstRefusal === 'app-unavailable' ? firstRefusal : classifyAppAnswer(firstRefusal);
-    counted?.beginFollowUp('fate').end(requestScope.isCancelled ? HUNG_UP : metricLabel);
+    counted?.beginFollowUp('fate').end(owner.isCancelled ? HUNG_UP : metricLabel);
     return results;
   }
 }
@@ -312,41 +392,6 @@ function listUnprovenOutcomes({ transactions }: Job, results: readonly OutcomeRe
     const location = `/v1/outcomes/${transactionHashHex(transactions[index]!)}?height=${height}`;
     return { index, reason: result.refused, location };
   });
-}
-
-interface PendingSubmission {
-  readonly counted: OpenRequest | undefined;
-  readonly account: TimeAccount;
-  readonly submitter: Submitter;
-  readonly job: Job;
-  readonly wait: 'accepted' | 'committed' | 'outcome';
-  /** The epoch that the client knows. */
-  readonly known: number;
-  readonly withReceipts: boolean;
-  readonly isShared: boolean;
-  /** Resolves at the request's timeout, or when the client has left. */
-  readonly deadline: Promise<null>;
-}
-
-/**
- * Returns the reply for a request that is not known to be decided, with the URL of its fate.
- * If the request is in no bundle, withdraws and refuses it.
- */
-function replyPendingOrWithdraw(status: 'accepted' | 'pending', { submitter, job }: PendingSubmission) {
-  if (job.position === null) {
-    submitter.withdraw(job);
-    return refusalToProblem({ refused: 'busy' });
-  }
-
-  job.isPinnedToBundle = true;
-  const { digest, firstInBundle, lifetime } = job.position;
-  const { above, expiresAt } = lifetime;
-  const bundle = toHex(digest);
-  const transactionCount = job.transactions.length;
-
-  const slice = `first=${firstInBundle}&count=${transactionCount}`;
-  const location = `/v1/bundles/${bundle}?${slice}&above=${above}&expiresAt=${expiresAt}`;
-  return jsonReply(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location });
 }
 
 function refusalToProblem({ refused, retryAfterSeconds = 1 }: Refused): Problem {

@@ -17,7 +17,7 @@ import type { Submitted } from '../app/calls.ts';
 import { AddressQuota } from '../gateway/address-quota.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { bundleOverheadBytes, type Submission, transactionOverheadBytes } from '../http/submission.ts';
-import { Submitter } from '../http/submitter.ts';
+import { type JobResult, Submitter } from '../http/submitter.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { deferred } from '../shared/deferred.ts';
 import { SERVED, type ServiceMeter, WITHDRAWN } from '../telemetry/service-meter.ts';
@@ -71,17 +71,22 @@ export class AppSubmitter {
     submitter: Submitter,
     submission: Submission,
   ): Promise<{ refused: string } | { height: number }> {
-    const job = submitter.submit(submission, 'application', ANSWER_MS_MAX);
+    const ended = deferred<JobResult | 'accepted' | null>();
+    const job = submitter.submit(submission, {
+      address: 'application',
+      limitMs: ANSWER_MS_MAX,
+      onProgress: ended.resolve,
+    });
     if ('refused' in job) return { refused: job.refused };
 
-    const deadline = deferred<null>();
-    const timer = setTimeout(deadline.resolve, ANSWER_MS_MAX, null).unref();
-    const result = await Promise.race([job.committed, deadline.promise]);
+    const timer = setTimeout(ended.resolve, ANSWER_MS_MAX, null).unref();
+    const result = await ended.promise;
     clearTimeout(timer);
-    submitter.withdraw(job);
+    submitter.tryWithdraw(job);
 
-    if (result !== null && 'refused' in result) return { refused: result.refused };
-    const height = result?.delivered?.maker.chain.block.header.height;
+    if (result === null || result === 'accepted') return { refused: 'unknown' };
+    if ('refused' in result) return { refused: result.refused };
+    const height = result.delivered?.maker.chain.block.header.height;
     return height === undefined ? { refused: 'unknown' } : { height };
   }
 

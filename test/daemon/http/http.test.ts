@@ -8,6 +8,8 @@ import { connect, Server, Socket } from 'node:net';
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { TimeAccount } from '../../../daemon/access/budget.ts';
+import { AddressQuota } from '../../../daemon/gateway/address-quota.ts';
+import { ReceiptMaker } from '../../../daemon/gateway/receipt-maker.ts';
 import { doReceiptsFitInAnswer } from '../../../daemon/http/committed.ts';
 import { problems } from '../../../daemon/http/problem.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
@@ -833,6 +835,72 @@ t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits',
   t.same([replica.submitted.length, account.queuedSteps], [3, 2]);
   now += 1e6;
   t.same(await Promise.all(held), [202, 400]);
+});
+
+t.test('[BUD-7] HTTP: a user may leave at any step of a submission, which then holds nothing', async (t) => {
+  let now = 0;
+  const { http, gateway, replica, metrics, errors } = await world(t, { now: () => now });
+  const usage = t.capture(AddressQuota.prototype, 'adjustUsage', AddressQuota.prototype.adjustUsage).calls;
+  const held = () => usage.reduce((sum, { args }) => sum + Number(args[1]), 0);
+  const account = gateway.budget.accountOfAddress(flooder, 'http');
+  const head = 'POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/octet-stream';
+  const send = (body: string) => {
+    const socket = connect(http.port, flooder).on('error', () => {});
+    socket.write(`${head}\r\ncontent-length: 4\r\n\r\n${body}`);
+    return socket;
+  };
+
+  let departures = 0;
+  const leaveWhen = async (step: string, socket: Socket, isThere: () => boolean) => {
+    await eventually(step, isThere);
+    socket.destroy();
+    const counted = `synod_http_requests_total{route="/v1/transactions",status="499"} ${++departures}\n`;
+    await eventually('the request is counted once', async () => (await metrics.scrape()).includes(counted));
+    t.same([held(), account.queuedSteps], [0, 0], step);
+    now += 1e6;
+  };
+
+  await leaveWhen('the body is incomplete', send('ha'), () => held() > 0);
+  account.charge(1e6);
+  await leaveWhen('the body waits for its time account', send('debt'), () => account.queuedSteps === 1);
+
+  const decided = send('paid');
+  await eventually('the bundle is in flight', () => replica.submitted.length === 1);
+  account.charge(1e6);
+  await replica.decide([replica.submitted]);
+  await leaveWhen('the receipt waits for its time account', decided, () => account.queuedSteps === 1);
+
+  for (let flights = 1; flights <= 8; flights++)
+    await leaveWhen('the bundle is in flight', send('sent'), () => replica.submitted.length === 1 + flights);
+  const submissions = t.capture(Submitter.prototype, 'submit', Submitter.prototype.submit).calls;
+  await leaveWhen('the request is queued', send('wait'), () => submissions.length === 1);
+
+  await replica.decide([replica.submitted.slice(1)]);
+  await turn();
+  t.same(new Set(textsOf(replica.submitted)), new Set(['paid', 'sent']));
+  t.same(errors, []);
+});
+
+t.test('HTTP: a bug in one submission fails only that request, before and after its block', async (t) => {
+  const { url, replica, errors } = await world(t);
+  const failOnce = <Target extends object>(target: Target, method: keyof Target) => {
+    const original = target[method];
+    const fail = () => {
+      Object.assign(target, { [method]: original });
+      throw new Error('planted');
+    };
+    Object.assign(target, { [method]: fail });
+  };
+
+  failOnce(Submitter.prototype, 'checkGrant');
+  t.equal(codeOf(await post(`${url}/v1/transactions`, hex('early'))), 'internal');
+
+  const answers = ['one', 'two'].map((name) => post(`${url}/v1/transactions`, hex(name)));
+  await eventually('both are in flight', () => textsOf(replica.submitted).length === 2);
+  failOnce(ReceiptMaker.prototype, 'inclusionProof');
+  await replica.decide([replica.submitted]);
+  t.same((await Promise.all(answers)).map(({ status }) => status).sort(), [200, 500]);
+  t.same(errors.splice(0).map(String), ['Error: planted', 'Error: planted']);
 });
 
 t.test('HTTP: a flooding address leaves room for another', twoAddresses, async (t) => {

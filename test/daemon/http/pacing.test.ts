@@ -3,6 +3,7 @@
 import t, { type Test } from 'tap';
 import { AddressQuota } from '../../../daemon/gateway/address-quota.ts';
 import { Submitter } from '../../../daemon/http/submitter.ts';
+import { deferred } from '../../../daemon/shared/deferred.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { UplinkLoad } from '../../../protocol/explanation.ts';
@@ -20,16 +21,18 @@ async function start(t: Test) {
   const submitter = new Submitter({ replica, tracker, uplink, signer, memoryQuota: new AddressQuota(1 << 30), now });
   t.teardown(() => submitter.drain());
   const request = async () => {
-    const job = submitter.submit({ transactions: [new Uint8Array(8)], bundleBytes: 100 }, 'user', 60_000);
+    const { promise: ended, resolve: onProgress } = deferred<unknown>();
+    const submission = { transactions: [new Uint8Array(8)], bundleBytes: 100 };
+    submitter.submit(submission, { address: 'user', limitMs: 60_000, onProgress });
     await turn();
-    return job;
+    return { ended };
   };
   /** Lets one lone bundle take `ms`. */
   const fly = async (ms: number) => {
     const job = await request();
     clock.now += ms;
     await replica.decide([replica.submitted.splice(0)]);
-    if ('committed' in job) await job.committed;
+    await job.ended;
   };
   return { clock, replica, request, fly };
 }
@@ -80,7 +83,7 @@ t.test('a queue is no distance', async (t) => {
   const queued = await request();
   clock.now += 500;
   await replica.decide([replica.submitted.splice(1)]);
-  if ('committed' in queued) await queued.committed;
+  await queued.ended;
   for (let i = 0; i < 20; i++, clock.now += 20) await request();
   t.equal(replica.submitted.length, 8);
 });
