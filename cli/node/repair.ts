@@ -49,7 +49,7 @@ import {
   type SignStateSummary,
   undoQuarantine,
 } from '../../keys/guard/sign-state-file.ts';
-import { isByzantine } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { describeGaps, type Gap, gapsWithout } from '../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
@@ -269,7 +269,9 @@ async function diagnoseFiles(files: NodeFiles, damage: DamageRecord, command: st
   const { last } = loadNodeEpochs(files);
   const epoch = log !== null && log.epoch.epoch > last.epoch ? log.epoch : last;
 
-  const state = hasNodeEverRun(config) ? await checkStoppedState(files, damage) : null;
+  // An auxiliary runs no application, so nothing would heal a state that it has left over (CHP-10).
+  const hasState = hasNodeEverRun(config) && !isAuxiliaryIn(epoch, config.member);
+  const state = hasState ? await checkStoppedState(files, damage) : null;
   if (state !== null) await writeLine(`application: ${state.words}`);
 
   const retired = describeRetiredKey(files, epoch);

@@ -23,10 +23,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { StreamVerifier } from '../../client/follow/stream-verifier.ts';
 import { ClientError, type FollowedBlock } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
-import { mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
+import { isAuxiliaryIn, mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
-import { gapAt } from '../../protocol/chain/gaps.ts';
+import { type Gap, gapAt } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCertificate, reuseOrEncodeBody } from '../../protocol/wire/codec.ts';
@@ -62,6 +62,20 @@ export interface BackfillParts {
   readonly disk: { readonly isShort: boolean };
   readonly damage?: Pick<DamageRecord, 'recordDamage'>;
   readonly logger: Pick<Logger, 'info' | 'warn' | 'debug'>;
+}
+
+export interface GapOwner {
+  readonly config: { readonly member: string };
+  readonly epochs: Pick<EpochChain, 'last'>;
+  readonly log: Pick<LogStore, 'gaps' | 'damaged' | 'head'>;
+  readonly damage: Pick<DamageRecord, 'has'>;
+}
+
+/** [CHP-10] Returns the gaps that this node fills. An auxiliary only repairs the blocks that it has kept. */
+export function gapsToFill({ config, epochs, log, damage }: GapOwner): readonly Gap[] {
+  if (!isAuxiliaryIn(epochs.last, config.member)) return log.gaps;
+  if (!damage.has('log')) return [];
+  return log.damaged.length > 0 ? log.damaged : log.gaps.filter(({ to }) => to < log.head);
 }
 
 export class Backfill {

@@ -143,8 +143,11 @@ export class LogHealer {
     this.#hasFailed = true;
   }
 
-  /** Call this once a second while a role runs. Returns true if the log lacks nothing that the damage has taken. */
-  async advanceRepair(log: LogStore): Promise<boolean> {
+  /**
+   * Call this once a second while a role runs. Returns true if the log lacks nothing that the damage has taken.
+   * `wantedGaps` leaves out the gaps that the node never fills.
+   */
+  async advanceRepair(log: LogStore, wantedGaps = () => log.gaps): Promise<boolean> {
     // Without room, a node that can still vote must not give up its log.
     if (this.#cause !== null) await this.#interruptRoleIfRepairFits();
 
@@ -172,7 +175,7 @@ export class LogHealer {
       if (hasMoved) await restoreOldBlocks(log, salvage);
 
       const { lowest, gaps, head } = await salvage.readExtent();
-      const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(gapsWithout, log.gaps);
+      const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(gapsWithout, wantedGaps());
       isComplete &&= log.head >= head && owed.length === 0;
     }
     return isComplete;

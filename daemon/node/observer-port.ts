@@ -33,6 +33,8 @@ export interface ObserverPortParts {
   readonly log: LogStore;
   readonly meter: Meter;
   readonly now: () => Millis;
+  /** [CHP-10] An auxiliary follows no blocks, so it keeps no connection to the members. Default: false. */
+  readonly isAuxiliary?: () => boolean;
 }
 
 /** [EPO-21] Serves the blocks that an observer has followed, and passes submissions on. */
@@ -137,7 +139,8 @@ export class ObserverPort implements ReplicaPort {
   }
 
   memberReachability(): MemberReachability {
-    return this.relay.countReachableMembers();
+    const reach = this.relay.countReachableMembers();
+    return this.#parts.isAuxiliary?.() ? { ...reach, isCutOff: false } : reach;
   }
 
   uplinkLoad(): UplinkLoad {

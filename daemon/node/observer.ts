@@ -54,7 +54,7 @@ import { needsOnlyCheckpoint } from '../loop/auxiliary.ts';
 import { isObserverAtGoal, mayGiveUp, type ObserverGoal } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
 import { listOtherMembers, RemoteNodes } from '../remote/remote-nodes.ts';
-import { Backfill, type BackfillParts } from './backfill.ts';
+import { Backfill, type BackfillParts, gapsToFill } from './backfill.ts';
 import { fetchCheckpoint, fetchCheckpointProof } from './checkpoint-fetch.ts';
 import { DiskWatch } from './disk.ts';
 import { loadAndUpdateEpochs, writeEpochs } from './epoch-files.ts';
@@ -137,7 +137,14 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
         if (latest && latest.state.floor.sequence <= log.position.sequence) log.moveFloor(latest.state.floor);
       });
 
-    const port = await ObserverPort.open({ observer, genesis, log, meter: context.metrics, now: monotonicNow });
+    const port = await ObserverPort.open({
+      isAuxiliary: () => isAuxiliaryIn(epochs.last, config.member),
+      observer,
+      genesis,
+      log,
+      meter: context.metrics,
+      now: monotonicNow,
+    });
     await openObserverServices(context, port, epochs, keys, key.secret);
 
     const closing = new AbortController();
@@ -253,17 +260,13 @@ export function startBackfill(
   parts: NodeContext & { readonly log: LogStore } & Pick<BackfillParts, 'disk'> &
     Pick<ObserverContext, 'epochs' | 'keys'>,
 ): Backfill {
-  const { config, epochs, keys, log, damage } = parts;
+  const { config, epochs, keys, log } = parts;
   return new Backfill({
     ...parts,
     log: {
       fill: (blocks) => log.fill(blocks),
       get gaps() {
-        if (!isAuxiliaryIn(epochs.last, config.member)) return log.gaps;
-
-        // An auxiliary leaves the skipped blocks out, and only repairs those that it has kept (CHP-10).
-        if (!damage.has('log')) return [];
-        return log.damaged.length > 0 ? log.damaged : log.gaps.filter(({ to }) => to < log.head);
+        return gapsToFill(parts);
       },
     },
     nodes: RemoteNodes.withFormerMembers(config, epochs, () => chooseReadingKey(keys, epochs.last)),

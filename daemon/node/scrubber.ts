@@ -25,6 +25,7 @@ import { errorMessageOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { damagePartNames } from '../inspect/why/damage.ts';
 import { hostTime } from '../shared/quorum-clock.ts';
+import { type GapOwner, gapsToFill } from './backfill.ts';
 import type { NodeContext } from './node-context.ts';
 
 const POLL_MS = 1_000;
@@ -39,6 +40,7 @@ const REST_MS_MIN = 20;
 
 interface ScrubberParts extends Pick<NodeContext, 'config' | 'healer' | 'damage' | 'metrics' | 'logger'> {
   readonly log: LogStore;
+  readonly epochs: GapOwner['epochs'];
   /** The checks of everything but the log. Each yields after a step, and throws if it cannot be completed now. */
   readonly checks: readonly (() => AsyncGenerator<void>)[];
 }
@@ -94,7 +96,7 @@ export class Scrubber {
     metrics.gauge('synod_damage_age_ms', this.ages.damageAgeMs);
     metrics.gauge('synod_scrub_age_ms', this.ages.scrubAgeMs);
 
-    this.#isUrgent = (await healer.advanceRepair(log)) && damage.has('log');
+    this.#isUrgent = (await healer.advanceRepair(log, () => gapsToFill(this.#parts))) && damage.has('log');
     if (performance.now() - this.#releasedAt < STABLE_MS) return;
     // This is repeated, because a command that has found the log locked leaves second names too.
     await removeHardLinks(config.logDir, true);

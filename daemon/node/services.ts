@@ -153,7 +153,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   });
 
   const checks = [createSetupCheck(given, epochs, role.signStatePaths), ...(app ? [() => app.scrub()] : [])];
-  const scrubber = resources.closeOnExit(new Scrubber({ ...given, log: replica.log, checks }));
+  const scrubber = resources.closeOnExit(new Scrubber({ ...given, log: replica.log, epochs, checks }));
 
   addHostFacts(given, { reporter, replica, disk: role.disk, scrubber });
   reporter.start();
