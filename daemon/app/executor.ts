@@ -562,7 +562,10 @@ export class Executor {
 
     // The state runs, so the snapshots that could have replaced it are no longer needed.
     await deletePendingSnapshot(config.dataDir);
-    if (!damage.has('state')) await this.stateSync.clear();
+    if (damage.has('state')) return;
+    await this.stateSync
+      .clear()
+      .catch((error) => this.#parts.logger.warn({ error: errorMessageOf(error) }, 'an old download is not deleted'));
   }
 
   #sendBlock(app: AppProcess, block: Block): void {
