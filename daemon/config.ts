@@ -394,7 +394,8 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
   try {
     json = parseExact(read.text);
   } catch (error) {
-    return refuse('(file)', `not JSON: ${errorMessageOf(error)}`);
+    // The parser quotes the text with its line ends.
+    return refuse('(file)', `not JSON: ${errorMessageOf(error).replace(/\s+/g, ' ')}`);
   }
 
   const parsed = configSchema.safeParse(json);
