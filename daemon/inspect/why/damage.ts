@@ -70,7 +70,7 @@ export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, nod
   `${damageParts[part].noun} of ${node} ${isHealed ? `was damaged (${what}), and has been repaired` : `is damaged (${what})`}`;
 
 const SELF_REPAIR =
-  'check the disk; if the node may not write its files, correct their owner and mode; a running node repairs this by itself, if any node has an intact copy';
+  'check the disk; if the node may not write its files, correct their owner, mode or mount; a running node repairs this by itself, if any node has an intact copy';
 /** [DMG-13] The log may be the only copy of its other blocks, so no advice sets it aside. */
 const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, ${ASK_REPAIR} (docs/how-to/recover.md#lost-blocks)`;
 

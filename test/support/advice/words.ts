@@ -27,7 +27,7 @@ const hasBackup = ({ site, node }: Reading): boolean => existsSync(site.backupsO
 
 function hasReadOnlyFile({ site, node }: Reading): boolean {
   const found = spawnSync('find', [site.path(node, 'data'), '-not', '-perm', '-u+w'], { encoding: 'utf8' });
-  return site.facts.unprivileged.has(node) && found.stdout !== '';
+  return site.facts.readOnlyMounts.has(node) || (site.facts.unprivileged.has(node) && found.stdout !== '');
 }
 
 /** A clause that begins with "if" counts only if one of these is true. */
@@ -84,6 +84,7 @@ export const placeholders: Table<(site: Site, node: string) => string | Promise<
   [/\b(CONFIG|NODE)\b/, (site, node) => site.path(node)],
   [/\bNAME\b/, (_, node) => node],
   [/\bBACKUP\b/, (site, node) => site.backupsOf(node)],
+  [/\bHASH\b/, (site) => Buffer.from(site.recoveries.at(-1)!).toString('hex')],
   [/\bTOKEN\b/, () => TOKEN],
   [/GENESIS\.json/, (site, node) => site.path(node, 'genesis.json')],
   [/OPERATOR\.key/, (site, node) => site.path('operators', `${node}.key`)],
@@ -110,7 +111,7 @@ export const deeds: Table<Deed> = [
   [/set `key` in (\S+) to (\S+),/, (_, [, config, key]) => setField(config!, 'key', key)],
   [/copy their segments from it to (\S+),/, (reading, [, folder]) => copySegments(reading, folder!)],
   [/Check owner and mode/, (reading) => makeWritable(firstPathIn(reading))],
-  [/correct their owner and mode/, ({ site, node }) => makeWritable(site.path(node))],
+  [/correct their owner, mode or mount/, allowWriting],
   [/Mount the volume for writing/, ({ site, node }) => site.facts.readOnlyMounts.delete(node)],
   // No advice should say this. The judge of copies needs an operator who would obey.
   [
@@ -157,6 +158,12 @@ function copySegments({ site, node }: Reading, to: string): void {
     rename(join(to, name));
     cpSync(join(from, name), join(to, name));
   }
+}
+
+/** A mount of these tests ends only with the node's process. */
+async function allowWriting({ site, node }: Reading): Promise<void> {
+  makeWritable(site.path(node));
+  if (site.facts.readOnlyMounts.delete(node)) await site.stop(node);
 }
 
 /** Changes only the named file or folder, and the folder that has it. */
