@@ -36,7 +36,7 @@ t.test('[DMG-15] every judge can fail', async (t) => {
 
   step(t, 'a node that runs, and gets no advice');
   await site.up([member]);
-  const withoutAdvice = { ...replacing(/do: .*/, ''), patienceMs: 10_000 };
+  const withoutAdvice = { ...replacing(/do: .*/g, ''), patienceMs: 10_000 };
   await finds('dead end', days.damagedWhileRunning(member, ['genesis.json']), withoutAdvice, /Waited in vain/);
 
   step(t, 'a file is overwritten from a backup');

@@ -65,8 +65,11 @@ export const nodeFiles: readonly NodeFile[] = [
 export const pathOf = ({ name, isOutside }: NodeFile): string => (isOutside ? name : `data/${name}`);
 
 /** Returns the entry for a path in a node's folder. The segments have their own entry within the log. */
-export const entryOf = (path: string): NodeFile | undefined =>
-  nodeFiles.find((each) => (each.name.endsWith('/') ? path.startsWith(pathOf(each)) : path === pathOf(each)));
+export function entryOf(given: string): NodeFile | undefined {
+  // A sign-state may also lie beside its key.
+  const path = given.replace(/^replica\.key\.(?=sign-state)/, 'data/');
+  return nodeFiles.find((each) => (each.name.endsWith('/') ? path.startsWith(pathOf(each)) : path === pathOf(each)));
+}
 
 const listFiles = (folder: string, entry: NodeFile): string[] =>
   existsSync(folder) ? filesIn(folder).filter((path) => entryOf(path) === entry) : [];

@@ -205,6 +205,7 @@ export class Operator {
       if (steps.length === 0) this.#votes.judgeServing(node);
       return steps;
     } catch (error) {
+      if (error instanceof Verdict) throw error;
       const { cause, message } = error as Error;
       throw cause instanceof Verdict ? cause : new Verdict('dead end', `${why}\n${message}`);
     }
