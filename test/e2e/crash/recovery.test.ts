@@ -4,6 +4,7 @@
 
 import { rmSync } from 'node:fs';
 import t from 'tap';
+import { modulePath } from '../../../daemon/process/project-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
 import { crashProtocols, namesOf, RecoveryNet } from '../../support/hosts/recovery-net.ts';
@@ -89,7 +90,7 @@ for (const protocol of casesOf(crashProtocols, ['cheap-paxos']))
         const response = await fetch(`${net.api(name)}/v1/why`).catch(() => null);
         return JSON.parse((await response?.text()) ?? '{}').appState?.certified >= height;
       });
-    for (const name of three) net.configure(name, { app: programPath('test/support/export-app.ts') });
+    for (const name of three) net.configure(name, { app: modulePath('test/support/export-app.ts') });
     three.forEach(start);
     await certified('node-0', await net.write('node-0', 40));
     await eventually('node-0 has pruned', async () => ((await net.status('node-0'))?.lowest ?? 0) > 1);
