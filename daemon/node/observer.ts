@@ -534,8 +534,9 @@ async function followChain(following: ObserverContext): Promise<boolean> {
     const distance = client.head().height - observer.height;
     const isFar = isAuxiliaryIn(epochs.last, config.member) ? distance > 0 : !hasApp(config) && distance > retain;
     const wantsCheckpoint = isFar || awaited?.lacksState;
-    if (wantsCheckpoint && (await tryInstallCheckpoint(following)) && (isRecovering(following) || awaited))
-      return false;
+    const hasCheckpoint = wantsCheckpoint && (await tryInstallCheckpoint(following));
+    // The checkpoint may be the goal, and an idle chain sends no block that would show this.
+    if (hasCheckpoint && (hasReachedGoal() || isRecovering(following) || awaited)) return false;
     await applyAndStoreBlocks(following, client);
   } catch (error) {
     if (epochError !== null) throw epochError;
