@@ -165,7 +165,7 @@ export const lostKeyAndBackups = (node: string): Case => ({
 export const backupWithoutEngine = (node: string): Case => ({
   nodes: [node],
   harm: (site) => harmFiles(site, node, [entryOf('data/log/')!], 'truncated'),
-  command: (site) => `synod backup ${site.path(node)} --out ${site.backupsOf(node)} --keep 9`,
+  command: (site) => `synod backup ${site.path(node)} --out ${site.backupsOf(node)} --keep 99`,
 });
 
 /** The block of the first payment decays at every node, and perhaps in every backup. */
