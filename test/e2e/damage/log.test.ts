@@ -138,7 +138,7 @@ wide?.test('[DMG-7] a member of Raft that has lost its last writes only observes
     t.match(status, { ready: false, node: { observer: true }, reason: { code: 'damaged' } });
     if (start === 'first') await net.kill(['node-2']);
   }
-  await whySays(net, /undecided part of the log of node-2[\s\S]*new key/);
+  await whySays(net, /undecided part of the log of node-2[\s\S]*synod node repair/);
   const operators = ['node-0', 'node-1'].map((name) => `net/operators/${name}.key`);
   await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'viewTimeoutMs=1100']));
   await net.whole();

@@ -61,7 +61,7 @@ t.test(
       renameSync(join(net.dir, 'net', name), join(net.dir, `burnt-${name}`));
       t.match(await synod('restore', `backup/${name}`, '--to', `net/${name}`), { stderr: /`synod recover --help`/ });
       const restored = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key');
-      t.match(restored, { stdout: `--key ${name}=net/${name}/new.key` });
+      t.match(restored, { stdout: new RegExp(`rotate ${name} --key \\S+/net/${name}/new.key`) });
     };
     const freeze = async (name: string) => {
       const frozen = await ok('recover', 'freeze', config(name), '--out', `${name}.memory`);
