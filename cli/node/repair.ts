@@ -375,7 +375,7 @@ async function checkWholeLog(
   floor: LogPosition,
   damage: DamageRecord,
 ): Promise<CheckedLog> {
-  if (!existsSync(config.logDir)) {
+  if (listFolderContent(config.logDir).length === 0) {
     if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
     return { words: 'none yet', epoch: epochOfLog(native.sha256, genesis, null), lost: [] };
   }
