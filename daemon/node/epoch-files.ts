@@ -28,7 +28,7 @@ import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/
 import { writeFileAtomically } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger } from '../ports.ts';
-import { forgedEpochError, historyForkError, unknownRulesError } from './history-error.ts';
+import { forgedEpochError, historyForkError, recoveryUnacceptedError, unknownRulesError } from './history-error.ts';
 
 export interface EpochsOptions {
   readonly path: string;
@@ -118,11 +118,16 @@ export function addEpoch(
   assert(!('refused' in added), () => `a client accepts the proof of a decided epoch: ${JSON.stringify(added)}`);
 }
 
-/** Returns null if the file is missing or damaged. @throws HistoryError epoch-forged or rules-unknown */
+/**
+ * Returns null if the file is missing or damaged.
+ * `isStart` says that `genesis` has just been read, and so knows every accepted recovery.
+ * @throws HistoryError epoch-forged or rules-unknown, and at a start also recovery-unknown
+ */
 export async function readEpochs(
   path: string,
   genesis: Genesis,
   logger: Pick<Logger, 'warn'>,
+  { isStart = false } = {},
 ): Promise<EpochChain | null> {
   let bytes: Bytes;
   try {
@@ -137,6 +142,8 @@ export async function readEpochs(
 
   if (chain.beyond !== undefined) throw unknownRulesError(chain.beyond);
   if (chain.forged !== undefined) throw forgedEpochError(chain.forged, path);
+  // [REC-23] The proofs are sound, and the node could verify no later state without them.
+  if (isStart && chain.refused === 'recovery-unknown') throw recoveryUnacceptedError(path);
   logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the epochs file is invalid');
   return null;
 }

@@ -15,7 +15,13 @@ import type { DamageRecord } from '../shared/damage-record.ts';
 
 export class HistoryError extends Error {
   override readonly name = 'HistoryError';
-  readonly code: 'history-fork' | 'epoch-fork' | 'epoch-forged' | 'epoch-recovered' | 'rules-unknown';
+  readonly code:
+    | 'history-fork'
+    | 'epoch-fork'
+    | 'epoch-forged'
+    | 'epoch-recovered'
+    | 'recovery-unknown'
+    | 'rules-unknown';
   /** Advice for the operator. */
   readonly remedy: string;
 
@@ -55,6 +61,14 @@ export const epochRecoveredError = (epoch: number, hash: Hash): HistoryError =>
     'epoch-recovered',
     `a quorum of the operators has ended epoch ${epoch} with the recovery ${toHex(hash)}, so this member never votes in that epoch again`,
     "Get the recovery's file from the operators, and run `synod recover accept FILE --network NODE`. That command says how this node can go on.",
+  );
+
+/** The error for a node that has followed a recovery, and has since lost the file that accepts it. */
+export const recoveryUnacceptedError = (epochsFile: string): HistoryError =>
+  new HistoryError(
+    'recovery-unknown',
+    `the epochs in ${epochsFile} rest on a recovery that the file \`recoveries\` beside genesis.json does not list`,
+    'Run `synod recover accept HASH --network GENESIS.json` with each hash that the operators have published.',
   );
 
 /** The error for a node that received two ends of one epoch, and cannot choose between them. */

@@ -85,8 +85,8 @@ export class NodeLifecycle {
     const { damage } = this.#healer;
     // After a recorded rollback the key may have forgotten votes, so the node must not start [DMG-9].
     if (damage.has('rollback')) throw new GuardError('guard-behind', { member: config.member });
-    if (existsSync(config.epochsFile) && (await readEpochs(config.epochsFile, genesis, logger)) === null)
-      await damage.recordDamage('epochs', 'invalid at a start');
+    const epochs = await readEpochs(config.epochsFile, genesis, logger, { isStart: true });
+    if (epochs === null && existsSync(config.epochsFile)) await damage.recordDamage('epochs', 'invalid at a start');
 
     await maybeConvertLog({ config, genesis, keys, healer: this.#healer, logger }).catch((error) =>
       this.#recordAndRethrow(error),

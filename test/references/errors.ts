@@ -29,6 +29,7 @@ const exits: Record<keyof typeof EXIT, string> = {
 };
 
 const histories: Record<HistoryError['code'], string> = {
+  'recovery-unknown': "the node's epoch proofs rest on a recovery that its file `recoveries` does not list",
   'history-fork': 'the log differs from the history that ended its epoch; keep it for `synod audit forks`',
   'epoch-fork': 'old keys have signed two histories; take the epochs of a replica that you trust',
   'epoch-forged':
