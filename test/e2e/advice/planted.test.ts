@@ -38,11 +38,11 @@ t.test('[DMG-15] every judge can fail', async (t) => {
   await site.up([member]);
   const withoutAdvice = { ...replacing(/do: .*/g, ''), patienceMs: 10_000 };
   await finds('dead end', days.damagedWhileRunning(member, ['genesis.json']), withoutAdvice, /Waited in vain/);
+  await days.runCase(site, { ...nothingMore, harm: () => site.facts.harmed.add(`${member}/genesis.json`) });
 
   step(t, 'a file is overwritten from a backup');
   const damagedKey = { ...nothingMore, harm: () => harmFiles(site, member, [entryOf('replica.key')!], 'damaged') };
   await finds('destroyed only copy', damagedKey, replacing(/, and keep any old file/g, ''), /replica\.key/);
-  await days.runCase(site, { ...nothingMore, harm: () => site.facts.harmed.add(`${member}/genesis.json`) });
 
   step(t, 'a restore discards the tokens');
   await finds('silent loss', days.lostHost(OBSERVER), replacing(/--from-backup shop/, '--none'), /token/);
