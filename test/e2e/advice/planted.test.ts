@@ -45,6 +45,7 @@ t.test('[DMG-15] every judge can fail', async (t) => {
   await finds('destroyed only copy', damagedKey, replacing(/, and keep any old file/g, ''), /replica\.key/);
 
   step(t, 'a restore discards the tokens');
+  await site.up([member]);
   await finds('silent loss', days.lostHost(OBSERVER), replacing(/--from-backup shop/, '--none'), /token/);
 
   step(t, 'an older copy passes for a move');

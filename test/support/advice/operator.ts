@@ -5,7 +5,7 @@
 //     each phrase of words.ts.
 //   - A clause that begins with "if" counts only if words.ts says that it is true. It then replaces all other clauses.
 //   - The advice of a failed command replaces the rest of the plan, unless it leads back to that command.
-//     The advice of a successful command counts only if the plan is at its end.
+//     The advice of a successful command counts only if the plan is at its end, or if it begins with "first:".
 // With an empty plan, the operator starts the node as usual, and watches it: until it serves, or ends, or `synod why`
 // keeps giving an advice with steps.
 //
@@ -152,7 +152,10 @@ export class Operator {
     const run = { ...ended, stdout: isStart ? '' : this.#read(ended.stdout), stderr: this.#read(ended.stderr) };
     const text = run.stderr.includes('synod: ') ? run.stderr : run.stdout;
     const advice = readAdvice(this.#site, step.node, text);
-    if (run.code === 0) return rest.length > 0 ? rest : advice;
+    if (run.code === 0) {
+      const first = readAdvice(this.#site, step.node, text.match(/^first: (?!if ).*/gm)?.join('\n') ?? '');
+      return rest.length > 0 ? [...first, ...rest] : advice;
+    }
 
     judgeError({ ...run, stdout: isStart ? ended.stdout : run.stdout });
     if (advice.length === 0) throw new Verdict('dead end', text);

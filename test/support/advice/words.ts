@@ -4,6 +4,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { readNodeConfig } from '../../../cli/shared/network.ts';
 import { setField } from '../../../lab/bench/harness/cluster.ts';
 import { eventually } from '../eventually.ts';
 import { Verdict } from './judges.ts';
@@ -109,6 +110,7 @@ export const deeds: Table<Deed> = [
   [/rename the (sign-state )?file/, (reading) => rename(namedFileOf(reading))],
   [/copy it from the newest backup/, copyFromBackup],
   [/set `key` in (\S+) to (\S+),/, (_, [, config, key]) => setField(config!, 'key', key)],
+  [/name (\S+) in `sources` of each member/, ({ site }, [, source]) => addSource(site, source!)],
   [/copy their segments from it to (\S+),/, (reading, [, folder]) => copySegments(reading, folder!)],
   [/Check owner and mode/, (reading) => makeWritable(firstPathIn(reading))],
   [/correct their owner, mode or mount/, allowWriting],
@@ -149,6 +151,12 @@ function copyFromBackup(reading: Reading): void {
   if (reading.clause.includes('keep any old file')) rename(path);
   cpSync(join(site.newestBackupOf(node), name), path);
   site.facts.harmed.delete(`${node}/${name}`);
+}
+
+function addSource(site: Site, source: string): void {
+  const { host, port } = readNodeConfig(site.path(source)).listen;
+  for (const name of site.members)
+    setField(site.path(name, 'config.json'), 'sources', { [source]: `ws://${host}:${port}` });
 }
 
 function copySegments({ site, node }: Reading, to: string): void {
