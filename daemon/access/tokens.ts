@@ -20,7 +20,7 @@
 //     client keys are unchanged, so their grants still apply, and no issuer must sign.
 
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -205,14 +205,20 @@ export class TokenStore {
     return this.areLost ? { ...own, tokens: { ...Object.fromEntries(this.readHeld()), ...own.tokens } } : own;
   }
 
+  /** Returns the time of this node's restore in ms, or 0. If the file names no past time, its last change counts. */
+  #readRestoreTime(): number {
+    const path = this.#pathOf('restored');
+    if (!existsSync(path)) return 0;
+    const noted = Date.parse(readFileSync(path, 'utf8'));
+    return noted <= Date.now() ? noted : statSync(path).mtimeMs;
+  }
+
   /**
    * [AUTH-16] Adds another node's tokens and revocations, and discards the held records.
    * Returns why that is refused, or null. It can be repeated.
    */
   async import(set: TokenSet): Promise<string | null> {
-    const restored = this.#pathOf('restored');
-    if (existsSync(restored) && set.at < readFileSync(restored, 'utf8'))
-      return 'it is older than the restore of this node';
+    if (Date.parse(set.at) < this.#readRestoreTime()) return 'it is older than the restore of this node';
 
     const problem = await this.#addTokens(set);
     if (problem !== null) return problem;
