@@ -561,11 +561,10 @@ export class Executor {
     await this.#writeProgressNotes();
 
     // The state runs, so the snapshots that could have replaced it are no longer needed.
-    await deletePendingSnapshot(config.dataDir);
-    if (damage.has('state')) return;
-    await this.stateSync
-      .clear()
-      .catch((error) => this.#parts.logger.warn({ error: errorMessageOf(error) }, 'an old download is not deleted'));
+    const warn = (error: unknown) =>
+      this.#parts.logger.warn({ error: errorMessageOf(error) }, 'an old snapshot is not deleted');
+    await deletePendingSnapshot(config.dataDir).catch(warn);
+    if (!damage.has('state')) await this.stateSync.clear().catch(warn);
   }
 
   #sendBlock(app: AppProcess, block: Block): void {
