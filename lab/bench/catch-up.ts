@@ -4,8 +4,6 @@
 // The result is compared with two baselines of the same run: the disk's write rate (baselines.ts), and the rate at
 // which `synod verify` checks the same blocks in a file. The observer's time begins at its "observing" log line, and
 // its height is polled only twice a second, so a short chain gives a rough result.
-//
-// The part `first-sync` does the same for the history of a light load, in which each block has one transaction.
 
 import { spawn } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
@@ -13,13 +11,11 @@ import { join } from 'node:path';
 import { CONFIG_FILE, GENESIS_FILE } from '../../cli/shared/network-files.ts';
 import { NO_DEBUGGER } from '../../daemon/process/debugger.ts';
 import { makeObserver } from './harness/changes.ts';
-import { BenchCluster, daemon, setField } from './harness/cluster.ts';
-import { copyForgedLog, forgeBlocks } from './harness/forge.ts';
+import { BenchCluster, daemon } from './harness/cluster.ts';
 import type { Phase } from './harness/load.ts';
 import { pause } from './harness/pause.ts';
 import { usageOf } from './harness/process-stats.ts';
 import { startWorker } from './harness/task.ts';
-import { table, whole } from './report.ts';
 
 export interface CatchUpResult {
   /** Payload bytes of the chain, and its blocks. */
@@ -34,8 +30,8 @@ export interface CatchUpResult {
   readonly verifyCpuSeconds: number;
 }
 
-const n = 4;
-const fifth = 'node-4';
+export const n = 4;
+export const fifth = 'node-4';
 const sampleMs = 100;
 const patienceMs = 20 * 60_000;
 
@@ -58,36 +54,6 @@ export async function measureCatchUp(options: {
     const caught = await catchUp(cluster, height);
     const verified = await verify(cluster);
     return { bytes, blocks: height, ...caught, ...verified };
-  } finally {
-    await cluster.stop();
-  }
-}
-
-/** Ten transactions a second, each in a block of its own. */
-const BLOCKS_PER_YEAR = 10 * 365 * 86_400;
-
-/** Returns the table of an archive's first sync of so many small blocks, and what follows for a year of them. */
-export async function measureFirstSync(blocks: number): Promise<string> {
-  const cluster = await BenchCluster.start({
-    replicas: n,
-    standIns: { sign: false, sync: false },
-    profileDirectory: null,
-    viewTimeoutMs: null,
-    recorderMiB: [],
-    async prepare({ directory, names }) {
-      await forgeBlocks(directory, { blocks, transactionBytes: 256 });
-      copyForgedLog(directory, names.slice(1));
-    },
-  });
-  try {
-    await makeObserver(cluster, fifth);
-    setField(join(cluster.directory, fifth, CONFIG_FILE), 'retainBlocks', 'all');
-    const { seconds, cpuSeconds } = await catchUp(cluster, blocks);
-    const days = (BLOCKS_PER_YEAR * seconds) / blocks / 86_400;
-    return table("An archive's first sync", [
-      ['blocks', 'blocks/s', "the archive's CPU ms/1000 blocks", 'days for a year at 10 blocks/s'],
-      [...[blocks, blocks / seconds, (1e6 * cpuSeconds) / blocks].map(whole), days.toFixed(1)],
-    ]);
   } finally {
     await cluster.stop();
   }
@@ -123,7 +89,7 @@ async function decidedBytes(cluster: BenchCluster): Promise<number> {
   return Number(/^synod_payload_decided_bytes_total (\d+)/m.exec(metrics)?.[1] ?? 0);
 }
 
-async function catchUp(cluster: BenchCluster, height: number) {
+export async function catchUp(cluster: BenchCluster, height: number) {
   cluster.startReplica(fifth, ['--observe']);
   let peakResidentBytes = 0;
   let cpuSeconds = 0;
