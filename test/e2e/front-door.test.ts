@@ -105,7 +105,7 @@ t.test('a proxy that drops tokens makes the status idle, and a timer that throws
   const reading = setInterval(read, 500);
   t.teardown(() => clearInterval(reading));
   // The failures of the test before this one count for a while.
-  t.match(await says(/"words":"healthy: /), { node: { code: 'served' } });
+  t.match(await says(/"well","service":{"code":"served"/), { words: /^healthy: /, node: { code: 'served' } });
   proxy = forwarding({ headers: {} });
   const words = /^idle: .*the last success was .* ago; refused since then: `token-missing`/;
   t.match(await says(/"well","service":{"code":"idle"/), { healthy: true, words });
