@@ -205,12 +205,17 @@ export class TokenStore {
     return this.areLost ? { ...own, tokens: { ...Object.fromEntries(this.readHeld()), ...own.tokens } } : own;
   }
 
-  /** Returns the time of this node's restore in ms, or 0. If the file names no past time, its last change counts. */
+  /**
+   * Returns the time of this node's restore in ms, or 0.
+   * Damage can move the noted time in either direction, so the file's last change counts too.
+   */
   #readRestoreTime(): number {
     const path = this.#pathOf('restored');
     if (!existsSync(path)) return 0;
     const noted = Date.parse(readFileSync(path, 'utf8'));
-    return noted <= Date.now() ? noted : statSync(path).mtimeMs;
+    const changed = Math.floor(statSync(path).mtimeMs);
+    const pastTimes = [noted, changed].filter((time) => time <= Date.now());
+    return pastTimes.length > 0 ? Math.max(...pastTimes) : changed;
   }
 
   /**

@@ -1,6 +1,6 @@
 // Tokens that end, and that travel between nodes.
 
-import { cpSync, mkdirSync } from 'node:fs';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { TokenStore } from '../../../daemon/access/tokens.ts';
@@ -96,4 +96,17 @@ t.test('[AUTH-16] any other import discards the held tokens, unless it is refuse
   t.equal(await restored.import(restored.export()), null);
   t.match(await restored.reviveHeld(['shop']), 'no token named shop');
   t.same([restored.areLost, restored.authenticate(token)], [false, null]);
+});
+
+t.test('[AUTH-16] a damaged note of the restore admits no old export', async (t) => {
+  const lost = node('flooded');
+  const { token } = await lost.create('shop', ['submit']);
+  const old = { ...lost.export(), at: new Date(Date.now() - 60_000).toISOString() };
+  const restored = await restore(lost, 'dried');
+
+  // One flipped bit turns the first digit of the year into a zero.
+  writeFileSync(join(root, 'dried/tokens-restored'), new Date().toISOString().replace('2', '0'));
+  t.match(await restored.import(old), 'older than the restore');
+  t.equal(restored.authenticate(token), null);
+  t.equal(await restored.import(restored.export()), null);
 });
