@@ -93,10 +93,15 @@ export async function deleteAbandonedCopies(directory: string, ownFolder = ''): 
 
 /** Changes nothing in the log, which may be damaged. @throws StorageError `storage-locked` if a process has it open */
 export async function assertLogNotOpen(directory: string): Promise<void> {
-  const engine = await findEngine(directory).catch(() => undefined);
+  // The mark that names the engine may be damaged, so try each folder that an engine can have.
+  const converted = (await readdir(directory).catch(() => [])).filter(isBackend);
+  for (const name of ['.', ...converted]) await assertEngineNotOpen(join(directory, name));
+}
+
+async function assertEngineNotOpen(engineFolder: string): Promise<void> {
   const folder = await mkdtemp(join(tmpdir(), COPY_PREFIX));
   try {
-    await (await lockWithoutEngine(engine ?? { folder: directory }, join(folder, 'lock')))?.close();
+    await (await lockWithoutEngine({ folder: engineFolder }, join(folder, 'lock')))?.close();
   } catch (error) {
     // The command that uses the log reports any other problem.
     if (error instanceof StorageError && error.code === 'storage-locked') throw error;

@@ -11,6 +11,7 @@ import { encodeSignState } from '../../keys/guard/sign-state.ts';
 import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { setField } from '../../lab/bench/harness/cluster.ts';
 import { asEpoch, asView } from '../../protocol/base/types.ts';
+import { openClassic } from '../../storage/leveldb.ts';
 import { filesIn } from '../support/chaos/damage-net.ts';
 import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -44,6 +45,16 @@ t.test('[DMG-15] no repair changes a node that runs as an observer', async (t) =
 
   for (const option of ['--new-key', '--log', '--readmit'])
     t.match(await run(`node repair ${NODE}/observer ${option}`), { code: 1, stdout: /^$/, stderr: /storage-locked/ });
+  t.same(listAsideFiles(), []);
+});
+
+t.test('[DMG-15] a converted log is known to be open, although its mark is damaged', async (t) => {
+  const { at, run, listAsideFiles } = await createNetwork(t, 'pbft');
+  const engine = await openClassic(at('data/log/classic-level'));
+  t.teardown(() => engine.close());
+  writeFileSync(at('data/log/BACKEND'), 'classic-mevel/\n');
+
+  t.match(await run(`node repair ${NODE} --new-key`), { code: 1, stdout: /^$/, stderr: /storage-locked/ });
   t.same(listAsideFiles(), []);
 });
 
