@@ -95,11 +95,14 @@ export async function deleteAbandonedCopies(directory: string, ownFolder = ''): 
 export async function assertLogNotOpen(directory: string): Promise<void> {
   // The mark that names the engine may be damaged, so try each folder that an engine can have.
   const converted = (await readdir(directory).catch(() => [])).filter(isBackend);
-  for (const name of ['.', ...converted]) await assertEngineNotOpen(join(directory, name));
+  for (const name of ['.', ...converted]) await assertEngineNotOpen(directory, join(directory, name));
 }
 
-async function assertEngineNotOpen(engineFolder: string): Promise<void> {
-  const folder = await mkdtemp(join(tmpdir(), COPY_PREFIX));
+async function assertEngineNotOpen(directory: string, engineFolder: string): Promise<void> {
+  if (!existsSync(join(engineFolder, 'LOCK'))) return;
+
+  // A repair must also work if the folder for temporary files is read-only or full.
+  const folder = await mkdtemp(join(tmpdir(), COPY_PREFIX)).catch(() => mkdtemp(join(directory, COPY_PREFIX)));
   try {
     await (await lockWithoutEngine({ folder: engineFolder }, join(folder, 'lock')))?.close();
   } catch (error) {

@@ -12,6 +12,7 @@ import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { setField } from '../../lab/bench/harness/cluster.ts';
 import { asEpoch, asView } from '../../protocol/base/types.ts';
 import { openClassic } from '../../storage/leveldb.ts';
+import { openStore } from '../../storage/open.ts';
 import { filesIn } from '../support/chaos/damage-net.ts';
 import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -56,6 +57,16 @@ t.test('[DMG-15] a converted log is known to be open, although its mark is damag
 
   t.match(await run(`node repair ${NODE} --new-key`), { code: 1, stdout: /^$/, stderr: /storage-locked/ });
   t.same(listAsideFiles(), []);
+});
+
+t.test('[DMG-15] a repair needs no folder for temporary files', async (t) => {
+  const { cwd, at } = await createNetwork(t, 'pbft');
+  const repair = () => synod(['node', 'repair', NODE], { cwd, env: { TMPDIR: at('config.json') } });
+  const engine = await openStore(at('data/log'), { backend: 'classic-level' });
+  t.match(await repair(), { code: 1, stdout: /^$/, stderr: /storage-locked/ });
+
+  await engine.close();
+  t.match(await repair(), { stdout: /log: valid/, stderr: /^$/ });
 });
 
 t.test('[DMG-9] only `--new-key` ends a rollback, and lost epoch proofs do not', async (t) => {
