@@ -46,9 +46,7 @@ export class DamageRecord {
 
   /** Records damage, unless the part is already recorded. Resolves when the record is durable, and never rejects. */
   recordDamage(part: DamagePart, what: string): Promise<void> {
-    if (this.has(part)) return this.#lastWrite;
-    this.#logger?.error({ code: 'damaged', part, what, remedy: remedyFor(part) }, 'damage was found');
-    return this.#persistDamage({ part, what: toPrintableAscii(what), at: Date.now(), isHealed: false });
+    return this.has(part) ? this.#lastWrite : this.#recordFinding(part, what);
   }
 
   /** Records that the part is whole again. Does nothing if the part is not recorded as damaged. Never rejects. */
@@ -59,9 +57,14 @@ export class DamageRecord {
     return this.#persistDamage({ ...damage, at: Date.now(), isHealed: true });
   }
 
-  /** Records the result of a check of the whole part: the affected data, or null if the part is whole. */
+  /**
+   * Records the result of a check of the whole part: the affected data, or null if the part is whole.
+   * A new finding replaces the old one, so that the advice never names a file that is already repaired.
+   */
   recordCheckResult(part: DamagePart, what: string | null): Promise<void> {
-    return what === null ? this.recordHealed(part) : this.recordDamage(part, what);
+    if (what === null) return this.recordHealed(part);
+    const isKnown = this.has(part) && this.#damageByPart.get(part)?.what === toPrintableAscii(what);
+    return isKnown ? this.#lastWrite : this.#recordFinding(part, what);
   }
 
   /** Takes up the damage that a command has recorded since this process last looked. */
@@ -71,6 +74,11 @@ export class DamageRecord {
       if (stored !== undefined && stored.at > (this.#damageByPart.get(part)?.at ?? 0))
         void this.recordDamage(part, stored.what);
     }
+  }
+
+  #recordFinding(part: DamagePart, what: string): Promise<void> {
+    this.#logger?.error({ code: 'damaged', part, what, remedy: remedyFor(part) }, 'damage was found');
+    return this.#persistDamage({ part, what: toPrintableAscii(what), at: Date.now(), isHealed: false });
   }
 
   #pathOf(part: DamagePart, isHealed: boolean): string {
