@@ -7,7 +7,7 @@ import * as days from '../../support/advice/cases.ts';
 import { entryOf, harmFiles } from '../../support/advice/files.ts';
 import { type Fault, judgeLoss } from '../../support/advice/judges.ts';
 import type { OperatorOptions } from '../../support/advice/operator.ts';
-import { OBSERVER, Site } from '../../support/advice/site.ts';
+import { OBSERVER, Site, TOKEN } from '../../support/advice/site.ts';
 import { step } from '../../support/step.ts';
 
 t.setTimeout(0);
@@ -37,8 +37,8 @@ t.test('[DMG-15] every judge can fail', async (t) => {
   step(t, 'a node that runs, and gets no advice');
   await site.up([member]);
   const withoutAdvice = { ...replacing(/do: .*/g, ''), patienceMs: 10_000 };
-  await finds('dead end', days.damagedWhileRunning(member, ['genesis.json']), withoutAdvice, /Waited in vain/);
-  await days.runCase(site, { ...nothingMore, harm: () => site.facts.harmed.add(`${member}/genesis.json`) });
+  await finds('dead end', days.damagedWhileRunning(member, ['tokens/']), withoutAdvice, /Waited in vain/);
+  await days.runCase(site, { ...nothingMore, harm: () => site.facts.harmed.add(`${member}/data/tokens/${TOKEN}`) });
 
   step(t, 'a file is overwritten from a backup');
   const damagedKey = { ...nothingMore, harm: () => harmFiles(site, member, [entryOf('replica.key')!], 'damaged') };

@@ -33,7 +33,7 @@ export class Verdict extends Error {
 /** Judges the output of a command that has failed. A system's code, such as `erofs`, has no hyphen. */
 export function judgeError({ stdout, stderr }: Run): void {
   const [, code, remedy] = /^synod: .* \[([a-z-]+)\]\n( {2}\S)?/m.exec(stderr) ?? [];
-  const isRaw = code === undefined ? !/^(next|first):/m.test(stdout) : /^(e[a-z]+|internal)$/.test(code) || !remedy;
+  const isRaw = code === undefined ? !/^(next|first)\b.*:/m.test(stdout) : /^(e[a-z]+|internal)$/.test(code) || !remedy;
   if (isRaw || /^ +at .*:\d+\)?$/m.test(stderr)) throw new Verdict('raw error', stderr || stdout.slice(-2_000));
 }
 
@@ -107,7 +107,8 @@ export function listTreasures(site: Site): Map<string, string> {
   const treasures = new Map<string, string>();
   for (const folder of ['net', 'backups'].map((each) => join(site.dir, each)).filter(existsSync))
     for (const path of filesIn(folder).map((file) => join(folder, file))) {
-      const kind = /(sign-state|\.key|\.segment)(\.(aside|renamed)-[\w-]+)?$/.exec(path)?.[1];
+      // The file `damage/sign-state` is only a note.
+      const kind = /((?<!damage\/)sign-state|\.key|\.segment)(\.(aside|renamed)-[\w-]+)?$/.exec(path)?.[1];
       const stats = kind === undefined ? undefined : statSync(path, { throwIfNoEntry: false, bigint: true });
       if (stats === undefined) continue;
       treasures.set(
