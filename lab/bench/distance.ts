@@ -9,13 +9,13 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { verifyOutcomeProof, UserKey } from '../../client/index.ts';
+import { UserKey, verifyOutcomeProof } from '../../client/index.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import { BenchCluster } from './harness/cluster.ts';
 import { behindRelay, type Host, hostAndPort } from './harness/hosts.ts';
+import { pause } from './harness/pause.ts';
 import { limitMs, mean, type Region, roundTripMs } from './harness/regions.ts';
 import { findRivals, startSystem } from './harness/systems.ts';
-import { pause } from './harness/pause.ts';
 import { describeMachine, loadNow, machineLine, ms, revisionNow, table } from './report.ts';
 import type { Machine } from './run-result.ts';
 
@@ -64,8 +64,8 @@ type Ask = (member: Host) => Promise<() => void>;
 
 export async function measureDistance(plan: DistancePlan, say: (what: string) => void): Promise<DistanceResult> {
   const revision = revisionNow();
-const loadBefore = loadNow();
-const comet = findRivals().get('cometbft');
+  const loadBefore = loadNow();
+  const comet = findRivals().get('cometbft');
   const measured = [];
   for (const name of plan.placements) {
     const regions = PLACEMENTS[name];
@@ -128,7 +128,11 @@ async function measureComet(hosts: readonly Host[], { seconds }: DistancePlan, v
   const system = await startSystem('cometbft', hosts);
   const commit: Ask = async (member) => {
     const params = { tx: btoa(`${randomBytes(16).toString('hex')}=`.padEnd(200, 'x')) };
-    const text = await post(member, '/', JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'broadcast_tx_commit', params }));
+    const text = await post(
+      member,
+      '/',
+      JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'broadcast_tx_commit', params }),
+    );
     return () => expect(Number(JSON.parse(text).result?.height) > 0, text);
   };
   try {
@@ -158,7 +162,7 @@ async function offer(hosts: readonly Host[], asks: Record<string, Ask>, warmup: 
     dueAt -= (1_000 * Math.log(1 - Math.random())) / RATE;
     await pause(Math.max(0, dueAt - performance.now()));
     const member = i % hosts.length;
-const { ask, times } = kinds[Math.floor(i / hosts.length) % kinds.length]!;
+    const { ask, times } = kinds[Math.floor(i / hosts.length) % kinds.length]!;
     const since = performance.now();
     const asked = ask(hosts[member]!).catch((error: unknown) => () => expect(false, String(error)));
     if (i < RATE * warmup) continue;
