@@ -12,11 +12,12 @@ import { join } from 'node:path';
 import { UserKey, verifyOutcomeProof } from '../../client/index.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import { BenchCluster } from './harness/cluster.ts';
+import { median } from './harness/histogram.ts';
 import { behindRelay, type Host, hostAndPort } from './harness/hosts.ts';
 import { pause } from './harness/pause.ts';
 import { limitMs, mean, type Region, roundTripMs } from './harness/regions.ts';
 import { findRivals, startSystem } from './harness/systems.ts';
-import { describeMachine, loadNow, machineLine, ms, revisionNow, table } from './report.ts';
+import { describeMachine, describeRounds, loadNow, machineLine, ms, revisionNow, table } from './report.ts';
 import type { Machine } from './run-result.ts';
 
 /** The first member of each is the first primary. */
@@ -38,13 +39,14 @@ export interface DistancePlan {
   readonly placements: readonly Placement[];
   readonly seconds: number;
   readonly warmupSeconds: number;
+  readonly rounds: number;
 }
 
 export interface Wait {
   /** The system, and the answer that its user waits for. */
   readonly name: string;
   readonly requests: number;
-  /** The mean at each member, in the order of the regions. */
+  /** The mean at each member, in the order of the regions. Of several rounds, the median of their means. */
   readonly meansMs: readonly number[];
   readonly longestMs: number;
 }
@@ -53,6 +55,7 @@ export interface DistanceResult {
   readonly revision: string;
   readonly machine: Machine;
   readonly rate: number;
+  readonly rounds: number;
   readonly placements: readonly { regions: readonly Region[]; limitMs: number; waits: readonly Wait[] }[];
 }
 
@@ -71,15 +74,29 @@ export async function measureDistance(plan: DistancePlan, say: (what: string) =>
     const regions = PLACEMENTS[name];
     const unlimited = regions.map(() => Number.POSITIVE_INFINITY);
     const hosts = () => behindRelay(unlimited, (from, to) => roundTripMs(regions[from]!, regions[to]!) / 2);
-    say(`distance, ${name}: synod`);
-    const waits = await measureSynod(await hosts(), plan);
-    if (comet !== undefined) {
-      say(`distance, ${name}: cometbft`);
-      waits.push(...(await measureComet(await hosts(), plan, comet)));
+
+    const waits: Wait[] = [];
+    for (let round = 1; round <= plan.rounds; round++) {
+      say(`distance, ${name}, round ${round} of ${plan.rounds}`);
+      waits.push(...(await measureSynod(await hosts(), plan)));
+      if (comet !== undefined) waits.push(...(await measureComet(await hosts(), plan, comet)));
     }
-    measured.push({ regions, limitMs: limitMs(regions), waits });
+    measured.push({ regions, limitMs: limitMs(regions), waits: combineRounds(waits, plan.rounds) });
   }
-  return { revision, machine: describeMachine(loadBefore), rate: RATE, placements: measured };
+  return { revision, machine: describeMachine(loadBefore), rate: RATE, rounds: plan.rounds, placements: measured };
+}
+
+/** Returns one wait for each name. Every round has the same names. */
+function combineRounds(waits: readonly Wait[], rounds: number): Wait[] {
+  return waits.slice(0, waits.length / rounds).map(({ name, meansMs }) => {
+    const same = waits.filter((wait) => wait.name === name);
+    return {
+      name,
+      requests: same.reduce((sum, { requests }) => sum + requests, 0),
+      meansMs: meansMs.map((_, member) => median(same.map((wait) => wait.meansMs[member]!))),
+      longestMs: Math.max(...same.map(({ longestMs }) => longestMs)),
+    };
+  });
 }
 
 async function measureSynod(hosts: readonly Host[], { seconds, warmupSeconds }: DistancePlan): Promise<Wait[]> {
@@ -177,9 +194,9 @@ async function offer(hosts: readonly Host[], asks: Record<string, Ask>, warmup: 
 }
 
 /** Returns three lines: what was measured, how, and where. */
-export const distanceCaption = ({ rate, revision, machine }: DistanceResult): string[] => [
+export const distanceCaption = ({ rate, rounds, revision, machine }: DistanceResult): string[] => [
   'The wait across continents, as a multiple of the physical limit',
-  `Means over users at all 4 members; ${rate} transactions/s; real processes behind a delaying relay; revision ${revision}`,
+  `Means over all 4 members; ${rate} transactions/s; a delaying relay; ${describeRounds(rounds)}; revision ${revision}`,
   machineLine(machine),
 ];
 

@@ -207,7 +207,12 @@ const program = new Command('bench')
     integerParser(0, 600),
     15,
   )
-  .option('--rounds <n>', 'links, users, ledger: how often each system gets its turn', integerParser(1, 99), 1)
+  .option(
+    '--rounds <n>',
+    'links, users, ledger, distance: how often each system gets its turn',
+    integerParser(1, 99),
+    1,
+  )
   .option('--results <dir>', 'links, users, distance, protocols: where their results are saved', 'bench-results')
   .option('--draw', 'measure nothing, and draw the saved results as SVG')
   .option('--json <file>', 'also write the results of the other parts to this file')
@@ -322,7 +327,10 @@ async function printOwnTables(options: Options, seconds: number, wants: (part: P
   }
   const times = { seconds: options.seconds ?? 15, warmupSeconds: options.warmup };
   if (wants('distance')) {
-    const result = await measureDistance({ placements: options.placement ?? placements, ...times }, say);
+    const result = await measureDistance(
+      { placements: options.placement ?? placements, rounds: options.rounds, ...times },
+      say,
+    );
     process.stdout.write(`${distanceTable(result)}\n`);
     save(options.results, 'distance', result);
   }

@@ -230,6 +230,8 @@ function failuresOf({ failures, unsettled, viewChanges }: PhaseReport): string {
   return codes.join(', ');
 }
 
+export const describeRounds = (rounds: number): string => (rounds === 1 ? 'one round' : `medians of ${rounds} rounds`);
+
 /** The first row is the head; the first column is on the left, numbers are on the right. */
 export function table(title: string, rows: readonly (readonly string[])[]): string {
   const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];

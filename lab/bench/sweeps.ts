@@ -8,12 +8,13 @@
 // the uplinks carry nothing but one copy of each transaction for each other member.
 
 import { membersMin, type Protocol } from '../../protocol/base/modes.ts';
+import { median } from './harness/histogram.ts';
 import { behindRelay, type Host, inNamespaces, isIsolated, onLoopback } from './harness/hosts.ts';
 import { PATIENCE_MS, type UsersResult, type UsersTask } from './harness/http-users.ts';
 import { type Usage, usageOf } from './harness/process-stats.ts';
 import { findRivals, type Rival, type System, startSystem } from './harness/systems.ts';
 import { startWorker } from './harness/task.ts';
-import { describeMachine, loadNow, machineLine, ms, table, whole } from './report.ts';
+import { describeMachine, describeRounds, loadNow, machineLine, ms, table, whole } from './report.ts';
 import type { Machine } from './run-result.ts';
 
 export const SWEEPS = ['links', 'users'] as const;
@@ -158,31 +159,46 @@ export function bestRate({ links, transactionBytes }: SweepPlan): number | null 
 }
 
 /** Returns three lines: what was measured, how, and where. */
-export function captionOf({ links, transactionBytes, network, revision, machine }: SweepResult): string[] {
+export function captionOf({ links, transactionBytes, network, rounds, revision, machine }: SweepResult): string[] {
   const rates = new Set(links?.mbit).size === 1 ? links?.mbit[0] : links?.mbit.join(', ');
   const delay = links?.delayMs ? `, ${links.delayMs} ms apart` : '';
   return [
     links === null
       ? 'All members on one machine'
       : `${links.mbit.length} members with uplinks of ${rates} Mbit/s${delay}`,
-    `Transactions of ${whole(transactionBytes)} bytes; ${network}; revision ${revision}`,
+    `Transactions of ${whole(transactionBytes)} bytes; ${network}; ${describeRounds(rounds)}; revision ${revision}`,
     machineLine(machine),
   ];
 }
 
+/** Returns a row for each system and load. Each figure is the median of the rounds, unless its head says otherwise. */
 export function sweepTable(result: SweepResult): string {
   const best = bestRate(result);
   const [title = '', ...notes] = captionOf(result);
-  const rows = result.points.map(({ transactions, seconds, latencyMs, cpuSeconds, ...point }) => [
-    `${point.system}, n=${point.members}`,
-    ...[point.users, transactions / seconds].map(whole),
-    best === null ? '-' : (transactions / seconds / best).toFixed(2),
-    ...[latencyMs.p50, latencyMs.p99].map(ms),
-    ...[point.viewChanges, point.refusals, (1e6 * cpuSeconds.members) / Math.max(1, transactions)].map(whole),
-    ...[cpuSeconds.members, cpuSeconds.users].map((each) => (each / seconds).toFixed(2)),
-    whole(point.residentBytes / 2 ** 20),
-  ]);
-  const head = ',users,tx/s,of best,p50,p99,new views,refused,CPU ms/1000 tx,cores,load cores,RSS MiB'.split(',');
+  const firstRound = result.points.slice(0, result.points.length / result.rounds);
+
+  const rows = firstRound.map(({ system, members, users }) => {
+    const rounds = result.points.filter((point) => point.system === system && point.users === users);
+    const medianOf = (figure: (point: Point) => number) => median(rounds.map(figure));
+    const sumOf = (figure: (point: Point) => number) => rounds.reduce((sum, point) => sum + figure(point), 0);
+    const rates = rounds.map(({ transactions, seconds }) => transactions / seconds);
+    return [
+      `${system}, n=${members}`,
+      ...[users, median(rates), Math.min(...rates), Math.max(...rates)].map(whole),
+      best === null ? '-' : (median(rates) / best).toFixed(2),
+      ms(medianOf(({ latencyMs }) => latencyMs.p50)),
+      ms(medianOf(({ latencyMs }) => latencyMs.p99)),
+      whole(sumOf(({ viewChanges }) => viewChanges)),
+      whole(sumOf(({ refusals }) => refusals)),
+      whole(medianOf(({ cpuSeconds, transactions }) => (1e6 * cpuSeconds.members) / Math.max(1, transactions))),
+      medianOf(({ cpuSeconds, seconds }) => cpuSeconds.members / seconds).toFixed(2),
+      medianOf(({ cpuSeconds, seconds }) => cpuSeconds.users / seconds).toFixed(2),
+      whole(medianOf(({ residentBytes }) => residentBytes / 2 ** 20)),
+    ];
+  });
+
+  const head =
+    ',users,tx/s,lowest,highest,of best,p50,p99,all new views,all refused,CPU ms/1000 tx,cores,load cores,RSS MiB';
   if (best !== null) notes.push(`The best possible rate is ${whole(best)} tx/s.`);
-  return `${[table(title, [head, ...rows]), ...notes].join('\n')}\n`;
+  return `${[table(title, [head.split(','), ...rows]), ...notes].join('\n')}\n`;
 }
