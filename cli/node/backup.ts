@@ -396,7 +396,7 @@ const missingStateReasons = {
   ],
   diverged: ['its state differs from those of the others', 'Do what `synod why` says, or back up another node.'],
   empty: ['it has executed no block', 'Wait until `synod why` names no trouble of the application.'],
-  unavailable: ['it does not answer', 'Do what `synod why` says.'],
+  unavailable: ['it does not answer', 'Do what `synod why` says, and run this command again.'],
 } as const;
 
 /**
