@@ -16,5 +16,5 @@ for (const folder of ['.', 'data/log', 'data/app'])
   cases.add(`${folder} is on a read-only volume`, days.readOnlyMount(member, folder), lacksNamespaces);
 cases.add('[DMG-9] a disk is rolled back', days.rolledBackDisk(member));
 for (const node of [member, OBSERVER]) cases.add(`${node}: the log is of another history`, days.forkedLog(node));
-cases.add('the quorum is lost', days.lostQuorum(['node-0', 'node-1']));
+cases.addPrerequisite('the quorum is lost', days.lostQuorum(['node-0', 'node-1']));
 cases.addForEachWay('the files of a recovery', (way) => days.harmedFiles(member, 'recovered', way));

@@ -165,7 +165,7 @@ export const lostKeyAndBackups = (node: string): Case => ({
 export const backupWithoutEngine = (node: string): Case => ({
   nodes: [node],
   harm: (site) => harmFiles(site, node, [entryOf('data/log/')!], 'truncated'),
-  command: (site) => `synod backup ${site.path(node)} --out ${site.backupsOf(node)} --keep 99`,
+  command: (site) => site.backupCommand(node),
 });
 
 /** The block of the first payment decays at every node, and perhaps in every backup. */
@@ -231,6 +231,11 @@ export class Cases {
   /** Adds a case of the wide run. */
   add(title: string, make: Case | ((site: Site) => Case), skip: string | false = false): void {
     if (runsIn('wide')) this.#add(title, make, skip);
+  }
+
+  /** Adds a case whose files the later cases need, in the wide run and in a release. */
+  addPrerequisite(title: string, make: (site: Site) => Case): void {
+    this.#add(title, make, false);
   }
 
   /** Adds a case for each way of harm. Truncation is left to a release, because it resembles other damage. */

@@ -70,6 +70,7 @@ function readClause(reading: Reading): Step[] {
       const found = words.exec(clause);
       if (found === null) return [];
       if (deed === 'start') return [{ at: found.index, step: usualStart(site, node) }];
+      if (deed === 'backup') return [{ at: found.index, step: { node, command: site.backupCommand(node) } }];
       if (typeof deed === 'string') return [{ at: found.index, step: { node, own: deed } }];
       return [{ at: found.index, step: { node, words: found[0], deed: () => deed({ ...reading, node }, found) } }];
     });

@@ -108,7 +108,9 @@ export class Site extends DamageNet {
   /** The copy of a node's folder from before the last epoch change. */
   olderCopyOf = (name: string): string => join(this.dir, 'older', name);
 
-  backUp = (name: string) => this.ok('backup', this.path(name), '--out', this.backupsOf(name), '--keep', '99');
+  backupCommand = (name: string): string => `synod backup ${this.path(name)} --out ${this.backupsOf(name)} --keep 99`;
+
+  backUp = (name: string) => this.ok(...this.backupCommand(name).split(' ').slice(1));
 
   /** Founds the network, and gives it a past: two epochs, segments, tokens, older copies and backups. */
   async open(protocol: string, patients: readonly string[]): Promise<void> {

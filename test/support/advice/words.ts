@@ -93,8 +93,14 @@ export const placeholders: Table<(site: Site, node: string) => string | Promise<
   [/\bHEIGHT\b/, async (site, node) => `${(await eventually(`${node} answers`, () => site.status(node))).height}`],
 ];
 
-/** `start`, `watch`, `again` and `force` are steps of the operator itself. */
-export type Deed = 'start' | 'watch' | 'again' | 'force' | ((reading: Reading, found: RegExpExecArray) => unknown);
+/** A deed that is a string is a step of the operator itself. */
+export type Deed =
+  | 'start'
+  | 'backup'
+  | 'watch'
+  | 'again'
+  | 'force'
+  | ((reading: Reading, found: RegExpExecArray) => unknown);
 
 export const deeds: Table<Deed> = [
   [/stop the node/i, ({ site, node }) => site.stop(node)],
@@ -106,7 +112,7 @@ export const deeds: Table<Deed> = [
     /Start them first|Wait until that quarantine has ended/,
     ({ site }) => site.whole(site.members.filter(site.isRunning)),
   ],
-  [/make a new backup/, ({ site, node }) => site.backUp(node)],
+  [/make a new backup/, 'backup'],
   [/rename the (sign-state )?file/, (reading) => rename(namedFileOf(reading))],
   [/copy it from the newest backup/, copyFromBackup],
   [/set `key` in (\S+) to (\S+),/, (_, [, config, key]) => setField(config!, 'key', key)],
