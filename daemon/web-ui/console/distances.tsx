@@ -18,7 +18,8 @@ export function Distances({ members, primary }: NetworkOverview) {
   const better = members.find(({ name }) => name === primary)?.distance?.betterPrimary;
   return (
     <Card title="Distances">
-      <div class="distances" role="region" aria-label="Round trips" tabIndex={0}>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a keyboard must be able to scroll the table */}
+      <section class="distances" aria-label="Round trips" tabIndex={0}>
         <table class="small">
           <tr>
             <th>From</th>
@@ -39,9 +40,10 @@ export function Distances({ members, primary }: NetworkOverview) {
             </tr>
           ))}
         </table>
-      </div>
+      </section>
       <p class="soft small">
-        The latency of a receipt, and the round-trip time to each member. These are network delays only; disks, processors and queues add to them.
+        The latency of a receipt, and the round-trip time to each member. These are network delays only; disks,
+        processors and queues add to them.
         {better && ` ${primary} finds ${better} nearer to the users, and will transfer leadership if that lasts.`}
       </p>
     </Card>
