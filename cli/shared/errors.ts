@@ -11,6 +11,7 @@
 // [DMG-15] An error does not know the node's protocol, role or history, so it chooses no repair. It gives one of three
 // remedies: remove the cause that the system has named, take an operator's file from a backup, or ask `node repair`.
 
+import { basename } from 'node:path';
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
 import { AppError } from '../../daemon/app/app-process.ts';
@@ -252,13 +253,19 @@ const remedies: Record<ConfigProblem['refused'], string> = {
   'config-genesis': `Make the config agree with the genesis document. ${configFromBackup} ${genesisFromBackup}`,
 };
 
+const recoveriesRemedy =
+  'If the file `recoveries` is damaged, rename the file, and run `synod recover accept HASH --network GENESIS.json` ' +
+  'with each hash that the operators have published.';
+
 /** Returns the value, or throws the config problem as a `CommandError`. */
 export function unwrapOrThrow<T extends object>(value: T | ConfigProblem): T {
   if (!isConfigProblem(value)) return value;
+
+  const remedy = basename(value.file) === 'recoveries' ? recoveriesRemedy : remedies[value.refused];
   throw new CommandError({
     code: value.refused,
     sentence: `${value.file}: ${value.field}: ${value.problem}`,
-    remedy: findFileAdvice(value.field === '(file)' ? value.problem : '') ?? remedies[value.refused],
+    remedy: findFileAdvice(value.field === '(file)' ? value.problem : '') ?? remedy,
   });
 }
 
