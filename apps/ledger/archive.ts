@@ -3,8 +3,8 @@
 // from a snapshot fills in the earlier outcomes (outcome-rows.ts). It gets no earlier results or positions, because no
 // hash covers those, so a source could lie about them.
 
-import type { OrderedBlock, Result } from '../../daemon/app/contract/application.ts';
-import { transactionHashHex } from '../../daemon/app/contract/skips.ts';
+import type { OrderedBlock, Result } from '../../hosting/contract/application.ts';
+import { transactionHashHex } from '../../hosting/contract/skips.ts';
 import { CheckedTable } from './checked-table.ts';
 import { OutcomeRows } from './outcome-rows.ts';
 import type { Database } from './sqlite.ts';

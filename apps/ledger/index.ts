@@ -26,9 +26,9 @@
 
 export { parseExact, parsePortable } from '../../crypto/exact-json.ts';
 export { decodeUtf8 } from '../../crypto/exact-text.ts';
-export type * from '../../daemon/app/contract/application.ts';
-export { transactionHash } from '../../daemon/app/contract/skips.ts';
-export { LEDGER_LIMITS } from '../../daemon/app/contract/values.ts';
+export type * from '../../hosting/contract/application.ts';
+export { transactionHash } from '../../hosting/contract/skips.ts';
+export { LEDGER_LIMITS } from '../../hosting/contract/values.ts';
 export { IDLE_LAG_MS, keepTime, quorumTime } from './keep-time.ts';
 export { type Effect, Ledger } from './ledger.ts';
 export { type Database, openSqlite } from './sqlite.ts';

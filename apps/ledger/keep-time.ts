@@ -3,7 +3,7 @@
 // clock says that something is due. That clock only causes a block; the state depends on the block's agreed time alone.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { AppNode } from '../../daemon/app/contract/application.ts';
+import type { AppNode } from '../../hosting/contract/application.ts';
 
 const POLL_MS = 50;
 

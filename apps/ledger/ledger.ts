@@ -53,9 +53,9 @@ import type {
   Refusal,
   Result,
   TracedStep,
-} from '../../daemon/app/contract/application.ts';
-import { SKIPPED, transactionHashHex, withoutSkipped } from '../../daemon/app/contract/skips.ts';
-import { APP_FAILURES, LEDGER_LIMITS, refusalCodeForLimit } from '../../daemon/app/contract/values.ts';
+} from '../../hosting/contract/application.ts';
+import { SKIPPED, transactionHashHex, withoutSkipped } from '../../hosting/contract/skips.ts';
+import { APP_FAILURES, LEDGER_LIMITS, refusalCodeForLimit } from '../../hosting/contract/values.ts';
 import { hasValidLifetime, isValidTransactionId, LIFETIME_MS } from '../../keys/user-key.ts';
 import type { OutcomeLine } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';

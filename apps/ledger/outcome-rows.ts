@@ -19,8 +19,8 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { native } from '../../crypto/native.ts';
 import { type SparseTree, sparseRangeProof } from '../../crypto/sparse-tree.ts';
-import type { Lack, Refusal } from '../../daemon/app/contract/application.ts';
-import { NOT_NOW } from '../../daemon/app/contract/values.ts';
+import type { Lack, Refusal } from '../../hosting/contract/application.ts';
+import { NOT_NOW } from '../../hosting/contract/values.ts';
 import { CheckedTable } from './checked-table.ts';
 import { assertUndamaged, type Database } from './sqlite.ts';
 

@@ -9,7 +9,7 @@ import { ID_KEY_PREFIX } from '../../client/ledger/id-bucket.ts';
 import type { ValueAt } from '../../client/ledger/ledger-types.ts';
 import { findInvalidRangeOption, type KeyRange } from '../../client/ledger/list-page.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { LEDGER_LIMITS } from '../../daemon/app/contract/values.ts';
+import { LEDGER_LIMITS } from '../../hosting/contract/values.ts';
 import { misuseError, type Store } from './store.ts';
 import { findJsonProblem, isLocalFault, TOO_DEEP, TOO_LARGE } from './values.ts';
 

@@ -37,8 +37,8 @@ import type {
   Snapshot,
   Snapshots,
   TracedStep,
-} from '../../daemon/app/contract/application.ts';
-import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalCodeForLimit } from '../../daemon/app/contract/values.ts';
+} from '../../hosting/contract/application.ts';
+import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalCodeForLimit } from '../../hosting/contract/values.ts';
 import { LIFETIME_MS } from '../../keys/user-key.ts';
 import { Archive, type OutcomeLine } from './archive.ts';
 import { CheckedTable } from './checked-table.ts';

@@ -22,7 +22,7 @@ import { requireSafeAttempt } from '../../client/ledger/safe-repeat.ts';
 import { parseSendArguments, type SendOptions } from '../../client/ledger/sender.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { stringifyPortable } from '../../crypto/exact-json.ts';
-import type { TracedStep } from '../../daemon/app/contract/application.ts';
+import type { TracedStep } from '../../hosting/contract/application.ts';
 import type { UserKey } from '../../keys/user-key.ts';
 import type { Ledger } from './ledger.ts';
 

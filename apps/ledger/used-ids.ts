@@ -24,7 +24,7 @@ import {
   parseIdUse,
   toBitString,
 } from '../../client/ledger/id-bucket.ts';
-import type { OrderedBlock } from '../../daemon/app/contract/application.ts';
+import type { OrderedBlock } from '../../hosting/contract/application.ts';
 import { assertUndamaged } from './sqlite.ts';
 import type { StoredMap } from './stored-map.ts';
 

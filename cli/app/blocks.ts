@@ -9,7 +9,7 @@ import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { InexactJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
-import type { OrderedBlock, SampleContext } from '../../daemon/app/contract/application.ts';
+import type { OrderedBlock, SampleContext } from '../../hosting/contract/application.ts';
 import { LIFETIME_MS, UserKey } from '../../keys/user-key.ts';
 import { DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
 

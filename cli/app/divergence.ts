@@ -6,7 +6,7 @@
 
 import { bodyBytesOf, parseUserEnvelope } from '../../client/ledger/user-transaction.ts';
 import { bytesForDisplay, escapeForDisplay } from '../../crypto/exact-text.ts';
-import type { OrderedBlock, TracedStep } from '../../daemon/app/contract/application.ts';
+import type { OrderedBlock, TracedStep } from '../../hosting/contract/application.ts';
 
 const SHOWN_CHARS_MAX = 160;
 const abbreviate = (text: string): string => bytesForDisplay(Buffer.from(text), SHOWN_CHARS_MAX);

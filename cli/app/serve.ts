@@ -10,10 +10,10 @@ import { accessSync, chmodSync, constants, existsSync, lstatSync, rmSync } from 
 import { createConnection } from 'node:net';
 import { resolve } from 'node:path';
 import { Command } from 'commander';
-import { ChildHost } from '../../daemon/app/host.ts';
-import { Supervisor } from '../../daemon/app/supervisor.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
 import { resolveAppModule } from '../../daemon/process/project-files.ts';
+import { ChildHost } from '../../hosting/process/host.ts';
+import { Supervisor } from '../../hosting/process/supervisor.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { makeDirectory } from '../../storage/files.ts';
 import { checkDriver } from '../shared/drivers.ts';

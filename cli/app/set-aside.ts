@@ -11,14 +11,18 @@ import { Command } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
-import { isCertified } from '../../daemon/app/certified.ts';
-import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
-import { createAppHost } from '../../daemon/app/create-host.ts';
-import { AppPeers } from '../../daemon/app/peers.ts';
-import { deletePendingSnapshot, pendingSnapshotFolder, readUsableSavedState } from '../../daemon/app/saved-state.ts';
-import { requestSnapshotOffer, requireConfirmedState } from '../../daemon/app/state-sync.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
+import { isCertified } from '../../hosting/execution/certified.ts';
+import { DURABLE_FILE } from '../../hosting/execution/chain-binding.ts';
+import { AppPeers } from '../../hosting/execution/peers.ts';
+import {
+  deletePendingSnapshot,
+  pendingSnapshotFolder,
+  readUsableSavedState,
+} from '../../hosting/execution/saved-state.ts';
+import { requestSnapshotOffer, requireConfirmedState } from '../../hosting/execution/state-sync.ts';
+import { createAppHost } from '../../hosting/process/create-host.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../storage/errors.ts';

@@ -6,7 +6,7 @@
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AppContext, Application, TracedStep } from '../../daemon/app/contract/application.ts';
+import type { AppContext, Application, TracedStep } from '../../hosting/contract/application.ts';
 
 const TRACE_FILE = 'synod-trace';
 

@@ -6,7 +6,7 @@
 
 import { readFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type DriverSetup, readGenesisFile, readOptions, sha256 } from '../../daemon/app/contract/driver.ts';
+import { type DriverSetup, readGenesisFile, readOptions, sha256 } from '../../hosting/contract/driver.ts';
 import { wrapDriverErrors } from '../shared/drivers.ts';
 import { usageError } from '../shared/errors.ts';
 import type { KnownReplica } from '../shared/network.ts';

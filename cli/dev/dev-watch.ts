@@ -8,10 +8,10 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { CERTIFIED_FILE, WITNESS_FILE } from '../../daemon/app/certified.ts';
-import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
-import { codeHashOf } from '../../daemon/app/code-hash.ts';
 import { loadConfig } from '../../daemon/config.ts';
+import { CERTIFIED_FILE, WITNESS_FILE } from '../../hosting/execution/certified.ts';
+import { DURABLE_FILE } from '../../hosting/execution/chain-binding.ts';
+import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import type { LocalCluster } from '../shared/cluster.ts';
 import { unwrapOrThrow } from '../shared/errors.ts';

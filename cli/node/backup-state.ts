@@ -14,19 +14,24 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
-import { DIVERGED_MARK } from '../../daemon/app/agreement.ts';
-import type { AppProcess } from '../../daemon/app/app-process.ts';
-import { isCertified, readCertifiedState } from '../../daemon/app/certified.ts';
-import { checkChainBinding } from '../../daemon/app/chain-binding.ts';
-import { readBlockHash } from '../../daemon/app/executor.ts';
-import { checkMissingOutcomes, maybeRecordStateDamage } from '../../daemon/app/healing/scrub.ts';
-import { type AppHost, chainFactsOf, type StartOptions } from '../../daemon/app/host.ts';
-import { readEpochNote } from '../../daemon/app/pauses.ts';
-import { decodeJsonAs } from '../../daemon/app/peers.ts';
-import { type OwnOffer, outcomeBatchReader, ownOfferSchema, type ReadBatch } from '../../daemon/app/saved-state.ts';
-import { downloadSnapshot, streamChunks } from '../../daemon/app/snapshots.ts';
 import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import { DamageRecord } from '../../daemon/shared/damage-record.ts';
+import { DIVERGED_MARK } from '../../hosting/execution/agreement.ts';
+import { isCertified, readCertifiedState } from '../../hosting/execution/certified.ts';
+import { checkChainBinding } from '../../hosting/execution/chain-binding.ts';
+import { readBlockHash } from '../../hosting/execution/executor.ts';
+import { checkMissingOutcomes, maybeRecordStateDamage } from '../../hosting/execution/healing/scrub.ts';
+import { readEpochNote } from '../../hosting/execution/pauses.ts';
+import { decodeJsonAs } from '../../hosting/execution/peers.ts';
+import {
+  type OwnOffer,
+  outcomeBatchReader,
+  ownOfferSchema,
+  type ReadBatch,
+} from '../../hosting/execution/saved-state.ts';
+import { downloadSnapshot, streamChunks } from '../../hosting/execution/snapshots.ts';
+import type { AppProcess } from '../../hosting/process/app-process.ts';
+import { type AppHost, chainFactsOf, type StartOptions } from '../../hosting/process/host.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { errorMessageOf, StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';

@@ -2,12 +2,12 @@
 // the node heals at its next start.
 
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
-import { detectLostBlocks } from '../../daemon/app/chain-binding.ts';
-import { createAppHost } from '../../daemon/app/create-host.ts';
-import { FALLBACK_DAMAGE, fallbackFolder } from '../../daemon/app/healing/fallback.ts';
-import { maybeRecordStateDamage, scrubState } from '../../daemon/app/healing/scrub.ts';
-import { checkSavedState } from '../../daemon/app/saved-state.ts';
 import type { DamageRecord } from '../../daemon/shared/damage-record.ts';
+import { detectLostBlocks } from '../../hosting/execution/chain-binding.ts';
+import { FALLBACK_DAMAGE, fallbackFolder } from '../../hosting/execution/healing/fallback.ts';
+import { maybeRecordStateDamage, scrubState } from '../../hosting/execution/healing/scrub.ts';
+import { checkSavedState } from '../../hosting/execution/saved-state.ts';
+import { createAppHost } from '../../hosting/process/create-host.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { finishPendingMoves, listFolderContent } from '../../storage/files.ts';

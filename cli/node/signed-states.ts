@@ -6,8 +6,8 @@
 // a new key.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { findSigningRecordProblem, readDoubtedKeys, writeSigningRecord } from '../../daemon/app/certified.ts';
 import type { DamageRecord } from '../../daemon/shared/damage-record.ts';
+import { findSigningRecordProblem, readDoubtedKeys, writeSigningRecord } from '../../hosting/execution/certified.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
 import { mainMembers, quorumsOf } from '../../protocol/base/modes.ts';

@@ -4,9 +4,9 @@
 // The commands check a driver's program, options and settings before they start anything. A mistake then gives one
 // `driver-unusable` error, and not a node whose application fails again and again.
 
-import { codeHashOf } from '../../daemon/app/code-hash.ts';
-import { type DriverSetup, readOptions } from '../../daemon/app/contract/driver.ts';
 import { driverNameOf, moduleUrl, resolveAppModule } from '../../daemon/process/project-files.ts';
+import { type DriverSetup, readOptions } from '../../hosting/contract/driver.ts';
+import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { CommandError } from './errors.ts';

@@ -14,11 +14,11 @@
 import { basename } from 'node:path';
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
-import { AppError } from '../../daemon/app/app-process.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
 import { TlsFileError } from '../../daemon/http/key-pair.ts';
 import { FROM_BACKUP } from '../../daemon/inspect/why/damage.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
+import { AppError } from '../../hosting/process/app-process.ts';
 import {
   GuardError,
   type GuardErrorCode,

@@ -5,7 +5,7 @@
 // time or balance for the current one makes wrong payments. So reads are linearizable by default, in four steps:
 //   1. The reader sends 32 random bytes with its question: the challenge.
 //   2. The node makes a Merkle tree of the challenges of all waiting readers, and sends the root to the members
-//      (daemon/gateway/challenges.ts). A signature for each reader would be too expensive.
+//      (hosting/execution/challenges.ts). A signature for each reader would be too expensive.
 //   3. Each member signs the root, its epoch and a height: a confirmation.
 //   4. The node answers at a height that is at least that of each confirmation, and adds the path to the root.
 // Nobody could know the root before the reader chose its challenge, so the confirmations are newer than the question.

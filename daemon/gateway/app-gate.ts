@@ -6,9 +6,9 @@
 
 import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Refusal } from '../../hosting/contract/application.ts';
 import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import type { Refusal } from '../app/contract/application.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
 import type { DecidedBundle } from './receipt-maker.ts';
 

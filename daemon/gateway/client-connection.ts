@@ -23,6 +23,8 @@
 // so it is neither hashed nor verified again. The connection still has one entry for the bundle, and sends one receipt.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { StatementStream } from '../../hosting/api/statement-stream.ts';
+import { confirmReadHeight } from '../../hosting/execution/challenges.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { gapAt, isBlockMissing } from '../../protocol/chain/gaps.ts';
@@ -68,7 +70,6 @@ import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import { type AddressQuota, quotaCostOf } from './address-quota.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';
 import type { ChainTime } from './chain-time.ts';
-import { confirmReadHeight } from './challenges.ts';
 import { type OnFailure, runCatching } from './failures.ts';
 import type { RefusalBasis, RefusalFinality } from './finality.ts';
 import type { FollowSource } from './follow-source.ts';
@@ -79,7 +80,6 @@ import type { DecidedBundle } from './receipt-maker.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { RoundRobin, Worker } from './round-robin.ts';
 import { AnswerQueue } from './send-queue.ts';
-import { StatementStream } from './statement-stream.ts';
 import type { BundleSender, UplinkQueue } from './uplink-queue.ts';
 import { checkWriteAccess } from './write-access.ts';
 

@@ -11,10 +11,10 @@ import { positionFormatter } from '../../client/position.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';
+import type { PagedOutcome } from '../../hosting/execution/block-proofs.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
 import type { EpochChain, TransactionReceipt } from '../../protocol/verify/verify.ts';
 import { receiptBase } from '../../protocol/verify/verify-receipt.ts';
-import type { PagedOutcome } from '../app/block-proofs.ts';
 import type { DecidedBundle } from '../gateway/receipt-maker.ts';
 
 export interface WantedProofs {

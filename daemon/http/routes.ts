@@ -9,17 +9,6 @@
 import { z } from 'zod';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { JsonOf } from '../../protocol/base/types.ts';
-import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { AppService } from '../app/app-service.ts';
-import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
-import { mergeIncidentLists } from '../inspect/reports/incidents.ts';
-import { notReadyCodes } from '../inspect/why/diagnosis.ts';
-import type { Report } from '../inspect/why/schema.ts';
-import type { ReplicaPort } from '../ports.ts';
-import type { EvidenceSource } from '../replica/evidence-store.ts';
-import { hostTime } from '../shared/quorum-clock.ts';
-import type { Reporter } from '../telemetry/reporter.ts';
 import {
   serveAppQuery,
   serveFate,
@@ -28,7 +17,18 @@ import {
   serveProof,
   serveResults,
   serveStatement,
-} from './app-routes.ts';
+} from '../../hosting/api/routes.ts';
+import type { AppService } from '../../hosting/execution/app-service.ts';
+import type { JsonOf } from '../../protocol/base/types.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
+import { mergeIncidentLists } from '../inspect/reports/incidents.ts';
+import { notReadyCodes } from '../inspect/why/diagnosis.ts';
+import type { Report } from '../inspect/why/schema.ts';
+import type { ReplicaPort } from '../ports.ts';
+import type { EvidenceSource } from '../replica/evidence-store.ts';
+import { hostTime } from '../shared/quorum-clock.ts';
+import type { Reporter } from '../telemetry/reporter.ts';
 import type { CertificateWatcher } from './certificate.ts';
 import type { DeliverRoute } from './deliver.ts';
 import type { EventStreams } from './events.ts';

@@ -19,15 +19,15 @@
 import { OUTCOMES_PER_REQUEST, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { parsePage } from '../../client/ledger/outcome-page.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { transactionHashHex } from '../../hosting/contract/skips.ts';
+import type { AppService } from '../../hosting/execution/app-service.ts';
+import type { PagedOutcome } from '../../hosting/execution/block-proofs.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { isNoOp } from '../../protocol/engine/no-op.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED, RequestScope } from '../access/scheduling.ts';
-import type { AppService } from '../app/app-service.ts';
-import type { PagedOutcome } from '../app/block-proofs.ts';
-import { transactionHashHex } from '../app/contract/skips.ts';
 import type { AddressQuota } from '../gateway/address-quota.ts';
 import { runCatching } from '../gateway/failures.ts';
 import type { DecidedBundle } from '../gateway/receipt-maker.ts';

@@ -9,6 +9,7 @@
 
 import { isForApp } from '../../client/system.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import type { AppService } from '../../hosting/execution/app-service.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { isBlockMissing } from '../../protocol/chain/gaps.ts';
@@ -16,7 +17,6 @@ import { SEARCHED_COST_MAX } from '../../protocol/engine/explain.ts';
 import { memoryCostOf } from '../../protocol/engine/mempool-limits.ts';
 import type { CandidateBlock } from '../../protocol/explanation.ts';
 import type { TimeAccount } from '../access/budget.ts';
-import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/recent-refusals.ts';
 import { explanationPath, type ProgressQuestion } from '../inspect/search-links.ts';

@@ -9,6 +9,11 @@
 // order, after a stop and after a failed start.
 
 import { toHex } from '../../crypto/bytes.ts';
+import { AppSubmitter } from '../../hosting/api/submitter.ts';
+import { AppService } from '../../hosting/execution/app-service.ts';
+import { AppPeers } from '../../hosting/execution/peers.ts';
+import { createAppHost } from '../../hosting/process/create-host.ts';
+import { hasApp } from '../../hosting/process/host.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { isAuxiliaryAt, isAuxiliaryIn } from '../../protocol/base/modes.ts';
@@ -20,10 +25,6 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { createLocalCredentials } from '../access/local-credentials.ts';
 import { TokenStore } from '../access/tokens.ts';
-import { AppService } from '../app/app-service.ts';
-import { createAppHost } from '../app/create-host.ts';
-import { hasApp } from '../app/host.ts';
-import { AppPeers } from '../app/peers.ts';
 import { ChainTime } from '../gateway/chain-time.ts';
 import { createFailureReporter } from '../gateway/failures.ts';
 import { RefusalFinality } from '../gateway/finality.ts';
@@ -43,7 +44,6 @@ import { openIncidentFile } from '../telemetry/incident-file.ts';
 import { ReaderLags, type ReaderToken } from '../telemetry/reader-lag.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
-import { AppSubmitter } from './app-submitter.ts';
 import { readBackupNote } from './backup-note.ts';
 import { createSetupCheck } from './check-setup.ts';
 import { type DiskWatch, readDiskSpace } from './disk.ts';

@@ -2,7 +2,7 @@
 //
 // The node answers the questions of one kind in order, and pushes statements and confirmations in between. Nothing is
 // verified here. If an answer is late, the connection ends, and every open question gets null. No method rejects.
-// daemon/app/peers.ts explains the subscription to statements.
+// hosting/execution/peers.ts explains the subscription to statements.
 
 import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
 import type { StateStatement } from '../../client/ledger/state-statement.ts';

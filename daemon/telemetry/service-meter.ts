@@ -24,7 +24,7 @@
 
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
-import { APP_FAILURES } from '../app/contract/values.ts';
+import { APP_FAILURES } from '../../hosting/contract/values.ts';
 import type { NodeFacts } from '../inspect/why/checks.ts';
 import {
   type Activity,

@@ -13,8 +13,8 @@ import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Ledger } from '../../apps/ledger/index.ts';
 import { formatTable } from '../../cli/shared/output.ts';
-import type { OrderedBlock } from '../../daemon/app/contract/application.ts';
 import { NO_DEBUGGER } from '../../daemon/process/debugger.ts';
+import type { OrderedBlock } from '../../hosting/contract/application.ts';
 import { median } from './harness/histogram.ts';
 
 const [script = '', count = '1000000', part, folder = ''] = process.argv.slice(1);

@@ -10,7 +10,7 @@ import { MANIFEST_FILE, writeManifest } from '../../cli/node/backup-folder.ts';
 import { withNodeLog } from '../../cli/shared/node-files.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { CERTIFIED_FILE, writeSigningRecord } from '../../daemon/app/certified.ts';
+import { CERTIFIED_FILE, writeSigningRecord } from '../../hosting/execution/certified.ts';
 import { createQuarantinedSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { saveKey } from '../../keys/keystore.ts';

@@ -13,7 +13,7 @@ import { seededRandom } from '../../cli/app/blocks.ts';
 import type { Signed } from '../../client/index.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { encodeLogHead, OWN_PATHS, outcomeLeafHash, parseLogHead } from '../../client/ledger/outcome-log.ts';
-import { NOT_NOW } from '../../daemon/app/contract/values.ts';
+import { NOT_NOW } from '../../hosting/contract/values.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);

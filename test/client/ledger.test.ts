@@ -17,8 +17,8 @@ import { OWN_PATHS, verifyOutcomes } from '../../client/ledger/outcome-log.ts';
 import { ProofPage } from '../../client/ledger/outcome-page.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { BlockProofs } from '../../daemon/app/block-proofs.ts';
-import type { Answer, OrderedBlock, Refusal } from '../../daemon/app/contract/application.ts';
+import type { Answer, OrderedBlock, Refusal } from '../../hosting/contract/application.ts';
+import { BlockProofs } from '../../hosting/execution/block-proofs.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -11,9 +11,9 @@ import { buildGethGenesis, readSettings } from '../../apps/drivers/evm/genesis.t
 import { checkGeth, GETH_VERSIONS } from '../../apps/drivers/evm/geth.ts';
 import { settingsReader } from '../../apps/drivers/shared/setup.ts';
 import { checkDriverSwitch } from '../../cli/shared/driver-trial.ts';
-import { codeHashOf } from '../../daemon/app/code-hash.ts';
-import { readOptions, sha256 } from '../../daemon/app/contract/driver.ts';
 import { projectPath, resolveAppModule } from '../../daemon/process/project-files.ts';
+import { readOptions, sha256 } from '../../hosting/contract/driver.ts';
+import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 import { INEXACT_JSON, LOOKALIKES, UNPORTABLE_JSON } from '../support/wire/nasty.ts';

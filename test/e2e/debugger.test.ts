@@ -105,7 +105,7 @@ t.test('a replica of `synod dev --inspect` and its application stop at breakpoin
 
   const dev = new Program([...args, '--inspect', 'node-3'], { cwd });
   t.teardown(() => dev.end('SIGTERM'));
-  const waitForReplica = await setBreakpoint(t, port, 'daemon/app/app-process.ts', "method: 'execute'");
+  const waitForReplica = await setBreakpoint(t, port, 'hosting/process/app-process.ts', "method: 'execute'");
   const waitForApplication = await setBreakpoint(t, port + 1, app, 'const results');
   await eventually(
     'a transaction is ordered',

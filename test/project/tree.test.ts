@@ -100,7 +100,7 @@ function brokenImports({ path, folder, imports }: Source): string[] {
     if (target === 'keys/simulation-key.ts' && !/^lab\/(sim|course\/play)$/.test(folder)) return false;
     // Anybody can write a driver: ours use only what the package exports, and their contract with the commands.
     if (folder === 'apps/drivers' && layerOf(target) !== folder)
-      return [...exported, 'daemon/app/contract/driver.ts'].includes(target);
+      return [...exported, 'hosting/contract/driver.ts'].includes(target);
     if (layerOf(target) !== folder) return wordsOf(allowed).includes(layerOf(target));
     return rankOf(path) < 0 || rankOf(target) <= rankOf(path);
   };

@@ -3,7 +3,7 @@
 
 import { State } from '../../apps/ledger/state.ts';
 import { type StateContext, Store } from '../../apps/ledger/store.ts';
-import type { Executed, OrderedBlock, Result } from '../../daemon/app/contract/application.ts';
+import type { Executed, OrderedBlock, Result } from '../../hosting/contract/application.ts';
 
 export class BareState<Value = unknown> extends State<Value> {
   readonly store: Store;

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Application, ChainFacts, OrderedBlock, Snapshots } from '../../daemon/app/contract/application.ts';
+import type { Application, ChainFacts, OrderedBlock, Snapshots } from '../../hosting/contract/application.ts';
 
 export const hashOf = (count: number) => createHash('sha256').update(String(count)).digest();
 const text = (bytes: Uint8Array) => Buffer.from(bytes).toString();

@@ -3,7 +3,7 @@
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Application, ChainFacts, OrderedBlock, Position } from '../../daemon/app/contract/application.ts';
+import type { Application, ChainFacts, OrderedBlock, Position } from '../../hosting/contract/application.ts';
 import Counter from './counter-app.ts';
 
 // biome-ignore lint/style/noDefaultExport: synod loads an application from the default export

@@ -23,7 +23,7 @@
 // is executed again, and its results replace the stored ones.
 
 import { ResponseProcessProposal_ProposalStatus as Status } from 'cosmjs-types/tendermint/abci/types';
-import { readOptions, sha256 } from '../../../daemon/app/contract/driver.ts';
+import { readOptions, sha256 } from '../../../hosting/contract/driver.ts';
 import type { AppContext, Application, OrderedBlock, Result } from '../../ledger/index.ts';
 import { IDLE_LAG_MS, keepTime, quorumTime } from '../../ledger/index.ts';
 import { settingsReader } from '../shared/setup.ts';

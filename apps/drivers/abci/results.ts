@@ -6,7 +6,7 @@
 
 import { join } from 'node:path';
 import type { ExecTxResult, ResponseFinalizeBlock } from 'cosmjs-types/tendermint/abci/types';
-import { sha256 } from '../../../daemon/app/contract/driver.ts';
+import { sha256 } from '../../../hosting/contract/driver.ts';
 import { type Database, openSqlite } from '../../ledger/index.ts';
 
 const schema = `

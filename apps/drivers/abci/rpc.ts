@@ -6,7 +6,7 @@
 import type { IncomingMessage, Server } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
-import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
+import type { LocalOptions } from '../../../hosting/contract/driver.ts';
 import { type AppNode, decodeUtf8, parseExact } from '../../ledger/index.ts';
 import { parseOrThrow } from '../shared/setup.ts';
 import { ConnectionWorkLimit, createSerialQueue, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';

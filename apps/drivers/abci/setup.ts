@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import { delimiter, resolve } from 'node:path';
 import { z } from 'zod';
-import { type DriverSetup, type LocalOptions, readGenesisFile } from '../../../daemon/app/contract/driver.ts';
+import { type DriverSetup, type LocalOptions, readGenesisFile } from '../../../hosting/contract/driver.ts';
 import { parsePortable } from '../../ledger/index.ts';
 import { callRpc, commonSettings, parseOrThrow } from '../shared/setup.ts';
 

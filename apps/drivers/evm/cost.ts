@@ -3,7 +3,7 @@
 // Gas only estimates time. Of all precompiles and the slow opcodes, two cost the most for their gas: the check of a KZG
 // proof (EIP-4844), and ecrecover in a geth that was built without C. Each runs here in a loop until its gas is gone.
 
-import { sha256 } from '../../../daemon/app/contract/driver.ts';
+import { sha256 } from '../../../hosting/contract/driver.ts';
 import { type Geth, toHexQuantity } from './geth.ts';
 
 /** The generator of BLS12-381, and the x of secp256k1's. */

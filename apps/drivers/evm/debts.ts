@@ -13,7 +13,7 @@
 // `extraData` has too few bytes for the debts. A debt forbids a risk, and not a queue: a budget that silenced a queue
 // would let any user silence an honest member.
 
-import { sha256 } from '../../../daemon/app/contract/driver.ts';
+import { sha256 } from '../../../hosting/contract/driver.ts';
 import { type EvmHead, hex, toHexQuantity, type Withdrawal } from './geth.ts';
 
 const EARNING_SECONDS = 300;

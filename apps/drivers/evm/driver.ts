@@ -35,7 +35,7 @@ import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { RLP } from '@ethereumjs/rlp';
-import { type LocalOptions, readOptions } from '../../../daemon/app/contract/driver.ts';
+import { type LocalOptions, readOptions } from '../../../hosting/contract/driver.ts';
 import type { AppContext, Application, AppNode, OrderedBlock, Position } from '../../ledger/index.ts';
 import { IDLE_LAG_MS, keepTime, quorumTime, transactionHash } from '../../ledger/index.ts';
 import { settingsReader } from '../shared/setup.ts';

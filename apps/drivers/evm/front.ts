@@ -17,7 +17,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws';
-import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
+import type { LocalOptions } from '../../../hosting/contract/driver.ts';
 import type { AppNode } from '../../ledger/index.ts';
 import { ConnectionWorkLimit, createSerialQueue, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Ipc } from './geth.ts';

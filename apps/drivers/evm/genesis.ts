@@ -6,7 +6,7 @@
 // geth.
 
 import { z } from 'zod';
-import { readGenesisFile } from '../../../daemon/app/contract/driver.ts';
+import { readGenesisFile } from '../../../hosting/contract/driver.ts';
 import { parseExact, parsePortable } from '../../ledger/index.ts';
 import { commonSettings, parseOrThrow } from '../shared/setup.ts';
 

@@ -10,7 +10,7 @@ import { connect } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
+import type { LocalOptions } from '../../../hosting/contract/driver.ts';
 import type { AppContext } from '../../ledger/index.ts';
 import { connectTo, createPrivateSocketPath } from '../shared/program.ts';
 

@@ -49,7 +49,7 @@
 // Each entry of that list costs more gas than the limit assumes, which leaves room for the system contracts from 30
 // million gas on. So the fork waits for that gas limit, and keeps it.
 
-import { sha256 } from '../../../daemon/app/contract/driver.ts';
+import { sha256 } from '../../../hosting/contract/driver.ts';
 import { type Backlog, type Entry, QUEUE, senderNonceKey } from './backlog.ts';
 import type { DebtKind } from './debts.ts';
 import { GethError, type Withdrawal } from './geth.ts';

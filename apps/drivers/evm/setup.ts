@@ -2,7 +2,7 @@
 // settings and greeting of `synod dev --app evm`.
 // That network funds the well-known test accounts of Hardhat and Foundry.
 
-import type { DriverSetup } from '../../../daemon/app/contract/driver.ts';
+import type { DriverSetup } from '../../../hosting/contract/driver.ts';
 import { callRpc } from '../shared/setup.ts';
 import { FULL_BLOCK_SECONDS } from './backlog.ts';
 import { readSettings, requiredDriverVersion } from './genesis.ts';

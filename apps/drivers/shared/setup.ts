@@ -1,4 +1,4 @@
-// The settings that both drivers share, and the reading of settings. daemon/app/contract/driver.ts has the contract.
+// The settings that both drivers share, and the reading of settings. hosting/contract/driver.ts has the contract.
 
 import { z } from 'zod';
 

@@ -11,7 +11,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
-import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
+import type { LocalOptions } from '../../../hosting/contract/driver.ts';
 import type { AppNode } from '../../ledger/index.ts';
 
 const CONNECTIONS_MAX = 2_000;

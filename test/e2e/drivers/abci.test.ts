@@ -9,7 +9,7 @@ import t, { type Test } from 'tap';
 import { txHashHex } from '../../../apps/drivers/abci/results.ts';
 import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import type { BundleReceipt } from '../../../client/index.ts';
-import { sha256 } from '../../../daemon/app/contract/driver.ts';
+import { sha256 } from '../../../hosting/contract/driver.ts';
 import { eventually } from '../../support/eventually.ts';
 import { answersWith, balance } from '../../support/ledgers/balancer.ts';
 import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';

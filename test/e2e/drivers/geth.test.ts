@@ -13,8 +13,8 @@ import { fromPrefixedHex, GethProcess, hex, toHexQuantity } from '../../../apps/
 import { createSenderLookup } from '../../../apps/drivers/evm/senders.ts';
 import { readTransaction } from '../../../apps/drivers/evm/transaction.ts';
 import { transactionHash as orderedHash } from '../../../apps/ledger/index.ts';
-import { HelperPrograms } from '../../../daemon/app/context.ts';
-import { readOptions } from '../../../daemon/app/contract/driver.ts';
+import { readOptions } from '../../../hosting/contract/driver.ts';
+import { HelperPrograms } from '../../../hosting/process/context.ts';
 import { CHAIN_ID, EthAccount, type EthFields, funding, transactionHash } from '../../../lab/bench/harness/ethereum.ts';
 import { Random, seedOf } from '../../../lab/sim/random.ts';
 import { eventually } from '../../support/eventually.ts';

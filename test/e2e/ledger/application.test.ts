@@ -10,14 +10,14 @@ import t from 'tap';
 import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { AppProcess } from '../../../daemon/app/app-process.ts';
-import { checkChainBinding, writeChainBinding } from '../../../daemon/app/chain-binding.ts';
-import { createAppHost } from '../../../daemon/app/create-host.ts';
-import { SnapshotOffers } from '../../../daemon/app/snapshots.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
 import { runObserver } from '../../../daemon/node/observer.ts';
 import { modulePath, moduleUrl } from '../../../daemon/process/project-files.ts';
+import { checkChainBinding, writeChainBinding } from '../../../hosting/execution/chain-binding.ts';
+import { SnapshotOffers } from '../../../hosting/execution/snapshots.ts';
+import { AppProcess } from '../../../hosting/process/app-process.ts';
+import { createAppHost } from '../../../hosting/process/create-host.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { hashOf } from '../../support/counter-app.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -61,7 +61,7 @@ t.test('APP-1: a blocked application ends when its parent is killed', async (t) 
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60_000);
       socket.write('survived');`,
   });
-  const parent = `import('${moduleUrl('daemon/app/app-process.ts')}').then(({ AppProcess }) => AppProcess.start({ module: 'blocked.mjs' }))`;
+  const parent = `import('${moduleUrl('hosting/process/app-process.ts')}').then(({ AppProcess }) => AppProcess.start({ module: 'blocked.mjs' }))`;
   const connection = once(server, 'connection');
   new Program(['-e', parent], { executable: process.execPath, cwd: directory });
   const [socket] = await eventually('the application connects', () => connection);

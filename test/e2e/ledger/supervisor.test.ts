@@ -6,9 +6,9 @@ import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { AppProcess } from '../../../daemon/app/app-process.ts';
-import { createAppHost } from '../../../daemon/app/create-host.ts';
-import { CALL_JSON_MAX, readFrames, sendFrame } from '../../../daemon/app/frames.ts';
+import type { AppProcess } from '../../../hosting/process/app-process.ts';
+import { createAppHost } from '../../../hosting/process/create-host.ts';
+import { CALL_JSON_MAX, readFrames, sendFrame } from '../../../hosting/process/frames.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Program, synod } from '../../support/program.ts';
 

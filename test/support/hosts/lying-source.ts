@@ -1,7 +1,7 @@
 // Runs the node of short-log.ts as a liar. It offers a million chunks, sends true ones slowly, and repeats every third.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { SnapshotOffers } from '../../../daemon/app/snapshots.ts';
+import { SnapshotOffers } from '../../../hosting/execution/snapshots.ts';
 
 const { findOrTakeSnapshot, readSnapshotPart } = SnapshotOffers.prototype;
 let answers = 0;

@@ -2,7 +2,7 @@
 // gives the heights that the node has reported, or the code of its refusal. `admit` refuses the transaction "bad".
 
 import Accounts from '../../../apps/examples/accounts/ledger.ts';
-import type { AppNode } from '../../../daemon/app/contract/application.ts';
+import type { AppNode } from '../../../hosting/contract/application.ts';
 
 // biome-ignore lint/style/noDefaultExport: synod loads an application from the default export
 export default class Submitting extends Accounts {
