@@ -31,6 +31,7 @@ export { isGrant } from '../protocol/chain/grant.ts';
 export { isNoOp } from '../protocol/engine/no-op.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
 export type { ReplicaAddress, SourceAddress } from './addresses.ts';
+export { LIST_LIMITS } from './app-forms.ts';
 export { type Accepted, Client, type ClientHead } from './client.ts';
 export { type ConnectRequest, connect } from './connect.ts';
 export { ClientError, type ClientErrorCode, type ErrorAction, type ErrorDetails } from './errors.ts';
@@ -61,7 +62,7 @@ export type {
 export type { ReadOptions } from './ledger/freshness.ts';
 export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledger-client.ts';
 export type { BodyOf, ByKey, StoredAt, Typed, ValueAt } from './ledger/ledger-types.ts';
-export { type KeyRange, LIST_LIMITS, type ListPage, type ListRange } from './ledger/list-page.ts';
+export type { KeyRange, ListPage, ListRange } from './ledger/list-page.ts';
 export { compareKeys, MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
 export type { LedgerOutcome, ProvedAt, ProvenOutcome } from './ledger/outcome-log.ts';
 export type { OutcomesRequest, StreamStatus } from './ledger/outcome-stream.ts';

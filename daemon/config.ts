@@ -546,3 +546,6 @@ function readText(
   const text = decodeTextFile(bytes);
   return isUtf8(bytes) || (mayBeUtf16 && !text.includes('\uFFFD')) ? { bytes, text } : { problem: 'not UTF-8' };
 }
+
+export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>): boolean =>
+  (app ?? appSocket) !== undefined;

@@ -5,7 +5,7 @@
 //                    │                                           ▲
 //   SDK clients ◀────┴──▶ gateway/ ──┐                           │
 //   HTTP users ◀────────▶ http/ ─────┼─ ReplicaPort, ReplicaEvents
-//   the application ◀───▶ app/ ──────┤
+//   the application ◀─▶ hosting/ ────┤
 //   operators ◀────────── telemetry/ ┘
 //
 // replica/ knows neither sockets nor HTTP. The transport and the APIs know nothing of the consensus protocol. node/

@@ -48,7 +48,7 @@ try {
     // The last two for rocksdb.
     dependencies: [...Object.keys(project.dependencies), 'abstract-leveldown', 'node-gyp-build'],
     // Workers and child processes are started by path, so no import leads to them.
-    modules: ['dist/cli', 'dist/daemon', 'dist/apps/drivers', 'dist/apps/examples']
+    modules: ['dist/cli', 'dist/daemon', 'dist/hosting', 'dist/apps/drivers', 'dist/apps/examples']
       .flatMap(filesIn)
       .filter((path) => path.endsWith('.js')),
     files: [

@@ -35,6 +35,7 @@
 // snapshot-writer.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit
 // test.
 
+import { APP_FAILURES, LEDGER_LIMITS, refusalCodeForLimit } from '../../client/app-forms.ts';
 import { encodeIdUse, findIdUse, hashSignerAndId } from '../../client/ledger/id-bucket.ts';
 import {
   bodyHashOf,
@@ -55,7 +56,6 @@ import type {
   TracedStep,
 } from '../../hosting/contract/application.ts';
 import { SKIPPED, transactionHashHex, withoutSkipped } from '../../hosting/contract/skips.ts';
-import { APP_FAILURES, LEDGER_LIMITS, refusalCodeForLimit } from '../../hosting/contract/values.ts';
 import { hasValidLifetime, isValidTransactionId, LIFETIME_MS } from '../../keys/user-key.ts';
 import type { OutcomeLine } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';

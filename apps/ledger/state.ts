@@ -4,12 +4,12 @@
 // A failure of the database is also recorded in the store, so that the block fails even if the ledger catches the
 // error. A passed limit is recorded too, so that the transaction is refused.
 
+import { LEDGER_LIMITS } from '../../client/app-forms.ts';
 import { ClientError } from '../../client/errors.ts';
 import { ID_KEY_PREFIX } from '../../client/ledger/id-bucket.ts';
 import type { ValueAt } from '../../client/ledger/ledger-types.ts';
 import { findInvalidRangeOption, type KeyRange } from '../../client/ledger/list-page.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { LEDGER_LIMITS } from '../../hosting/contract/values.ts';
 import { misuseError, type Store } from './store.ts';
 import { findJsonProblem, isLocalFault, TOO_DEEP, TOO_LARGE } from './values.ts';
 

@@ -16,10 +16,11 @@
 // block 117. `open` returns 117, and synod executes the blocks from 118 on again.
 
 import { join } from 'node:path';
+import { LEDGER_LIMITS, type Limit, OWN_PATHS, refusalCodeForLimit } from '../../client/app-forms.ts';
 import { ClientError } from '../../client/errors.ts';
 import { findIdUse, ID_KEY_PREFIX, isIdKeptAt } from '../../client/ledger/id-bucket.ts';
 import { parseListRange } from '../../client/ledger/list-page.ts';
-import { encodeRangeProof, LOG_KEY, OWN_PATHS, parseLogHead } from '../../client/ledger/outcome-log.ts';
+import { encodeRangeProof, LOG_KEY, parseLogHead } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import type {
@@ -38,7 +39,7 @@ import type {
   Snapshots,
   TracedStep,
 } from '../../hosting/contract/application.ts';
-import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalCodeForLimit } from '../../hosting/contract/values.ts';
+import { NOT_NOW } from '../../hosting/contract/values.ts';
 import { LIFETIME_MS } from '../../keys/user-key.ts';
 import { Archive, type OutcomeLine } from './archive.ts';
 import { CheckedTable } from './checked-table.ts';

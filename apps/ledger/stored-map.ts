@@ -20,11 +20,11 @@
 // A page that is read is compared with its parent, and the top page never leaves the memory.
 // A damaged value or a lost row thus stops the application, instead of changing a result.
 
+import { LIST_LIMITS } from '../../client/app-forms.ts';
 import {
   encodeListProof,
   isBeforeRangeEnd,
   type KeyRange,
-  LIST_LIMITS,
   type ListRange,
   rangeLowerBound,
 } from '../../client/ledger/list-page.ts';

@@ -22,7 +22,7 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
-import { hexToBytes } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/json.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { moduleUrl } from '../../daemon/process/project-files.ts';
 import type { Executed, OrderedBlock, Position } from '../../hosting/contract/application.ts';

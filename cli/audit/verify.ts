@@ -10,12 +10,12 @@
 
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { z } from 'zod';
+import { NO_CLAIM, sharedProofSchema } from '../../client/app-forms.ts';
 import { ClientError } from '../../client/errors.ts';
 import { withAcceptedRecoveries } from '../../client/genesis.ts';
-import { NO_CLAIM } from '../../client/ledger/answer-forms.ts';
-import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/json.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
-import { sharedProofSchema, splitSharedProof } from '../../client/proofs/shared-proof.ts';
+import { splitSharedProof } from '../../client/proofs/shared-proof.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';

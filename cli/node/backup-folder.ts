@@ -12,7 +12,7 @@ import { createHash, type Hash } from 'node:crypto';
 import { createReadStream, existsSync, lstatSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { z } from 'zod';
-import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/json.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { dataPaths } from '../../daemon/config.ts';
 import type { SavedState } from '../../hosting/execution/saved-state.ts';

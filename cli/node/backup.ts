@@ -30,7 +30,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
-import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
+import { dataPaths, hasApp, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
 import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { readDiskSpace } from '../../daemon/node/disk.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
@@ -41,7 +41,6 @@ import { CERTIFIED_FILE, findSigningRecordProblem, isCertified } from '../../hos
 import type { OwnOffer } from '../../hosting/execution/saved-state.ts';
 import { writeSavedState } from '../../hosting/execution/saved-state.ts';
 import { createAppHost } from '../../hosting/process/create-host.ts';
-import { hasApp } from '../../hosting/process/host.ts';
 import { createQuarantinedSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { isAuxiliaryIn } from '../../protocol/base/modes.ts';

@@ -12,14 +12,19 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import { checkAgainstGenesis, defaultPruningWarning, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import {
+  checkAgainstGenesis,
+  defaultPruningWarning,
+  hasApp,
+  loadGenesis,
+  type NodeConfig,
+} from '../../daemon/config.ts';
 import type { NodeLifecycle } from '../../daemon/node/lifecycle.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
 import { resolveAppModule } from '../../daemon/process/project-files.ts';
 import { describeProcessEvent, isShutdownSignal, onSignals } from '../../daemon/process/signals.ts';
 import { createLogs, reloadLogLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
-import { checkDriver } from '../shared/drivers.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { appMissingError, EXIT, explainError, unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { saveLastError } from '../shared/last-error.ts';
@@ -116,7 +121,10 @@ async function checkSetupAndLoadGenesis(config: NodeConfig, asObserver: boolean)
       'Remove `--app`, or `app` from the config.',
     );
   if (config.app !== undefined && !existsSync(config.app)) throw appMissingError(config.app);
-  await checkDriver(config.app, config.appOptions);
+  if (config.app !== undefined) {
+    const { checkDriver } = await import('../shared/drivers.ts');
+    await checkDriver(config.app, config.appOptions);
+  }
 
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.
@@ -196,7 +204,8 @@ export async function runNode(
   try {
     // Loaded only here: the other commands need neither the database nor the sockets.
     const { NodeLifecycle } = await import('../../daemon/node/lifecycle.ts');
-    lifecycle = new NodeLifecycle(config, logger);
+    const hosting = hasApp(config) ? await import('../../hosting/open-hosting.ts') : undefined;
+    lifecycle = new NodeLifecycle(config, logger, hosting?.openHosting);
     lifecycle.onRoleStarted = () => saveLastError(config.file, null);
     const outcome = await lifecycle.run(genesis, asObserver === true);
     if (outcome === 'fatal') {

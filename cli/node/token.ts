@@ -6,7 +6,7 @@
 
 import { text } from 'node:stream/consumers';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/json.ts';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
 import { TOKEN_NAME, TOKENS_MAX, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import type { NodeConfig } from '../../daemon/config.ts';

@@ -18,7 +18,6 @@ import type { ConfigProblem } from '../../daemon/config.ts';
 import { TlsFileError } from '../../daemon/http/key-pair.ts';
 import { FROM_BACKUP } from '../../daemon/inspect/why/damage.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
-import { AppError } from '../../hosting/process/app-process.ts';
 import {
   GuardError,
   type GuardErrorCode,
@@ -414,7 +413,8 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       isVolumeFull(error) ? fullVolumeAdvice : (findFileAdvice(error.fields.reason) ?? storageAdvice[error.code]),
     );
 
-  if (error instanceof AppError)
+  // By name, because every node loads this file, and only some load hosting/.
+  if (error instanceof Error && error.name === 'AppError')
     return formatError(
       printableUpTo(1_000)(error.message.replace(/^[a-z-]+: /, '')),
       'app-failed',

@@ -10,6 +10,7 @@ import { isValidConfirmation } from '../../client/ledger/freshness.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import type { NodeConnection } from '../../daemon/remote/node-connection.ts';
 import { listOtherMembers, RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
+import { Pushes } from '../../hosting/execution/pushes.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { loadNodeReaderKey } from './clients.ts';
@@ -59,11 +60,12 @@ export async function findSignOfProgress(files: NodeFiles): Promise<string | nul
 
 /** True if the member signs a new challenge in time. False at once if the connection ends. */
 async function confirmsReadPoint(connection: NodeConnection, epochs: EpochChain): Promise<boolean> {
+  const pushes = new Pushes(connection);
   const root = randomBytes(32);
   const deadline = performance.now() + FIRST_ANSWER_MS + TIMEOUTS_MAX * epochs.last.parameters.viewTimeoutMs;
 
   while (connection.isOpen && performance.now() < deadline) {
-    const confirmation = await Promise.race([connection.sendChallenge(root), sleep(REPEAT_MS, null)]);
+    const confirmation = await Promise.race([pushes.sendChallenge(root), sleep(REPEAT_MS, null)]);
     if (confirmation !== null) return isValidConfirmation(epochs.last, root, confirmation);
   }
   return false;

@@ -20,8 +20,10 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { type FreshAnswer, freshAnswerSchema } from '../app-forms.ts';
 import { addEpochsFile, epochsFileLimit } from '../epochs-reader.ts';
 import { ClientError } from '../errors.ts';
+import { hexSchema, hexToBytes, tryParseJsonAs } from '../json.ts';
 import { QueryConnection, type QueryConnectionOptions } from '../net/conversation.ts';
 import { DOWNLOAD_MS_MAX } from '../net/deadline.ts';
 import { addNewEpochProofs, learnEpochs } from '../net/epochs.ts';
@@ -29,9 +31,7 @@ import { fetchBounded, UnfinishedAnswer } from '../net/fetch-bounded.ts';
 import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
 import { throwIfEpochsRefused } from './certified-state.ts';
-import { type FreshAnswer, freshAnswerSchema } from './freshness.ts';
 import type { Refusal } from './refusal.ts';
-import { hexSchema, hexToBytes, tryParseJsonAs } from './state-statement.ts';
 
 export interface NodeAddress {
   /** A node's HTTP API, or the `ws://` or `wss://` address of a member. */

@@ -3,8 +3,8 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { type CertifiedAnswer, type FreshAnswer, OWN_PATHS, questionFields } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { type CertifiedAnswer, questionFields } from './answer-forms.ts';
 import {
   fetchCertifiedAnswer,
   fetchEpochProofs,
@@ -14,8 +14,8 @@ import {
   throwRootCause,
 } from './ask-node.ts';
 import { type CertifiedState, chainOf, type KnownHistory, verifyCertifiedState } from './certified-state.ts';
-import { type FreshAnswer, newReadChallenge, type ReadOptions, verifyFreshness } from './freshness.ts';
-import { type LedgerOutcome, OWN_PATHS } from './outcome-log.ts';
+import { newReadChallenge, type ReadOptions, verifyFreshness } from './freshness.ts';
+import type { LedgerOutcome } from './outcome-log.ts';
 import { extractSoleOutcome, hashOfTransaction } from './proven-outcome.ts';
 import { encodeKeyQuery, isValueProved } from './proven-value.ts';
 import type { Refusal } from './refusal.ts';

@@ -29,10 +29,11 @@ import { quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asHash } from '../../protocol/base/types.ts';
 import { areStatementsStillValid } from '../../protocol/verify/in-force.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
+import { type CertifiedAnswer, savedAnswerSchema } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
 import { addEpochProofsInOrder, readGenesis } from '../genesis.ts';
-import { type CertifiedAnswer, savedAnswerSchema } from './answer-forms.ts';
-import { filterValidStatements, hexToBytes, tryParseJsonAs } from './state-statement.ts';
+import { hexToBytes, tryParseJsonAs } from '../json.ts';
+import { filterValidStatements } from './state-statement.ts';
 
 export interface CertifiedState {
   readonly height: number;

@@ -28,7 +28,6 @@
 //     they would rarely sign the same state. Separate statements are also shared by all readers and outcomes of a
 //     height.
 
-import * as z from 'zod/mini';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
@@ -36,10 +35,10 @@ import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
+import type { Freshness, SignedConfirmation } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
+import { hexToBytes } from '../json.ts';
 import { randomBytes } from '../runtime.ts';
-import { certifiedAnswerSchema } from './answer-forms.ts';
-import { hex32Schema, hexToBytes, statementSchema } from './state-statement.ts';
 
 /** The options of a read. docs/reference/reads.md says what each kind of read guarantees. */
 export interface ReadOptions {
@@ -51,21 +50,6 @@ export interface ReadOptions {
   /** The answer is for this height or a later one. The node waits for it. Default: 0. */
   readonly height?: number | undefined;
 }
-
-const confirmationSchema = z.pick(statementSchema, { epoch: true, height: true, key: true, signature: true });
-const freshnessSchema = z.object({
-  root: hex32Schema,
-  /** The position of the reader's challenge among the `size` leaves, and the siblings on the way to the root. */
-  index: z.int().check(z.minimum(0)),
-  size: z.int().check(z.minimum(1)),
-  siblings: z.array(hex32Schema).check(z.maxLength(53)),
-  confirmations: z.array(confirmationSchema).check(z.maxLength(128)),
-});
-/** A certified answer, with `fresh` if the question had a challenge. */
-export const freshAnswerSchema = z.extend(certifiedAnswerSchema, { fresh: z.optional(freshnessSchema) });
-export type SignedConfirmation = z.output<typeof confirmationSchema>;
-export type FreshAnswer = z.output<typeof freshAnswerSchema>;
-export type Freshness = z.output<typeof freshnessSchema>;
 
 /** Returns a new challenge, or undefined for a stale read. @throws ClientError `option-invalid` */
 export function newReadChallenge(consistency: ReadOptions['consistency'] = 'linearizable'): Bytes | undefined {

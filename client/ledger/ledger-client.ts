@@ -7,6 +7,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type UserEnvelope, UserKey } from '../../keys/user-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { OWN_PATHS } from '../app-forms.ts';
 import { ClientError, refuseUnknownOptions } from '../errors.ts';
 import { HOLD_MS, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { awaitFate, type FateSource } from './await-fate.ts';
@@ -18,7 +19,7 @@ import { hashSignerAndId, type IdBucket } from './id-bucket.ts';
 import type { StoredAt, Typed } from './ledger-types.ts';
 import type { ListRange } from './list-page.ts';
 import { NodeList } from './node-list.ts';
-import { OWN_PATHS, type ProvenOutcome } from './outcome-log.ts';
+import type { ProvenOutcome } from './outcome-log.ts';
 import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
 import { extractProvenBucket, extractProvenFate } from './proven-fate.ts';
 import { encodeListQuery, extractProvenList, type ProvenList } from './proven-list.ts';

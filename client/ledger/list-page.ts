@@ -20,10 +20,8 @@
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
+import { LIST_LIMITS } from '../app-forms.ts';
 import { compareKeys, encodeLeaf, SENTINEL, textHash, verifyLeaves } from './merkle-map.ts';
-
-/** A page ends after `limit` entries, or earlier if its entries would pass `bytes`. Its first entry may be larger. */
-export const LIST_LIMITS = { entries: 256, entriesByDefault: 100, bytes: 48 << 10 } as const;
 
 /** The keys that meet all given conditions. Keys are ordered by their code points, which is the order of UTF-8. */
 export interface KeyRange {

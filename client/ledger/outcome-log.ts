@@ -17,42 +17,6 @@ import type { Trust } from '../../protocol/base/modes.ts';
 import { textHash, verifyMapProof } from './merkle-map.ts';
 
 export const LOG_KEY = ['outcomes'] as const;
-/** The most transactions of one submission that waits for their outcomes. */
-export const OUTCOMES_PER_REQUEST = 256;
-
-/** The queries that `synod/ledger` answers for synod itself. */
-export const OWN_PATHS = {
-  /** The data is a `ListRange` as JSON. The value is a page of that range (list-page.ts). */
-  list: 'synod/list',
-  /** The data is a transaction's SHA-256. The value is its outcome. */
-  outcome: 'synod/outcome',
-  /** The data is a number in decimal. The value has a line for each outcome from that number on, up to a limit. */
-  outcomes: 'synod/outcomes',
-  /** The data is a height in decimal. Answers as `outcomes` does, from the last outcome before that block on. */
-  blockOutcomes: 'synod/block-outcomes',
-  /** The data is a height, a space, and a count. Answers with a large page of the block's outcomes after that count. */
-  wholeBlock: 'synod/whole-block',
-  /**
-   * The data is a number in decimal, or 0 for the end of the log. The value is a batch of the outcomes below it, for
-   * `Healing.fill`. A batch begins with the number of its oldest outcome, in decimal.
-   */
-  batch: 'synod/batch',
-  /**
-   * The data is a transaction's expiry, the name of its id (id-bucket.ts) and its SHA-256, with spaces between them.
-   * The value is the outcome that settles the transaction, if the node has it; and else the id's bucket.
-   */
-  fate: 'synod/fate',
-  /** Has no data and no value. The node answers at a block whose time is recent. */
-  time: 'synod/time',
-  /** The data is a height in decimal. The value is a JSON list, with 0 or a refusal's code for each transaction. */
-  results: 'synod/results',
-  /**
-   * The data is a transaction's SHA-256.
-   * The value is the JSON `[height, position]`, where `position` counts as `block.transactions` does.
-   */
-  position: 'synod/place',
-} as const;
-
 /** A leaf of the log is this as JSON. An outcome with neither `transaction` nor `timer` is that of the block's hook. */
 export interface LedgerOutcome {
   /** The block that has executed it, and that block's time in milliseconds since 1970. */

@@ -9,16 +9,15 @@ import { toHex } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { rangeProver } from '../../crypto/sparse-tree.ts';
-import type { pageAnswerSchema } from './answer-forms.ts';
+import { OWN_PATHS, type pageAnswerSchema } from '../app-forms.ts';
+import { hexToBytes } from '../json.ts';
 import {
   decodeRangeProof,
   encodeRangeStart,
   type LedgerOutcome,
-  OWN_PATHS,
   outcomeLeafHash,
   parseLogHead,
 } from './outcome-log.ts';
-import { hexToBytes } from './state-statement.ts';
 
 export type PageAnswer = z.output<typeof pageAnswerSchema>;
 

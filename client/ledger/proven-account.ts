@@ -4,8 +4,8 @@
 
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { answerForms } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { answerForms } from './answer-forms.ts';
 import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
 
 /** An absent account or slot is proved to be zero. `hash` is that of the EVM block. */

@@ -4,9 +4,10 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
+import { answerForms } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
 import { chainIdOf } from '../genesis.ts';
-import { answerForms } from './answer-forms.ts';
+import { hexToBytes } from '../json.ts';
 import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
 import {
   deriveFate,
@@ -19,7 +20,6 @@ import {
 import { hashSignerAndId, ID_KEY_PREFIX, type IdBucket, parseIdBucket, toBitString } from './id-bucket.ts';
 import { extractProvenOutcomes } from './proven-outcome.ts';
 import { isValueProved } from './proven-value.ts';
-import { hexToBytes } from './state-statement.ts';
 import type { TransactionReader } from './user-transaction.ts';
 
 /**

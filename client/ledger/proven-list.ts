@@ -4,11 +4,11 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
+import { answerForms } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { answerForms } from './answer-forms.ts';
+import { hexToBytes } from '../json.ts';
 import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
 import { findInvalidRangeOption, type ListPage, type ListRange, parseListRange, verifyListPage } from './list-page.ts';
-import { hexToBytes } from './state-statement.ts';
 
 export interface ProvenList<Value = unknown> extends ListPage<Value>, Omit<CertifiedState, 'unverified'> {}
 

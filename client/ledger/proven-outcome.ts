@@ -5,10 +5,10 @@
 import { ascii, type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
+import { answerForms, OWN_PATHS } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { answerForms } from './answer-forms.ts';
 import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
-import { OWN_PATHS, type ProvenOutcome, toProvenOutcome, verifyOutcomes } from './outcome-log.ts';
+import { type ProvenOutcome, toProvenOutcome, verifyOutcomes } from './outcome-log.ts';
 
 /** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
 export function hashOfTransaction(transaction: Bytes | string): Bytes {

@@ -6,8 +6,8 @@ import { toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { encodeUtf8, isWellFormed } from '../../crypto/utf8.ts';
+import { answerForms } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { answerForms } from './answer-forms.ts';
 import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
 import { verifyMapProof } from './merkle-map.ts';
 

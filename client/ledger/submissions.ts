@@ -8,15 +8,20 @@
 import * as z from 'zod/mini';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import {
+  certifiedAnswerSchema,
+  OUTCOMES_PER_REQUEST,
+  OWN_PATHS,
+  pageAnswerSchema,
+  questionFields,
+} from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { certifiedAnswerSchema, pageAnswerSchema, questionFields } from './answer-forms.ts';
+import { hexSchema, hexToBytes, tryParseJsonAs } from '../json.ts';
 import { addEpochProofsOrThrow, callHttp, type NodeAddress } from './ask-node.ts';
 import { verifyAnswer } from './certified-query.ts';
 import { deriveFate, type Fate, fateQuestion, type ParsedTransaction } from './fate.ts';
-import { OUTCOMES_PER_REQUEST, OWN_PATHS } from './outcome-log.ts';
 import { type PageAnswer, ProofPage } from './outcome-page.ts';
 import { extractProvenOutcomes } from './proven-outcome.ts';
-import { hexSchema, hexToBytes, tryParseJsonAs } from './state-statement.ts';
 
 const answerSchema = z.object({
   height: z.int().check(z.minimum(0)),

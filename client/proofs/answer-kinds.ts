@@ -9,8 +9,9 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
 import { decodeUtf8, jsonForDisplay } from '../../crypto/exact-text.ts';
+import { type CertifiedAnswer, NO_CLAIM } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { type CertifiedAnswer, NO_CLAIM } from '../ledger/answer-forms.ts';
+import { hexToBytes } from '../json.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
 import type { ProvenFate } from '../ledger/fate.ts';
 import { parseListRange } from '../ledger/list-page.ts';
@@ -20,7 +21,6 @@ import { verifyFateProof } from '../ledger/proven-fate.ts';
 import { verifyListProof } from '../ledger/proven-list.ts';
 import { verifyOutcomesProof } from '../ledger/proven-outcome.ts';
 import { verifyValueProof } from '../ledger/proven-value.ts';
-import { hexToBytes } from '../ledger/state-statement.ts';
 import { bodyBytesOf, parseUserEnvelope } from '../ledger/user-transaction.ts';
 import { describeOutcome, describeUnusedId } from './describe-outcome.ts';
 import { invalidProofError } from './not-proved.ts';

@@ -12,10 +12,11 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { parseReceipt } from '../../protocol/verify/verify.ts';
+import { type CertifiedAnswer, NO_CLAIM, savedAnswerSchema } from '../app-forms.ts';
 import type { Client } from '../client.ts';
 import { ClientError } from '../errors.ts';
 import { addEpochProofsInOrder } from '../genesis.ts';
-import { type CertifiedAnswer, NO_CLAIM, savedAnswerSchema } from '../ledger/answer-forms.ts';
+import { hexToBytes, tryParseJsonAs } from '../json.ts';
 import { type CertifiedQuery, certifiedQuery } from '../ledger/certified-query.ts';
 import {
   type CertifiedState,
@@ -27,7 +28,6 @@ import {
 import { readTransaction } from '../ledger/fate.ts';
 import { extractProvenFate } from '../ledger/proven-fate.ts';
 import { extractProvenOutcomes } from '../ledger/proven-outcome.ts';
-import { hexToBytes, tryParseJsonAs } from '../ledger/state-statement.ts';
 import { submissionSchema, verifyProof } from './verify-proof.ts';
 
 export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check' | 'urls'> {

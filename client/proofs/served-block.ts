@@ -15,7 +15,7 @@ import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
 import { certificateFromJson, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
 import { inclusionFromJson, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { decodeBundle, encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
-import { hex32Schema, hexSchema, hexToBytes } from '../ledger/state-statement.ts';
+import { hex32Schema, hexSchema, hexToBytes } from '../json.ts';
 import { systemTransactionIndexes } from '../system.ts';
 
 const { links, certificate, inclusion } = receiptSchema.shape;

@@ -7,23 +7,9 @@
 // Each receipt keeps its own Merkle path. One range proof would be shorter, but this way a program in any language gets
 // a receipt by merging two objects. Outcomes come as pages (ledger/outcome-page.ts), which a client verifies once.
 
-import * as z from 'zod/mini';
-import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
-import { pageAnswerSchema } from '../ledger/answer-forms.ts';
+import { sharedProofSchema } from '../app-forms.ts';
 import { parsePage } from '../ledger/outcome-page.ts';
-import { hexSchema } from '../ledger/state-statement.ts';
 import { invalidProofError } from './not-proved.ts';
-
-const OWN_FIELDS = { index: true, proof: true, transaction: true } as const;
-
-export const sharedProofSchema = z.object({
-  receiptBase: z.optional(z.omit(receiptSchema, OWN_FIELDS)).check(z.describe('The fields that all receipts share.')),
-  receipts: z
-    .array(z.pick(receiptSchema, OWN_FIELDS))
-    .check(z.describe('Merge an item with `receiptBase` to get its receipt.')),
-  outcomePages: z.array(pageAnswerSchema).check(z.describe('Each page proves consecutive outcomes of the request.')),
-  epochs: z.array(hexSchema).check(z.describe('The epoch proofs that the pages need, after those of `receiptBase`.')),
-});
 
 /**
  * Returns the usual files from the field `sharedProof` of an answer of the HTTP API, as JSON texts in the order of the

@@ -36,7 +36,7 @@
 //  4  gateway/round-robin.ts (SDK)        the order of frames     one frame for each connection       waits
 //  5  access/budget.ts                    processor time          see above; handshakes pay too       waits
 //  6  gateway/address-quota.ts            memory, open requests   each address: part of what is free  `busy`
-//  7  app/fair-queue.ts                   the application's time  by the time accounts' weights       waits, or `busy`
+//  7  hosting/execution/fair-queue.ts     the application's time  by the time accounts' weights       waits, or `busy`
 //  8  http/request-queue.ts (HTTP)        room in a bundle        equal bytes for each address        waits, or `busy`
 //  9  gateway/uplink-queue.ts             the uplink, when full   equal bytes for each sender         waits
 // 10  protocol/engine/mempool.ts       the mempool            a quota for each key, and a total       refused

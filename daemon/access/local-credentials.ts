@@ -14,7 +14,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/ledger/state-statement.ts';
+import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/json.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { SEED_BYTES, SecretKey } from '../../keys/keypair.ts';

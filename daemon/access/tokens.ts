@@ -24,7 +24,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { tryParseJsonAs } from '../../client/ledger/state-statement.ts';
+import { tryParseJsonAs } from '../../client/json.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { createFileExclusively } from '../../keys/exclusive-file.ts';

@@ -17,9 +17,11 @@
 // Regular empty blocks would fill the log of a chain that nobody uses. Expiry by height alone would need thousands of
 // no-ops. A node that only forgets a bundle cannot say "never", because other members may still hold it.
 
-import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { OWN_PATHS } from '../../client/app-forms.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { asHeight } from '../../protocol/base/types.ts';
 import type { ReplicaPort } from '../ports.ts';
+import type { RemoteNodes } from '../remote/remote-nodes.ts';
 import { nextBlockTime } from '../shared/quorum-clock.ts';
 
 /** A block of this age or less has a recent time. */
@@ -87,4 +89,11 @@ export class ChainTime {
     this.#askedAt = Number.NEGATIVE_INFINITY;
     this.#resolveBlockWait();
   }
+}
+
+/** At an observer: asks every node a question that needs a recent block, and ignores the answers. */
+export function askForRecentBlock(nodes: RemoteNodes): void {
+  const question = { path: Buffer.from(OWN_PATHS.time), data: new Uint8Array(), height: asHeight(0), challenge: null };
+  for (const nodeId of nodes.ids)
+    void nodes.connectionTo(nodeId)?.query({ kind: 'query-proof', ...question }, 'app-here');
 }

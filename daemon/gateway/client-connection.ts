@@ -23,8 +23,6 @@
 // so it is neither hashed nor verified again. The connection still has one entry for the bundle, and sends one receipt.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { StatementStream } from '../../hosting/api/statement-stream.ts';
-import { confirmReadHeight } from '../../hosting/execution/challenges.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { gapAt, isBlockMissing } from '../../protocol/chain/gaps.ts';
@@ -68,7 +66,7 @@ import {
 } from '../telemetry/service-meter.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import { type AddressQuota, quotaCostOf } from './address-quota.ts';
-import type { AppGate, AppVerdict } from './app-gate.ts';
+import type { AppGate, AppVerdict, StatementSubscription } from './app-gate.ts';
 import type { ChainTime } from './chain-time.ts';
 import { type OnFailure, runCatching } from './failures.ts';
 import type { RefusalBasis, RefusalFinality } from './finality.ts';
@@ -76,6 +74,7 @@ import type { FollowSource } from './follow-source.ts';
 import { BlockStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
 import type { GatewayLimits } from './limits.ts';
+import { confirmReadHeight } from './read-height.ts';
 import type { DecidedBundle } from './receipt-maker.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { RoundRobin, Worker } from './round-robin.ts';
@@ -157,7 +156,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   readonly #socket: ClientSocket;
   readonly #gateway: GatewayParts;
   readonly #sendQueue: AnswerQueue;
-  readonly #statements: StatementStream | undefined;
+  readonly #statements: StatementSubscription | undefined;
   #frames: Bytes[] = [];
   #framesBytes = 0;
   #paused = false;
@@ -189,9 +188,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       send: (frame) => this.send(frame),
       onFailure: this.#onFailure,
     });
-    this.#statements =
-      gateway.app &&
-      new StatementStream(gateway.app, this.account, (frame) => this.#sendIfMayRead(frame), this.#onFailure);
+    this.#statements = gateway.app?.streamStatements(
+      this.account,
+      (frame) => this.#sendIfMayRead(frame),
+      this.#onFailure,
+    );
   }
 
   /** Runs work for this client. If the work throws or rejects, ends the connection. */

@@ -18,8 +18,7 @@
 //      and frame-signer.ts makes frames of them.
 //
 // A follower's stream (follow-stream.ts) gets its frames from follow-source.ts, which reads recent-blocks.ts or
-// log-reader.ts. statement-stream.ts pushes the application's signed states. The HTTP API shares the budget, the
-// tracker, the log reader and the uplink queue.
+// log-reader.ts. The HTTP API shares the budget, the tracker, the log reader and the uplink queue.
 //
 // A gateway is open, then draining, then closed. While it drains, it answers new bundles with `busy` and ends the
 // streams, but bundles in flight still get their receipts. The gateway outlives epochs: `enterEpoch` sends the epoch

@@ -4,8 +4,9 @@
 // A run ends when its time slice is used up, and goes on in the next turn of the event loop. The votes of peers are
 // read in between. This queue counts steps, not their cost: access/budget.ts stops a client whose steps are expensive.
 //
-// The node has two other fair queues, for other kinds of cost. uplink-queue.ts counts bytes, and app/fair-queue.ts
-// counts weighted time that is known only afterwards. Neither rule suits frames: they are the most frequent work, and
+// The node has two other fair queues, for other kinds of cost. uplink-queue.ts counts bytes, and
+// hosting/execution/fair-queue.ts counts weighted time that is known only afterwards.
+// Neither rule suits frames: they are the most frequent work, and
 // with 4,096 busy connections those rules took 1.6 us and 31 us to choose one, against 0.1 us here.
 
 export interface Worker {

@@ -6,22 +6,22 @@
 // A decided request must never look refused. So if the receipts are too large, or the node is short of memory, the
 // answer leaves them out. Its field `omitted` then gives the reason, and the path at which any node has them.
 
-import type { ProofPage } from '../../client/ledger/outcome-page.ts';
 import { positionFormatter } from '../../client/position.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';
-import type { PagedOutcome } from '../../hosting/execution/block-proofs.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
 import type { EpochChain, TransactionReceipt } from '../../protocol/verify/verify.ts';
 import { receiptBase } from '../../protocol/verify/verify-receipt.ts';
 import type { DecidedBundle } from '../gateway/receipt-maker.ts';
+import type { ProvedOutcomes } from './app-api.ts';
 
 export interface WantedProofs {
   readonly epochs: EpochChain;
   readonly withReceipts: boolean;
   readonly isShared: boolean;
-  readonly outcomes?: readonly PagedOutcome[];
+  /** Absent if no outcome is proved. */
+  readonly outcomes?: ProvedOutcomes | undefined;
 }
 
 const OMISSIONS = {
@@ -55,18 +55,17 @@ export function doReceiptsFitInAnswer(
 
 /** Returns the positions of the transactions, and the wanted proofs. */
 export function committedToJson(delivered: DecidedBundle, slice: BundleSlice, wanted: WantedProofs) {
-  const { epochs, withReceipts, isShared, outcomes = [] } = wanted;
+  const { epochs, withReceipts, isShared, outcomes } = wanted;
   const { count, known = 0 } = slice;
   const summary = summaryToJson(delivered, slice);
   const positionAfter = positionFormatter(delivered.maker.chain.block);
   const positions = Array.from({ length: count }, (_, offset) => positionAfter(summary.firstTransaction + offset + 1));
-  if (!withReceipts && outcomes.length === 0) return { ...summary, positions };
+  if (!withReceipts && outcomes === undefined) return { ...summary, positions };
   if (isShared) return { ...summary, positions, sharedProof: sharedProofToJson(delivered, slice, wanted) };
 
   const isTooLarge = withReceipts && !doReceiptsFitInAnswer(delivered.receipt.certificate.epoch, count, epochs, known);
   const receipts = withReceipts && !isTooLarge ? transactionReceipts(delivered, slice, epochs) : [];
-  const epochProofs = outcomes.length > 0 ? epochs.proofs.slice(known).map(toHex) : [];
-  const files = outcomes.map(({ page, offset }) => page.proofFileAt(offset, epochProofs));
+  const files = outcomes?.toFiles(epochs.proofs.slice(known).map(toHex)) ?? [];
 
   // The field `proof` has all that is proved, and nothing else (PRF-1).
   const proof = { kind: 'submission' as const, receipts, outcomes: files };
@@ -108,26 +107,15 @@ function omissionToJson(reason: keyof typeof OMISSIONS, { bundle, maker }: Decid
 }
 
 function sharedProofToJson(delivered: DecidedBundle, slice: BundleSlice, wanted: WantedProofs) {
-  const { epochs, withReceipts, outcomes = [] } = wanted;
+  const { epochs, withReceipts, outcomes } = wanted;
   const base = withReceipts ? sharedReceiptFields(delivered, slice, epochs) : undefined;
   const coveredEpochs = (slice.known ?? 0) + (base?.epochs?.length ?? 0);
   return {
     receiptBase: base,
     receipts: withReceipts ? perTransactionFields(delivered, slice) : [],
-    outcomePages: joinIntoPages(outcomes),
-    epochs: outcomes.length > 0 ? epochs.proofs.slice(coveredEpochs).map(toHex) : [],
+    outcomePages: outcomes?.toPages() ?? [],
+    epochs: outcomes ? epochs.proofs.slice(coveredEpochs).map(toHex) : [],
   };
-}
-
-/** Returns one page for each run of consecutive outcomes. So no page shows the outcome of another request. */
-function joinIntoPages(outcomes: readonly PagedOutcome[]) {
-  const runs: { page: ProofPage; start: number; end: number }[] = [];
-  for (const { page, offset } of outcomes) {
-    const last = runs.at(-1);
-    if (last?.page === page && last.end === offset) last.end += 1;
-    else runs.push({ page, start: offset, end: offset + 1 });
-  }
-  return runs.map(({ page, start, end }) => page.slice(start, end));
 }
 
 /**

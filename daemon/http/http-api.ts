@@ -23,7 +23,7 @@
 // The token's submitter (submitters.ts, submitter.ts) queues the request (request-queue.ts), and signs a bundle for
 // several requests. When the block is decided, committed.ts makes the receipts.
 //
-// The GET routes are in deliver.ts, reads.ts and tiled-log.ts (the log), app-routes.ts (the application), status.ts,
+// The GET routes are in deliver.ts, reads.ts and tiled-log.ts (the log), app-api.ts (the application), status.ts,
 // why.ts and events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and
 // output of the routes, and openapi.ts makes the OpenAPI document from them.
 
@@ -33,7 +33,6 @@ import type { Socket } from 'node:net';
 import querystring from 'node:querystring';
 import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppService } from '../../hosting/execution/app-service.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -62,6 +61,7 @@ import {
 } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/handshake-slots.ts';
+import type { AppApi } from './app-api.ts';
 import { discardBody } from './body.ts';
 import { identifyCaller, isExplorerRoute } from './callers.ts';
 import type { CertificateWatcher } from './certificate.ts';
@@ -135,7 +135,7 @@ export interface HttpApiOptions {
   readonly replica: ReplicaPort;
   /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
-  readonly app?: AppService | undefined;
+  readonly app?: AppApi | undefined;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
   readonly genesisDocument: Bytes;
@@ -271,7 +271,6 @@ export class HttpApi {
       events: this.#events,
       app,
       replica,
-      tracker,
       reads: new BlockRoutes({ replica, reader, tracker, epochs, heightWaits, time: options.time }),
       why: new DiagnosisRoutes({ replica, tracker, refusals, report, app }),
       transactions: {

@@ -3,7 +3,7 @@
 //
 // A parser returns a `Problem` that names the field, and never throws.
 
-import { LIST_LIMITS } from '../../client/ledger/list-page.ts';
+import { LIST_LIMITS } from '../../client/app-forms.ts';
 import { httpProblem, type Problem } from './problem.ts';
 
 /** A parameter is in the path if the route's path names it, and else in the query. */

@@ -9,19 +9,8 @@
 import { z } from 'zod';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import {
-  serveAppQuery,
-  serveFate,
-  serveList,
-  serveOutcomes,
-  serveProof,
-  serveResults,
-  serveStatement,
-} from '../../hosting/api/routes.ts';
-import type { AppService } from '../../hosting/execution/app-service.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import { mergeIncidentLists } from '../inspect/reports/incidents.ts';
 import { notReadyCodes } from '../inspect/why/diagnosis.ts';
 import type { Report } from '../inspect/why/schema.ts';
@@ -29,6 +18,7 @@ import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-store.ts';
 import { hostTime } from '../shared/quorum-clock.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
+import type { AppApi } from './app-api.ts';
 import type { CertificateWatcher } from './certificate.ts';
 import type { DeliverRoute } from './deliver.ts';
 import type { EventStreams } from './events.ts';
@@ -52,9 +42,8 @@ export interface MetricsSource {
 
 export interface RouteParts {
   readonly replica: ReplicaPort;
-  readonly app: AppService | undefined;
+  readonly app: AppApi | undefined;
   readonly reads: BlockRoutes;
-  readonly tracker: ReceiptTracker;
   readonly events: EventStreams;
   readonly why: DiagnosisRoutes;
   readonly transactions: TransactionsOptions;
@@ -93,6 +82,7 @@ const BYTES = 'application/octet-stream';
 const binarySchema = (description: string) => z.string().meta({ format: 'binary', description });
 const proofParameters = [parameters.atLeast, parameters.epoch, parameters.consistency, parameters.challenge];
 const appProblems = ['app-absent', 'app-unavailable', 'no-quorum', 'path-invalid'] as const;
+const APP_ABSENT = httpProblem('app-absent');
 
 /** The handlers for what a verifier needs. `synod console` serves them too. */
 export const genesisReply = (body: Bytes) => ({ status: 200, contentType: 'application/json', body });
@@ -249,14 +239,14 @@ const replica = [
     parameters: [parameters.queryPath, parameters.data, parameters.atLeast],
     answer: schemas.queryAnswer,
     problems: [...appProblems, 'app-refused'],
-    handle: ({ app }, exchange) => serveAppQuery(app, exchange),
+    handle: ({ app }, exchange) => app?.routes.queryAnswer(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getProof', 'read', '/v1/proofs/{path}', {
     summary: "Asks the application, and adds a quorum's statements. The answer is a file for `synod verify`.",
     parameters: [parameters.queryPath, parameters.data, parameters.seen, ...proofParameters],
     answer: schemas.certifiedAnswer,
     problems: [...appProblems, 'app-refused'],
-    handle: ({ app, epochs }, exchange) => serveProof(app, exchange, epochs),
+    handle: ({ app }, exchange) => app?.routes.certifiedAnswer(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getList', 'read', '/v1/list', {
     summary: "A page of a ledger's keys and values, with the proof that none is missing, as a file for `synod verify`.",
@@ -270,7 +260,7 @@ const replica = [
     ],
     answer: schemas.list,
     problems: [...appProblems, 'app-refused'],
-    handle: ({ app, epochs }, exchange) => serveList(app, exchange, epochs),
+    handle: ({ app }, exchange) => app?.routes.list(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getFate', 'read', '/v1/fates/{transaction}', {
     summary:
@@ -281,14 +271,14 @@ const replica = [
     answer: schemas.fate,
     accepted: 'The fate is not known yet.',
     problems: [...appProblems, 'app-refused', 'fate-pruned'],
-    handle: ({ app, epochs }, exchange) => serveFate(app, exchange, epochs),
+    handle: ({ app }, exchange) => app?.routes.fate(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getOutcome', 'read', '/v1/outcomes/{hash}', {
     summary: "A transaction's outcome with its proof, as a file for `synod verify`.",
     parameters: [parameters.transaction, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],
-    handle: ({ app, epochs }, exchange) => serveOutcomes(app, exchange, epochs),
+    handle: ({ app }, exchange) => app?.routes.outcomes(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getOutcomes', 'read', '/v1/outcomes', {
     summary:
@@ -296,21 +286,21 @@ const replica = [
     parameters: [parameters.number, parameters.seen, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],
-    handle: ({ app, epochs }, exchange) => serveOutcomes(app, exchange, epochs),
+    handle: ({ app }, exchange) => app?.routes.outcomes(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getResults', 'read', '/v1/results/{height}', {
     summary: "This node's claim of the results of a block, by the index of a receipt.",
     parameters: [parameters.executed],
     answer: schemas.results,
     problems: [...appProblems, 'app-not-kept'],
-    handle: ({ app, tracker }, exchange) => serveResults(app, exchange, tracker),
+    handle: ({ app }, exchange) => app?.routes.results(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getStatement', 'read', '/v1/statements/{height}', {
     summary: "This member's signed statement of the application hash.",
     parameters: [parameters.executed],
     answer: schemas.statement,
     problems: [...appProblems, 'app-not-kept'],
-    handle: ({ app, epochs }, exchange) => serveStatement(app, exchange, epochs),
+    handle: ({ app }, exchange) => app?.routes.statement(exchange) ?? APP_ABSENT,
   }),
   defineRoute('getReadPoint', 'read', '/v1/read-point', {
     summary: 'A height, decided here, that covers every result reported to anyone before this request.',

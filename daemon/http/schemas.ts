@@ -7,11 +7,15 @@
 // The node never parses with these schemas. submission.ts parses the only request body by hand, to bound the cost.
 
 import { z } from 'zod';
-import { answerForms } from '../../client/ledger/answer-forms.ts';
-import { freshAnswerSchema } from '../../client/ledger/freshness.ts';
-import { answerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
+import {
+  answerForms,
+  answerSchema,
+  freshAnswerSchema,
+  servedSchema,
+  sharedProofSchema,
+  stateSchema,
+} from '../../client/app-forms.ts';
 import { blockSchema } from '../../client/proofs/served-block.ts';
-import { sharedProofSchema } from '../../client/proofs/shared-proof.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';

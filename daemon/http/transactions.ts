@@ -16,23 +16,20 @@
 // Callbacks move it on: the body arrives, the time account gives it a turn, the submitter reports, or the time is over.
 // Only the application's `admit` and `wait=outcome` use promises.
 
-import { OUTCOMES_PER_REQUEST, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import { parsePage } from '../../client/ledger/outcome-page.ts';
+import { OUTCOMES_PER_REQUEST } from '../../client/app-forms.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { transactionHashHex } from '../../hosting/contract/skips.ts';
-import type { AppService } from '../../hosting/execution/app-service.ts';
-import type { PagedOutcome } from '../../hosting/execution/block-proofs.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { isNoOp } from '../../protocol/engine/no-op.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { TimeAccount } from '../access/budget.ts';
-import { ABANDONED, RequestScope } from '../access/scheduling.ts';
+import { ABANDONED } from '../access/scheduling.ts';
 import type { AddressQuota } from '../gateway/address-quota.ts';
+import type { AppVerdict } from '../gateway/app-gate.ts';
 import { runCatching } from '../gateway/failures.ts';
 import type { DecidedBundle } from '../gateway/receipt-maker.ts';
 import { type Deferred, deferred } from '../shared/deferred.ts';
-import { classifyAppAnswer, HUNG_UP, PROBED, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { HUNG_UP, PROBED, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import type { AppApi, ProvedOutcomes } from './app-api.ts';
 import { checkBodyHeaders, readBody } from './body.ts';
 import { type BundleSlice, committedToJson, committedToShortJson, doReceiptsFitInAnswer } from './committed.ts';
 import { type Exchange, isProblem, jsonReply, type LaterResult, type Reply, type Responder } from './exchange.ts';
@@ -47,8 +44,6 @@ import type { Submitters } from './submitters.ts';
 const bodyOverheadBytes = 16 << 10;
 /** A byte of a body or an answer is scanned, converted and copied. It is charged as this many hashed bytes. */
 const passesPerByte = 8;
-/** So many transactions of a request may be copies of earlier ones, whose outcomes each need a query. */
-const COPIES_MAX = 16;
 /** A shorter timeout still leaves a request this long to be admitted. */
 const ADMIT_MS_MIN = 1_000;
 const TOO_MANY_OUTCOMES = httpProblem(
@@ -61,18 +56,9 @@ const APP_IS_BUSY = httpProblem('app-unavailable', 'the application is down or b
   retryAfterSeconds: 1,
 });
 
-/** The reason why this node cannot prove a transaction's outcome now. */
-interface NoOutcome {
-  readonly refused: string;
-}
-
-type OutcomeResult = PagedOutcome | NoOutcome;
-
-const APP_UNAVAILABLE: NoOutcome = { refused: 'app-unavailable' };
-
 export interface TransactionsOptions {
   readonly submitters: Submitters;
-  readonly app?: AppService | undefined;
+  readonly app?: AppApi | undefined;
   /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
   /** For the bodies that are not parsed yet. */
@@ -178,8 +164,7 @@ class PendingSubmission implements LaterResult<Answer> {
     const accessProblem = this.#submitter.checkGrant(submission);
     if (accessProblem !== null) return this.#chargeAndRefuse(refusalToProblem({ refused: accessProblem }), micros);
 
-    if (wait === 'outcome') app?.subscribeToStatements();
-    const verdict = app?.admit(submission.transactions, account) ?? 'valid';
+    const verdict = app?.admit(submission.transactions, account, { wantsOutcomes: wait === 'outcome' }) ?? 'valid';
     if (!(verdict instanceof Promise)) return this.#queueIfValid(submission, verdict, micros);
 
     // Charge before the wait, or the time account would let its next request through for free.
@@ -190,7 +175,7 @@ class PendingSubmission implements LaterResult<Answer> {
     });
   }
 
-  #queueIfValid(submission: Submission, verdict: Awaited<ReturnType<AppService['admit']>>, unpaidMicros: number): void {
+  #queueIfValid(submission: Submission, verdict: AppVerdict, unpaidMicros: number): void {
     if (verdict === 'busy') return this.#chargeAndRefuse(APP_IS_BUSY, unpaidMicros);
     if (verdict !== 'valid') return this.#chargeAndRefuse(httpProblem('app-refused', verdict.refused), unpaidMicros);
 
@@ -272,24 +257,24 @@ class PendingSubmission implements LaterResult<Answer> {
   }
 
   #respondAsCommitted(job: Job, first: number, delivered: DecidedBundle): void | Promise<void> {
-    const { epochs } = this.#options;
-    const { account } = this.#exchange;
+    const { app, epochs } = this.#options;
+    const { account, counted } = this.#exchange;
     const { wait, known, withReceipts, isShared } = this.#wanted;
     const slice: BundleSlice = { first, count: job.transactions.length, known };
 
-    const makeReply = (results: readonly OutcomeResult[]) => {
-      const outcomes = results.flatMap((result) => ('refused' in result ? [] : result));
-      const unproven = listUnprovenOutcomes(job, results, delivered.maker.chain.block.header.height);
+    const makeReply = (proved?: ProvedOutcomes) => {
+      const unproven = proved?.unproven ?? [];
+      const outcomes = unproven.length < slice.count ? proved : undefined;
       const form = committedToJson(delivered, slice, { epochs, withReceipts, isShared, outcomes });
       const { status, contentType, body } = jsonReply(200, unproven.length > 0 ? { ...form, unproven } : form);
       return { status, contentType, body, lean: () => jsonReply(200, committedToShortJson(delivered, slice)) };
     };
     // The price of a transaction covers its position, so only an answer with proofs is charged.
-    if (!withReceipts && wait !== 'outcome') return this.#respond(makeReply([]));
+    if (!withReceipts && wait !== 'outcome') return this.#respond(makeReply());
 
-    const respondInTurn = (results: readonly OutcomeResult[]) => {
+    const respondInTurn = (proved?: ProvedOutcomes) => {
       const chargeAndRespond = () => {
-        const reply = makeReply(results);
+        const reply = makeReply(proved);
         account.charge(passesPerByte * reply.body.length * account.prices.byte);
         this.#respond(reply);
       };
@@ -297,10 +282,19 @@ class PendingSubmission implements LaterResult<Answer> {
     };
     // A decided request waits for its turn even after its timeout, which only ends the wait for outcomes.
     this.#isDecided = true;
-    if (wait !== 'outcome') return respondInTurn([]);
+    if (wait !== 'outcome') return respondInTurn();
 
     this.#outcomeDeadline = deferred();
-    return this.#proveOutcomes(job, delivered, this.#outcomeDeadline.promise).then(respondInTurn);
+    const { height } = delivered.maker.chain.block.header;
+    const awaited = {
+      transactions: job.transactions,
+      height,
+      account,
+      counted,
+      deadline: this.#outcomeDeadline.promise,
+    };
+    // `parseSubmitQuery` refuses wait=outcome without an application.
+    return app!.proveOutcomes(awaited).then(respondInTurn);
   }
 
   #respond(answer: Reply<Answer> | Problem): void {
@@ -332,66 +326,6 @@ class PendingSubmission implements LaterResult<Answer> {
     if (this.#bodyBytes > 0) this.#options.memory.adjustUsage(this.#exchange.address, -this.#bodyBytes);
     this.#bodyBytes = 0;
   }
-
-  /** Returns the proved outcome of each transaction, or the reason why this node has none now. */
-  async #proveOutcomes(job: Job, { maker }: DecidedBundle, deadline: Promise<null>): Promise<OutcomeResult[]> {
-    const { account, owner, counted } = this.#exchange;
-    const app = this.#options.app!; // `parseSubmitQuery` refuses wait=outcome without an application
-    const { height } = maker.chain.block.header;
-
-    // All requests of a block share its proofs. The result is null if the application misses the deadline.
-    const proving = app.executor.waitForHeight(height, deadline).then(() => app.blockProofs.proveBlock(height));
-    const outcomesOfBlock = await Promise.race([proving, deadline]);
-
-    // Further queries get a scope of their own: they end at the deadline, but the request must still be answered.
-    const queryScope = new RequestScope(owner.connection);
-    void deadline.then(queryScope.cancel);
-
-    let queries = 0;
-    const findOutcome = async (hash: string): Promise<OutcomeResult> => {
-      if (outcomesOfBlock === null) return APP_UNAVAILABLE;
-      const outcome = outcomesOfBlock.get(hash);
-      if (outcome !== undefined) return outcome;
-
-      // A copy of an earlier transaction has its outcome in an earlier block, and needs a query.
-      if (queries >= COPIES_MAX) return { refused: 'not-in-block' };
-      queries += 1;
-      return await queryOutcome(app, hash, height, account.scopedTo(queryScope, 'fate'), deadline);
-    };
-    const results = await Promise.all(job.transactions.map(transactionHashHex).map(findOutcome));
-
-    const firstRefusal = results.find((result) => 'refused' in result)?.refused;
-    const metricLabel = firstRefusal === 'app-unavailable' ? firstRefusal : classifyAppAnswer(firstRefusal);
-    counted?.beginFollowUp('fate').end(owner.isCancelled ? HUNG_UP : metricLabel);
-    return results;
-  }
-}
-
-/** Asks the application to prove the outcome of one transaction, at this height or later. */
-async function queryOutcome(
-  app: AppService,
-  hash: string,
-  height: number,
-  account: TimeAccount,
-  deadline: Promise<null>,
-): Promise<OutcomeResult> {
-  const question = { path: OWN_PATHS.outcome, data: Buffer.from(hash, 'hex'), height };
-  const proving = Promise.race([app.queryWithProof(question, account), deadline]);
-  const answer = await proving.catch((error) => (error === ABANDONED ? null : Promise.reject(error)));
-  if (answer === null) return APP_UNAVAILABLE;
-  if ('refused' in answer) return answer;
-
-  const page = parsePage(answer);
-  return page === null ? { refused: 'the application has no outcomes' } : { page, offset: 0 };
-}
-
-/** Returns an entry for each transaction without a proved outcome, with the path at which to ask again. */
-function listUnprovenOutcomes({ transactions }: Job, results: readonly OutcomeResult[], height: number) {
-  return results.flatMap((result, index) => {
-    if (!('refused' in result)) return [];
-    const location = `/v1/outcomes/${transactionHashHex(transactions[index]!)}?height=${height}`;
-    return { index, reason: result.refused, location };
-  });
 }
 
 function refusalToProblem({ refused, retryAfterSeconds = 1 }: Refused): Problem {

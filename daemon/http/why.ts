@@ -7,9 +7,7 @@
 // that is only stuck reads no segment. The searches are bounded, so `unknown` does not prove that the transaction was
 // never ordered. If older blocks remain, the answer has a link to them (inspect/search-links.ts).
 
-import { isForApp } from '../../client/system.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import type { AppService } from '../../hosting/execution/app-service.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { isBlockMissing } from '../../protocol/chain/gaps.ts';
@@ -27,6 +25,7 @@ import { diagnosisToJson } from '../inspect/why/diagnosis-json.ts';
 import type { Report } from '../inspect/why/schema.ts';
 import { createFormatter, describeCause } from '../inspect/why/words.ts';
 import type { ReplicaPort } from '../ports.ts';
+import type { AppApi } from './app-api.ts';
 import { type Exchange, isProblem, jsonReply } from './exchange.ts';
 import { parameters, parseInteger } from './parameters.ts';
 import { httpProblem } from './problem.ts';
@@ -40,7 +39,7 @@ export interface DiagnosisRoutesParts {
   readonly replica: ReplicaPort;
   readonly tracker: Pick<ReceiptTracker, 'getCertifiedBlock' | 'searchBelow'>;
   readonly refusals: Pick<RecentRefusals, 'find'>;
-  readonly app?: Pick<AppService, 'locateTransaction' | 'readBlockResults'> | undefined;
+  readonly app?: Pick<AppApi, 'findTransaction'> | undefined;
   report(): Report;
 }
 
@@ -232,8 +231,8 @@ export class DiagnosisRoutes {
   /** [SEG-8] Asks the application's index, the core and the newest blocks, in that order. */
   async #findInRecentPlaces(wantedHash: Hash, account: TimeAccount) {
     // A copy of an executed transaction may wait in the mempool.
-    const executed = await this.#findExecutedTransaction(wantedHash, account);
-    if (executed !== null) return executed;
+    const executed = await this.#parts.app?.findTransaction(wantedHash, account);
+    if (executed) return { ...executed, stage: 'decided' as const };
 
     // For the search in the mempool, and for the one in the newest blocks.
     account.surcharge(2 * SEARCHED_COST_MAX * account.prices.byte);
@@ -245,24 +244,6 @@ export class DiagnosisRoutes {
     if (digest !== null && mempool !== null) return { digest, transaction, stage: 'pooled' as const, mempool };
 
     return this.#searchRecentBlocks(wantedHash, account);
-  }
-
-  /** Asks the application for the transaction's position, and checks that in the log. */
-  async #findExecutedTransaction(wantedHash: Hash, account: TimeAccount) {
-    const { app, tracker, replica } = this.#parts;
-    const [height, index = 0] = (await app?.locateTransaction(wantedHash, account)) ?? [];
-    const block =
-      height === undefined ? undefined : (await tracker.getCertifiedBlock(asHeight(height), account))?.block;
-
-    const own = (block?.bundles ?? [])
-      .flatMap(({ digest, transactions }) => transactions.map((bytes, transaction) => ({ bytes, digest, transaction })))
-      .flatMap((each, index) => (isForApp(each.bytes) ? { ...each, index } : []));
-    const { bytes, ...found } = own[index] ?? { bytes: null };
-    if (block === undefined || bytes === null || !equalBytes(replica.crypto.sha256(bytes), wantedHash)) return null;
-
-    const results = await app?.readBlockResults(block.header.height, own.length, account);
-    const result = Array.isArray(results) ? results[index] : undefined;
-    return { ...found, stage: 'decided' as const, height: block.header.height, result };
   }
 
   /** Searches the newest blocks, for a few milliseconds at most. */

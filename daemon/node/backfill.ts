@@ -20,8 +20,9 @@
 // gap is now 100 to 499, and the next node is asked for that.
 
 import { setTimeout as pause } from 'node:timers/promises';
+import { ClientError } from '../../client/errors.ts';
+import type { FollowedBlock } from '../../client/follow/stream-verifier.ts';
 import { StreamVerifier } from '../../client/follow/stream-verifier.ts';
-import { ClientError, type FollowedBlock } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { isAuxiliaryIn, mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';

@@ -22,7 +22,7 @@
 //
 // The other files:
 //   both roles  services.ts (APIs, metrics), own-log.ts, node-keys.ts, epoch-files.ts, disk.ts, backfill.ts,
-//               node-context.ts, socket-limits.ts, app-submitter.ts, backup-note.ts, history-error.ts
+//               node-context.ts, socket-limits.ts, hosting.ts, backup-note.ts, history-error.ts
 //   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts, departure.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, state-repair.ts, log-conversion.ts, scrubber.ts, check-setup.ts, last-write.ts
@@ -41,6 +41,7 @@ import { awaitLastBlockTaken, isLastBlockNeeded } from './departure.ts';
 import { readEpochs } from './epoch-files.ts';
 import { fetchEpochsBeforeStart } from './epoch-scout.ts';
 import { recordForkOrRollback, withHistoryCode } from './history-error.ts';
+import type { OpenHosting } from './hosting.ts';
 import { maybeConvertLog } from './log-conversion.ts';
 import { LogHealer } from './log-healer.ts';
 import { MemberNode } from './member.ts';
@@ -61,6 +62,7 @@ export class NodeLifecycle {
   readonly #config: NodeConfig;
   readonly #logger: Logger;
   readonly #healer: LogHealer;
+  readonly #openHosting: OpenHosting | undefined;
   #hasFetchedEpochs = false;
   /** [REC-35] Set if a node has shown it at the start. */
   #recovery: UnacceptedRecovery | null = null;
@@ -68,7 +70,8 @@ export class NodeLifecycle {
   /** Ends the current role. Null between roles, when there is nothing to finish. */
   #stopCurrentRole: (() => Promise<unknown>) | null = null;
 
-  constructor(config: NodeConfig, logger: Logger) {
+  constructor(config: NodeConfig, logger: Logger, openHosting?: OpenHosting) {
+    this.#openHosting = openHosting;
     this.#config = config;
     this.#logger = logger;
     this.#healer = new LogHealer(config, logger);
@@ -120,7 +123,7 @@ export class NodeLifecycle {
       this.#hasFetchedEpochs = true;
     }
 
-    const known = { ...course, healer, recovery: this.#recovery };
+    const known = { ...course, healer, openHosting: this.#openHosting, recovery: this.#recovery };
     const start = until === null ? await MemberNode.start(this.#config, keys, this.#logger, known) : { until };
     if ('refused' in start) return course.last === 'epoch-ended' ? this.#depart(genesis, keys, start) : start;
     return start instanceof MemberNode ? this.#runAsMember(start) : this.#runAsObserver(keys, start.until);
@@ -170,7 +173,15 @@ export class NodeLifecycle {
     const healer = this.#healer;
     const signal = AbortSignal.any([this.#stopping.signal, healer.signal, ...ends]);
     this.onRoleStarted();
-    const observing = runObserver({ config: this.#config, keys, until, logger: this.#logger, signal, healer });
+    const observing = runObserver({
+      config: this.#config,
+      keys,
+      until,
+      logger: this.#logger,
+      signal,
+      healer,
+      openHosting: this.#openHosting,
+    });
 
     // If the observer fails, only `run` reports that.
     this.#stopCurrentRole = () => new Promise((resolve) => observing.then(resolve, () => {}));

@@ -63,7 +63,6 @@ import {
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
 import { historyForkError, recordForkOrRollback, unknownRulesError } from './history-error.ts';
 import { LastWriteFile } from './last-write.ts';
-import type { LogHealer } from './log-healer.ts';
 import { type NodeContext, openNodeContext } from './node-context.ts';
 import {
   findOrOpenGuard,
@@ -87,8 +86,7 @@ export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
 type NoMember = { readonly until: ObserverGoal } | { readonly refused: KeyError };
 
 /** The things that the process has learnt before a member starts. */
-interface MemberStart extends RoleHistory {
-  readonly healer?: LogHealer;
+interface MemberStart extends RoleHistory, Partial<Pick<NodeContext, 'healer' | 'openHosting'>> {
   /** A recovery that another node has shown. */
   readonly recovery?: UnacceptedRecovery | null;
 }
@@ -151,10 +149,10 @@ export class MemberNode {
     config: NodeConfig,
     keys: readonly OwnKey[],
     logger: Logger,
-    { mayObserve, last, healer, recovery = null }: MemberStart,
+    { mayObserve, last, healer, openHosting, recovery = null }: MemberStart,
     testHooks: TestHooks = {},
   ): Promise<MemberNode | NoMember> {
-    const context = await openNodeContext(config, logger, healer);
+    const context = await openNodeContext(config, logger, healer, openHosting);
     try {
       const node = await MemberNode.#openFiles({ ...context, keys, mayObserve, testHooks }, last, recovery);
       if (node instanceof MemberNode) {

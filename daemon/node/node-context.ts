@@ -10,6 +10,7 @@ import type { UnavailableBlocks } from '../gateway/finality.ts';
 import type { Logger } from '../ports.ts';
 import type { DamageRecord } from '../shared/damage-record.ts';
 import { Metrics } from '../telemetry/metrics.ts';
+import type { OpenHosting } from './hosting.ts';
 import { LogHealer } from './log-healer.ts';
 
 /** The things that a node has opened. They are closed in reverse order, after a stop and after a failed start. */
@@ -49,6 +50,8 @@ export interface NodeContext extends LoadedGenesis {
   readonly damage: DamageRecord;
   readonly healer: LogHealer;
   readonly unavailableBlocks: UnavailableBlocks;
+  /** Undefined if the node has no application. */
+  readonly openHosting: OpenHosting | undefined;
 }
 
 /** Reads the genesis document and creates the data directory. The caller must close `resources`. */
@@ -56,6 +59,7 @@ export async function openNodeContext(
   config: NodeConfig,
   logger: Logger,
   healer = new LogHealer(config, logger),
+  openHosting?: OpenHosting,
 ): Promise<NodeContext> {
   const loaded = loadGenesis(native, config.genesis);
   if ('refused' in loaded) throw new Error(`${loaded.file}: ${loaded.field}: ${loaded.problem}`);
@@ -64,5 +68,15 @@ export async function openNodeContext(
   const resources = new Resources();
   const { damage } = healer;
   const metrics = resources.closeOnExit(new Metrics());
-  return { ...loaded, config, logger, resources, damage, healer, metrics, unavailableBlocks: { gaps: [] } };
+  return {
+    ...loaded,
+    config,
+    logger,
+    resources,
+    damage,
+    healer,
+    metrics,
+    openHosting,
+    unavailableBlocks: { gaps: [] },
+  };
 }

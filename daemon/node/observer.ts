@@ -29,12 +29,13 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, ClientError, type ConnectRequest, connect } from '../../client/index.ts';
+import type { Client } from '../../client/client.ts';
+import { type ConnectRequest, connect } from '../../client/connect.ts';
+import { ClientError } from '../../client/errors.ts';
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { hasApp } from '../../hosting/process/host.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { isAuxiliaryIn, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
@@ -49,7 +50,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
 import { isStateNear } from '../../storage/damage/rebuild.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { NodeConfig } from '../config.ts';
+import { hasApp, type NodeConfig } from '../config.ts';
 import { needsOnlyCheckpoint } from '../loop/auxiliary.ts';
 import { isObserverAtGoal, mayGiveUp, type ObserverGoal } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
@@ -88,7 +89,7 @@ const sourceWaitMs = 25_000;
 /** The least time between two stable checkpoints. Each question keeps the asked node from pruning for ten seconds. */
 const stableEveryMs = 30_000;
 
-export interface ObserveOptions {
+export interface ObserveOptions extends Partial<Pick<NodeContext, 'openHosting'>> {
   readonly config: NodeConfig;
   readonly keys: readonly OwnKey[];
   readonly until: ObserverGoal;
@@ -105,7 +106,7 @@ export interface ObserveOptions {
  */
 export async function runObserver(options: ObserveOptions): Promise<boolean> {
   const { config, keys, until, logger, signal, healer } = options;
-  const context = await openNodeContext(config, logger, healer);
+  const context = await openNodeContext(config, logger, healer, options.openHosting);
   const { genesis, resources } = context;
   try {
     // Use the next key, if there is one.

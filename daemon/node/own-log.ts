@@ -6,7 +6,6 @@
 // the recovery leaves out, the node refuses to start.
 
 import { native } from '../../crypto/native.ts';
-import { hasApp } from '../../hosting/process/host.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
@@ -25,7 +24,7 @@ import { isVolumeFull, StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
-import type { NodeConfig } from '../config.ts';
+import { hasApp, type NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { acceptedBlocksUpTo } from './accepted-chain.ts';
 import { ENGINE_START_BYTES, pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';

@@ -9,13 +9,9 @@
 // order, after a stop and after a failed start.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { AppSubmitter } from '../../hosting/api/submitter.ts';
-import { AppService } from '../../hosting/execution/app-service.ts';
-import { AppPeers } from '../../hosting/execution/peers.ts';
-import { createAppHost } from '../../hosting/process/create-host.ts';
-import { hasApp } from '../../hosting/process/host.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import { assert } from '../../protocol/base/assert.ts';
 import { isAuxiliaryAt, isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
 import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
@@ -25,7 +21,8 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { createLocalCredentials } from '../access/local-credentials.ts';
 import { TokenStore } from '../access/tokens.ts';
-import { ChainTime } from '../gateway/chain-time.ts';
+import { hasApp } from '../config.ts';
+import { askForRecentBlock, ChainTime } from '../gateway/chain-time.ts';
 import { createFailureReporter } from '../gateway/failures.ts';
 import { RefusalFinality } from '../gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
@@ -43,11 +40,13 @@ import { hostTime } from '../shared/quorum-clock.ts';
 import { openIncidentFile } from '../telemetry/incident-file.ts';
 import { ReaderLags, type ReaderToken } from '../telemetry/reader-lag.ts';
 import { Reporter } from '../telemetry/reporter.ts';
+import type { ServiceMeter } from '../telemetry/service-meter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { readBackupNote } from './backup-note.ts';
 import { createSetupCheck } from './check-setup.ts';
 import { type DiskWatch, readDiskSpace } from './disk.ts';
 import { addHostFacts, addHttpFacts } from './health-facts.ts';
+import type { Hosting, HostingParts } from './hosting.ts';
 import type { NodeContext } from './node-context.ts';
 import { chooseReadingKey, type OwnKey } from './node-keys.ts';
 import { Scrubber } from './scrubber.ts';
@@ -87,23 +86,16 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   const secrets = role.keys.map(({ secret }) => secret);
   const config = await createLocalCredentials(given.config, secrets, given.genesis.chainId, logger);
   const context = { ...given, config };
-  const nodeKey = () => nodeKeyOf(role);
   attachMonitoring(context, role);
   const limits = computeSocketLimits(config, replica.document.members.length, logger);
 
   const opened = deferred<Gateway>();
   let isOpen = false;
-  const submitter: AppSubmitter = new AppSubmitter({
-    replica,
-    gateway: opened.promise,
-    nodeKey,
-    serviceMeter: () => reporter.service,
-  });
   const { app, time } = openApp(context, role, {
-    submitter,
+    gateway: opened.promise,
+    serviceMeter: (): ServiceMeter => reporter.service,
     whyNotReady: (): string | null =>
       isOpen ? (findNotReadyReason(reporter.report(), replica.document)?.code ?? null) : 'starting',
-    onTimerThrew: (): void => reporter.service.beginRequest('application', 'outcome').end('timer-threw'),
   });
 
   const access = resources.closeOnExit(new Access(config, replica, epochs));
@@ -169,7 +161,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       reporter.draining = true;
       gateway.drain();
       http?.drain();
-      submitter.drain();
+      app?.drain();
       await finish?.();
       gateway.close();
     },
@@ -214,37 +206,26 @@ function attachMonitoring({ config, logger, metrics, resources }: NodeContext, r
   resources.onExit(() => clearInterval(readings));
 }
 
-type AppHooks = Pick<ConstructorParameters<typeof AppService>[0], 'submitter' | 'whyNotReady' | 'onTimerThrew'>;
+type LaterParts = Pick<HostingParts, 'gateway' | 'serviceMeter' | 'whyNotReady'>;
 
 /** Returns the application, if the node has one, and the chain's time. */
-function openApp({ config, logger, metrics, resources, damage }: NodeContext, role: RoleParts, hooks: AppHooks) {
+function openApp(context: NodeContext, role: RoleParts, later: LaterParts) {
+  const { config, logger, metrics: meter, resources, damage, openHosting } = context;
   const { replica, epochs } = role;
-  // An auxiliary has no blocks to execute, and must not fetch a state instead (CHP-10).
-  const votingEpoch = role.transport.self === null ? epochs.last : replica.document;
-  const host = isAuxiliaryIn(votingEpoch, config.member) ? null : createAppHost(config);
-  const closing = new AbortController();
-  const peers = new AppPeers(RemoteNodes.fromConfig(config, epochs, () => nodeKeyOf(role), closing.signal));
-  const time = new ChainTime(replica, role.submitNoOp ?? (() => peers.askForTime()));
+  // Otherwise the node would keep its whole log for an application that never runs.
+  assert(hasApp(config) === (openHosting !== undefined), 'hosting is loaded if the config names an application');
 
-  const app =
-    host === null
-      ? undefined
-      : resources.closeOnExit(
-          new AppService({
-            ...role.gateway,
-            peers,
-            time,
-            host,
-            damage,
-            ...hooks,
-            config,
-            replica,
-            epochs,
-            meter: metrics,
-            logger,
-            isDiskShort: async () => (await readDiskSpace(config)).isShort,
-          }),
-        );
+  const closing = new AbortController();
+  const nodeKey = () => nodeKeyOf(role);
+  const nodes = RemoteNodes.fromConfig(config, epochs, nodeKey, closing.signal);
+  const time = new ChainTime(replica, role.submitNoOp ?? (() => askForRecentBlock(nodes)));
+
+  const isDiskShort = async () => (await readDiskSpace(config)).isShort;
+  const parts = { config, replica, epochs, nodes, time, damage, meter, logger, nodeKey, isDiskShort };
+  // An auxiliary has no blocks to execute, and must not fetch a state instead (CHP-10).
+  const isAuxiliary = isAuxiliaryIn(role.transport.self === null ? epochs.last : replica.document, config.member);
+  const hosting = isAuxiliary ? undefined : openHosting?.({ ...parts, ...role.gateway, ...later });
+  const app = hosting && resources.closeOnExit(hosting);
 
   // This runs before the application closes, which may wait for a peer.
   resources.onExit(() => closing.abort());
@@ -269,7 +250,7 @@ function openReaderLags({ config, metrics, resources }: NodeContext, { replica }
 async function openReporter(
   context: NodeContext,
   role: RoleParts,
-  app: AppService | undefined,
+  app: Hosting | undefined,
   transport: () => Transport,
 ) {
   const { config, logger, metrics, resources, damage } = context;
@@ -280,7 +261,7 @@ async function openReporter(
       replica,
       epochs,
       disk,
-      app,
+      app: app?.health,
       damage,
       tokens: new TokenStore(config.dataDir),
       duplicates: () => transport().duplicateProcesses(),

@@ -1,26 +1,17 @@
 // One connection to another node, which several callers may use at once. Only remote-nodes.ts dials.
 //
-// The node answers the questions of one kind in order, and pushes statements and confirmations in between. Nothing is
-// verified here. If an answer is late, the connection ends, and every open question gets null. No method rejects.
-// hosting/execution/peers.ts explains the subscription to statements.
+// The node answers the questions of one kind in order, and pushes other messages in between. Nothing is verified here.
+// If an answer is late, the connection ends, and every open question gets null. No method rejects.
 
-import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
-import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Query } from '../../client/net/authenticator.ts';
 import { QueryConnection, type QueryConnectionOptions, type Received } from '../../client/net/conversation.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { asHash, asHeight, type Height } from '../../protocol/base/types.ts';
+import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
 import { type Deferred, deferred } from '../shared/deferred.ts';
 
 /** A node pings its clients every two seconds. A connection that gets no ping for this long is dead. */
 const SILENCE_MS_MAX = 10_000;
-/** A subscription reaches at least `ahead` blocks beyond this node's state, and grows by at least `step`. */
-const SUBSCRIPTION = { ahead: 64, step: 16 };
-/** The heights for which one connection holds or awaits a statement. */
-const PUSHES_MAX = 256;
-/** The latest challenges for which one connection takes an answer. */
-const CHALLENGES_MAX = 256;
 /** The blocks that a node may send ahead of the reader. */
 const CREDIT = 64;
 
@@ -47,16 +38,10 @@ type Kind = GatewayMessage['kind'];
 export class NodeConnection {
   readonly request: QueryConnectionOptions;
   /** Gets each message that answers no question, and null at the end. */
-  onPush: (message: GatewayMessage | null) => void = () => {};
+  onPush: (received: Received | null) => void = () => {};
   /** The unanswered questions, oldest first, each with the kind of its answer. */
   readonly pendingQueries: { readonly kind: Kind; readonly answer: Deferred<Received | null> }[] = [];
-  /** By height, in rising order. The statements are not verified. */
-  readonly pushedStatements = new Map<number, Deferred<StateStatement | null>>();
-  /** By root in hex, oldest first. */
-  readonly #challenges = new Map<string, (confirmation: SignedConfirmation) => void>();
   readonly #connection: QueryConnection;
-  /** The first height above the subscription. */
-  #subscribedTo = 0;
 
   /** The connection ends if the handshake or an answer takes longer than `request.timeoutMs`. */
   constructor(request: QueryConnectionOptions) {
@@ -115,7 +100,8 @@ export class NodeConnection {
   async *followBlocks(from: Height, to: Height): AsyncGenerator<FollowBlocks | FollowEnd> {
     const inbox: (FollowBlocks | FollowEnd)[] = [];
     let arrival = deferred<void>();
-    this.onPush = (message) => {
+    this.onPush = (received) => {
+      const message = received?.message;
       // An empty frame would restart the timeout at no cost.
       if (message?.kind === 'follow-blocks' && message.blocks.length === 0) return;
       if (message?.kind === 'follow-blocks' || message?.kind === 'follow-end') inbox.push(message);
@@ -134,55 +120,24 @@ export class NodeConnection {
     }
   }
 
-  /** Sends nothing if the subscription reaches far enough. */
-  subscribeToStatements(height: number): void {
-    const { ahead, step } = SUBSCRIPTION;
-    if (!this.isOpen || height + ahead <= this.#subscribedTo) return;
-
-    const from = Math.max(height, this.#subscribedTo);
-    this.#subscribedTo = height + ahead + step;
-    for (let each = from; each < this.#subscribedTo; each++) this.pushedStatements.set(each, deferred());
-    while (this.pushedStatements.size > PUSHES_MAX)
-      this.pushedStatements.delete(this.pushedStatements.keys().next().value!);
-
-    void this.send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
-  }
-
-  /** Returns the node's confirmation, unverified. Never resolves if the node sends none. */
-  sendChallenge(root: Bytes): Promise<SignedConfirmation> {
-    if (this.#challenges.size >= CHALLENGES_MAX) this.#challenges.delete(this.#challenges.keys().next().value!);
-    void this.send({ kind: 'challenge', root: asHash(root) });
-    return new Promise((resolve) => this.#challenges.set(toHex(root), resolve));
-  }
-
   /** Sends a query whose answers go to `onPush`. `due` is the number of frames that the node then owes. */
   async send(query: Query, due = this.pendingQueries.length): Promise<void> {
     await this.#connection.ready;
     this.#connection.send(query, due);
   }
 
-  /** Receives messages until the connection ends. Then every open question and awaited statement gets null. */
+  /** Receives messages until the connection ends. Then every open question gets null. */
   async #receiveUntilClosed(): Promise<void> {
     for await (const received of this.#connection.messages()) this.#onMessage(received);
 
     this.onPush(null);
     for (const { answer } of this.pendingQueries.splice(0)) answer.resolve(null);
-    for (const { resolve } of this.pushedStatements.values()) resolve(null);
   }
 
   #onMessage({ message, frame }: Received): void {
-    const { sender, signature } = frame;
     const queryIndex = this.pendingQueries.findIndex(({ kind }) => kind === message.kind);
     if (queryIndex >= 0) this.pendingQueries.splice(queryIndex, 1)[0]?.answer.resolve({ message, frame });
-    else this.onPush(message);
-
-    if (message.kind !== 'app-statement' && message.kind !== 'confirmation') return;
-    const signed = { epoch: message.epoch, height: message.height, key: toHex(sender), signature: toHex(signature) };
-    if (message.kind === 'confirmation') return this.#challenges.get(toHex(message.root))?.(signed);
-
-    const state = { time: message.time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
-    const epoch = { epochHash: toHex(message.epochHash), epochStart: toHex(message.epochStart) };
-    this.pushedStatements.get(message.height)?.resolve({ ...signed, ...state, ...epoch });
+    else this.onPush({ message, frame });
   }
 
   #awaitOrDisconnect<Result>(promise: Promise<Result>): Promise<Result> {

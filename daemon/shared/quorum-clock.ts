@@ -3,7 +3,7 @@
 // Any host's clock may be wrong. A fast one would ask for block after block, because a deadline seems to have passed.
 // A slow one would sign bundles that have already expired. So the APIs and the application use the quorum's clock
 // (BLK-9), which f wrong clocks cannot move. A member reads that clock from its core, and an observer from the signed
-// heads of other nodes (gateway/relay.ts). app/app-process.ts passes it on to the application.
+// heads of other nodes (gateway/relay.ts). hosting/ passes it on to the application.
 //
 // The clock is unknown from a node's start until a quorum has answered. If the quorum is lost later, the last reading
 // runs on with the monotonic clock.

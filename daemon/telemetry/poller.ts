@@ -117,8 +117,9 @@ export class ReportPoller {
     const { epochs } = nodes;
     const ended = new AbortController();
     this.#connection = connection;
-    connection.onPush = (message) => {
-      if (message === null) return ended.abort();
+    connection.onPush = (received) => {
+      if (received === null) return ended.abort();
+      const { message } = received;
       if (message.kind !== 'epochs') return connection.close('frame-kind');
       const refused = learnsEpochs && addNewEpochProofs(epochs, message.proofs);
       if (refused) connection.close(refused.code);

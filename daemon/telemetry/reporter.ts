@@ -73,8 +73,10 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly failures?: (() => Report['failures']) | undefined;
   readonly outflow?: () => Outflow;
-  readonly app?: Readonly<{ trouble: AppTrouble | null; progress: AppProgress; isRebuilding: boolean }> | undefined;
+  readonly app?: AppHealth | undefined;
 }
+
+export type AppHealth = Readonly<{ trouble: AppTrouble | null; progress: AppProgress; isRebuilding: boolean }>;
 
 /** Returns a function that is true a few times per second. */
 function createSampler(): () => boolean {

@@ -22,9 +22,8 @@
 //
 // Example: every payment throws. `shop` is served for `receipt`, and failing for `outcome` with the code `app-threw`.
 
-import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { APP_FAILURES, OWN_PATHS } from '../../client/app-forms.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
-import { APP_FAILURES } from '../../hosting/contract/values.ts';
 import type { NodeFacts } from '../inspect/why/checks.ts';
 import {
   type Activity,

@@ -6,12 +6,12 @@
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 
+import { OWN_PATHS } from '../../client/app-forms.ts';
 import { HOLD_MS, type Question } from '../../client/ledger/ask-node.ts';
 import { readStateUnchecked } from '../../client/ledger/certified-state.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { newReadChallenge } from '../../client/ledger/freshness.ts';
 import { parseListPage } from '../../client/ledger/list-page.ts';
-import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { extractProvenFate } from '../../client/ledger/proven-fate.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { isForApp } from '../../client/system.ts';
@@ -33,7 +33,7 @@ const unavailable = standardProblem('app-unavailable', { retryAfterSeconds: 1 })
 const notKept = httpProblem('app-not-kept');
 
 /** Answers with a list that has an entry for every transaction of the block, as a receipt counts them. */
-export const serveResults = (app: AppService | undefined, exchange: Exchange, tracker: ReceiptTracker) =>
+export const serveResults = (app: AppService, exchange: Exchange, tracker: ReceiptTracker) =>
   answerAtHeight(app, exchange, async (app, height) => {
     const block = (await tracker.getCertifiedBlock(asHeight(height), exchange.account))?.block;
     if (block === undefined) return notKept;
@@ -51,13 +51,13 @@ export const serveResults = (app: AppService | undefined, exchange: Exchange, tr
     return jsonReply(200, { ...app.executor.states.get(height), height, time, blockHash: hex(block.hash), results });
   });
 
-export const serveStatement = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+export const serveStatement = (app: AppService, exchange: Exchange, epochs: EpochChain) =>
   answerAtHeight(app, exchange, async (app, height) => {
     const statement = await app.signedStatementAt(height, exchange.account);
     return statement === null ? notKept : jsonReply(200, { ...statement, epochs: epochs.proofs.map(hex) });
   });
 
-export const serveAppQuery = (app: AppService | undefined, exchange: Exchange) =>
+export const serveAppQuery = (app: AppService, exchange: Exchange) =>
   answerAtHeight(app, exchange, async (app, height) => {
     const question = parseQuestion(exchange);
     if (isProblem(question)) return question;
@@ -67,7 +67,7 @@ export const serveAppQuery = (app: AppService | undefined, exchange: Exchange) =
     return 'refused' in result ? httpProblem('app-refused', result.refused) : jsonReply(200, result);
   });
 
-export const serveProof = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+export const serveProof = (app: AppService, exchange: Exchange, epochs: EpochChain) =>
   answerAtHeight(app, exchange, async (app, height) => {
     const question = parseQuestion(exchange);
     const result = isProblem(question) ? question : await proveAnswer(app, exchange, epochs, { ...question, height });
@@ -97,7 +97,7 @@ async function proveAnswer(app: AppService, { query, account }: Exchange, epochs
 }
 
 /** [MAP-9] Answers with the file that proves a page of a list. The file repeats the page for people to read. */
-export const serveList = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+export const serveList = (app: AppService, exchange: Exchange, epochs: EpochChain) =>
   answerAtHeight(app, exchange, async (app, height) => {
     const { query } = exchange;
     const limit = parseInteger(query.get('limit'), parameters.entries);
@@ -123,7 +123,7 @@ export const serveList = (app: AppService | undefined, exchange: Exchange, epoch
   });
 
 /** Answers for the transaction in the path, or else with the outcomes from the number `from` on. */
-export const serveOutcomes = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+export const serveOutcomes = (app: AppService, exchange: Exchange, epochs: EpochChain) =>
   answerAtHeight(app, exchange, async (app, height) => {
     const { path, query, account } = exchange;
     const firstNumber = parseInteger(query.get('from'), parameters.number);
@@ -142,7 +142,7 @@ export const serveOutcomes = (app: AppService | undefined, exchange: Exchange, e
   });
 
 /** [FATE-4] Answers with the proved fate of the transaction in the path, or with the time until which it is open. */
-export const serveFate = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+export const serveFate = (app: AppService, exchange: Exchange, epochs: EpochChain) =>
   answerAtHeight(app, exchange, async (app, height) => {
     const { path, query, account } = exchange;
     const knownEpoch = parseInteger(query.get('epoch'), parameters.epoch);
@@ -206,11 +206,10 @@ function parseQuestion({ path, query }: Exchange) {
 
 /** Answers when the application has reached the requested height, and has passed `seen` or has waited for that. */
 async function answerAtHeight<Body>(
-  app: AppService | undefined,
+  app: AppService,
   exchange: Exchange,
   buildReply: (app: AppService, height: number) => RouteResult<Body>,
 ) {
-  if (app === undefined) return httpProblem('app-absent');
   const { executor } = app;
   const { path, query, account, counted, owner } = exchange;
 

@@ -5,15 +5,17 @@
 // Each statement is charged to the subscriber's time account, and the stream pauses while that time account owes too
 // much.
 
-import { hexToBytes, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
+import type { StateStatement } from '../../client/app-forms.ts';
+import { hexToBytes } from '../../client/json.ts';
+import { statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { TimeAccount } from '../../daemon/access/budget.ts';
-import type { AppGate } from '../../daemon/gateway/app-gate.ts';
 import type { OnFailure } from '../../daemon/gateway/failures.ts';
 import { type FollowApp, STATEMENTS_DUE_MAX } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
+import type { AppService } from '../execution/app-service.ts';
 
-type Source = Pick<AppGate, 'height' | 'watchers' | 'signedStatementAt'>;
+type Source = Pick<AppService, 'height' | 'watchers' | 'signedStatementAt'>;
 
 export class StatementStream {
   readonly #app: Source;

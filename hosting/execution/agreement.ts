@@ -20,7 +20,7 @@
 // A binary search over the heights 81 to 90 finds the first difference, say 84. `synod why` then names block 84.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { StateAtHeight, StateStatement } from '../../client/ledger/state-statement.ts';
+import type { StateAtHeight, StateStatement } from '../../client/app-forms.ts';
 import { groupMembersByHash } from '../../daemon/inspect/why/app-states.ts';
 import { sampledHeights } from '../../daemon/inspect/why/hash-samples.ts';
 import type { AppProgress } from '../../daemon/inspect/why/schema.ts';

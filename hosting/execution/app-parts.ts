@@ -1,7 +1,7 @@
 // The dependencies that the executor shares with its helpers, such as state sync and the fallback.
 // app-service.ts supplies them, and each helper picks the ones that it uses.
 
-import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
+import type { StateAtHeight } from '../../client/app-forms.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import type { Logger, ReplicaPort } from '../../daemon/ports.ts';
 import type { DamageRecord } from '../../daemon/shared/damage-record.ts';

@@ -1,4 +1,4 @@
-// The main file of daemon/app/, which runs an application (a ledger) beside the replica. The replica only orders bytes.
+// The main file of execution/, which runs an application (a ledger) beside the replica. The replica only orders bytes.
 // The application executes the decided blocks, and returns a hash of its state after each one. A member signs that
 // hash in a statement. A state is certified when a quorum has signed the same hash, and then users can verify it.
 //
@@ -9,12 +9,14 @@
 //   pauses.ts            decides when a block may be executed
 //   certified.ts         stores the record by which protocol/app/signing.ts decides which states are signed
 //   agreement.ts         compares this node's hash with the hashes of the members
-//   peers.ts             gets statements from other nodes
+//   peers.ts             gets statements from other nodes; pushes.ts holds those that arrive unasked
+//   challenges.ts        proves that a read is fresh
 //   block-proofs.ts      proves the outcomes of a block for all its users at once
 //   snapshots.ts         offers snapshots; state-sync.ts fetches one, and saved-state.ts keeps one in a backup
 //   healing/             finds and heals damage, and fills in older outcomes
-//   host.ts              owns the state's folder; supervisor.ts does the same under another user
-//   app-process.ts       is the node's end of the application's process, and child.ts is the other end
+//
+// In ../process/, host.ts owns the state's folder, and supervisor.ts does the same under another user.
+// app-process.ts is the node's end of the application's process, and child.ts is the other end.
 //
 // Invariants:
 //   - The replica never waits for the application. If the application fails, the node still votes and serves receipts,
@@ -31,23 +33,22 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import { questionFields } from '../../client/ledger/answer-forms.ts';
-import type { Question } from '../../client/ledger/ask-node.ts';
-import type { FreshAnswer } from '../../client/ledger/freshness.ts';
-import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
+  type FreshAnswer,
+  OWN_PATHS,
+  questionFields,
   type StateAtHeight,
   type StateStatement,
-  statedIn,
-  statementPayload,
-} from '../../client/ledger/state-statement.ts';
+} from '../../client/app-forms.ts';
+import type { Question } from '../../client/ledger/ask-node.ts';
+import { statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
 import { isForApp } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import type { TimeAccount } from '../../daemon/access/budget.ts';
 import { OWN_READER } from '../../daemon/access/local-credentials.ts';
-import type { AppGate, AppVerdict } from '../../daemon/gateway/app-gate.ts';
+import type { AppVerdict } from '../../daemon/gateway/app-gate.ts';
 import type { ChainTime } from '../../daemon/gateway/chain-time.ts';
 import { createFailureReporter } from '../../daemon/gateway/failures.ts';
 import type { GatewayOptions } from '../../daemon/gateway/gateway.ts';
@@ -110,7 +111,7 @@ type Parts = Omit<
     readonly isDiskShort: () => Promise<boolean>;
   };
 
-export class AppService implements AppGate {
+export class AppService {
   readonly executor: Executor;
   readonly statements: StatementSigner;
   readonly blockProofs: BlockProofs = new BlockProofs(this);

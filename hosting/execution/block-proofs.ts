@@ -4,8 +4,8 @@
 // (client/ledger/outcome-page.ts). This work is a part of ordering: it waits in no client's queue, and is bounded by
 // the size of the block.
 
+import { OWN_PATHS } from '../../client/app-forms.ts';
 import type { Question } from '../../client/ledger/ask-node.ts';
-import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { type PageAnswer, type ProofPage, parsePage } from '../../client/ledger/outcome-page.ts';
 import type { Refusal } from '../contract/application.ts';
 

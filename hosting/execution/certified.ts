@@ -10,12 +10,9 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import {
-  filterValidStatements,
-  statementSchema,
-  stateSchema,
-  tryParseJsonAs,
-} from '../../client/ledger/state-statement.ts';
+import { statementSchema, stateSchema } from '../../client/app-forms.ts';
+import { tryParseJsonAs } from '../../client/json.ts';
+import { filterValidStatements } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { DamageRecord } from '../../daemon/shared/damage-record.ts';

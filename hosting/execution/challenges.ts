@@ -1,5 +1,5 @@
-// Fresh reads in a node: `confirmReadHeight` signs a challenge as a member, and `FreshnessProver` collects the members'
-// confirmations for this node's readers. client/ledger/freshness.ts explains the proof.
+// Fresh reads in a node: `FreshnessProver` collects the members' confirmations for this node's readers.
+// daemon/gateway/read-height.ts is a member's part, and client/ledger/freshness.ts explains the proof.
 //
 // The readers that wait together form a round, which has one root:
 //
@@ -17,13 +17,8 @@
 // Example: a thousand readers arrive during one round trip. The first one starts a round, and the others share the
 // next one. Each member signs twice.
 
-import {
-  confirmationPayload,
-  confirmationsNeeded,
-  type Freshness,
-  isValidConfirmation,
-  type SignedConfirmation,
-} from '../../client/ledger/freshness.ts';
+import type { Freshness, SignedConfirmation } from '../../client/app-forms.ts';
+import { confirmationPayload, confirmationsNeeded, isValidConfirmation } from '../../client/ledger/freshness.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
@@ -31,6 +26,7 @@ import { MerkleTree } from '../../crypto/tree.ts';
 import type { TimeAccount } from '../../daemon/access/budget.ts';
 import type { ChainTime } from '../../daemon/gateway/chain-time.ts';
 import type { OnFailure } from '../../daemon/gateway/failures.ts';
+import { confirmReadHeight } from '../../daemon/gateway/read-height.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -41,15 +37,6 @@ const ROUNDS_MAX = 32;
 const READERS_MAX = 16_384;
 /** A member may refuse or lose a challenge, for example between two epochs. So a round asks again, this many times. */
 const ASK = { everyMs: 500, timesMax: 10 };
-
-/** [FRESH-2] Returns what this member may sign for a challenge that has just arrived. Null if it may sign nothing. */
-export async function confirmReadHeight(replica: Pick<ReplicaPort, 'document' | 'readHeight'>) {
-  const { epoch } = replica.document;
-  const readPoint = await replica.readHeight?.();
-  return readPoint && 'height' in readPoint && replica.document.epoch === epoch
-    ? { epoch, height: readPoint.height }
-    : null;
-}
 
 export interface ChallengeParts {
   readonly replica: Pick<ReplicaPort, 'document' | 'readHeight'>;

@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs';
 import { readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { hexToBytes } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/json.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { HighWaterMark } from '../../protocol/app/signing.ts';
 import { listFolderContent, makeDirectory, writeFileAtomically } from '../../storage/files.ts';

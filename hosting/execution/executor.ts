@@ -24,7 +24,7 @@
 // `open` returns height 490, and the log still has the blocks from 480 on. The executor continues with block 491.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
+import type { StateAtHeight } from '../../client/app-forms.ts';
 import { Backoff } from '../../client/net/backoff.ts';
 import { isForApp, systemTransactionIndexes } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -15,22 +15,22 @@
 // A signature is checked only when a proof needs it.
 
 import type { z } from 'zod';
-import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
-import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
-  filterValidStatements,
+  type SignedConfirmation,
   type StateAtHeight,
   type StateStatement,
   statementSchema,
-  tryParseJsonAs,
-} from '../../client/ledger/state-statement.ts';
+} from '../../client/app-forms.ts';
+import { tryParseJsonAs } from '../../client/json.ts';
+import { filterValidStatements } from '../../client/ledger/state-statement.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { NodeConnection } from '../../daemon/remote/node-connection.ts';
 import type { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
-import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { Pushes } from './pushes.ts';
 
 export const decodeJsonAs = <Value>(schema: z.core.$ZodType<Value>, bytes: Bytes | null): Value | null =>
   bytes && tryParseJsonAs(schema, Buffer.from(bytes).toString());
@@ -43,6 +43,7 @@ export function stateConfirmersNeeded(document: EpochDocument): number {
 
 export class AppPeers {
   readonly nodes: RemoteNodes;
+  readonly #pushes = new WeakMap<NodeConnection, Pushes>();
 
   constructor(nodes: RemoteNodes) {
     this.nodes = nodes;
@@ -69,21 +70,15 @@ export class AppPeers {
     return statements.find((state) => state.height === height && isConfirmed(state)) ?? null;
   }
 
-  /** Asks every node a question that needs a recent block, and ignores the answers. */
-  askForTime(): void {
-    const question = {
-      path: Buffer.from(OWN_PATHS.time),
-      data: new Uint8Array(),
-      height: asHeight(0),
-      challenge: null,
-    };
-    for (const nodeId of this.nodeIds)
-      void this.nodes.connectionTo(nodeId)?.query({ kind: 'query-proof', ...question }, 'app-here');
-  }
-
   /** Subscribes to the statements of all nodes, from this height on. */
   subscribeToStatements(height: number): void {
-    for (const line of this.nodes.connections) line.subscribeToStatements(height);
+    for (const connection of this.nodes.connections) this.#pushesOf(connection).subscribeToStatements(height);
+  }
+
+  #pushesOf(connection: NodeConnection): Pushes {
+    const pushes = this.#pushes.get(connection) ?? new Pushes(connection);
+    this.#pushes.set(connection, pushes);
+    return pushes;
   }
 
   /**
@@ -91,7 +86,8 @@ export class AppPeers {
    * Null if the height is not subscribed, or the connection ends. May never resolve.
    */
   async awaitPushedStatement(nodeId: string, height: number): Promise<StateStatement | null> {
-    return (await this.nodes.existingConnectionTo(nodeId)?.pushedStatements.get(height)?.promise) ?? null;
+    const connection = this.nodes.existingConnectionTo(nodeId);
+    return connection ? await this.#pushesOf(connection).awaitStatement(height) : null;
   }
 
   /**
@@ -116,7 +112,8 @@ export class AppPeers {
 
   /** Returns the confirmation of a root by the given node, unverified. May never resolve. */
   async challenge(nodeId: string, root: Bytes): Promise<SignedConfirmation | null> {
-    return (await this.nodes.connectionTo(nodeId)?.sendChallenge(root)) ?? null;
+    const connection = this.nodes.connectionTo(nodeId);
+    return connection ? await this.#pushesOf(connection).sendChallenge(root) : null;
   }
 
   /** Returns the verified statement of the given member. */

@@ -12,7 +12,6 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
 import { DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -70,9 +69,6 @@ export interface AppHost {
 const SUM_BYTES = 9;
 const withChecksum = (note: Bytes) =>
   Buffer.concat([Buffer.from(`${crc32(note).toString(16).padStart(8, '0')} `), note]);
-
-export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>): boolean =>
-  (app ?? appSocket) !== undefined;
 
 /**
  * Runs the application as a child of this process.

@@ -1,4 +1,4 @@
-// Decides which states of the application a member signs. The functions are pure: daemon/app/ gives them a
+// Decides which states of the application a member signs. The functions are pure: hosting/ gives them a
 // disk and a process, and lab/sim/trials/ledger.ts gives them faults.
 //
 // The problem: no verifier may accept two proofs that contradict each other. Two quorums share an honest member, so it

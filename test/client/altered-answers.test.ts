@@ -10,7 +10,7 @@ import { pathToFileURL } from 'node:url';
 import { build, type Plugin } from 'esbuild';
 import t from 'tap';
 import { fetchOutcomeProof, fetchValueProof, LedgerClient } from '../../client/index.ts';
-import { hexToBytes } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/json.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { type EvidenceRecord, encodeEvidenceFile } from '../../client/proofs/evidence-file.ts';
 import { ascii, type Bytes, toHex } from '../../crypto/bytes.ts';

@@ -10,9 +10,10 @@ import t from 'tap';
 import { type Answer, Ledger, openSqlite } from '../../apps/ledger/index.ts';
 import { encodeIndexEntry, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
 import { seededRandom } from '../../cli/app/blocks.ts';
+import { OWN_PATHS } from '../../client/app-forms.ts';
 import type { Signed } from '../../client/index.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
-import { encodeLogHead, OWN_PATHS, outcomeLeafHash, parseLogHead } from '../../client/ledger/outcome-log.ts';
+import { encodeLogHead, outcomeLeafHash, parseLogHead } from '../../client/ledger/outcome-log.ts';
 import { NOT_NOW } from '../../hosting/contract/values.ts';
 import { testdir } from '../support/testdir.ts';
 

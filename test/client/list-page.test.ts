@@ -7,13 +7,8 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { openSqlite } from '../../apps/ledger/sqlite.ts';
 import { seededRandom } from '../../cli/app/blocks.ts';
-import {
-  encodeListProof,
-  LIST_LIMITS,
-  type ListPage,
-  type ListRange,
-  verifyListPage,
-} from '../../client/ledger/list-page.ts';
+import { LIST_LIMITS, OWN_PATHS } from '../../client/app-forms.ts';
+import { encodeListProof, type ListPage, type ListRange, verifyListPage } from '../../client/ledger/list-page.ts';
 import {
   compareKeys,
   encodeLeaf,
@@ -24,7 +19,7 @@ import {
   treePathOf,
   updateTree,
 } from '../../client/ledger/merkle-map.ts';
-import { LOG_KEY, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { LOG_KEY } from '../../client/ledger/outcome-log.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -4,7 +4,7 @@
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { type ClientError, verifyProof } from '../../client/index.ts';
-import { hexToBytes } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/json.ts';
 import { CHAIN_TAG, encodeChainBlockRecord } from '../../client/proofs/chain-records.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { concat, toHex } from '../../crypto/bytes.ts';

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
+import { OWN_PATHS } from '../../client/app-forms.ts';
 import {
   LedgerClient,
   splitSharedProof,
@@ -12,11 +13,11 @@ import {
   verifyReceipt,
 } from '../../client/index.ts';
 import { chainOf } from '../../client/ledger/certified-state.ts';
-import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { ProofPage } from '../../client/ledger/outcome-page.ts';
 import { ascii, toHex } from '../../crypto/bytes.ts';
 import { ReceiptMaker } from '../../daemon/gateway/receipt-maker.ts';
 import { committedToJson } from '../../daemon/http/committed.ts';
+import { toProvedOutcomes } from '../../hosting/api/outcomes.ts';
 import { History } from '../references/proof-vectors.ts';
 import { sha256 } from '../support/core/epoch-world.ts';
 
@@ -33,7 +34,7 @@ const page = new ProofPage(await history.answer(OWN_PATHS.outcomes, ascii('0'), 
 const outcomes = payments.map((_, offset) => ({ page, offset }));
 
 function answerText(wanted: object): string {
-  const usual = { epochs, outcomes, withReceipts: false, isShared: false };
+  const usual = { epochs, outcomes: toProvedOutcomes(outcomes), withReceipts: false, isShared: false };
   return JSON.stringify(committedToJson(delivered, { first: 0, count: 4 }, { ...usual, ...wanted }));
 }
 
@@ -64,7 +65,7 @@ t.test('a shared proof has each epoch once, and splits into the separate files',
 
 t.test('an answer without its receipts says why, and where they are', async (t) => {
   const longHistory = { proofs: [new Uint8Array(4 << 20)] };
-  t.match(JSON.parse(answerText({ withReceipts: true, outcomes: [], epochs: longHistory })), {
+  t.match(JSON.parse(answerText({ withReceipts: true, outcomes: undefined, epochs: longHistory })), {
     proof: undefined,
     omitted: { reason: 'too-large', location: /count=4&above=4&.*proofs=shared/ },
   });

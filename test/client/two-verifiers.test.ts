@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import t, { type Test } from 'tap';
-import { hexToBytes } from '../../client/ledger/state-statement.ts';
+import { hexToBytes } from '../../client/json.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { verifyProof } from '../../client/proofs/index.ts';
 import { toHex } from '../../crypto/bytes.ts';

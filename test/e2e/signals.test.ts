@@ -112,7 +112,18 @@ t.test('[KEY-6] a debugger that an option opens is closed, and the log says so',
 
 t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) => {
   const textOf = (path: string) => readFileSync(projectPath(path), 'utf8');
-  const sources = ['apps/examples', 'apps/ledger', 'cli', 'client', 'crypto', 'daemon', 'keys', 'lab', 'storage']
+  const sources = [
+    'apps/examples',
+    'apps/ledger',
+    'cli',
+    'client',
+    'crypto',
+    'daemon',
+    'hosting',
+    'keys',
+    'lab',
+    'storage',
+  ]
     .flatMap((folder) =>
       readdirSync(projectPath(folder), { recursive: true, encoding: 'utf8' }).map((path) => join(folder, path)),
     )

@@ -3,7 +3,7 @@
 import { mkdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
+import type { StateAtHeight } from '../../client/app-forms.ts';
 import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import {
   CERTIFIED_FILE,

@@ -2,15 +2,12 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
-import {
-  confirmationPayload,
-  type Freshness,
-  type SignedConfirmation,
-  verifyFreshness,
-} from '../../client/ledger/freshness.ts';
+import type { Freshness, SignedConfirmation } from '../../client/app-forms.ts';
+import { confirmationPayload, verifyFreshness } from '../../client/ledger/freshness.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { TimeBudget } from '../../daemon/access/budget.ts';
-import { confirmReadHeight, FreshnessProver } from '../../hosting/execution/challenges.ts';
+import { confirmReadHeight } from '../../daemon/gateway/read-height.ts';
+import { FreshnessProver } from '../../hosting/execution/challenges.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';

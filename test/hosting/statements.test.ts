@@ -3,7 +3,8 @@
 // Suite: long, every Node.
 
 import t, { type Test } from 'tap';
-import { type StateStatement, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
+import type { StateStatement } from '../../client/app-forms.ts';
+import { statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
 import { QueryConnection } from '../../client/net/conversation.ts';
 import type { SocketEvents } from '../../client/net/socket.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -45,6 +46,7 @@ function statementOf(id: number, height: number): StateStatement {
 /** A member's client API, with an application that executes when it is told. */
 class Member implements AppGate {
   countOutcome() {}
+  streamStatements: AppGate['streamStatements'] = (...args) => new StatementStream(this, ...args);
   readonly watchers = new Set<() => void>();
   readonly sockets: ClientSocket[] = [];
   readonly id: number;

@@ -6,7 +6,7 @@ import { projectPath } from '../../daemon/process/project-files.ts';
 import { layerOf, type Source, sourceOf, sources, tests } from '../support/sources.ts';
 
 const BASE = 'crypto protocol keys';
-const DAEMON = `${BASE} storage client daemon/loop daemon/inspect daemon/app/contract daemon cli`;
+const DAEMON = `${BASE} storage client daemon/loop daemon/inspect daemon hosting/contract hosting cli`;
 
 /** For each layer: the layers that it may import, types included. The daemon's come first, so they import no other. */
 const folders: Readonly<Record<string, string>> = {
@@ -17,12 +17,13 @@ const folders: Readonly<Record<string, string>> = {
   client: BASE,
   'daemon/inspect': 'crypto protocol',
   'daemon/loop': BASE,
-  'daemon/app/contract': `${BASE} client`,
   'daemon/web-ui': 'crypto protocol daemon/inspect client',
-  daemon: `${BASE} storage client daemon/loop daemon/inspect daemon/app/contract`,
-  cli: `${BASE} storage client daemon/inspect daemon/app/contract daemon`,
-  'apps/ledger': `${BASE} client daemon/app/contract`,
-  'apps/drivers': 'client apps/ledger daemon/app/contract',
+  daemon: `${BASE} storage client daemon/loop daemon/inspect`,
+  'hosting/contract': `${BASE} client`,
+  hosting: `${BASE} storage client daemon/inspect daemon hosting/contract`,
+  cli: `${BASE} storage client daemon/inspect daemon hosting/contract hosting`,
+  'apps/ledger': `${BASE} client hosting/contract`,
+  'apps/drivers': 'client apps/ledger hosting/contract',
   'apps/examples': `${BASE} client apps/ledger daemon cli`,
   'lab/sim': `${BASE} storage daemon/loop`,
   'lab/course/play': `${BASE} daemon/loop lab/sim`,
@@ -40,7 +41,8 @@ const parts: Readonly<Record<string, string>> = {
   'daemon/inspect': 'why reports replay',
   client: 'net submit follow ledger proofs',
   'lab/sim': 'checks world users faults trials search',
-  daemon: 'process shared access remote replica telemetry transport gateway app http node',
+  daemon: 'process shared access remote replica telemetry transport gateway http node',
+  hosting: 'process execution api',
   'apps/drivers': 'shared evm abci',
   'daemon/web-ui': 'views console explorer',
   cli: 'shared audit node reconfigure genesis log diagnose app dev',
@@ -183,13 +185,28 @@ t.test('synod/verify imports nothing of networking or of the engine, not even a 
   );
   t.ok(reached.has('@ethereumjs/mpt'), 'the search follows dynamic imports too');
 
-  const loaded = new Set(['client/proofs/index.ts']);
+  const needless = filesLoadedWith('client/proofs/index.ts').filter((path) =>
+    /\/(handshake|rekey|codec|audit)\.ts$/.test(path),
+  );
+  t.strictSame(needless, [], 'of the wire format, it loads nothing that only a connection needs');
+});
+
+/** Returns the files that Node loads with these ones: types and dynamic imports do not count. */
+function filesLoadedWith(...paths: string[]): string[] {
+  const byPath = new Map(sources.map((source) => [source.path, source]));
+  const loaded = new Set(paths);
   for (const path of loaded) {
-    const code = byPath.get(path)?.text.replace(/^(import|export) type \{[^;]*;/gm, '') ?? '';
+    const code = byPath.get(path)?.text.replace(/^(import|export) type \{[^;]*;|\bimport\('/gm, '') ?? '';
     for (const { target } of sourceOf(path, code).imports) loaded.add(target);
   }
-  const needless = [...loaded].filter((path) => /\/(handshake|rekey|codec|audit)\.ts$/.test(path));
-  t.strictSame(needless, [], 'of the wire format, it loads nothing that only a connection needs');
+  return [...loaded];
+}
+
+t.test('a node without an application loads no code for applications', async (t) => {
+  const isForApps = (path: string) => /^(apps|hosting|client\/ledger)\//.test(path);
+  const node = ['cli/main.ts', 'cli/node/start.ts', 'cli/node/observe.ts', 'daemon/node/lifecycle.ts'];
+  t.strictSame(filesLoadedWith(...node).filter(isForApps), []);
+  t.ok(filesLoadedWith('cli/node/backup.ts').some(isForApps), 'the search finds such code in a backup');
 });
 
 t.test('files are small, and begin with a description', async (t) => {
@@ -216,6 +233,7 @@ t.test('the checks of the tree find planted faults', async (t) => {
   for (const [path, target] of [
     ['daemon/web-ui/a.ts', '../config.ts'],
     ['cli/node/a.ts', '../../apps/ledger/index.ts'],
+    ['daemon/node/a.ts', '../../hosting/contract/application.ts'],
     ['daemon/node/a.ts', '../../lab/sim/run.ts'],
     ['cli/node/a.ts', '../../lab/sim/run.ts'],
     ['daemon/replica/a.ts', '../http/routes.ts'],

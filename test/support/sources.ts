@@ -25,7 +25,7 @@ interface Import {
 
 /** These folders lie inside others, and are layers of their own. */
 const NESTED =
-  /^(daemon\/(loop|inspect|web-ui|app\/contract)|lab\/sim\/cli|lab\/course\/(play|page)|(apps|lab)\/\w+)(?=\/)/;
+  /^(daemon\/(loop|inspect|web-ui)|hosting\/contract|lab\/sim\/cli|lab\/course\/(play|page)|(apps|lab)\/\w+)(?=\/)/;
 
 /** Returns the folder whose rules of imports hold for a file. */
 export const layerOf = (path: string): string => NESTED.exec(path)?.[0] ?? path.split('/')[0] ?? '';

@@ -1,7 +1,6 @@
 // Builds a proof from the answers of `GET /v1/statements/{height}`.
 
-import { NO_CLAIM } from '../../client/ledger/answer-forms.ts';
-import { servedSchema, statementSchema, stateSchema } from '../../client/ledger/state-statement.ts';
+import { NO_CLAIM, servedSchema, statementSchema, stateSchema } from '../../client/app-forms.ts';
 
 /** Returns the file that proves only the application hash. */
 export function stateProofOf(served: readonly unknown[]): string {

@@ -6,11 +6,10 @@
 
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { withLastStartedApp } from '../../../daemon/access/local-credentials.ts';
-import type { NodeConfig } from '../../../daemon/config.ts';
+import { hasApp, type NodeConfig } from '../../../daemon/config.ts';
 import { backupAgeMsMax } from '../../../daemon/inspect/why/checks.ts';
 import { formatDuration } from '../../../daemon/inspect/why/words.ts';
 import { backupNotePath, readBackupNote } from '../../../daemon/node/backup-note.ts';
-import { hasApp } from '../../../hosting/process/host.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
 import { type DoctorFinding, okFinding, warningFinding } from './finding.ts';
 

@@ -1,5 +1,5 @@
 // The texts for the pause reasons of an application: why a node does not give it the next block, and what its operators
-// can do. daemon/app/ decides when to pause.
+// can do. hosting/ decides when to pause.
 //
 // The node's application service and the diagnosis (words.ts) share these texts. A reason's text has no subject, and
 // follows "the application of node-1".

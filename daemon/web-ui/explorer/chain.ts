@@ -8,8 +8,8 @@
 // `fetchJson` is the exception: it checks only the form of an answer, so its result is a claim.
 
 import * as z from 'zod';
+import { hexToBytes } from '../../../client/json.ts';
 import { LedgerClient } from '../../../client/ledger/ledger-client.ts';
-import { hexToBytes } from '../../../client/ledger/state-statement.ts';
 import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../../client/proofs/chain-records.ts';
 import { decodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import {

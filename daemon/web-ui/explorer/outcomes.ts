@@ -9,8 +9,9 @@
 //
 // Example: a block holds A, B, B. The log has the outcomes of A and of B, so number 2 had no effect.
 
+import { OWN_PATHS } from '../../../client/app-forms.ts';
 import { fetchVerifiedAnswer } from '../../../client/ledger/certified-query.ts';
-import { OWN_PATHS, type ProvenOutcome } from '../../../client/ledger/outcome-log.ts';
+import type { ProvenOutcome } from '../../../client/ledger/outcome-log.ts';
 import { extractProvenOutcomes } from '../../../client/ledger/proven-outcome.ts';
 import { readSigned } from '../../../client/ledger/user-transaction.ts';
 import { ascii, type Bytes, toHex } from '../../../crypto/bytes.ts';

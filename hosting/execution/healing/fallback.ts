@@ -11,7 +11,7 @@
 
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { StateAtHeight, StateStatement } from '../../../client/ledger/state-statement.ts';
+import type { StateAtHeight, StateStatement } from '../../../client/app-forms.ts';
 import { appVersionAt, DEFAULT_APP_VERSION, skippedTransactionsAt } from '../../../protocol/chain/app.ts';
 import { lowestContiguousHeight } from '../../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../../storage/errors.ts';

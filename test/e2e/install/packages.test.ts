@@ -99,7 +99,7 @@ t.test('synod-client needs no native module, no daemon and no types of Node', as
   const files = readdirSync(join(root, 'synod-client'), { recursive: true, encoding: 'utf8' });
   t.strictSame(
     files.filter((file) =>
-      /\.node$|synod-client\/dist\/(cli\/|daemon\/(?!app(\/contract|$))|storage\/|lab\/|test\/)/.test(file),
+      /\.node$|synod-client\/dist\/(cli\/|daemon\/|hosting\/(?!contract)|storage\/|lab\/|test\/)/.test(file),
     ),
     [],
   );

@@ -185,7 +185,7 @@ t.test('under PBFT', async (t) => {
     const reads = await Promise.all(Array.from({ length: 1_000 }, () => ledger.value('register/x')));
     const signed = (await signatures()) - before;
     t.comment(`a member has signed ${signed} times`);
-    t.ok(signed < reads.length, 'the share depends on the machine; daemon/gateway/challenges counts exactly');
+    t.ok(signed < reads.length, 'the share depends on the machine; hosting/challenges counts exactly');
     t.same([...new Set(reads.map((read) => `${read.value} at ${read.height}`))], [`2 at ${height}`]);
   });
 
