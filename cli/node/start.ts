@@ -23,7 +23,7 @@ import type { NodeLifecycle } from '../../daemon/node/lifecycle.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
 import { resolveAppModule } from '../../daemon/process/project-files.ts';
 import { describeProcessEvent, isShutdownSignal, onSignals } from '../../daemon/process/signals.ts';
-import { createLogs, reloadLogLevel } from '../../daemon/telemetry/logging.ts';
+import { createLogger, reloadLogLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { appMissingError, EXIT, explainError, unwrapOrThrow, usageError } from '../shared/errors.ts';
@@ -157,7 +157,7 @@ export async function runNode(
     Promise.reject(recordLastError(error)),
   );
 
-  const { logger, flush } = createLogs({ ...config.log, member: config.member });
+  const { logger, flush } = createLogger({ ...config.log, member: config.member });
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
   if (config.prunesByDefault) logger.warn(`${defaultPruningWarning.problem}; ${defaultPruningWarning.remedy}`);

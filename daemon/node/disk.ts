@@ -25,10 +25,9 @@ import { MEMORY_BUDGET } from '../../storage/memory-budget.ts';
 import { SEGMENTS_FOLDER, segmentFolderOf } from '../../storage/segments/folder.ts';
 import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
 import type { NodeConfig } from '../config.ts';
-import type { Meter } from '../ports.ts';
+import type { Logger, Meter } from '../ports.ts';
 import type { Recorder } from '../replica/recorder.ts';
 import { recordingFolderAt } from '../replica/segment-files.ts';
-import type { Log } from '../transport/log.ts';
 
 const MIB = 2 ** 20;
 const RESERVE_BYTES = 128 * MIB;
@@ -65,7 +64,7 @@ const isLogShort = async (config: DiskConfig): Promise<boolean> =>
   (await readDiskSpace({ ...config, dataDir: config.logDir, diskReserveMiB: undefined })).isShort;
 
 /** Deletes flight recordings, the oldest first, until twice the reserve is free. */
-export async function deleteRecordingsIfShort(config: DiskConfig, logger: Pick<Log, 'warn'>): Promise<void> {
+export async function deleteRecordingsIfShort(config: DiskConfig, logger: Pick<Logger, 'warn'>): Promise<void> {
   const folder = recordingFolderAt(config.recorderDir);
   while ((await readDiskSpace(config)).isShort) {
     const [oldest] = await folder.list();
@@ -89,7 +88,7 @@ export const segmentBytesMaxOf = ({ retainMiB }: Pick<NodeConfig, 'retainMiB'>):
 export async function pruneClosedLog(
   { logDir, retainMiB }: Pick<NodeConfig, 'logDir' | 'retainMiB'>,
   missingBytes: number,
-  logger: Pick<Log, 'warn'>,
+  logger: Pick<Logger, 'warn'>,
 ): Promise<boolean> {
   if (retainMiB === undefined) return false;
 
@@ -111,7 +110,7 @@ interface DiskParts {
   >;
   readonly recorder: Pick<Recorder, 'pauseAndCloseFile'> | null;
   readonly meter: Pick<Meter, 'gauge'>;
-  readonly logger: Pick<Log, 'warn' | 'info'>;
+  readonly logger: Pick<Logger, 'warn' | 'info'>;
 }
 
 export class DiskWatch {

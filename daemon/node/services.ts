@@ -294,7 +294,7 @@ async function openTransport(
       budget: gateway.budget,
       options,
       meter: metrics,
-      log: logger,
+      logger,
     }),
   );
 }

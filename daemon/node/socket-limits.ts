@@ -9,9 +9,9 @@
 import { engineFilesMax, openFilesMax } from '../../storage/open-files.ts';
 import type { NodeConfig } from '../config.ts';
 import { defaultHttpLimits } from '../http/limits.ts';
+import type { Logger } from '../ports.ts';
 import { ACCEPTORS } from '../transport/acceptors.ts';
 import { HANDSHAKES_PER_MEMBER_MAX } from '../transport/handshake-slots.ts';
-import type { Log } from '../transport/log.ts';
 import { defaultOptions } from '../transport/options.ts';
 
 /** Node's own files, the guard, the recorder, evidence, and the files of block bodies. */
@@ -31,7 +31,7 @@ const HTTP_FIRST = 512;
 export function computeSocketLimits(
   { limits }: Pick<NodeConfig, 'limits'>,
   members: number,
-  log: Pick<Log, 'warn'>,
+  logger: Pick<Logger, 'warn'>,
   filesMax = openFilesMax(),
 ) {
   const { probeConnectionsMax } = defaultHttpLimits;
@@ -54,7 +54,7 @@ export function computeSocketLimits(
 
   const filesWanted = wanted + reserved + engineFilesMax(Number.POSITIVE_INFINITY);
   if (free < wanted)
-    log.warn(
+    logger.warn(
       { filesMax, filesWanted, clientsMax, httpConnectionsMax: connectionsMax },
       'the open file limit is low, so fewer clients can connect: raise ulimit -n',
     );

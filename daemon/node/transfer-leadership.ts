@@ -7,7 +7,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { replaceTextFile } from '../../storage/files.ts';
 import type { NodeConfig } from '../config.ts';
-import type { Log } from '../transport/log.ts';
+import type { Logger } from '../ports.ts';
 
 const POLL_MS = 1_000;
 
@@ -29,7 +29,7 @@ export const leadershipTransferFiles = ({ dataDir }: NodeConfig) => ({
 /** Calls `transferLeadership` for each new request, until the result is closed. */
 export function watchLeadershipTransferRequests(
   config: NodeConfig,
-  logger: Pick<Log, 'warn'>,
+  logger: Pick<Logger, 'warn'>,
   transferLeadership: () => Promise<TransferAnswer>,
 ) {
   const { request, answer } = leadershipTransferFiles(config);

@@ -18,7 +18,7 @@ export interface LoggingOptions {
   readonly member: string;
 }
 
-export interface Logs {
+export interface FlushableLogger {
   readonly logger: Logger;
   /** Writes the remaining lines synchronously, with a short timeout. Call it just before the process exits. */
   flush(): void;
@@ -40,7 +40,7 @@ function loadPrettyFormatter(): (line: string) => string {
   return prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
 }
 
-export function createLogs({ level, format, member }: LoggingOptions): Logs {
+export function createLogger({ level, format, member }: LoggingOptions): FlushableLogger {
   const output = new LogOutput(1);
   const options = {
     level,

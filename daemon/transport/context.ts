@@ -8,16 +8,16 @@
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
 import { printable } from '../../protocol/base/printable.ts';
-import type { Meter } from '../ports.ts';
+import type { Logger, Meter } from '../ports.ts';
 import { Connection, WriteCoalescer } from './connection.ts';
-import { type Log, RateLimitedLog } from './log.ts';
 import type { TransportOptions } from './options.ts';
+import { RateLimitedLogger } from './rate-limited-logger.ts';
 import { type Traffic, TrafficCounters } from './traffic-counters.ts';
 
 export interface TransportContextParts {
   readonly options: TransportOptions;
   readonly meter: Meter;
-  readonly log: Log;
+  readonly logger: Logger;
   /** A monotonic clock, in milliseconds. */
   readonly now: () => number;
   /** At least 0, less than 1. */
@@ -26,20 +26,20 @@ export interface TransportContextParts {
 
 export class TransportContext {
   readonly options: TransportOptions;
-  readonly log: Log;
+  readonly logger: Logger;
   readonly now: () => number;
   readonly random: () => number;
   readonly metrics: TrafficCounters;
-  readonly #refusalLog: RateLimitedLog;
+  readonly #refusalLogger: RateLimitedLogger;
   readonly #flusher = new WriteCoalescer();
 
-  constructor({ options, meter, log, now, random }: TransportContextParts) {
+  constructor({ options, meter, logger, now, random }: TransportContextParts) {
     this.options = options;
-    this.log = log;
+    this.logger = logger;
     this.now = now;
     this.random = random;
     this.metrics = new TrafficCounters(meter);
-    this.#refusalLog = new RateLimitedLog(log, options.refusalLogsPerSecondMax);
+    this.#refusalLogger = new RateLimitedLogger(logger, options.refusalLogsPerSecondMax);
   }
 
   createConnection({
@@ -69,8 +69,8 @@ export class TransportContext {
     this.metrics.count('synod_transport_handshakes_refused_total', { direction, code: toMetricLabel(code) });
     const fields = { code: printable(code), address, direction, peer };
     // The reason of our own dials has its own line, which strangers cannot hide.
-    if (direction === 'out') this.log.debug(fields, 'handshake refused');
-    else this.#refusalLog.warn(fields, 'handshake refused', this.now());
+    if (direction === 'out') this.logger.debug(fields, 'handshake refused');
+    else this.#refusalLogger.warn(fields, 'handshake refused', this.now());
   }
 }
 

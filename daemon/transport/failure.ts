@@ -65,7 +65,7 @@ export class FailureDiagnoser {
     this.reason = code && { code, ...(builds && { builds }) };
 
     if (problem !== null && (code ?? problem) !== this.#loggedReason)
-      this.#context.log.warn({ peer: this.#name, ...this.reason, problem: printable(problem) }, 'connection fails');
+      this.#context.logger.warn({ peer: this.#name, ...this.reason, problem: printable(problem) }, 'connection fails');
     this.#loggedReason = code ?? problem;
   }
 

@@ -324,7 +324,7 @@ export class PeerConnection {
     const attempt: DialAttempt = { deadline: undefined, abort: () => dialling.abort(), connection: undefined };
     this.#attempt = attempt;
     const onDialFailed = (why: string): void => {
-      context.log.debug({ peer, channel, why }, 'dial failed');
+      context.logger.debug({ peer, channel, why }, 'dial failed');
       this.#failDial(attempt, why);
     };
 

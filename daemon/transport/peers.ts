@@ -39,14 +39,13 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { TimeBudget } from '../access/budget.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
 import type { Report } from '../inspect/why/schema.ts';
-import type { Channel, Meter, PeerEvents, PeerTransport } from '../ports.ts';
+import type { Channel, Logger, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import type { ClientSocket, ClientSocketEvents } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
 import { TransportContext } from './context.ts';
 import type { DialTls } from './dial.ts';
 import { FailureDiagnoser } from './failure.ts';
-import type { Log } from './log.ts';
 import { channels, defaultOptions, type TransportOptions } from './options.ts';
 import { type ConnectionEnds, PeerConnection } from './peer-connection.ts';
 import { createStampedNonceSource, ProcessTracker } from './processes.ts';
@@ -113,7 +112,7 @@ export interface TransportConfig extends TransportEpoch {
    */
   readonly isOverloaded: (peer: ReplicaId, channel: Channel) => boolean;
   readonly meter: Meter;
-  readonly log: Log;
+  readonly logger: Logger;
   readonly options?: Partial<TransportOptions>;
   /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;
@@ -161,11 +160,11 @@ export class Transport implements PeerTransport {
 
   private constructor(config: TransportConfig) {
     this.#config = config;
-    const { meter, log, now = () => performance.now(), random = systemRandom } = config;
+    const { meter, logger, now = () => performance.now(), random = systemRandom } = config;
     this.#context = new TransportContext({
       options: { ...defaultOptions, ...config.options },
       meter,
-      log,
+      logger,
       now,
       random,
     });
@@ -202,7 +201,7 @@ export class Transport implements PeerTransport {
 
     const forMs = peer.penalty.recordOffence(this.#context.now());
     this.#context.metrics.count('synod_transport_punished_total', { peer: peer.name });
-    this.#context.log.warn({ peer: peer.name, code: printable(code), forMs }, 'peer punished');
+    this.#context.logger.warn({ peer: peer.name, code: printable(code), forMs }, 'peer punished');
 
     // Send the code, so that the peer's operator finds it in their log.
     for (const channel of channels) peer.connections[channel].disconnectAndRedial(closeCode.punished, code);
@@ -362,13 +361,13 @@ export class Transport implements PeerTransport {
       onDialFailed: (problem) => failure.recordDialResult(problem),
       onConnected: () => {
         failure.recordDialResult(null);
-        this.#context.log.info({ peer: name }, 'peer connected');
+        this.#context.logger.info({ peer: name }, 'peer connected');
         events.onConnected(peer.id);
       },
       onDisconnected: (code) => {
         this.#context.metrics.count('synod_transport_disconnects_total', { peer: name });
         if (code === 'peer: going-away') this.#context.metrics.count('synod_transport_shutdowns_total');
-        this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');
+        this.#context.logger.info({ peer: name, code: printable(code) }, 'peer disconnected');
 
         bulk.dropQueuedFrames();
         // Probe the bulk channel: the same cause has often broken it too, unnoticed by either side [LIVE-2].
@@ -425,7 +424,10 @@ export class Transport implements PeerTransport {
   #reportDuplicateProcesses(peer: Peer, now: number): void {
     const addresses = peer.processes.findConcurrentAddresses(now);
     if (addresses.length > 0 && peer.duplicates.length === 0)
-      this.#context.log.error({ peer: peer.name, code: 'duplicate-process', addresses }, 'two processes use one key');
+      this.#context.logger.error(
+        { peer: peer.name, code: 'duplicate-process', addresses },
+        'two processes use one key',
+      );
     peer.duplicates = addresses;
     this.#context.metrics.gauge('synod_peer_duplicate', Number(addresses.length > 0), { peer: peer.name });
   }

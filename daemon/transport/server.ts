@@ -123,7 +123,7 @@ export class SocketServer {
       server.#tcp.once('error', reject);
       server.#tcp.listen(toListenOptions(parts.listen), () => {
         server.#tcp.off('error', reject);
-        server.#tcp.on('error', (error) => parts.context.log.error({ problem: error.message }, 'listener'));
+        server.#tcp.on('error', (error) => parts.context.logger.error({ problem: error.message }, 'listener'));
         resolve();
       });
     });

@@ -180,7 +180,7 @@ export async function attackAsMember(task: MemberTask): Promise<void> {
       events: { onFrame: nothing, onConnected: nothing, onDisconnected: nothing },
       isOverloaded: () => false,
       meter: { count: nothing, gauge: nothing, observe: nothing },
-      log: { debug: nothing, info: nothing, warn: nothing, error: nothing },
+      logger: { debug: nothing, info: nothing, warn: nothing, error: nothing },
       options: { secondDialMs: 0, backoffMsMin: 1 },
     });
   let transport = await open();

@@ -557,7 +557,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     onClient: () => ({ onFrame: () => {}, onClose: () => {}, onDrain: () => {} }),
     isOverloaded: () => false,
     meter: { count: () => {}, gauge: () => {}, observe: () => {} },
-    log: { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} },
+    logger: { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} },
   });
   t.teardown(() => puppet.close());
   await eventually('node-1 takes node-3 for node-3', () => puppet.connectedPeers().length === 1);

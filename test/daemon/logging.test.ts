@@ -6,8 +6,8 @@ import { Program } from '../support/program.ts';
 
 t.test("a caller's fields never replace those of the logger", async (t) => {
   const script = `
-    import { createLogs } from '${moduleUrl('daemon/telemetry/logging.ts')}';
-    const { logger, flush } = createLogs({ level: 'info', format: 'json', member: 'north' });
+    import { createLogger } from '${moduleUrl('daemon/telemetry/logging.ts')}';
+    const { logger, flush } = createLogger({ level: 'info', format: 'json', member: 'north' });
     logger.warn({ level: 'stopped', member: 'south', err: new Error('why') }, 'text');
     flush();`;
   const { stdout } = await new Program(['--input-type=module', '-e', script], { executable: process.execPath }).ended;
@@ -18,9 +18,9 @@ t.test("a caller's fields never replace those of the logger", async (t) => {
 t.test('only the format `pretty` loads pino-pretty', async (t) => {
   const script = `
     import { createRequire } from 'node:module';
-    import { createLogs } from '${moduleUrl('daemon/telemetry/logging.ts')}';
+    import { createLogger } from '${moduleUrl('daemon/telemetry/logging.ts')}';
     for (const format of ['json', 'pretty']) {
-      const { logger, flush } = createLogs({ level: 'info', format, member: 'north' });
+      const { logger, flush } = createLogger({ level: 'info', format, member: 'north' });
       const modules = Object.keys(createRequire(process.execPath).cache);
       logger.info('loaded: ' + modules.some((path) => path.includes('pino-pretty')));
       flush();

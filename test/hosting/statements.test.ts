@@ -95,7 +95,7 @@ class Member implements AppGate {
       },
       isOverloaded: () => false,
       meter,
-      log: { debug: nothing, info: nothing, warn: nothing, error: nothing },
+      logger: { debug: nothing, info: nothing, warn: nothing, error: nothing },
     });
     t.teardown(async () => {
       gateway.close();

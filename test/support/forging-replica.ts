@@ -10,7 +10,7 @@ import { loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { MemberNode } from '../../daemon/node/member.ts';
 import { loadKeys } from '../../daemon/node/node-keys.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
-import { createLogs } from '../../daemon/telemetry/logging.ts';
+import { createLogger } from '../../daemon/telemetry/logging.ts';
 import { SimClient } from '../../lab/sim/users/clients.ts';
 import { keyPair } from '../../lab/sim/world/signatures.ts';
 import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
@@ -49,7 +49,7 @@ function keepInLane(core: Core): void {
   };
 }
 
-const { logger } = createLogs({ ...config.log, member: config.member });
+const { logger } = createLogger({ ...config.log, member: config.member });
 const course = { mayObserve: false, last: 'none' } as const;
 const node = await MemberNode.start(config, await loadKeys(config, logger), logger, course, {
   core: (core) => core.explain().epoch === epoch && keepInLane(core),

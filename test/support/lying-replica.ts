@@ -11,7 +11,7 @@ import { MemberNode } from '../../daemon/node/member.ts';
 import { loadKeys } from '../../daemon/node/node-keys.ts';
 import type { Channel, PeerTransport } from '../../daemon/ports.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
-import { createLogs } from '../../daemon/telemetry/logging.ts';
+import { createLogger } from '../../daemon/telemetry/logging.ts';
 import { signBytes } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { randomFrom } from '../../lab/sim/random.ts';
@@ -38,7 +38,7 @@ const problem = checkAgainstGenesis(config, genesis);
 if (problem !== undefined) throw new Error(JSON.stringify(problem));
 const self = asReplicaId(genesis.initial.members.findIndex(({ name }) => name === config.member));
 const { secret } = await loadKey({ path: config.key, passphrase: passphraseSource(config.passphraseFile) });
-const { logger, flush } = createLogs({ ...config.log, member: config.member });
+const { logger, flush } = createLogger({ ...config.log, member: config.member });
 
 /** A transport that passes outgoing messages through the liar. */
 class Mouth implements PeerTransport {

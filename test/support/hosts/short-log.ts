@@ -7,7 +7,7 @@ import { loadConfig, loadGenesis } from '../../../daemon/config.ts';
 import { NodeLifecycle } from '../../../daemon/node/lifecycle.ts';
 import { exitNow } from '../../../daemon/process/exit.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
-import { createLogs } from '../../../daemon/telemetry/logging.ts';
+import { createLogger } from '../../../daemon/telemetry/logging.ts';
 import { openHosting } from '../../../hosting/open-hosting.ts';
 
 const config = {
@@ -15,6 +15,6 @@ const config = {
   ...unwrapOrThrow(loadConfig(process.argv[2]!)),
   retainBlocks: 4,
 };
-const life = new NodeLifecycle(config, createLogs({ ...config.log, member: config.member }).logger, openHosting);
+const life = new NodeLifecycle(config, createLogger({ ...config.log, member: config.member }).logger, openHosting);
 process.on('SIGTERM', () => life.stop().then(() => exitNow(0)));
 await life.run(unwrapOrThrow(loadGenesis(native, config.genesis)).genesis, process.argv[3] === '--observe');

@@ -495,7 +495,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     },
     isOverloaded: () => false,
     meter: metrics,
-    log: silent,
+    logger: silent,
   });
   const http = await HttpApi.listen({
     ...(options.access && { access: options.access as Access }),

@@ -128,7 +128,7 @@ export class Node {
         },
         observe: () => {},
       },
-      log: { debug: log('debug'), info: log('info'), warn: log('warn'), error: log('error') },
+      logger: { debug: log('debug'), info: log('info'), warn: log('warn'), error: log('error') },
       options: { sweepMs: 50, ...options },
     });
     return node;
