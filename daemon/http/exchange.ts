@@ -6,16 +6,21 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { JsonOf } from '../../protocol/base/types.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import type { AccessRole } from '../access/roles.ts';
 import type { RequestScope } from '../access/scheduling.ts';
 import type { TokenHolder } from '../access/tokens.ts';
+import type { FieldPaths } from '../inspect/answer-fields.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
 import { isRetryable, type Problem } from './problem.ts';
+import type * as schemas from './schemas.ts';
 
-export interface Reply<Body = unknown> {
+export interface Reply<Body = unknown, Fields = FieldPaths<Body>> {
   /** Never set. It carries the type of a JSON body to the table of routes. */
   readonly shape?: Body;
+  /** Never set. A type with more fields fits `shape`, so this makes the compiler refuse a field that the schema lacks. */
+  readonly fields?: Fields;
   readonly status: number;
   readonly contentType: string;
   readonly body: string | Bytes;
@@ -29,15 +34,15 @@ export interface Reply<Body = unknown> {
 export type RouteResult<Body = unknown> = Promise<Reply<Body> | Problem> | Reply<Body> | Problem;
 
 /** Takes the result of one request. Exactly one of the two functions is called, and neither throws. */
-export interface Responder<Body = unknown> {
-  respond(answer: Reply<Body> | Problem): void;
+export interface Responder<Body = unknown, Fields = FieldPaths<Body>> {
+  respond(answer: Reply<Body, Fields> | Problem): void;
   /** Takes `ABANDONED`, a bug or a failed read. */
   fail(error: unknown): void;
 }
 
 /** A result that comes by a callback, and so keeps no chain of promises in memory while it waits. */
-export interface LaterResult<Body = unknown> {
-  start(responder: Responder<Body>): void;
+export interface LaterResult<Body = unknown, Fields = FieldPaths<Body>> {
+  start(responder: Responder<Body, Fields>): void;
 }
 
 export const bodySizeOf = ({ body }: Reply): number =>
@@ -113,7 +118,7 @@ export function jsonReply<const Body extends object>(
 }
 
 /** Returns the answer for a problem. A request whose method is unknown counts as a submission. */
-export function problemReply(problem: Problem, method = 'POST'): Reply {
+export function problemReply(problem: Problem, method = 'POST'): Reply<JsonOf<typeof schemas.error>> {
   const { status, code, message, field, retryAfterSeconds, search, mayBeOrdered = false } = problem;
   const error = { code, message, field, ...(method === 'POST' && { mayBeOrdered, retryable: isRetryable(problem) }) };
   if (status === 401) return jsonReply(status, { error }, { 'www-authenticate': 'Bearer' });

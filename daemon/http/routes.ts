@@ -72,7 +72,7 @@ function defineRoute<Ok extends z.core.$ZodType>(
     readonly handle: (
       parts: RouteParts,
       exchange: Exchange,
-    ) => RouteResult<NoInfer<JsonOf<Ok>>> | LaterResult<NoInfer<JsonOf<Ok>>>;
+    ) => NoInfer<RouteResult<JsonOf<Ok>> | LaterResult<JsonOf<Ok>>>;
   },
 ) {
   return { id, role, method: row.body ? 'POST' : 'GET', path, ...row } as const;

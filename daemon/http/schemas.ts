@@ -356,6 +356,11 @@ export const action = z.object({
   who: z.array(named),
   count: int.describe('This many of them are enough.'),
   reason: text.optional().describe('The reason of a failed connection that this action removes.'),
+  answer: text.optional().describe('With `answer`: the code that users get.'),
+  part: text.optional().describe('With `repair`: the damaged part.'),
+  about: text.optional().describe('With `code`: why the application does not go on.'),
+  transaction: hash.optional().describe('If `about` is `skip`: the transaction at which the application fails.'),
+  leaderIs: z.enum(['deciding', 'stuck']).optional().describe('With `look`, for a suspected leader.'),
   words: text,
 });
 

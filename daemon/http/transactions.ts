@@ -266,8 +266,14 @@ class PendingSubmission implements LaterResult<Answer> {
       const unproven = proved?.unproven ?? [];
       const outcomes = unproven.length < slice.count ? proved : undefined;
       const form = committedToJson(delivered, slice, { epochs, withReceipts, isShared, outcomes });
-      const { status, contentType, body } = jsonReply(200, unproven.length > 0 ? { ...form, unproven } : form);
-      return { status, contentType, body, lean: () => jsonReply(200, committedToShortJson(delivered, slice)) };
+      const answer = unproven.length > 0 ? { ...form, unproven } : form;
+      const { status, contentType, body }: Reply<Answer> = jsonReply(200, answer);
+      return {
+        status,
+        contentType,
+        body,
+        lean: (): Reply<Answer> => jsonReply(200, committedToShortJson(delivered, slice)),
+      };
     };
     // The price of a transaction covers its position, so only an answer with proofs is charged.
     if (!withReceipts && wait !== 'outcome') return this.#respond(makeReply());

@@ -21,9 +21,10 @@ import type { ReceiptTracker } from '../../daemon/gateway/receipt-tracker.ts';
 import { type Exchange, isProblem, jsonReply, type RouteResult } from '../../daemon/http/exchange.ts';
 import { parameters, parseChoice, parseInteger } from '../../daemon/http/parameters.ts';
 import { httpProblem, standardProblem } from '../../daemon/http/problem.ts';
+import type * as schemas from '../../daemon/http/schemas.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
 import { WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
-import { asHeight } from '../../protocol/base/types.ts';
+import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../execution/app-service.ts';
 import { hex } from '../execution/executor.ts';
@@ -165,7 +166,9 @@ export const serveFate = (app: AppService, exchange: Exchange, epochs: EpochChai
     try {
       const fate = extractProvenFate(sent, readStateUnchecked(result, epochs), file);
       if (fate.status === 'unknown') return jsonReply(202, { status: fate.status, until: fate.until });
-      return fate.status === 'pruned' ? httpProblem('fate-pruned') : jsonReply(200, JSON.parse(fate.proof));
+      if (fate.status === 'pruned') return httpProblem('fate-pruned');
+      const proofFile: JsonOf<typeof schemas.fate> = JSON.parse(fate.proof);
+      return jsonReply(200, proofFile);
     } catch {
       return httpProblem('app-refused', 'the application has no fates');
     }
@@ -188,7 +191,8 @@ async function proveOutcomes(
   try {
     const lines = Buffer.from(result.value ?? '', 'hex').toString();
     const outcomes: unknown[] = JSON.parse(`[${lines.replaceAll('\n', ',')}]`);
-    return { outcomes, ...result, kind: 'outcomes' as const, epochs: proofs.map(hex) };
+    const { fresh, ...answer } = result; // the question has no challenge
+    return { outcomes, ...answer, kind: 'outcomes' as const, epochs: proofs.map(hex) };
   } catch {
     return { refused: 'the application has no outcomes' };
   }

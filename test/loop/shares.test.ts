@@ -46,7 +46,7 @@ t.setTimeout(0);
 /** A slow machine, so that few signatures fill much time. */
 const CHECK_MS = 1;
 const meter = { count() {}, gauge() {}, observe() {} };
-const log = { debug() {}, info() {}, warn() {}, error() {} };
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
 const one = asReplicaId(1);
 const two = asReplicaId(2);
 
@@ -489,7 +489,7 @@ t.test('[SHARE-2] bytes that make no frame are bounded too', async (t) => {
     terminate: noted('terminate'),
   });
   const socket = new Socket();
-  const context = new TransportContext({ options: defaultOptions, meter, log, now: () => 0, random: () => 0 });
+  const context = new TransportContext({ options: defaultOptions, meter, logger, now: () => 0, random: () => 0 });
   // All that is used.
   const connection = context.createConnection({ ws: ws as unknown as WebSocket, socket, traffic: 'bulk' });
   connection.markAuthenticated();

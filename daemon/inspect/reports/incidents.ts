@@ -27,6 +27,7 @@
 
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../../protocol/base/printable.ts';
+import { withOnlyFieldsOf } from '../answer-fields.ts';
 import { type ServiceCode, serviceCodes } from '../why/health-types.ts';
 import { formatDuration, pluralize } from '../why/words.ts';
 import type { NetworkOverview } from './feed.ts';
@@ -303,12 +304,12 @@ export function mergeIncidentLists(
     };
 
     const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
-    return {
+    return withOnlyFieldsOf<MergedIncident>()({
       ...incident,
       isOpen: highestConfirmed((each) => Number(each.isOpen)) === 1,
       felt: describeUserImpact(incident),
       accordingTo,
-    };
+    });
   });
 
   return {

@@ -24,6 +24,7 @@ import {
   type EpochDocument,
   signaturesNeeded,
 } from '../../../protocol/verify/verify.ts';
+import { withOnlyFieldsOf } from '../answer-fields.ts';
 import { describeChange } from '../change.ts';
 import { DISK_WARNING_DAYS } from '../why/checks.ts';
 import { consensusToJson } from '../why/consensus.ts';
@@ -159,7 +160,7 @@ function memberStatusOf({ id, name, publicKey }: Member, input: OverviewInput): 
   const keepsLog = !isAuxiliary(document.protocol, document.members.length, id);
   const hasPosition = position !== undefined && keepsLog;
 
-  return {
+  return withOnlyFieldsOf<MemberStatus>()({
     name,
     publicKey: toHex(publicKey),
     keyEpoch: (first ?? document).epoch,
@@ -180,7 +181,7 @@ function memberStatusOf({ id, name, publicKey }: Member, input: OverviewInput): 
     clockOffMs: own?.explanation.clock?.offMs ?? null,
     diskLow: reports.some(({ explanation }) => explanation.disks.low.includes(id)),
     diskFreeBytes: own?.disk?.freeBytes ?? null,
-  };
+  });
 }
 
 /** A member that has decided a block within this time may seem behind only because its report is older than others. */
@@ -200,10 +201,7 @@ function countMissingBlocks(height: number, own: SelfReport | undefined, reports
   return knowsOfGap || standsStill ? missing : 0;
 }
 
-function selfReportedStatus(
-  report: SelfReport,
-  { members, protocol }: EpochDocument,
-): Pick<MemberStatus, 'words' | 'own' | 'hears' | 'distance'> {
+function selfReportedStatus(report: SelfReport, { members, protocol }: EpochDocument) {
   const names = members.map(({ name }) => name);
   const { explanation, gaps = [], state, app: trouble } = report;
   const isWorking = (!trouble || trouble.stage === 'starting') && state?.differsAt === undefined;

@@ -38,6 +38,7 @@ import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../../protocol/verify/verify.ts';
+import { withOnlyFieldsOf } from '../answer-fields.ts';
 import { classifyConnectionError } from '../why/connection-failures.ts';
 import { type DamagePart, describeDamage, REPAIRING_LOG, remedyFor, WITHOUT_PROMISES } from '../why/damage.ts';
 import { isFault } from '../why/diagnosis.ts';
@@ -155,7 +156,7 @@ export class OverviewBuilder {
       head: this.#healthChecker.head,
       margin,
     };
-    const overview: NetworkOverview = {
+    const overview = withOnlyFieldsOf<NetworkOverview>()({
       ...buildOverviewFacts({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
       ...healthStatusOf(judgement),
       source: ring ? { kind: 'replica', name: localNode ?? '' } : { kind: 'console', name: 'synod console' },
@@ -167,7 +168,7 @@ export class OverviewBuilder {
         ...findings,
         ...causes.flatMap(({ code, who, words }) => (code === 'proven-faulty' ? { code, who, words } : [])),
       ],
-    };
+    });
 
     if (!ring && reports.length > 0) this.#appendFeedEntries(overview, reports);
     return overview;
