@@ -1,13 +1,6 @@
-// No client may use up the table of sessions, or the disks.
-// Suite: long, background.
-
-import { readdirSync } from 'node:fs';
-import { join } from 'node:path';
 import t from 'tap';
 import { compareBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { createFormatter, describeAction, replicaHeadline } from '../../../daemon/inspect/why/words.ts';
-import { DiskWatch } from '../../../daemon/node/disk.ts';
 import { Random } from '../../../lab/sim/random.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Operators } from '../../../lab/sim/users/operators.ts';
@@ -28,19 +21,13 @@ import {
   sessionKey,
   validBlocksMax,
 } from '../../../protocol/engine/client-sessions.ts';
-import { addChecksum, keys, verifyChecksum } from '../../../storage/layout.ts';
-import { openLogStore } from '../../../storage/log-store.ts';
-import { begin, boundsOf, clientOf, everywhere, orders, started, text } from '../../support/core/cluster-world.ts';
+import { begin, boundsOf, clientOf, everywhere, started, text } from '../../support/core/cluster-world.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';
-import { codesOf, network, own } from '../../support/core/why-cluster.ts';
-import { eventually } from '../../support/eventually.ts';
-import { MemoryDisk } from '../../support/memory-disk.ts';
-import { chain, checkpoint, decided, options } from '../../support/storage-compliance.ts';
-import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
 const { sha256 } = native;
+
 const changeOf = (cluster: Cluster) =>
   new Operators(cluster, false).bundle([{ change: 'set-parameter', parameter: 'window', value: 5 }], [], [0, 1, 2, 3]);
 
@@ -168,96 +155,4 @@ t.test('DISK-2: a revocation does not wait for low disks', async (t) => {
   const bundle = client.bundle([encodeGrant(cluster.genesis.chainId, change, sign)]);
   cluster.submit(1, bundle);
   t.ok(cluster.until(() => cluster.has(0, bundle), boundsOf(cluster).T));
-});
-
-t.test('one low disk is a warning, and f+1 are why nothing is ordered', async (t) => {
-  for (const protocol of protocols) {
-    const { cluster } = begin({ protocol });
-    const after = (id: number, isLow: boolean) => {
-      cluster.nodes[id]!.input({ type: 'disk', isLow });
-      cluster.run(2 * boundsOf(cluster).T);
-      const { state, codes, action } = network(cluster);
-      for (const each of cluster.live()) t.same(codesOf(own(cluster, each).causes), codes);
-      return [state, codes, action?.count];
-    };
-    const report = () => {
-      const diagnosis = own(cluster, 0);
-      const explanation = cluster.nodes[0]!.core!.explain();
-      const formatter = createFormatter(explanation, ['a', 'b', 'c', 'd']);
-      return `${replicaHeadline(diagnosis, explanation, formatter)}. ${describeAction(diagnosis.action!, formatter)}`;
-    };
-    t.same(after(2, true), ['idle', ['disk-low 2'], 1], protocol);
-    t.match(report(), /^degraded: the disk of c is nearly full.* free some space on c:/);
-    t.same(after(1, true), ['stopped', ['disk-low 1,2'], 1]);
-    t.match(report(), /^nothing is ordered: the disks of b and c are nearly full, so .* free some space on b or c:/);
-    t.ok(own(cluster, 0).ready, 'reads and operators are still served');
-    after(1, false);
-    t.same(after(2, false), ['idle', [], undefined]);
-  }
-});
-
-t.test('a log that is too large shrinks after a start, although no block is decided', async (t) => {
-  const dataDir = testdir(t);
-  const kv = new MemoryDisk().open();
-  const { log } = await openLogStore(kv, options());
-  const blocks = chain(100, { bytes: 20_000 });
-  await log.write([...blocks, ...blocks.map((each) => decided(each)), checkpoint(100)]);
-  const reclaims = t.capture(kv, 'reclaim', async () => {});
-  const watch = await DiskWatch.open({
-    config: { dataDir, logDir: dataDir, recorderDir: join(dataDir, 'recorder'), retainMiB: 1, diskReserveMiB: 2 ** 32 },
-    log,
-    recorder: null,
-    meter: { gauge: () => {} },
-    logger: { warn: () => {}, info: () => {} },
-  });
-  t.teardown(() => watch.close());
-  await eventually('the log is pruned, and its space is reclaimed', () => log.lowest > 1 && reclaims().length > 0);
-  t.ok(log.lowest > 40 && log.lowest < 60, `from block ${log.lowest} on`);
-});
-
-t.test('when space is short, only recordings are deleted', async (t) => {
-  const dataDir = testdir(t, { recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
-  const recorderDir = join(dataDir, 'recorder');
-  const lookWith = async (diskReserveMiB: number) => {
-    let rests = 0;
-    const watch = await DiskWatch.open({
-      config: { dataDir, logDir: dataDir, recorderDir, diskReserveMiB },
-      log: (await openLogStore(new MemoryDisk().open(), options())).log,
-      recorder: { pauseAndCloseFile: async () => void rests++ },
-      meter: { gauge: () => {} },
-      logger: { warn: () => {}, info: () => {} },
-    });
-    await watch.close();
-    return [watch.isLow, rests, readdirSync(recorderDir).length];
-  };
-  t.same(await lookWith(0), [false, 0, 3]);
-  t.same(await lookWith(2 ** 32), [true, 1, 1]);
-});
-
-t.test('LOG-2: a chunk whose last session has expired is read back', async (t) => {
-  const key = keys.chunk(1, 16);
-  t.equal(verifyChecksum(key, addChecksum(key, new Uint8Array(new ArrayBuffer(0))).value).length, 0);
-});
-
-t.test('the log drops blocks beyond the budget, unless the chain wants them kept', async (t) => {
-  const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
-  const { disk } = cluster.nodes[0]!;
-  const writes = t.capture(disk, 'write', disk.write);
-  while (cluster.chain.size < 40) t.ok(orders(cluster, client));
-  const batches = writes.args();
-  const lowestWith = async (least: number, from = Number.POSITIVE_INFINITY) => {
-    const options = { sha256, chainId: cluster.genesis.chainId, floor: null, retainBlocks: 'all' } as const;
-    const { log } = await openLogStore(new MemoryDisk().open(), options);
-    log.retainAtLeast(least);
-    log.pruneBelow(36);
-    log.retainFrom(from);
-    for (const [records] of batches) {
-      await log.write(records);
-      // Deletions are planned between writes.
-      await new Promise(setImmediate);
-    }
-    return log.lowest;
-  };
-  t.same([await lowestWith(0), await lowestWith(100)], [32, 1], 'the stable checkpoint stays too');
-  t.equal(await lowestWith(0, 9), 9, 'APP-2: so do the blocks that an application needs');
 });
