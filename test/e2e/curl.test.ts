@@ -1,5 +1,5 @@
 // Runs the examples of the HTTP and wire references with curl, and compares the answers with the recorded ones.
-// With SYNOD_RECORD=1, it first records the answers anew (references/examples.ts).
+// With SYNOD_RECORD=1, it first records the answers whose shape has changed (references/examples.ts).
 // Suite: wide.
 
 import { execFile } from 'node:child_process';
@@ -15,8 +15,10 @@ import {
   type Answer,
   commandOf,
   type Example,
+  layoutOf,
   networks,
   recordedAnswers,
+  updateAnswers,
 } from '../references/examples.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
@@ -73,8 +75,7 @@ function essenceOf({ status, type, output }: Answer) {
     const json = JSON.parse(output);
     return { status, type, fields: Object.keys(json).sort(), code: json.error?.code };
   }
-  // Text keeps its layout. A checkpoint note may have three signatures or four, so equal lines count once.
-  return { status, type, lines: [...new Set(output.replace(/\S+/g, 'x').split('\n'))] };
+  return { status, type, lines: layoutOf(output) };
 }
 
 t.test('the examples run on a network without an application', async (t) => {
@@ -100,7 +101,8 @@ t.test('the examples run on a network with a ledger', async (t) => {
 });
 
 t.test('the recorded answers look like the real ones', async (t) => {
-  if (process.env.SYNOD_RECORD) writeFileSync(ANSWERS_PATH, `${JSON.stringify(answers, null, 2)}\n`);
+  if (process.env.SYNOD_RECORD)
+    writeFileSync(ANSWERS_PATH, `${JSON.stringify(updateAnswers(recordedAnswers(), answers), null, 2)}\n`);
   const recorded = recordedAnswers();
   t.strictSame(Object.keys(recorded), Object.keys(answers));
   for (const example of Object.values(networks).flat())

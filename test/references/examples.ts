@@ -2,7 +2,7 @@
 //
 // The commands stand here. Their answers come from real networks, whose keys and clocks differ in each run, so the
 // answers are recorded in answers.json, and `npm run docs` only formats them. e2e/curl.test.ts runs the commands
-// again, and fails if a recorded answer no longer looks like the real one. To record all answers anew:
+// again, and fails if a recorded answer no longer looks like the real one. To record the changed ones anew:
 //
 //   npm run build && SYNOD_RECORD=1 node test/e2e/curl.test.ts && npm run docs
 
@@ -169,6 +169,45 @@ export const networks = { withoutApplication, withLedger };
 
 export const ANSWERS_PATH = projectPath('test/references/answers.json');
 export const recordedAnswers = (): Answers => JSON.parse(readFileSync(ANSWERS_PATH, 'utf8'));
+
+/** Returns the layout of a text. A checkpoint note may have three signatures or four, so equal lines count once. */
+export const layoutOf = (text: string): string[] => [...new Set(text.replace(/\S+/g, 'x').split('\n'))];
+
+/** Returns the paths of all fields. The items of a list share its path. */
+function fieldPathsOf(json: unknown, path = ''): string[] {
+  if (Array.isArray(json)) return json.flatMap((item) => fieldPathsOf(item, path));
+  if (typeof json !== 'object' || json === null) return [];
+  return Object.entries(json).flatMap(([name, value]) => [
+    `${path}.${name}`,
+    ...fieldPathsOf(value, `${path}.${name}`),
+  ]);
+}
+
+function shapeOf({ status, type, output }: Answer): string {
+  if (!output.startsWith('{')) return JSON.stringify([status, type, layoutOf(output)]);
+  const json = JSON.parse(output);
+  return JSON.stringify([status, type, json.error?.code, [...new Set(fieldPathsOf(json))].sort()]);
+}
+
+/**
+ * Returns the answers to record. A recorded answer stays unless its shape has changed, so random keys make no diff.
+ * Some answers belong to the chain of their network's first example, and are only replaced together.
+ */
+export function updateAnswers(recorded: Answers, fresh: Answers): Answers {
+  const hasChanged = ({ title }: Example) =>
+    !(title in recorded) || shapeOf(recorded[title]!) !== shapeOf(fresh[title]!);
+  const replaced = Object.values(networks).flatMap((network) => {
+    const ofOneChain = network.filter(
+      (each, at) => at === 0 || typeof each.command !== 'string' || each.page === 'wire',
+    );
+    return [...(ofOneChain.some(hasChanged) ? ofOneChain : []), ...network.filter(hasChanged)].map(
+      ({ title }) => title,
+    );
+  });
+  return Object.fromEntries(
+    Object.keys(fresh).map((title) => [title, (replaced.includes(title) ? fresh : recorded)[title]!]),
+  );
+}
 
 /** Returns the command of one example of a network, given the answers to the examples before it. */
 export const commandOf = ({ command }: Example, [first]: readonly Example[], answers: Answers): string =>
