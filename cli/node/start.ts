@@ -161,6 +161,11 @@ export async function runNode(
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
   if (config.prunesByDefault) logger.warn(`${defaultPruningWarning.problem}; ${defaultPruningWarning.remedy}`);
+  for (const field of config.ignoredSettings)
+    logger.warn(
+      { code: 'setting-withdrawn', field },
+      'this experimental setting is withdrawn; remove it from the config',
+    );
 
   const flushAndExit = (code: number): never => {
     flush();

@@ -4,6 +4,7 @@
 
 import { z } from 'zod';
 import { provisionalCodes } from '../gateway/finality.ts';
+import { experimentalMark } from '../inspect/experimental.ts';
 import type { Route } from './exchange.ts';
 import { parameterLocation, type RouteParameter } from './parameters.ts';
 import { type ProblemCode, problems } from './problem.ts';
@@ -14,6 +15,7 @@ export interface Operation extends Pick<Route, 'role' | 'method' | 'path' | 'isF
   readonly id: string;
   readonly summary: string;
   readonly description?: string;
+  readonly isExperimental?: true;
   readonly parameters?: readonly RouteParameter[];
   /** The schemas of the request's body, by content type. */
   readonly body?: Readonly<Record<string, z.core.$ZodType>>;
@@ -30,6 +32,7 @@ const ABOUT = [
   'A small JSON interface to one replica.',
   "You need not trust the replica: blocks and receipts carry a quorum's signatures, which `synod verify` checks offline.",
   'Hashes, keys and signatures are lower-case hex, and answers may gain fields.',
+  'Anything with `x-stability: experimental` may change or go in the next release.',
   'Every error is `{"error": {"code", "message", "field"?}}`; codes never change their meaning, messages may.',
   'An unknown Host is answered with 421 (`host-unknown`), and a page of another site with 403 (`origin-refused`).',
 ].join(' ');
@@ -140,6 +143,7 @@ function toOpenapiOperation(operation: Operation, tag: string) {
     tags: [tag],
     summary,
     description,
+    ...(operation.isExperimental && experimentalMark(description)),
     parameters: parameters.map((parameter) => toOpenapiParameter(path, parameter)),
     requestBody: body && {
       required: true,
@@ -156,5 +160,6 @@ function toOpenapiParameter(path: string, parameter: RouteParameter) {
     min === undefined
       ? { type: 'string', enum: choices, default: choices?.[0], pattern: pattern?.source }
       : { type: 'integer', format: 'int64', minimum: min, maximum: max, default: fallback };
-  return { name, in: placement, required: placement === 'path', description: about, schema };
+  const mark = parameter.isExperimental && experimentalMark(about);
+  return { name, in: placement, required: placement === 'path', description: about, ...mark, schema };
 }

@@ -17,6 +17,7 @@ export interface RouteParameter {
   /** The allowed values. The first is the default. */
   readonly choices?: readonly [string, ...string[]];
   readonly pattern?: RegExp;
+  readonly isExperimental?: true;
 }
 
 export const parameters = {
@@ -79,17 +80,20 @@ export const parameters = {
   count: { name: 'count', min: 1, about: 'How many; default: the rest.' },
   above: {
     name: 'above',
+    isExperimental: true,
     min: 0,
     about:
       'From the `location` of a 202: the height at which the bundle was signed. The node then searches upwards from there, and otherwise downwards from its newest block.',
   },
   below: {
     name: 'below',
+    isExperimental: true,
     min: 1,
     about: 'From the `location` of a search that has stopped early: the node searches downwards, below this height.',
   },
   resume: {
     name: 'resume',
+    isExperimental: true,
     min: 1,
     about:
       'From the `location` of a search that has stopped early: if the node lacks the block next to `above` or `below`, it goes on at this height.',

@@ -20,6 +20,7 @@ import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { experimental } from '../inspect/experimental.ts';
 import { storageFields, VIEW_DESCRIPTION } from '../inspect/reports/feed.ts';
 import { actionCodes } from '../inspect/why/causes.ts';
 import { namedConsensusSchema } from '../inspect/why/consensus.ts';
@@ -50,11 +51,15 @@ export const member = named.extend({ publicKey: publicKey.optional() });
 
 /** The fields of an answer whose search has stopped early. */
 const incompleteSearch = {
-  searched: z
-    .array(z.object({ from: count, to: count }))
-    .optional()
-    .describe('If a search has stopped early: the heights that this request has searched. Both ends are included.'),
-  location: text.optional().describe('If a search has stopped early: the path at which any node goes on with it.'),
+  searched: experimental(
+    z
+      .array(z.object({ from: count, to: count }))
+      .optional()
+      .describe('If a search has stopped early: the heights that this request has searched. Both ends are included.'),
+  ),
+  location: experimental(
+    text.optional().describe('If a search has stopped early: the path at which any node goes on with it.'),
+  ),
 };
 
 export const error = z.object({
@@ -272,7 +277,7 @@ export const rules = z
   .object({ active: int.nullable(), statement: z.object({ publicKey, known: int.min(1), signature: hexOf(64) }) })
   .describe("The epoch's rules, null without its proof; and the node's signed statement of the highest that it knows.");
 
-export const consensus = namedConsensusSchema(named);
+export const consensus = experimental(namedConsensusSchema(named));
 
 export const status = z.object({
   node: z.object({
@@ -299,7 +304,7 @@ export const status = z.object({
   epoch: count,
   view: count.describe(VIEW_DESCRIPTION),
   primary: member.describe('The member to which the view belongs. Under Paxos and Raft, use `consensus.leader`.'),
-  consensus: consensus.optional(),
+  consensus: experimental(consensus.optional()),
   phase: explanation.phase,
   height: count,
   hash: hash.describe('Hash of the last decided block.'),
@@ -360,7 +365,7 @@ export const action = z.object({
   part: text.optional().describe('With `repair`: the damaged part.'),
   about: text.optional().describe('With `code`: why the application does not go on.'),
   transaction: hash.optional().describe('If `about` is `skip`: the transaction at which the application fails.'),
-  leaderIs: z.enum(['deciding', 'stuck']).optional().describe('With `look`, for a suspected leader.'),
+  leaderIs: experimental(z.enum(['deciding', 'stuck']).optional().describe('With `look`, for a suspected leader.')),
   words: text,
 });
 
@@ -445,5 +450,7 @@ export const ready = z.object({
   ready: z.boolean(),
   height: count,
   view: count,
-  health: text.optional().describe("The health status for this node's own users. It does not change readiness."),
+  health: experimental(
+    text.optional().describe("The health status for this node's own users. It does not change readiness."),
+  ),
 });

@@ -6,15 +6,19 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { type ClientError, verifyProof } from '../../client/index.ts';
+import { configJsonSchema, WITHDRAWN_SETTINGS } from '../../daemon/config.ts';
+import { version } from '../../daemon/process/version.ts';
+import { rowsOf } from '../references/config.ts';
 import type { ProofVectors } from '../references/proof-vectors.ts';
 import { testdir } from '../support/testdir.ts';
-import { recordOf, releases } from './releases.ts';
+import { splitExperimental } from './experimental.ts';
+import { experimentalIn, recordOf, releases } from './releases.ts';
 import { typesOf } from './sdk-types.ts';
 import { breaksOf, surfaceOf } from './surface.ts';
 
 t.setTimeout(0);
 
-const surface = await surfaceOf(testdir(t));
+const { frozen: surface, experimental } = await surfaceOf(testdir(t));
 const bytesOf = (hex: string) => Buffer.from(hex, 'hex');
 
 for (const release of releases()) {
@@ -36,6 +40,46 @@ for (const release of releases()) {
     }
   });
 }
+
+t.test('nothing is experimental in two releases', async (t) => {
+  // Until the version rises, a mark of the last release may stay.
+  const [own = ''] = version().split(/[-+]/);
+  const older = releases()
+    .filter((release) => !release.startsWith(own))
+    .flatMap(experimentalIn);
+  t.strictSame(
+    experimental.filter((path) => older.includes(path)),
+    [],
+    'remove the mark, or withdraw the thing',
+  );
+});
+
+t.test('a setting that was experimental still exists, or is listed as withdrawn', async (t) => {
+  const known = [...rowsOf(configJsonSchema()).map(([name]) => name!.slice(1, -1)), ...WITHDRAWN_SETTINGS];
+  const settings = releases()
+    .flatMap(experimentalIn)
+    .flatMap((path) => /^config\.(.*)/.exec(path)?.[1] ?? []);
+  t.strictSame(
+    settings.filter((name) => !known.includes(name)),
+    [],
+  );
+});
+
+t.test('the record leaves out what is experimental, and a frozen thing cannot get the mark', async (t) => {
+  t.notMatch(JSON.stringify(surface), 'x-stability');
+
+  const mark = '"x-stability":"experimental",';
+  for (const [start, path] of [
+    ['"retainMiB":{', 'config.retainMiB'],
+    ['"mayBeOrdered":{', 'http.components.schemas.Error.error.mayBeOrdered'],
+    ['"/v1/deliver":{"get":{', 'http.paths./v1/deliver.get'],
+    ['"name":"wait",', 'http.paths./v1/transactions.post.parameters.wait'],
+  ] as const) {
+    const marked = splitExperimental(JSON.parse(JSON.stringify(surface).replace(start, start + mark)));
+    t.strictSame(marked.experimental, [path]);
+    t.not(breaksOf(surface, marked.frozen).length, 0, path);
+  }
+});
 
 const LIBRARY = `
 type Height = number & { readonly brand: 'height' };
@@ -65,6 +109,8 @@ t.test("a change of the SDK's types is found if it breaks a user's program", asy
     ["'late'", "'late' | 'lost'; readonly time: number", false],
     ['Found', 'Entry', false],
     ['compact', 'shrink', false],
+    ['export class', '/** @experimental */\nexport class', true],
+    ['  async find', '  /** @experimental */\n  async find', true],
     ['secret: string', 'secret: unknown, more: number', false],
   ] as const;
   const folder = testdir(t);

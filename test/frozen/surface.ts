@@ -14,6 +14,7 @@ import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { sources } from '../support/sources.ts';
 import { filled, frameOf } from '../support/wire/fixtures.ts';
 import { samples } from '../support/wire/samples.ts';
+import { splitExperimental } from './experimental.ts';
 import { typesOf } from './sdk-types.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
@@ -77,20 +78,23 @@ async function abciBlocks(directory: string): Promise<string[]> {
   return lines;
 }
 
-/** @param scratch an empty folder */
+/**
+ * Returns the frozen record, and the paths of the experimental things that it leaves out.
+ * @param scratch an empty folder
+ */
 export async function surfaceOf(scratch: string) {
   const { paths, components } = schemaIn('docs/reference/openapi.json');
   const entries: Record<string, string> = {};
   for (const [name, path] of Object.entries<string>(JSON.parse(read('package.json')).exports))
     entries[name] = projectPath(path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'));
-  return {
+  return splitExperimental({
     http: { paths, components },
     config: schemaIn('docs/reference/config.schema.json'),
     sdk: typesOf(entries),
     tags: sources.flatMap(({ text }) => text.match(/(?<=domainTag\(')[^']+/g) ?? []),
     frames: samples.map((message) => `${message.kind} ${toHex(encodeFrame(frameOf(message)))}`),
     abci: await abciBlocks(scratch),
-  };
+  });
 }
 
 /** Returns the places at which `now` lacks or changes something of `old`, or demands something new. */

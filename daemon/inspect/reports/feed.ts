@@ -7,6 +7,7 @@
 
 import { z } from 'zod';
 import type { JsonOf } from '../../../protocol/base/types.ts';
+import { experimental } from '../experimental.ts';
 import { actionCodes } from '../why/causes.ts';
 import { namedConsensusSchema } from '../why/consensus.ts';
 import { serviceCodes } from '../why/health-types.ts';
@@ -81,7 +82,7 @@ const member = z
         lowest: int.optional().describe('The oldest block that the member keeps. Above its height if it has none.'),
         ...storageFields,
         app: app.optional(),
-        consensus: namedConsensusSchema(text).optional(),
+        consensus: experimental(namedConsensusSchema(text).optional()),
       })
       .nullable()
       .describe("From the member's own report."),
@@ -97,14 +98,20 @@ const member = z
       .optional()
       .describe("From the member's own report, under PBFT."),
     view: int.nullable(),
-    isAuxiliary: z.boolean().optional().describe('True for an auxiliary of Cheap Paxos, whose height stands still.'),
+    isAuxiliary: experimental(
+      z.boolean().optional().describe('True for an auxiliary of Cheap Paxos, whose height stands still.'),
+    ),
     height: int.nullable(),
     hash: text.nullable(),
     behindMs: int.nullable().describe('For how long a higher block has been known. 0 at the head.'),
-    behindBlocks: int
-      .nullable()
-      .optional()
-      .describe('Under Paxos and Raft: the decided blocks that the member lacks. 0 while it keeps up with the others.'),
+    behindBlocks: experimental(
+      int
+        .nullable()
+        .optional()
+        .describe(
+          'Under Paxos and Raft: the decided blocks that the member lacks. 0 while it keeps up with the others.',
+        ),
+    ),
     heardMsAgo: int.nullable(),
     votes: z.object({ heard: int, of: int }).nullable().describe('Votes arrived for `heard` of `of` sampled blocks.'),
     version: text.nullable(),
@@ -135,15 +142,17 @@ export const networkOverviewSchema = z.object({
   headline: text.describe('The sentence of `synod why`.'),
   action: text.nullable(),
   service: service.describe('The health status for the users of the whole network.'),
-  node: z
-    .object({
-      name: text,
-      code: z.enum(serviceCodes).describe("The health status for this node's own users."),
-      failingMs: int.describe('For how long a check that decides the status has failed.'),
-      checks: z.array(failingCheckSchema).describe('The checks that fail, the likeliest cause first.'),
-    })
-    .optional()
-    .describe("The health checker's own node, if it has one. Release 0.5 does not send this."),
+  node: experimental(
+    z
+      .object({
+        name: text,
+        code: z.enum(serviceCodes).describe("The health status for this node's own users."),
+        failingMs: int.describe('For how long a check that decides the status has failed.'),
+        checks: z.array(failingCheckSchema).describe('The checks that fail, the likeliest cause first.'),
+      })
+      .optional()
+      .describe("The health checker's own node, if it has one. Release 0.5 does not send this."),
+  ),
   state: z
     .object({ certified: int.nullable(), waitingMs: int })
     .nullable()
@@ -169,7 +178,13 @@ const entry = z.discriminatedUnion('type', [
   z.object({ type: z.literal('block'), at, height: int, hash: text, proposer: text, transactions: int }),
   z.object({ type: z.literal('commit'), at, height: int, ms: int.describe('From submission of a sampled bundle.') }),
   z.object({ type: z.literal('view-change'), at, view: int, reason: text }),
-  z.object({ type: z.literal('view'), at, view: int, primary: text, term: int.optional().describe('Under Raft.') }),
+  z.object({
+    type: z.literal('view'),
+    at,
+    view: int,
+    primary: text,
+    term: experimental(int.optional().describe('Under Raft.')),
+  }),
   z.object({ type: z.literal('epoch'), at, epoch: int }),
 ]);
 
