@@ -7,7 +7,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { GLIBC_BINARY, ORIGINAL_SHA256 } from '../dist/storage/rocks-patch.js';
 
-const { values, positionals } = parseArgs({ options: { node: { type: 'string' } }, allowPositionals: true });
+const { values, positionals } = parseArgs({ options: { node: { type: 'string' }, tag: { type: 'string' } }, allowPositionals: true });
 const destination = resolve(positionals[0] ?? 'dist-release');
 const run = (command, ...args) => execFileSync(command, args, { encoding: 'utf8' });
 const readJson = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));
@@ -15,6 +15,11 @@ const sha256 = (path) => createHash('sha256').update(fs.readFileSync(path)).dige
 const node = inspectNode(values.node ?? process.execPath);
 process.chdir(dirname(import.meta.dirname));
 const { version, license } = readJson('package.json');
+if (values.tag !== undefined && values.tag !== `v${version}`) {
+  console.error(`release: the tag ${values.tag} is not that of version ${version} [release-tag]`);
+  console.error(`  Tag this commit as v${version}, or change the version in package.json first.`);
+  process.exit(2);
+}
 const lock = readJson('package-lock.json').packages;
 const name = `synod-${version}-${node.target}`;
 const folder = join(destination, name);

@@ -10,6 +10,7 @@ import { blocksOf, filled, pages } from './support/drill/pages.ts';
 import { buildRelease } from './support/drill/releases.ts';
 import { Box, engineScript } from './support/engines/box.ts';
 import { whyNoRoot } from './support/hosts/debian.ts';
+import { releaseStep } from './support/release-workflow.ts';
 
 if (whyNoRoot()) {
   console.error(`The engines cannot run here: ${whyNoRoot()}.`);
@@ -49,7 +50,8 @@ const atNorth = 'kubectl exec north-0 -c node -- synod';
 async function buildImages(): Promise<void> {
   cpSync(modulePath('test/support/counter-app.ts'), join(box.work, 'app/main.js'));
   await box.run(`
-    docker build -t synod:1 .
+    IMAGE=synod:1
+    ${releaseStep('image')}
     printf 'FROM synod:1\\nLABEL upgraded=yes' | docker build -t synod:2 -
     printf 'FROM synod:1\\nCOPY --chmod=755 . /opt/ledger' | docker build -t app:1 -f - ../app
     printf 'FROM debian:bookworm-slim\\nCMD ["sleep", "infinity"]' | docker build -t sandbox:1 -

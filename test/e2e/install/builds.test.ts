@@ -1,4 +1,4 @@
-// Builds the release twice, and compares the builds.
+// Builds the release twice, once by the steps of its workflow, and compares the builds.
 // Then renders its Helm chart. test/containers.ts runs that chart.
 // Suite: release.
 
@@ -14,6 +14,7 @@ import { fetchBounded } from '../../../client/net/fetch-bounded.ts';
 import { projectPath } from '../../../daemon/process/project-files.ts';
 import { PrivateCa } from '../../support/certificates.ts';
 import { Program } from '../../support/program.ts';
+import { releaseStep } from '../../support/release-workflow.ts';
 
 t.setTimeout(0);
 
@@ -22,8 +23,25 @@ t.teardown(() => fs.rmSync(scratch, { recursive: true }));
 const run = async (command: string, ...args: string[]) =>
   (await promisify(execFile)(command, args, { cwd: scratch, timeout: 600_000 })).stdout.trim();
 const read = (...path: string[]) => fs.readFileSync(join(...path), 'utf8');
-const release = await run(process.execPath, projectPath('deploy/release.mjs'), join(scratch, 'first'));
+const { version } = JSON.parse(read(projectPath('package.json')));
+const runStep = (script: string, cwd: string, tag = `v${version}`) => {
+  const env = { ...process.env, RUNNER_TEMP: scratch, GITHUB_REF_NAME: tag, ARCH: process.arch };
+  return promisify(execFile)('bash', ['-ec', script], { cwd, env, timeout: 600_000 });
+};
+await runStep(releaseStep('archive'), projectPath('.'));
+const release = fs.realpathSync(join(scratch, 'image'));
 const chart = join(release, 'helm');
+
+t.test("the workflow's files pass the check of the guide, and a wrong tag builds nothing", async (t) => {
+  const assets = join(scratch, 'assets');
+  await runStep(releaseStep('checksums'), assets);
+  const check = /^sha256sum --check .*/m.exec(read(projectPath('docs/how-to/install.md')))![0];
+  const { stdout } = await runStep(check, assets);
+  for (const ending of ['tar.gz', 'cdx.json']) t.match(stdout, `synod-${version}-linux-${process.arch}.${ending}: OK`);
+  t.equal(stdout.match(/: OK$/gm)?.length, fs.readdirSync(assets).length - 1, 'every file has a checksum');
+
+  await t.rejects(runStep(releaseStep('archive'), projectPath('.'), 'v99.0.0'), { code: 2, stderr: /release-tag/ });
+});
 
 const noHistory = !fs.existsSync(projectPath('.git')) && 'this copy has no git history';
 
