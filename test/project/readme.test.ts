@@ -1,4 +1,4 @@
-// Keeps the README true: its version, its picture, and its program, which runs against real replicas.
+// Keeps the README true: its version, its picture, and the layout and the program on the pages that it links.
 // readme-commands.test.ts runs its commands.
 
 import { execFile } from 'node:child_process';
@@ -15,6 +15,7 @@ t.setTimeout(0);
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 const readme = read('README.md');
+const quickStart = read('docs/learn/first-network.md');
 
 t.test('the README names the version of the package', async (t) => {
   t.match(readme, `Version ${JSON.parse(read('package.json')).version}:`);
@@ -28,17 +29,17 @@ t.test('the simulator draws the moving picture of the README', async (t) => {
   for (const part of ['<animateMotion', 'node-0 lies', '✓ paid']) t.match(stdout, part);
 });
 
-t.test("the README's tree has every folder", async (t) => {
+t.test("the architecture's tree has every folder", async (t) => {
   const folders = new Set(projectFiles.flatMap((path) => /^\w+\//.exec(path) ?? []));
-  t.strictSame(readme.match(/^\w+\/(?= )/gm)?.sort(), [...folders].sort());
+  t.strictSame(read('docs/explain/architecture.md').match(/^\w+\/(?= )/gm)?.sort(), [...folders].sort());
 });
 
 t.test('the ten lines get a receipt', async (t) => {
-  const example = /```ts\n(.*?)\n```/s.exec(readme)![1]!;
+  const example = /```ts\n(.*?)\n```/s.exec(quickStart)![1]!;
   const file = 'typescript' in process.features && process.features.typescript ? 'hello.ts' : 'hello.mjs';
-  // The directory is inside the package, so 'synod' resolves as it does beside the README.
+  // The directory is inside the package, so 'synod' resolves as it does in a clone.
   const cwd = testdir(t, { [file]: example });
-  const dev = new Program(/npx synod (dev .*)/.exec(readme)![1]!.split(' '), { cwd });
+  const dev = new Program(/npx synod (dev .*)/.exec(quickStart)![1]!.split(' '), { cwd });
   try {
     await eventually('the network is healthy', async () => {
       if (!dev.isRunning) throw new Error('synod dev has ended');

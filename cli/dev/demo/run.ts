@@ -42,7 +42,7 @@ import {
 import { Display, formatProgressBar } from './display.ts';
 import { computeFigures, type Figures, formatFigures, formatThousands } from './figures.ts';
 import { crashPrimary, DemoProgress, Follower, submitAll } from './ordering.ts';
-import { Stage } from './stage.ts';
+import { README_HTTP_PORT, Stage } from './stage.ts';
 import type { LoggedEvent } from './watch.ts';
 
 const defaultInput = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
@@ -279,10 +279,14 @@ function printResult(display: Display, { passed, checks, figures }: DemoResult):
 
 function printHints(display: Display, { network, directory }: Stage): void {
   const http = network.replicas[0]?.http;
+  const hasReadmePort = http?.endsWith(`:${README_HTTP_PORT}`);
+  const ownPortNote = hasReadmePort ? '' : `\nThis demo could not use port ${README_HTTP_PORT}, so use these lines, and not the README's.`;
   display.printLine(`
-The network keeps running. Its console is at ${http}/
-Try, in another terminal:
+The network keeps running. Its console is at ${http}/${ownPortNote}
+A ledger in any language needs two calls. Submit and read a transaction in another terminal:
   curl -s ${http}/v1/transactions -H 'content-type: application/octet-stream' -d 'pay bob 5' | tee hello.json
+  curl -s '${http}/v1/deliver?from=newest'
+Then check its receipt, and look around:
   npx synod verify hello.json --extract hello.proof --network ${directory}
   curl ${http}/v1/status
   curl ${http}/v1/blocks/1
@@ -292,8 +296,6 @@ Try, in another terminal:
   npx synod follow --network ${directory} --from newest
   npm run playground    # learn how it works, in your browser
 
-Your own ledger, in any language, reads the ordered transactions with one call:
-  curl -s '${http}/v1/deliver?after=start'
 The lesson docs/learn/own-ledger.md builds such a ledger in Python, Go and Java.
 
 The demo is still running; Ctrl-C ends it.`);

@@ -12,9 +12,19 @@ import { describeExit, LocalCluster, type ReplicaExit } from '../../shared/clust
 import { CommandError } from '../../shared/errors.ts';
 import { findNetwork, type KnownReplica, type Network } from '../../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork } from '../../shared/network-files.ts';
+import { arePortsFree } from '../../shared/ports.ts';
 import { type LoggedEvent, ReplicaMonitor } from './watch.ts';
 
 const startMsMax = 30_000;
+
+/** The `curl` lines of the README name this port, which is the first replica's HTTP port. */
+export const README_HTTP_PORT = 7080;
+
+/** Returns the base port that gives the README's port. Undefined if a port is taken, or SYNOD_PORTS gives a range. */
+export async function findReadmeBasePort(replicas: number): Promise<number | undefined> {
+  const basePort = README_HTTP_PORT - replicas;
+  return !process.env.SYNOD_PORTS && (await arePortsFree('127.0.0.1', basePort, 2 * replicas)) ? basePort : undefined;
+}
 
 export interface StageOptions {
   readonly protocol: Protocol;
@@ -58,7 +68,8 @@ export class Stage {
 
   static async create(options: StageOptions): Promise<Stage> {
     const directory = options.directory === undefined ? createDemoDirectory() : resolve(options.directory);
-    await createLocalNetwork({ directory, name: 'demo', protocol: options.protocol, parameters: {} }, options.replicas);
+    const plan = { directory, name: 'demo', protocol: options.protocol, parameters: {} };
+    await createLocalNetwork(plan, options.replicas, await findReadmeBasePort(options.replicas));
     return new Stage(directory, findNetwork({ network: directory }), options);
   }
 

@@ -50,7 +50,7 @@ for (const file of ['package.json', 'package-lock.json']) copyFileSync(projectPa
 await run('npm', ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund'], tools);
 const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
 const samples: string[] = [];
-for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-client': 'docs/reference/sdk.md' })) {
+for (const [name, document] of Object.entries({ synod: 'docs/learn/first-network.md', 'synod-client': 'docs/reference/sdk.md' })) {
   const folder = join(root, name);
   mkdirSync(folder);
   writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');
@@ -110,7 +110,7 @@ t.test('synod-client needs no native module, no daemon and no types of Node', as
   await tsc('--noEmit', 'synod-client/typed.ts');
 });
 
-t.test('the samples of the README and of docs/reference/sdk.md compile and run', async (t) => {
+t.test('the samples of the quick start and of docs/reference/sdk.md compile and run', async (t) => {
   await tsc(
     '--skipLibCheck',
     '--typeRoots',
