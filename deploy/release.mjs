@@ -7,7 +7,10 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { GLIBC_BINARY, ORIGINAL_SHA256 } from '../dist/storage/rocks-patch.js';
 
-const { values, positionals } = parseArgs({ options: { node: { type: 'string' }, tag: { type: 'string' } }, allowPositionals: true });
+const { values, positionals } = parseArgs({
+  options: { node: { type: 'string' }, tag: { type: 'string' } },
+  allowPositionals: true,
+});
 const destination = resolve(positionals[0] ?? 'dist-release');
 const run = (command, ...args) => execFileSync(command, args, { encoding: 'utf8' });
 const readJson = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));

@@ -15,12 +15,7 @@ t.setTimeout(0);
 const readme = readFileSync(projectPath('README.md'), 'utf8');
 
 /** Returns a pattern for a line of output in the README. "…" stands for any text. */
-const patternOf = (line: string) =>
-  new RegExp(
-    line
-      .replace(/[.*+?^${}()|[\]\\]/g, '\\$&')
-      .replaceAll('…', '.*'),
-  );
+const patternOf = (line: string) => new RegExp(line.replace(/[.*+?^${}()|[\]\\]/g, '\\$&').replaceAll('…', '.*'));
 
 t.test("the README's commands run as printed, and the demo prints the same", async (t) => {
   const lines = [...readme.matchAll(/```console\n(.*?)\n```/gs)].flatMap(([, block]) => block!.split('\n'));
@@ -63,7 +58,9 @@ t.test("the demo leaves the README's port to a program that has it", async (t) =
   delete process.env.SYNOD_PORTS;
   const server = createServer();
   // If the port is taken already, that serves as well.
-  await new Promise((resolve) => server.on('error', resolve).listen(README_HTTP_PORT, '127.0.0.1', () => resolve(null)));
+  await new Promise((resolve) =>
+    server.on('error', resolve).listen(README_HTTP_PORT, '127.0.0.1', () => resolve(null)),
+  );
   t.teardown(() => server.close());
   t.equal(await findReadmeBasePort(4), undefined);
 });

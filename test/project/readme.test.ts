@@ -31,7 +31,12 @@ t.test('the simulator draws the moving picture of the README', async (t) => {
 
 t.test("the architecture's tree has every folder", async (t) => {
   const folders = new Set(projectFiles.flatMap((path) => /^\w+\//.exec(path) ?? []));
-  t.strictSame(read('docs/explain/architecture.md').match(/^\w+\/(?= )/gm)?.sort(), [...folders].sort());
+  t.strictSame(
+    read('docs/explain/architecture.md')
+      .match(/^\w+\/(?= )/gm)
+      ?.sort(),
+    [...folders].sort(),
+  );
 });
 
 t.test('the ten lines get a receipt', async (t) => {

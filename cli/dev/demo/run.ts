@@ -280,7 +280,9 @@ function printResult(display: Display, { passed, checks, figures }: DemoResult):
 function printHints(display: Display, { network, directory }: Stage): void {
   const http = network.replicas[0]?.http;
   const hasReadmePort = http?.endsWith(`:${README_HTTP_PORT}`);
-  const ownPortNote = hasReadmePort ? '' : `\nThis demo could not use port ${README_HTTP_PORT}, so use these lines, and not the README's.`;
+  const ownPortNote = hasReadmePort
+    ? ''
+    : `\nThis demo could not use port ${README_HTTP_PORT}, so use these lines, and not the README's.`;
   display.printLine(`
 The network keeps running. Its console is at ${http}/${ownPortNote}
 A ledger in any language needs two calls. Submit and read a transaction in another terminal:

@@ -50,7 +50,10 @@ for (const file of ['package.json', 'package-lock.json']) copyFileSync(projectPa
 await run('npm', ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund'], tools);
 const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
 const samples: string[] = [];
-for (const [name, document] of Object.entries({ synod: 'docs/learn/first-network.md', 'synod-client': 'docs/reference/sdk.md' })) {
+for (const [name, document] of Object.entries({
+  synod: 'docs/learn/first-network.md',
+  'synod-client': 'docs/reference/sdk.md',
+})) {
   const folder = join(root, name);
   mkdirSync(folder);
   writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');
