@@ -93,6 +93,8 @@ function buildComponentSchemas() {
       // An answer may gain fields, even if this version's verifier is strict.
       if (jsonSchema.additionalProperties === false && zodSchema !== schemas.submission)
         delete jsonSchema.additionalProperties;
+      // zod drops the mark of a field that refers to a marked schema.
+      if (z.globalRegistry.get(zodSchema)?.['x-stability']) jsonSchema['x-stability'] = 'experimental';
       if (jsonSchema.minimum === Number.MIN_SAFE_INTEGER) delete jsonSchema.minimum;
       // Without a format, generators choose 32 bits.
       const types = [jsonSchema.type].flat();

@@ -64,7 +64,7 @@ for (const cause of [null, 'observer-cut-off', 'catching-up'])
     const { replica, url, client } = await world(t, {
       trouble: () => (cause === 'observer-cut-off' ? CUT_OFF : {}),
       mayRead: () => false,
-      app: { admit: () => ({ refused: 'no-account' }), watchers: new Set() } as never,
+      app: { admit: () => ({ refused: 'no-account' }), streamStatements() {} } as never,
       parameters: { transactionBytesMax: 100 },
     });
     await replica.decide([[bundleOf()]]);

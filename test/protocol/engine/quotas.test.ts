@@ -1,3 +1,6 @@
+// No client may use up the table of sessions, or the disks.
+// Suite: long, background.
+
 import t from 'tap';
 import { compareBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
