@@ -80,7 +80,6 @@ export const parameters = {
   count: { name: 'count', min: 1, about: 'How many; default: the rest.' },
   above: {
     name: 'above',
-    isExperimental: true,
     min: 0,
     about:
       'From the `location` of a 202: the height at which the bundle was signed. The node then searches upwards from there, and otherwise downwards from its newest block.',
