@@ -30,6 +30,8 @@ for (const protocol of casesOf(crashProtocols, ['raft', 'cheap-paxos']))
 
     step(t, 'no freeze while the others order');
     // Under Cheap Paxos node-2 is the auxiliary, and has no block.
+    if (protocol !== 'cheap-paxos')
+      await eventually('node-2 has a block', async () => (await net.status('node-2'))?.height);
     await net.stop('node-2');
     await net.write('node-0');
     await eventually('the freeze is refused', async () =>
