@@ -10,7 +10,7 @@
 //
 // Invariants:
 //   - One role runs at a time. Each role opens the log and the ports itself, and closes them before the next role
-//     starts.
+//     starts. In that gap a command such as `synod backup` may open the log. The node then waits for it.
 //   - A damaged log ends the role, but not the process. log-healer.ts builds a new log before the next role starts.
 //   - The keys are loaded once, because the passphrase may be gone later.
 //   - Before it first starts as a member, the process asks all known addresses for later epochs (epoch-scout.ts).
@@ -30,10 +30,12 @@
 
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { setTimeout as pause } from 'node:timers/promises';
 import { GuardError, type KeyError } from '../../keys/errors.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { UnacceptedRecovery } from '../../protocol/verify/epoch-chain.ts';
-import { isDamage } from '../../storage/errors.ts';
+import { assertLogNotOpen } from '../../storage/convert.ts';
+import { isDamage, StorageError } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import { forcedObserverGoal, type ObserverGoal, type RoleHistory } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
@@ -53,6 +55,10 @@ export type LifecycleEnd = 'stopped' | 'fatal' | { readonly refused: KeyError };
 
 /** After `none`, the node chooses its role as at a start. */
 type RoleEnd = RoleHistory['last'] | Exclude<LifecycleEnd, 'stopped'>;
+
+const LOCK_RETRY_MS = 1_000;
+
+const isLogLocked = (error: unknown): boolean => error instanceof StorageError && error.code === 'storage-locked';
 
 export class NodeLifecycle {
   /** The error behind the end `fatal`. */
@@ -95,17 +101,36 @@ export class NodeLifecycle {
       this.#recordAndRethrow(error),
     );
 
-    for (let last: RoleHistory['last'] = 'none'; !this.#stopping.signal.aborted; ) {
-      await this.#healer.rebuildLogIfDamaged(genesis, keys).catch((error) => this.#recordAndRethrow(error));
-      const end: RoleEnd = await this.#runRole(genesis, keys, { mayObserve, last }).catch((error) => {
-        if (!isDamage(error)) return this.#recordAndRethrow(error);
-        this.#healer.onFatalDamage(error);
-        return 'none';
-      });
-      if (end === 'fatal' || typeof end === 'object') return end;
-      last = end;
+    let last: RoleHistory['last'] = 'none';
+    for (let isFirstRole = true; !this.#stopping.signal.aborted; isFirstRole = false) {
+      try {
+        const end = await this.#repairAndRunRole(genesis, keys, { mayObserve, last });
+        if (end === 'fatal' || typeof end === 'object') return end;
+        last = end;
+      } catch (error) {
+        if (isFirstRole || !isLogLocked(error)) return this.#recordAndRethrow(error);
+        await this.#awaitLogClosed();
+      }
     }
     return 'stopped';
+  }
+
+  async #repairAndRunRole(genesis: Genesis, keys: readonly OwnKey[], course: RoleHistory): Promise<RoleEnd> {
+    await this.#healer.rebuildLogIfDamaged(genesis, keys);
+    return this.#runRole(genesis, keys, course).catch((error) => {
+      if (!isDamage(error)) throw error;
+      this.#healer.onFatalDamage(error);
+      return 'none';
+    });
+  }
+
+  /** [EPO-35] Resolves when no other process has the log open, or when the node stops. */
+  async #awaitLogClosed(): Promise<void> {
+    const { logDir } = this.#config;
+    const isOpen = () => assertLogNotOpen(logDir).then(() => false, isLogLocked);
+    this.#logger.warn({ directory: logDir }, 'the node waits until another process closes its log');
+    do await pause(LOCK_RETRY_MS);
+    while (!this.#stopping.signal.aborted && (await isOpen()));
   }
 
   async #recordAndRethrow(error: unknown): Promise<never> {

@@ -1,0 +1,49 @@
+// What a real node does between two of its roles.
+// Suite: long.
+
+import { execFileSync } from 'node:child_process';
+import { rmSync } from 'node:fs';
+import { constants, type FileHandle, open } from 'node:fs/promises';
+import t from 'tap';
+import { openStore } from '../../../storage/open.ts';
+import { DamageNet } from '../../support/chaos/damage-net.ts';
+import { eventually } from '../../support/eventually.ts';
+import { Program } from '../../support/program.ts';
+
+t.setTimeout(0);
+
+function replaceByPipe(path: string): void {
+  rmSync(path, { force: true });
+  execFileSync('mkfifo', [path]);
+}
+
+/** Waits until a process reads the pipe. That process stands still until the returned handle is closed. */
+function holdReaderOf(pipe: string): Promise<FileHandle> {
+  const tryOpen = () => open(pipe, constants.O_WRONLY | constants.O_NONBLOCK).catch(() => undefined);
+  return eventually(`a process reads ${pipe}`, tryOpen);
+}
+
+t.test('[EPO-35] a node waits for its log, if a command has opened it between two roles', async (t) => {
+  const net = new DamageNet(t);
+  await net.found('raft', false, []);
+  await net.stop('node-0');
+
+  // With --observe, a member is first an observer. Each role reads this file just before it opens the log.
+  const lastWrite = net.path('node-0', 'data/last-write');
+  replaceByPipe(lastWrite);
+  const node = new Program(['start', net.path('node-0'), '--observe']);
+  net.nodes.set('node-0', node);
+  const observer = await holdReaderOf(lastWrite);
+  replaceByPipe(lastWrite);
+  await observer.close();
+
+  const member = await holdReaderOf(lastWrite);
+  const store = await openStore(net.path('node-0', 'data/log'));
+  rmSync(lastWrite);
+  await member.close();
+  await node.printed('the node waits until another process closes its log').finally(() => store.close());
+
+  await net.whole(['node-0']);
+  await net.stop('node-1');
+  t.ok(await net.order('node-0', 'with its vote'));
+});
