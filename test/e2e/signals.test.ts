@@ -181,8 +181,8 @@ t.test('[KEY-6] no child can open a debugger, even before its first line', async
   await eventually('four replicas and their applications', () => lines().length >= 8);
   await network.end('SIGTERM');
   await npmRunSim(['--seeds', '1..2', '--ms', '1000', '--jobs', '2'], { env, cwd: dir });
-  const found = new Set(lines().map((line) => line.replace(/.*\/(?:cli|daemon)\/(.*)\.[jt]s /, '$1 ')));
-  t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'worker undefined']);
+  const found = new Set(lines().map((line) => line.replace(/.*\/(?:cli|hosting)\/(.*)\.[jt]s /, '$1 ')));
+  t.strictSame([...found].sort(), ['main undefined', 'process/child undefined', 'worker undefined']);
 });
 
 t.test('no signal ends a replica without a line in its log', async (t) => {
