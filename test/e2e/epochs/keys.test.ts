@@ -81,7 +81,9 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   );
   const signers = [operatorOf(0), 'operator.key', operatorOf(3)];
   const larger = ['change', 'param', 'set', 'viewTimeoutMs=1600'];
-  await t.rejects(change('node-0', signers.with(1, operatorOf(1)), larger), /operator-unknown/);
+  const unsigned = await change('node-0', [], larger);
+  const withOldKey = await synod('change', 'sign', unsigned, '--key', operatorOf(1), ...(await known('node-0')));
+  t.match(withOldKey, { code: 2, stderr: /operator-unknown/ });
   t.match((await submit('node-0', await change('node-0', signers, larger))).stdout, /^epoch 3 began/);
   await inEpoch(3, four);
 
