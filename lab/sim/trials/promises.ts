@@ -76,6 +76,9 @@ export function checkChange(cluster: Cluster, changes: Changes, courier: Courier
 
   // A change from the safety phase came first.
   if (!isExcused('voided-change')) fail('signed-is-ordered', `a change of epoch ${epoch} is void`);
+  // Until a node has begun the next epoch, a new change would be void at once, again and again.
+  if (!eventually(cluster, () => cluster.latestEpoch.epoch > epoch))
+    fail('signed-is-ordered', `epoch ${epoch} has ended, and no node begins the next one`);
   checkChange(cluster, changes, courier, random);
 }
 
