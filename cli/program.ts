@@ -7,7 +7,8 @@
 //   - Standard output has only the result, so that a pipe can read it. Progress and remarks go to standard error.
 //   - There is one way to name a node or a network (shared/network.ts).
 //   - A command checks its inputs before it takes a step that cannot be undone, such as signing or writing keys.
-//   - Text from other members or from foreign files is made printable before it reaches the terminal.
+//   - There is one reader (shared/input-files.ts), one parser for each kind of value (shared/values.ts), one writer
+//     (shared/output-files.ts) and one printer (shared/output.ts).
 //
 // Each file of a command exports a function that builds the command with commander. The folders are:
 //   dev/          demo and dev: try synod on one machine
@@ -29,8 +30,8 @@
 import { Command, type CommandUnknownOpts } from 'commander';
 import { describeBuild, formats, version } from '../daemon/process/version.ts';
 import { completionCommand, printCompletions } from './shared/completion.ts';
-import { EXIT, explainError, usageError } from './shared/errors.ts';
-import { installPipeHandling, ReaderGone } from './shared/output.ts';
+import { EXIT, usageError } from './shared/errors.ts';
+import { installPipeHandling, printError, ReaderGone } from './shared/output.ts';
 
 /** Commands by name. Loading all of them takes longer than most commands do. `next` is the argument after the name. */
 type Loaders = Record<string, (next?: string) => Promise<CommandUnknownOpts>>;
@@ -134,9 +135,7 @@ async function runAndReportErrors(work: () => Promise<unknown>): Promise<number>
   } catch (error) {
     // `synod follow | head`: the reader has finished.
     if (error instanceof ReaderGone) return EXIT.ok;
-    const { text, exit } = explainError(error);
-    process.stderr.write(text);
-    return exit;
+    return printError(error);
   }
 }
 

@@ -28,12 +28,17 @@ export function decodeUtf8(bytes: Bytes): string | undefined {
   }
 }
 
+const escapeChar = (char: string): string => NAMED[char] ?? `\\u{${char.codePointAt(0)!.toString(16)}}`;
+
 /** Returns one line, with escapes for hidden characters, for backslashes, and for a space at either end. */
 export const escapeForDisplay = (text: string): string =>
-  text
-    .replaceAll('\\', '\\\\')
-    .replace(HIDDEN, (char) => NAMED[char] ?? `\\u{${char.codePointAt(0)!.toString(16)}}`)
-    .replace(/^ | $/g, '\\u{20}');
+  text.replaceAll('\\', '\\\\').replace(HIDDEN, escapeChar).replace(/^ | $/g, '\\u{20}');
+
+/**
+ * Returns one line that no terminal obeys. Backslashes stay, so a line may pass through this function twice.
+ * Two inputs may give the same line, so show a user's data with `escapeForDisplay`.
+ */
+export const escapeControls = (text: string): string => text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, escapeChar);
 
 const unitEscape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 

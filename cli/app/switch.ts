@@ -14,7 +14,8 @@ import { lowestPatchHeight } from '../reconfigure/app-plan.ts';
 import { type EpochSurvey, surveyCurrentEpoch } from '../reconfigure/control.ts';
 import { addDraftCommand, draftChange, parseName } from '../reconfigure/member.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { integerParser, type OptionsOf } from '../shared/options.ts';
+import type { OptionsOf } from '../shared/options.ts';
+import { integerParser } from '../shared/values.ts';
 
 const define = (parent: CommandUnknownOpts) =>
   addDraftCommand(parent, 'switch')

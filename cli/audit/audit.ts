@@ -41,10 +41,11 @@ import { decodeEpochProof, EpochChain, verifyEvidence } from '../../protocol/ver
 import { isChainFile } from '../shared/chain-file.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, EXIT, usageError } from '../shared/errors.ts';
-import { readMagicBytes, requireNewFile } from '../shared/input-files.ts';
+import { readMagicBytes } from '../shared/input-files.ts';
 import { findTrustedGenesis, offlineCommand } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
+import { planOutput } from '../shared/output-files.ts';
 import {
   type ComparedChains,
   compareChainFiles,
@@ -106,7 +107,7 @@ async function auditForks(files: readonly string[], options: Options): Promise<v
       `${genesis.name}: the members of a ${genesis.initial.protocol} chain are trusted`,
       'There are no signed votes to check: audit is for pbft chains.',
     );
-  requireNewFile(options.out);
+  planOutput('--out', options.out);
 
   const chains: string[] = [];
   const evidenceFiles: string[] = [];

@@ -29,10 +29,10 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { fetchLatestEpochs } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
-import { requireNewFile } from '../shared/input-files.ts';
 import { findNetwork, networkCommand, readNetwork, readNodeConfig } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, printNotice, writeLine } from '../shared/output.ts';
+import { planOutput } from '../shared/output-files.ts';
 import { evidenceBytesMax, fetchEvidenceIds, fetchRaw, fetchStatus } from '../shared/replica-http.ts';
 
 const define = () =>
@@ -85,7 +85,7 @@ interface MergedPiece {
 }
 
 async function listEvidence(options: Options): Promise<void> {
-  requireNewFile(options.out);
+  planOutput('--out', options.out);
   const { genesis, epochs, sources } = await (options.offline ? readNodeEvidence : fetchNetworkEvidence)(options);
   const { records, found, views } = mergeEvidence(sources);
 

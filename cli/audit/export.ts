@@ -24,8 +24,9 @@ import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { findNetwork, loadNodeConfigAsOwner, readNetwork } from '../shared/network.ts';
 import { withNodeLog } from '../shared/node-files.ts';
-import { integerParser, type OptionsOf } from '../shared/options.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
+import { integerParser } from '../shared/values.ts';
 
 const progressMs = 1_000;
 /** The limit for one read from the log. */

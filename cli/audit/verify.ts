@@ -21,14 +21,14 @@ import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { replaceTextFile } from '../../storage/files.ts';
-import { readFileChunks } from '../shared/chain-file.ts';
 import { loadReaderKey, readerCommand, resolveMemberUrl, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { readMagicBytes, requireNewFile } from '../shared/input-files.ts';
+import { readFileChunks, readMagicBytes } from '../shared/input-files.ts';
 import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collectValues, type OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
+import { planOutput } from '../shared/output-files.ts';
 
 const define = () =>
   readerCommand('verify')
@@ -86,7 +86,7 @@ export const verifyCommand = () => define().action(verifyProofFile);
 async function verifyProofFile(file: string, options: Options): Promise<void> {
   const genesis = withAcceptedRecoveries(findTrustedGenesis(options), options.recovery);
   const { extract, transaction: given } = options;
-  requireNewFile(extract, '--extract');
+  planOutput('--extract', extract);
 
   let proof = extract === undefined ? undefined : extractProof(readJsonProofText(file));
   const renewal = options.renew && (await fetchRenewedProof(proof ?? readJsonProofText(file), options));
@@ -113,7 +113,7 @@ async function verifyProofFile(file: string, options: Options): Promise<void> {
 function readJsonProofText(file: string): string {
   const mayBeJson =
     statSync(file).size <= JSON_CHARS_MAX && !/^synod[-/]/.test(Buffer.from(readMagicBytes(file)).toString());
-  const text = mayBeJson ? readTextFile(file) : null;
+  const text = mayBeJson ? readTextFile(file, JSON_CHARS_MAX) : null;
   if (text === null || isProofTooLarge(text))
     throw usageError('--renew and --extract are for receipts and answers', 'Export or fetch this file again.');
   return text;

@@ -4,7 +4,8 @@
 // That folder is imported only when the command runs, so that `synod --help` stays fast.
 
 import { Command, Option } from 'commander';
-import { integerParser, parseDuration, protocolOption, replicaCountOf } from '../shared/options.ts';
+import { protocolOption, replicaCountOf } from '../shared/options.ts';
+import { integerParser, parseDuration } from '../shared/values.ts';
 
 const define = () =>
   new Command('demo')

@@ -40,10 +40,11 @@ import { printableUpTo } from '../../protocol/base/printable.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
-import { type OptionsOf, parseDuration, timeoutOption } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
 import { fetchJsonOrProblem } from '../shared/replica-http.ts';
 import { isSystemdNodeConfig, unitAdvice } from '../shared/systemd-advice.ts';
+import { parseDuration } from '../shared/values.ts';
 import { explainSubject, parseSubject } from './explain.ts';
 import { queryMembers } from './member-queries.ts';
 

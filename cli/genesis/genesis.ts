@@ -91,7 +91,6 @@ import {
   writeConfigSchema,
 } from '../shared/network-files.ts';
 import {
-  integerParser,
   issuerOption,
   type OptionsOf,
   paramOption,
@@ -101,6 +100,7 @@ import {
 } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { readNewKeyPassphrase } from '../shared/passphrase.ts';
+import { integerParser } from '../shared/values.ts';
 import {
   appOption,
   appSettingsOption,

@@ -14,7 +14,6 @@ import { resolvePublicKey } from '../shared/key-files.ts';
 import { createNetwork, planLocalReplicas, planRemoteReplicas } from '../shared/network-files.ts';
 import {
   formatUrlHost,
-  integerParser,
   issuerOption,
   type OptionsOf,
   paramOption,
@@ -26,6 +25,7 @@ import {
 import { writeLine } from '../shared/output.ts';
 import { readOrPromptPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
+import { integerParser } from '../shared/values.ts';
 import {
   appOption,
   appSettingsOption,

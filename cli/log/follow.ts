@@ -16,8 +16,9 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
 import { findNetwork } from '../shared/network.ts';
-import { integerParser, type OptionsOf } from '../shared/options.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
+import { integerParser } from '../shared/values.ts';
 
 type From = 'oldest' | 'newest' | number;
 

@@ -17,9 +17,10 @@ import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { EXIT, explainError, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/network.ts';
-import { integerParser, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
+import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { printNotice, ReaderGone, writeLine } from '../shared/output.ts';
 import { authorizationFor, fetchStatus } from '../shared/replica-http.ts';
+import { integerParser } from '../shared/values.ts';
 
 const EXITS = {
   applied: EXIT.ok,

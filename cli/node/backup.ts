@@ -69,9 +69,10 @@ import {
   writeConfigSchema,
 } from '../shared/network-files.ts';
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
-import { integerParser, type OptionsOf } from '../shared/options.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
+import { integerParser } from '../shared/values.ts';
 import { checkBackupFolder, checkSnapshot } from './backup-check.ts';
 import { HELD_TOKENS_FILE, listBackupEntries } from './backup-files.ts';
 import {
@@ -442,7 +443,7 @@ export async function requireFreeSpace(config: NodeConfig, folder: string, bytes
 
 /** Returns the original config, with the paths of copied files changed to the copies. */
 function encodeBackupConfig({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): string {
-  const document: NodeConfigDocument = JSON.parse(readTextFile(file));
+  const document: NodeConfigDocument = JSON.parse(readTextFile(file, 1 << 20));
   const $schema = `./${SCHEMA_FILE}`;
   const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
   const application = { app: driverNameOf(app) ?? app, appOptions, appSocket };

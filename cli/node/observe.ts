@@ -47,17 +47,12 @@ import { unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { httpUrlOf, loadNodeConfigAsOwner } from '../shared/network.ts';
 import * as files from '../shared/network-files.ts';
-import {
-  collectValues,
-  integerParser,
-  type OptionsOf,
-  parseHostAndPort,
-  passphraseFileOption,
-} from '../shared/options.ts';
+import { collectValues, type OptionsOf, parseHostAndPort, passphraseFileOption } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { readNewKeyPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
+import { integerParser } from '../shared/values.ts';
 import { closeOption, leaveOpenOption, openAccessError, requireTokens } from './anonymous-access.ts';
 import { runNode } from './start.ts';
 

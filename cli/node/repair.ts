@@ -196,7 +196,7 @@ async function repairNode(node: string | undefined, options: Options): Promise<v
   if (advice.length > 0) return writeLine(['next: synod node repair', node ?? [], advice].flat().join(' '));
 
   const steps = describeStepsToStart(files, epoch, node);
-  await writeLine(`${isSound && steps.length === 1 ? 'nothing to repair; ' : ''}${steps.join('\n')}`);
+  await writeLine(isSound && steps.length === 1 ? `nothing to repair; ${steps[0]}` : steps);
 }
 
 async function applyRepairs(files: NodeFiles, damage: DamageRecord, options: Options): Promise<void> {

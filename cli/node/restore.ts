@@ -444,7 +444,7 @@ function encodeRestoredConfig(
   from: string,
   { file, genesis, key, nextKey, dataDir, passphraseFile }: NodeConfig,
 ): string {
-  const document: unknown = JSON.parse(readTextFile(file));
+  const document: unknown = JSON.parse(readTextFile(file, 1 << 20));
   const relativeToBackup = (path: string | null) => (path === null ? undefined : relative(from, path));
   const own = {
     genesis: relativeToBackup(genesis),

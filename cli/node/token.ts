@@ -12,8 +12,8 @@ import { TOKEN_NAME, TOKENS_MAX, TokenStore, tokenSetSchema } from '../../daemon
 import type { NodeConfig } from '../../daemon/config.ts';
 import { usageError } from '../shared/errors.ts';
 import { announceDefaultTarget, httpUrlOf, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
-import { parseFutureTime } from '../shared/options.ts';
 import { formatTable, printNotice, writeLine } from '../shared/output.ts';
+import { parseFutureTime } from '../shared/values.ts';
 import { type AccessChoice, applyAccessChoice, closeOption, leaveOpenOption } from './anonymous-access.ts';
 
 type Options = { readonly json?: true };
@@ -224,7 +224,7 @@ async function listTokens(node: string | undefined, options: Options): Promise<v
     row.until ?? '',
     row.clientKey ?? '',
   ]);
-  await writeLine(formatTable([['name', 'roles', 'created', 'until', 'client key'], ...cells]).join('\n'));
+  await writeLine(formatTable([['name', 'roles', 'created', 'until', 'client key'], ...cells]));
 }
 
 async function revokeToken(name: string, node: string | undefined): Promise<void> {

@@ -58,7 +58,7 @@ import {
   networkCommand,
   readNetwork,
 } from '../shared/network.ts';
-import { integerParser, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
+import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import {
   fetchEpochsFromAll,
@@ -67,6 +67,7 @@ import {
   type GrantLists,
   longestEpochChain,
 } from '../shared/replica-http.ts';
+import { integerParser } from '../shared/values.ts';
 import { findPatchProblem } from './app-plan.ts';
 import { describePlan, nextHeight, planEpochChange, type ReportedHeight, type SecondSample } from './epoch-plan.ts';
 import { submitChange } from './submit-change.ts';

@@ -23,15 +23,10 @@ import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption } from '../shared/key-files.ts';
 import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import {
-  integerParser,
-  type OptionsOf,
-  parseFutureTime,
-  passphraseFileOption,
-  timeoutOption,
-} from '../shared/options.ts';
+import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { formatTable, printNotice, writeLine } from '../shared/output.ts';
 import { fetchEpochsFromAll, fetchGrants, fetchJsonOrProblem, type GrantLists } from '../shared/replica-http.ts';
+import { integerParser, parseFutureTime } from '../shared/values.ts';
 import { surveyCurrentEpoch } from './control.ts';
 import { describeRemainingRights } from './leavers.ts';
 import { parseName } from './member.ts';

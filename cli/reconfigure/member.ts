@@ -26,12 +26,14 @@ import { type Change, encodeControlBody } from '../../protocol/verify/verify.ts'
 import type { ControlFile } from '../shared/control-file.ts';
 import { readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
-import { fromCheckedHex, readJsonFile, requireNewFile } from '../shared/input-files.ts';
+import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile, resolvePublicKey } from '../shared/key-files.ts';
 import { type NetworkSelection, readNetwork } from '../shared/network.ts';
-import { collectValues, integerParser, type OptionsOf, passphraseFileOption } from '../shared/options.ts';
+import { collectValues, type OptionsOf, passphraseFileOption } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
+import { planOutput } from '../shared/output-files.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
+import { integerParser } from '../shared/values.ts';
 import { appWarnings } from './app-plan.ts';
 import {
   assumedHeightOf,
@@ -355,7 +357,7 @@ export async function draftChange(
 ): Promise<void> {
   const { out, plan } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
-  requireNewFile(out);
+  planOutput('--out', out);
 
   const survey = await surveyCurrentEpoch(options, plan === true ? changes : []);
   const { epoch } = survey;

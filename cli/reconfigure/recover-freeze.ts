@@ -22,11 +22,11 @@ import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import type { EpochDocument } from '../../protocol/verify/verify.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { requireNewFile } from '../shared/input-files.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
 import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
+import { planOutput } from '../shared/output-files.ts';
 import { describeRecoverySigners, findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { findSignOfProgress } from '../shared/read-point-check.ts';
 import { collectLatestCertificates, writeMemoryFile } from './memory-file.ts';
@@ -58,7 +58,7 @@ export async function freezeMember(
   { out, plan }: OptionsOf<typeof defineFreeze>,
 ): Promise<void> {
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
-  requireNewFile(out);
+  planOutput('--out', out);
 
   const files = await loadNodeFiles(node);
   announceDefaultTarget({ network: node });

@@ -66,7 +66,7 @@ import { readControlFile, toWireOrder, writeControlFile } from '../shared/contro
 import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { addEpochProofsOrThrow, fileNotProvedError, loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { CommandError, EXIT, usageError } from '../shared/errors.ts';
-import { fromCheckedHex, readMagicBytes, requireNewFile } from '../shared/input-files.ts';
+import { fromCheckedHex, readMagicBytes } from '../shared/input-files.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
 import {
   announceDefaultTarget,
@@ -78,6 +78,7 @@ import {
 import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import { collectValues, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
+import { planOutput } from '../shared/output-files.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { changeRefusedError } from './control.ts';
 import { describePlan, planEpochChange } from './epoch-plan.ts';
@@ -177,7 +178,7 @@ const defineDraft = () =>
 async function draftRecovery(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {
   const { out, plan: isPlan, force } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
-  requireNewFile(out);
+  planOutput('--out', out);
 
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
@@ -349,7 +350,7 @@ async function readFileCertificates(file: string, genesis: Genesis, epochs: Epoc
     return { file, frozen: null, found: last === null ? [] : [{ certificate: last, header: null }] };
   }
 
-  const receipt = parseReceipt(readTextFile(file));
+  const receipt = parseReceipt(readTextFile(file, 2 ** 29 - 24));
   if (!('refused' in receipt)) {
     addEpochProofsOrThrow(file, (receipt.epochs ?? []).map(fromCheckedHex), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.

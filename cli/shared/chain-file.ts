@@ -1,6 +1,5 @@
 // Writes a chain file to disk, and reads one from there. client/proofs/chain-file.ts has the format and its checks.
 
-import { createReadStream } from 'node:fs';
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { type OpenVerifier, readChain } from '../../client/proofs/chain-file.ts';
 import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../client/proofs/chain-records.ts';
@@ -8,13 +7,9 @@ import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
+import { readFileChunks } from './input-files.ts';
 
 export { isChainFile, type OpenVerifier } from '../../client/proofs/chain-file.ts';
-
-/** Yields the bytes of a file. Opens the file only when the first chunk is wanted. */
-export async function* readFileChunks(path: string): AsyncGenerator<Bytes> {
-  yield* createReadStream(path, { highWaterMark: 1 << 18 });
-}
 
 /** Yields the proved blocks of the file at this path, as `readChain` does. */
 export const readChainFile = (path: string, genesis: Genesis, epochs?: EpochChain, verifier?: OpenVerifier) =>

@@ -3,7 +3,7 @@
 import { realpathSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { Option } from 'commander';
-import { loadConfig, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
+import { fileBytesMax, loadConfig, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
 import { usageError } from './errors.ts';
@@ -11,7 +11,7 @@ import { encodePrettyJson } from './network-files.ts';
 import { collectValues } from './options.ts';
 
 /** The caller must have checked the file with `loadConfig`. */
-export const readConfigDocument = (file: string): NodeConfigDocument => JSON.parse(readTextFile(file));
+export const readConfigDocument = (file: string): NodeConfigDocument => JSON.parse(readTextFile(file, fileBytesMax));
 
 /** Replaces the file atomically. Its mode, and a symbolic link to it, stay. */
 export const writeConfigDocument = (file: string, document: NodeConfigDocument): Promise<void> =>

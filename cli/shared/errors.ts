@@ -14,6 +14,7 @@
 import { basename } from 'node:path';
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
+import { escapeControls } from '../../crypto/exact-text.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
 import { TlsFileError } from '../../daemon/http/key-pair.ts';
 import { FROM_BACKUP } from '../../daemon/inspect/why/damage.ts';
@@ -26,6 +27,7 @@ import {
   type KeyErrorCode,
   keySentences,
 } from '../../keys/errors.ts';
+import { InputError } from '../../keys/text-file.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { isVolumeFull, StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
 
@@ -51,6 +53,11 @@ const { failure, usage, notProved, unreachable, interrupted } = EXIT;
 /** For each code, the exit code and the line of docs/reference/errors.md. The message itself gives the details. */
 export const commandErrors = {
   usage: [usage, 'an argument is wrong; see `synod COMMAND --help`'],
+  'input-too-large': [usage, 'a file or an input is larger than any valid one; check that it is the right one'],
+  'input-encoding': [usage, 'a file or an input is not valid text; save it as UTF-8'],
+  'input-not-json': [usage, 'a file or an argument is not valid JSON; correct the named place'],
+  'output-exists': [usage, 'the file to write already exists, and nothing is overwritten; give a new path'],
+  'output-unusable': [usage, 'the folder of the file to write is missing, or takes no file; give another path'],
   'config-unreadable': [usage, 'the config cannot be read; check its path and owner'],
   'config-invalid': [usage, 'the config is wrong; correct the named field'],
   'config-genesis': [usage, 'the config disagrees with the genesis document; correct the named field'],
@@ -196,19 +203,21 @@ export const commandErrors = {
 } as const satisfies Record<string, readonly [ExitCode, string]>;
 
 type CommandErrorCode = keyof typeof commandErrors;
+type Remedy = string | readonly string[];
 
 /** An error that the user can act on. Commands throw it, and program.ts prints it with its code and its remedy. */
 export class CommandError extends Error {
   override readonly name = 'CommandError';
   readonly code: string;
-  readonly remedy: string;
+  /** An array has one line in each element. */
+  readonly remedy: Remedy;
   readonly exit: ExitCode;
 
   /** `refused` passes on the code of a verifier, or of the rules for a change. Its exit code is `notProved`. */
   constructor(
     details: ({ readonly code: CommandErrorCode } | { readonly refused: string }) & {
       readonly sentence: string;
-      readonly remedy?: string;
+      readonly remedy?: Remedy;
       readonly exit?: ExitCode;
     },
   ) {
@@ -219,7 +228,7 @@ export class CommandError extends Error {
   }
 }
 
-export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): CommandError =>
+export const usageError = (sentence: string, remedy: Remedy = '`synod --help` lists the commands.'): CommandError =>
   new CommandError({ code: 'usage', sentence, remedy });
 
 /** Returns the error for a missing module. Its exit code is 1, so that a service manager tries again. */
@@ -329,10 +338,17 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-write-failed': 'Check the disk and its free space, then start again.',
 };
 
-const fullVolumeAdvice =
-  'The volume is full. Set `retainMiB` well below its size, and start again: the node then deletes its oldest segments.\n' +
-  '  If `retainMiB` is set already, the log has no segment that may go: it is of release 0.4, or the chain or the application needs its blocks.\n' +
-  '  Then add 512 MiB to the volume, or move the folder data/log to a larger volume and leave a symbolic link.';
+const fullVolumeAdvice = [
+  'The volume is full. Set `retainMiB` well below its size, and start again: the node then deletes its oldest segments.',
+  'If `retainMiB` is set already, the log has no segment that may go: it is of release 0.4, or the chain or the application needs its blocks.',
+  'Then add 512 MiB to the volume, or move the folder data/log to a larger volume and leave a symbolic link.',
+];
+
+const inputAdvice: Record<InputError['code'], string> = {
+  'input-too-large': 'Check that this is the right input.',
+  'input-encoding': 'Save it as UTF-8.',
+  'input-not-json': 'Correct that place, or take the file as synod wrote it.',
+};
 
 /** By the system's code or words. The engines give only the words. */
 const fileAdvice: readonly (readonly [RegExp, string])[] = [
@@ -387,14 +403,18 @@ const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
   'first-attempt-ahead': "Check this host's clock, and the zone of --first-attempt. An earlier time is always safe.",
 };
 
+/** A message may quote a file or a peer, so only this function decides where a line ends. */
+const joinLines = (lines: readonly string[]): string => lines.map((line) => `${escapeControls(line)}\n`).join('');
+
 /** Returns the text for standard error, and the exit code. */
 export function explainError(error: unknown): { readonly text: string; readonly exit: number } {
-  const formatError = (sentence: string, code: string, exit: number, remedy = '') => ({
-    text: `synod: ${sentence} [${code}]\n${remedy === '' ? '' : `  ${remedy}\n`}`,
+  const formatError = (sentence: string, code: string, exit: number, remedy: Remedy = '') => ({
+    text: joinLines([`synod: ${sentence} [${code}]`, ...[remedy].flat().flatMap((line) => (line ? `  ${line}` : []))]),
     exit,
   });
 
   if (error instanceof CommandError) return formatError(error.message, error.code, error.exit, error.remedy);
+  if (error instanceof InputError) return formatError(error.message, error.code, usage, inputAdvice[error.code]);
   if (error instanceof KeyError || error instanceof GuardError) {
     const sentence = appendFields({ ...keySentences, ...guardSentences }[error.code], error.fields);
     return formatError(
@@ -448,8 +468,9 @@ export function explainError(error: unknown): { readonly text: string; readonly 
     return formatError(error.message, error.code.toLowerCase(), failure, remedy);
   }
 
-  const stack = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  return { text: `synod: this is a bug, please report it with these lines [internal]\n${stack}\n`, exit: failure };
+  const frames = error instanceof Error ? (error.stack?.match(/^ {4}at .*/gm) ?? []) : [];
+  const headline = 'synod: this is a bug, please report it with these lines [internal]';
+  return { text: joinLines([headline, String(error), ...frames]), exit: failure };
 }
 
 function appendFields(sentence: string, fields: Readonly<Record<string, string | number>>): string {

@@ -1,17 +1,26 @@
-// Reads the files that a user passes to a command. Such a file may come from another organisation, so `readJsonFile`
-// checks the size before it reads, and the schema before it returns. The caller supplies the error, because only the
-// caller knows which command writes a correct file.
+// The one reader of the commands. Every file and stream that a person supplies comes in through this file, with a size
+// limit. keys/text-file.ts has the rules for text and for JSON, which the node shares. A test forbids Node's own
+// calls for reading in the rest of cli/.
 
-import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
+import { closeSync, createReadStream, openSync, readSync } from 'node:fs';
 import type { z } from 'zod';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
-import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
-import { readTextFile } from '../../keys/text-file.ts';
-import { usageError } from './errors.ts';
+import { InputError, parseJsonText, readTextFile, tooLargeError } from '../../keys/text-file.ts';
 
-/** Returns the first bytes of a file, which tell its format. */
-export function readMagicBytes(file: string): Uint8Array {
-  const start = new Uint8Array(16);
+export {
+  decodeTextStrictly,
+  InputError,
+  parseJsonText,
+  readBoundedFile,
+  readTextFile,
+} from '../../keys/text-file.ts';
+
+/** The name of standard input in messages. */
+export const STANDARD_INPUT = 'standard input';
+
+/** Returns the first bytes of a file, which tell its format. A shorter file is padded with zeros. */
+export function readMagicBytes(file: string, length = 16): Uint8Array {
+  const start = new Uint8Array(length);
   const fd = openSync(file, 'r');
   try {
     readSync(fd, start);
@@ -21,24 +30,38 @@ export function readMagicBytes(file: string): Uint8Array {
   }
 }
 
-/** [EXACT-1] Returns the content of a JSON file. Throws if it is too large, inexact, or does not match the schema. */
+/** Yields the bytes of a file of any size, from `start` on. Opens the file only when the first chunk is wanted. */
+export async function* readFileChunks(path: string, start?: number): AsyncGenerator<Buffer> {
+  yield* createReadStream(path, { highWaterMark: 1 << 18, ...(start === undefined ? {} : { start }) });
+}
+
+/** Returns all bytes of standard input. Stops reading at the limit. @throws InputError */
+export async function readStandardInput(bytesMax: number): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let total = 0;
+  for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
+    total += chunk.length;
+    if (total > bytesMax) throw tooLargeError(STANDARD_INPUT, bytesMax);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
+}
+
+/**
+ * [EXACT-1] Returns the content of a JSON file. Throws if it is too large, inexact, or does not match the schema.
+ * The caller supplies the error, because only the caller knows which command writes a correct file.
+ */
 export function readJsonFile<T>(
   file: string,
   schema: z.ZodType<T>,
   bytesMax: number,
   malformedError: (problem: string) => Error,
 ): T {
-  const size = statSync(file).size;
-  if (size > bytesMax) throw malformedError(`${size} bytes are more than the limit of ${bytesMax}`);
-
-  const text = readTextFile(file);
-  if (text.includes('\uFFFD')) throw malformedError('not UTF-8');
-
   let json: unknown;
   try {
-    json = parsePortable(text);
+    json = parseJsonText(readTextFile(file, bytesMax), file);
   } catch (error) {
-    throw malformedError(error instanceof InexactJson ? error.message : 'not JSON');
+    throw error instanceof InputError ? malformedError(error.problem) : error;
   }
 
   const parsed = schema.safeParse(json);
@@ -49,10 +72,13 @@ export function readJsonFile<T>(
   return parsed.data;
 }
 
-/** Throws if the file of --out exists. Call it before any other work. */
-export function requireNewFile(out: string | undefined, flag = '--out'): void {
-  if (out !== undefined && existsSync(out))
-    throw usageError(`${flag} ${out}: the file already exists`, 'Give a new path.');
+/** Returns the content of a JSON file, or undefined if the file is missing, unreadable, or anything else. */
+export function tryReadJsonFile<T>(file: string, schema: z.ZodType<T>, bytesMax: number): T | undefined {
+  try {
+    return readJsonFile(file, schema, bytesMax, (problem) => new Error(problem));
+  } catch {
+    return undefined;
+  }
 }
 
 /** Decodes hex that a schema has already validated. */

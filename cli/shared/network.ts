@@ -164,7 +164,7 @@ const haveDifferentContent = (one: string, other: string): boolean =>
 function isConfigFile(path: string, otherwise: boolean): boolean {
   try {
     // Inspect only a regular file, because a pipe can be read only once.
-    const json = statSync(path).isFile() ? JSON.parse(readTextFile(path)) : {};
+    const json = statSync(path).isFile() ? JSON.parse(readTextFile(path, 1 << 20)) : {};
     return 'dataDir' in json || (otherwise && !('members' in json));
   } catch {
     return otherwise; // loading the file reports the problem

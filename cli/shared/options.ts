@@ -1,4 +1,4 @@
-// Options that several commands share, and the parsers of their values, such as numbers, durations and lists of hosts.
+// Options that several commands share, and the parsers of their lists of hosts. values.ts parses single values.
 //
 // Commander prints a parser's error after its own sentence "... argument 'x' is invalid.". So each error here only says
 // which form is expected.
@@ -6,31 +6,15 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import { usageError } from './errors.ts';
+import { integerParser, parseTimeout } from './values.ts';
 
 /** The parsed options of the command that a function defines. */
 export type OptionsOf<Define extends (...args: never[]) => { opts(): unknown }> = Readonly<
   ReturnType<ReturnType<Define>['opts']>
 >;
 
-export function integerParser(low: number, high: number = Number.MAX_SAFE_INTEGER): (text: string) => number {
-  return (text) => {
-    const value = Number(text);
-    if (/^\d+$/.test(text) && Number.isSafeInteger(value) && value >= low && value <= high) return value;
-    throw new InvalidArgumentError(
-      high === Number.MAX_SAFE_INTEGER ? `a whole number from ${low}.` : `a whole number from ${low} to ${high}.`,
-    );
-  };
-}
-
-/** Parses a duration such as 500ms, 30s, 2m, 8h or 3d, and returns milliseconds. A bare number means seconds. */
-export function parseDuration(text: string): number {
-  const [, digits, unit = 's'] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)?$/.exec(text) ?? [];
-  if (digits === undefined) throw new InvalidArgumentError('a time such as 500ms, 30s or 2m.');
-  return Number(digits) * ({ ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }[unit] ?? 1000);
-}
-
 export const timeoutOption = (help: string, otherwise: string) =>
-  new Option('--timeout <time>', help).argParser(parseDuration).default(parseDuration(otherwise), otherwise);
+  new Option('--timeout <time>', help).argParser(parseTimeout).default(parseTimeout(otherwise), otherwise);
 
 export const passphraseFileOption = () =>
   new Option(
@@ -53,13 +37,12 @@ export function parseHostList(text: string): readonly HostAndPort[] {
   return text.split(',').map((entry) => {
     const [, name = null, host, bracketed, digits] =
       /^\s*(?:([a-z0-9-]{1,32})=)?(?:([\w.-]+)|\[([0-9a-fA-F:.]+)\]):(\d{1,5})\s*$/.exec(entry) ?? [];
-    const port = Number(digits);
     const hostname = host ?? bracketed;
-    if (hostname === undefined || !(port >= 1 && port <= 65_535))
+    if (hostname === undefined || digits === undefined)
       throw new InvalidArgumentError(
         `host:port or name=host:port, separated by commas; ${JSON.stringify(entry)} is not. A name has 1 to 32 of a-z, 0-9 and -.`,
       );
-    return { name, host: hostname, port };
+    return { name, host: hostname, port: integerParser(1, 65_535)(digits) };
   });
 }
 
@@ -100,13 +83,6 @@ export function replicaCountOf({ protocol, replicas }: { protocol: Protocol; rep
   if (replicas !== undefined && replicas < least)
     throw usageError(`--replicas ${replicas}: ${protocol} needs at least ${least}`);
   return replicas ?? least;
-}
-
-/** Returns milliseconds since 1970. */
-export function parseFutureTime(text: string): number {
-  const time = Date.parse(text);
-  if (/^\d{4}-\d\d-\d\d/.test(text) && time > Date.now()) return time;
-  throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
 }
 
 export function parseHostAndPort(text: string): Omit<HostAndPort, 'name'> {

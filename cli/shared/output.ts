@@ -1,15 +1,35 @@
-// Writes to standard output and standard error, for people and for pipes.
+// The one printer of the commands: writes to standard output and standard error, for people and for pipes. A test
+// forbids the streams' own calls in the rest of cli/.
 //
-//   - `writeStdout` waits while the reader is slow, so a long stream does not fill the memory.
-//   - If the reader has gone, as in `synod follow | head`, `writeStdout` throws ReaderGone, which ends the command
+//   - One string is one line. Its control characters and line breaks are printed as escapes, so no file, peer or
+//     application can add a line or steer the terminal. For several lines, pass an array.
+//   - A command for people to copy is built with the tag `commandLine`, which quotes each value.
+//   - `writeLine` waits while the reader is slow, so a long stream does not fill the memory.
+//   - If the reader has gone, as in `synod follow | head`, `writeLine` throws ReaderGone, which ends the command
 //     quietly.
 //   - If standard output is a file and the disk is full, the partial write is removed and the command fails.
 //   - `printNotice` writes to standard error, so that remarks never mix with the result.
 //   - Colours appear only on a terminal, and only if NO_COLOR is not set.
 
+import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { fstatSync, ftruncateSync, writeSync } from 'node:fs';
-import { CommandError } from './errors.ts';
+import { escapeControls, jsonForDisplay } from '../../crypto/exact-text.ts';
+import { CommandError, explainError } from './errors.ts';
+
+export { commandLine, quoteWord } from '../../protocol/base/command-line.ts';
+
+/** One line, or one line in each element. */
+export type Lines = string | readonly string[];
+
+/** Begins a colour that `paletteFor` has put into a line. The number is secret, so foreign text cannot set a colour. */
+const COLOUR_MARK = `\u001b[${randomInt(2 ** 47)};`;
+
+/** Returns the text that prints these lines, each with its end. */
+export function renderLines(lines: Lines): string {
+  const render = (line: string): string => `${line.split(COLOUR_MARK).map(escapeControls).join('\u001b[')}\n`;
+  return typeof lines === 'string' ? render(lines) : lines.map(render).join('');
+}
 
 /** Thrown when the reader of standard output has closed it (`synod follow | head`): not a failure. */
 export class ReaderGone extends Error {
@@ -59,18 +79,35 @@ function appendOrRollBack(bytes: Uint8Array): Error | null {
 /**
  * Resolves when the reader can take more. Throws ReaderGone once it has left, or `CommandError` if the write failed.
  */
-export async function writeStdout(text: string | Uint8Array): Promise<void> {
+async function writeStdout(text: string): Promise<void> {
   // `drain` never comes when the pipe breaks; `error` does, and `once` rejects on it.
   if (stdoutError === undefined && !process.stdout.write(text))
     await once(process.stdout, 'drain').catch(() => undefined);
   if (stdoutError !== undefined) throw stdoutError;
 }
 
-export const writeLine = (line: string): Promise<void> => writeStdout(`${line}\n`);
+/** Prints a command's result. Waits and throws as `writeStdout` does. */
+export const writeLine = (lines: Lines): Promise<void> => writeStdout(renderLines(lines));
+
+/** Prints a command's result as JSON, in one line unless `indent` is given. */
+export const writeJson = (value: unknown, indent?: number): Promise<void> =>
+  writeStdout(`${jsonForDisplay(value, indent)}\n`);
+
+/** Prints to standard output without waiting, for a service that must go on whatever its reader does. */
+export function printProgress(lines: Lines): void {
+  if (stdoutError === undefined) process.stdout.write(renderLines(lines));
+}
 
 /** Writes progress or a remark to standard error, so that a pipe never reads it. */
-export function printNotice(line: string): void {
-  process.stderr.write(`${line}\n`);
+export function printNotice(lines: Lines): void {
+  process.stderr.write(renderLines(lines));
+}
+
+/** Prints an error with its code and its remedy to standard error. Returns the exit code for that error. */
+export function printError(error: unknown): number {
+  const { text, exit } = explainError(error);
+  process.stderr.write(text);
+  return exit;
 }
 
 export type Palette = ReturnType<typeof paletteFor>;
@@ -81,7 +118,7 @@ export type Palette = ReturnType<typeof paletteFor>;
  */
 export function paletteFor(stream: { readonly isTTY?: boolean }) {
   const on = stream.isTTY === true && !process.env.NO_COLOR && process.env.TERM !== 'dumb';
-  const paint = (code: number) => (text: string) => (on ? `\u001b[${code}m${text}\u001b[0m` : text);
+  const paint = (code: number) => (text: string) => (on ? `${COLOUR_MARK}${code}m${text}${COLOUR_MARK}0m` : text);
   return { bold: paint(1), dim: paint(2), red: paint(31), green: paint(32), yellow: paint(33), cyan: paint(36) };
 }
 

@@ -16,7 +16,7 @@ import { pageRoutes } from '../../daemon/http/page.ts';
 import { parseQuery } from '../../daemon/http/parameters.ts';
 import { httpProblem } from '../../daemon/http/problem.ts';
 import { matchRoute } from '../../daemon/http/router.ts';
-import { integerParser } from './options.ts';
+import { integerParser } from './values.ts';
 
 const HOST = '127.0.0.1';
 const CONNECTIONS_MAX = 128;

@@ -222,7 +222,9 @@ export function authorizationFor(
   let headers = own === null ? {} : { authorization: `Bearer ${own}` };
   if (!file) return headers;
 
-  for (const [index, line] of readTextFile(file).split('\n').entries()) {
+  for (const [index, line] of readTextFile(file, 1 << 20)
+    .split('\n')
+    .entries()) {
     const [base = '', token = '', ...rest] = line.trim().split(/\s+/);
     if (base === '' || base.startsWith('#')) continue;
     if (!URL.canParse(base) || !TOKEN.test(token) || rest.length > 0)

@@ -35,7 +35,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { END_SIGNALS } from '../../cli/shared/cluster.ts';
-import { integerParser } from '../../cli/shared/options.ts';
+import { integerParser } from '../../cli/shared/values.ts';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import type { Backend } from '../../storage/engine-location.ts';
 import { measureAge } from './age.ts';

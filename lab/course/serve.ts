@@ -18,7 +18,7 @@ async function serve({ port }: { readonly port: number }): Promise<void> {
   });
   await once(server.listen(port, '127.0.0.1'), 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`; // a TCP server has a port
-  await writeLine(`The playground is at ${url} (Ctrl-C ends it).\nThe incident viewer is at ${url}incident.html`);
+  await writeLine([`The playground is at ${url} (Ctrl-C ends it).`, `The incident viewer is at ${url}incident.html`]);
 }
 
 const command = new Command('npm run playground --').description('Serve the playground and the incident viewer.');

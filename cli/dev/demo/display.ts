@@ -4,7 +4,7 @@
 // while the panel is shown, and the panel's lines are cut to the terminal's width. Without a terminal, the panel's last
 // line is printed once a second.
 
-import { type Palette, paletteFor } from '../../shared/output.ts';
+import { type Palette, paletteFor, renderLines } from '../../shared/output.ts';
 
 const redrawMs = 100;
 const plainMs = 1_000;
@@ -37,7 +37,7 @@ export class Display {
   /** Prints a permanent line above the panel. */
   printLine(line: string): void {
     this.#erasePanel();
-    this.#stream.write(`${line}\n`);
+    this.#stream.write(renderLines(line));
     this.#drawPanel();
   }
 
@@ -75,7 +75,7 @@ export class Display {
 
     // A line that wraps would break the count of lines to clear.
     const width = (this.#stream.columns ?? 80) - 1;
-    this.#stream.write(`${lines.map((line) => truncateVisible(line, width)).join('\n')}\n`);
+    this.#stream.write(`${lines.map((line) => truncateVisible(renderLines(line).trimEnd(), width)).join('\n')}\n`);
     this.#drawnLines = lines.length;
   }
 }

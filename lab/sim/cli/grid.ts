@@ -46,15 +46,16 @@ export async function runGrid(options: SimOptions): Promise<number> {
       if (name !== undefined) return;
 
       // A long run may be stopped before its report, so a failure is printed at once.
-      const verdict = result.failure === null ? 'passes' : `${result.failure}\n      replay: ${replayOf(cell)}`;
-      printNotice(`cell ${nameOfCell(cell)}: ${verdict}`);
+      printNotice(`cell ${nameOfCell(cell)}: ${result.failure ?? 'passes'}`);
+      if (result.failure !== null) printNotice(`      replay: ${replayOf(cell)}`);
     },
   });
   const failed = results.filter(({ failure }) => failure !== null);
-  const details = (name === undefined ? failed : results).map(({ cell, failure, lines }) =>
-    [failure === null ? 'PASS' : `FAIL  ${failure}`, ...lines, `replay: ${replayOf(cell)}`].join('\n      '),
-  );
+  const details = (name === undefined ? failed : results).flatMap(({ cell, failure, lines }) => [
+    failure === null ? 'PASS' : `FAIL  ${failure}`,
+    ...[...lines, `replay: ${replayOf(cell)}`].map((line) => `      ${line}`),
+  ]);
   const total = `${results.length} of the ${CELLS.length} cells ran, and ${failed.length} failed`;
-  await writeLine(json ? JSON.stringify(results) : [...details, total].join('\n'));
+  await writeLine(json ? JSON.stringify(results) : [...details, total]);
   return failed.length === 0 ? EXIT.ok : EXIT.failure;
 }

@@ -1,7 +1,8 @@
 // The options and the help of `npm run sim`. sim.ts checks their combinations, and selects the mode that runs.
 
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { collectValues, integerParser, type OptionsOf } from '../../../cli/shared/options.ts';
+import { collectValues, type OptionsOf } from '../../../cli/shared/options.ts';
+import { integerParser } from '../../../cli/shared/values.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 
 /** Seeds are 32 bits. */

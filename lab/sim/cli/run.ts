@@ -140,7 +140,7 @@ interface Finding {
 
 /** Writes a failure to standard error, with the command that repeats it. */
 function noteFailure(setup: SimulationOptions, { check, message }: Failure): void {
-  printNotice(`seed ${setup.seed} fails ${check}: ${message}\n      replay: ${replayOf(setup)}`);
+  printNotice([`seed ${setup.seed} fails ${check}: ${message}`, `      replay: ${replayOf(setup)}`]);
 }
 
 async function findingOf(setup: SimulationOptions, result: RunResult, mayShrink: boolean): Promise<Finding> {
@@ -278,7 +278,7 @@ export async function runScript(source: string, { json, trace, svg }: SimOptions
   const { ms, digest, failure, isBeyondPromise } = run;
   const fork = run.fork && { height: run.fork.height, culprits: run.fork.culprits.map(({ member }) => member.name) };
   lines.push(describeEnding(run), `${ms} simulated ms, ${run.flights.length} messages, trace ${digest}`);
-  await writeLine(json ? JSON.stringify({ ms, digest, fork, failure, isBeyondPromise }) : lines.join('\n'));
+  await writeLine(json ? JSON.stringify({ ms, digest, fork, failure, isBeyondPromise }) : lines);
   return fork === null && failure === null && ms >= run.script.ms ? 0 : 1;
 }
 

@@ -28,8 +28,10 @@ function sentenceOn(bound: ProgressBound, { harm }: AttackResult): string {
   return `${share > 1 ? 'BROKEN' : 'held  '}  ${bound} ${share.toFixed(2)}: ${sentence}`;
 }
 
-const lineOn = (bound: ProgressBound, outcome: AttackResult): string =>
-  `${sentenceOn(bound, outcome)}\n        ${replayOf(outcome.attack)}`;
+const linesOn = (bound: ProgressBound, outcome: AttackResult): string[] => [
+  sentenceOn(bound, outcome),
+  `        ${replayOf(outcome.attack)}`,
+];
 
 const sentenceOnSafety = ({ failure }: SafetyResult): string =>
   failure === null ? 'held    safety: no check has failed' : `BROKEN  ${failure.check}: ${failure.message}`;
@@ -41,8 +43,10 @@ const sentenceOnSafety = ({ failure }: SafetyResult): string =>
 export const kindOf = (outcome: SafetyResult): string =>
   sentenceOnSafety(outcome).replace(/\b[0-9a-f]*\d[0-9a-f]*\b/g, '#');
 
-const lineOnSafety = (outcome: SafetyResult): string =>
-  `${sentenceOnSafety(outcome)}\n        ${replayOf(outcome.attack)}`;
+const linesOnSafety = (outcome: SafetyResult): string[] => [
+  sentenceOnSafety(outcome),
+  `        ${replayOf(outcome.attack)}`,
+];
 
 /**
  * Searches for `seconds`, and prints the worst attack on each bound, and the first attack with each kind of failure.
@@ -76,11 +80,11 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
         if ('run' in outcome.attack) played.runs += 1;
         if (outcome.failure === null || unsafe.some((earlier) => kindOf(earlier) === kindOf(outcome))) return;
         unsafe.push(outcome);
-        return printNotice(lineOnSafety(outcome));
+        return printNotice(linesOnSafety(outcome));
       }
 
       // A long search may be stopped before its report. A milder attack may show another bug, so each is printed.
-      for (const bound of BOUNDS) if (outcome.harm[bound].share > 1) printNotice(lineOn(bound, outcome));
+      for (const bound of BOUNDS) if (outcome.harm[bound].share > 1) printNotice(linesOn(bound, outcome));
       search.add(outcome);
       if (performance.now() - shownAt < PROGRESS_MS) return;
       shownAt = performance.now();
@@ -92,11 +96,11 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
   });
   // An attack that fails a check has no harm.
   const worst = search.trials === 0 ? [] : BOUNDS.map((bound) => ({ bound, ...search.worst(bound)! }));
-  const lines = [...worst.map((outcome) => lineOn(outcome.bound, outcome)), ...unsafe.map(lineOnSafety)];
+  const lines = [...worst.map((outcome) => linesOn(outcome.bound, outcome)), ...unsafe.map(linesOnSafety)];
   const { ambushes, upheavals, runs } = played;
   const heading = `${search.trials} attacks, ${ambushes} ambushes, ${upheavals} upheavals and ${runs} seeds. The worst:`;
   const report = { seed: usedSeed, attacks: search.trials, ...played, worst, unsafe };
-  await writeLine(json ? JSON.stringify(report) : [heading, ...lines].join('\n'));
+  await writeLine(json ? JSON.stringify(report) : [heading, ...lines.flat()]);
   return unsafe.length > 0 || worst.some(({ bound, harm }) => harm[bound].share > 1) ? EXIT.failure : EXIT.ok;
 }
 
@@ -114,6 +118,6 @@ export async function runAttack(script: string, { json, trace }: SimOptions): Pr
 
   const isBroken = BOUNDS.some((bound) => outcome.harm[bound].share > 1);
   const lines = [...BOUNDS.map((bound) => sentenceOn(bound, outcome)), ...(isBroken ? outcome.uplinks : [])];
-  await writeLine(json ? JSON.stringify(outcome) : lines.join('\n'));
+  await writeLine(json ? JSON.stringify(outcome) : lines);
   return isBroken ? EXIT.failure : EXIT.ok;
 }
