@@ -5,11 +5,10 @@
 // `cachedPassphraseSource` if several keys share the passphrase.
 
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { errnoOf, KeyError } from './errors.ts';
 import type { AskPassphrase } from './key-file.ts';
 import { announceSecretAccess } from './secret-access.ts';
-import { decodeTextFile } from './text-file.ts';
+import { decodeTextFile, InputError, readBoundedFile } from './text-file.ts';
 
 export type PassphraseSource =
   /**
@@ -23,10 +22,12 @@ export type PassphraseSource =
   | { readonly from: 'ask'; readonly ask: AskPassphrase };
 
 const passphraseBytesMax = 4096;
+const fileBytesMax = 1 << 20;
 
 /**
  * Returns the passphrase from its source. An empty or overlong one counts as missing.
  * @throws KeyError key-passphrase-missing, key-passphrase-encoding, key-file-io
+ * @throws InputError input-too-large
  */
 export async function readPassphrase(source: PassphraseSource): Promise<string> {
   announceSecretAccess();
@@ -49,7 +50,7 @@ export function cachedPassphraseSource(source: PassphraseSource): PassphraseSour
 async function readFromSource(source: PassphraseSource): Promise<string> {
   switch (source.from) {
     case 'file':
-      return decodeTextFile(await readBytes(source.path)).split(/\r?\n/, 2)[source.isSecondLine ? 1 : 0] ?? '';
+      return decodeTextFile(readBytes(source.path)).split(/\r?\n/, 2)[source.isSecondLine ? 1 : 0] ?? '';
     case 'environment': {
       const value = process.env[source.name] ?? '';
       delete process.env[source.name];
@@ -87,10 +88,11 @@ function eraseFromProcEnviron(name: string): void {
   }
 }
 
-async function readBytes(path: string): Promise<Buffer> {
+function readBytes(path: string): Buffer {
   try {
-    return await readFile(path);
+    return readBoundedFile(path, fileBytesMax);
   } catch (error) {
+    if (error instanceof InputError) throw error;
     throw new KeyError('key-file-io', { path, errno: errnoOf(error) ?? 'unknown' });
   }
 }

@@ -4,12 +4,15 @@
 // Peers see only that a member is absent. They cannot tell a stop from a wrong passphrase or a restart loop, and the
 // advice to start the node helps only in the first case. The file stays until a start succeeds.
 
-import { closeSync, fchmodSync, lstatSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { lstatSync, rmSync } from 'node:fs';
 import { formatDuration } from '../../daemon/inspect/why/words.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { explainError } from './errors.ts';
+import { readBoundedFile } from './input-files.ts';
+import { createFile } from './output-files.ts';
 
 const FILE_BYTES_MAX = 1 << 16;
+const GROUP_READS = 0o640;
 const lastErrorPath = (beside: string): string => `${beside}.last-error`;
 
 /** Saves the error, or deletes the saved one if `error` is null. Never throws, because the disk may be at fault. */
@@ -18,10 +21,7 @@ export function saveLastError(beside: string, error: unknown): void {
     rmSync(lastErrorPath(beside), { force: true });
     if (error === null) return;
 
-    const file = openSync(lastErrorPath(beside), 'wx');
-    fchmodSync(file, 0o640);
-    writeFileSync(file, Buffer.from(explainError(error).text).subarray(0, FILE_BYTES_MAX));
-    closeSync(file);
+    createFile(lastErrorPath(beside), Buffer.from(explainError(error).text).subarray(0, FILE_BYTES_MAX), GROUP_READS);
   } catch {
     // Nothing is lost, because the error is also printed to standard error.
   }
@@ -31,8 +31,9 @@ export function saveLastError(beside: string, error: unknown): void {
 export function readLastError(beside: string): string | undefined {
   try {
     const stats = lstatSync(lastErrorPath(beside));
-    if (!stats.isFile() || stats.size > FILE_BYTES_MAX) return undefined;
-    const lines = readFileSync(lastErrorPath(beside), 'utf8').replace('synod: ', '').trim().split(/\n */, 2);
+    if (!stats.isFile()) return undefined;
+    const text = readBoundedFile(lastErrorPath(beside), FILE_BYTES_MAX).toString();
+    const lines = text.replace('synod: ', '').trim().split(/\n */, 2);
     return `${formatDuration(Date.now() - stats.mtimeMs)} ago: ${printableUpTo(1_000)(lines.join(' '))}`;
   } catch {
     return undefined;

@@ -6,7 +6,7 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import { usageError } from './errors.ts';
-import { integerParser, parseTimeout } from './values.ts';
+import { parsePort, parseTimeout } from './values.ts';
 
 /** The parsed options of the command that a function defines. */
 export type OptionsOf<Define extends (...args: never[]) => { opts(): unknown }> = Readonly<
@@ -42,7 +42,7 @@ export function parseHostList(text: string): readonly HostAndPort[] {
       throw new InvalidArgumentError(
         `host:port or name=host:port, separated by commas; ${JSON.stringify(entry)} is not. A name has 1 to 32 of a-z, 0-9 and -.`,
       );
-    return { name, host: hostname, port: integerParser(1, 65_535)(digits) };
+    return { name, host: hostname, port: parsePort(digits) };
   });
 }
 

@@ -12,7 +12,17 @@
 // leaves no empty or partial file, and a file that has appeared since the plan is not replaced either.
 
 import { randomUUID } from 'node:crypto';
-import { existsSync, lstatSync, realpathSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  fchmodSync,
+  lstatSync,
+  openSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { open, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Option } from 'commander';
@@ -90,9 +100,19 @@ export async function updateFile(path: string, content: Content, modeIfNew: numb
   await writeThroughDraft(exists ? realpathSync(path) : path, content, mode, rename, exists);
 }
 
-/** Creates a file in a folder that the command has made itself, such as a draft. Throws EEXIST if it exists. */
-export const createFile = (path: string, content: string | Uint8Array, mode: number = PUBLIC): void =>
-  writeFileSync(path, content, { flag: 'wx', mode });
+/**
+ * Creates a file in a folder that the command has made itself, such as a draft. Throws EEXIST if it exists.
+ * A mode other than `PUBLIC` and `PRIVATE` holds whatever the umask is.
+ */
+export function createFile(path: string, content: string | Uint8Array, mode: number = PUBLIC): void {
+  const fd = openSync(path, 'wx', mode);
+  try {
+    if (mode !== PUBLIC && mode !== PRIVATE) fchmodSync(fd, mode);
+    writeFileSync(fd, content);
+  } finally {
+    closeSync(fd);
+  }
+}
 
 const draftPathIn = (folder: string): string => join(folder, `.synod-${randomUUID()}.partial`);
 

@@ -8,6 +8,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { type Address, toListenOptions } from '../../daemon/config.ts';
 import { CommandError } from './errors.ts';
+import { parseOrThrow, parsePortRange, portOf } from './values.ts';
 
 /** Below the ephemeral range, so that no outgoing connection takes a chosen port. */
 export const PORTS = [20_000, 31_900] as const;
@@ -23,8 +24,8 @@ export async function findFreePortRange(
   reserved: readonly number[] = [],
 ): Promise<number> {
   // A port is also free while its replica restarts. Networks that are made side by side need ranges of their own.
-  const given = /^(\d{4,5})-(\d{4,5})$/.exec(process.env.SYNOD_PORTS ?? '');
-  const [lowest, highest] = given === null ? PORTS : [Number(given[1]), Math.min(Number(given[2]), 65_535)];
+  const given = process.env.SYNOD_PORTS;
+  const [lowest, highest] = given ? parseOrThrow('SYNOD_PORTS', given, parsePortRange) : PORTS;
 
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const base = lowest + Math.floor(Math.random() * (highest - lowest - count));
@@ -41,7 +42,7 @@ export async function findFreePortRange(
 
 /** Returns the ports that these replicas will take, for `reserved`. */
 export const portsOf = (replicas: readonly { url: string; http: string | null }[]): number[] =>
-  replicas.flatMap(({ url, http }) => [url, http ?? url]).map((url) => Number(new URL(url).port));
+  replicas.flatMap(({ url, http }) => [url, http ?? url]).map((url) => portOf(new URL(url)));
 
 export async function arePortsFree(host: string, base: number, count: number): Promise<boolean> {
   for (let port = base; port < base + count; port++)

@@ -33,6 +33,19 @@ export function integerParser(low: number, high: number = Number.MAX_SAFE_INTEGE
   };
 }
 
+export const parsePort: Parser<number> = integerParser(1, 65_535);
+
+/** Parses the first and the last port of a range, such as 20000-25000. */
+export function parsePortRange(text: string): readonly [number, number] {
+  const [, first, last] = /^(\d+)-(\d+)$/.exec(text) ?? [];
+  if (first !== undefined && last !== undefined && parsePort(first) < parsePort(last))
+    return [parsePort(first), parsePort(last)];
+  throw new InvalidArgumentError('a range of ports, such as 20000-25000.');
+}
+
+/** Returns the port of a URL, or the default port of its scheme. */
+export const portOf = ({ port, protocol }: URL): number => Number(port || (/^(http|ws)s:$/.test(protocol) ? 443 : 80));
+
 /** A point before exactly three digits may separate thousands, unless the number begins with a zero. */
 const DECIMAL = /^(?![1-9]\d{0,2}\.\d{3}$)\d+(?:\.\d+)?$/;
 
