@@ -128,7 +128,10 @@ t.test('the writer replaces only an earlier output of the same kind, and only if
 
   await planOutput('--out', at('note')).write('note 1', PRIVATE);
   t.equal(statSync(at('note')).mode & 0o777, 0o600);
-  t.throws(() => planOutput('--out', at('note'), { kind, overwrite: undefined }), { remedy: /--overwrite/ });
+  t.throws(() => planOutput('--out', at('note'), { kind, overwrite: undefined }), {
+    code: 'output-exists',
+    remedy: /--overwrite/,
+  });
   for (const name of ['key', 'folder', 'dangling'])
     t.throws(() => planOutput('--out', at(name), { kind, overwrite: true }), { code: 'output-exists' }, name);
   for (const path of [at('missing/note'), at('key/note'), `${at('new')}/`, '', '/proc/note'])
