@@ -40,6 +40,8 @@ export const codeSchema = z.object({
   name: z.string().regex(NAME_PATTERN),
   versions: z.array(count.min(1)).min(1).max(256),
   hash,
+  /** True if the code can execute a chain that keeps ids for ever (FATE-12). */
+  canKeepIds: z.boolean().optional(),
 });
 const progress = z.object({ have: count, need: count }).nullable();
 
