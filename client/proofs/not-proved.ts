@@ -2,6 +2,11 @@
 
 import { ClientError } from '../errors.ts';
 
+/** The chain id is the hash of the genesis document, so an editor that saves the document can change the id. */
+export const SAME_GENESIS_BYTES =
+  'All nodes need the same bytes: new line ends or a byte order mark make another chain.';
+export const CHECK_GENESIS = `Is this the genesis document of the right network, byte for byte? ${SAME_GENESIS_BYTES}`;
+
 const unknownEpoch =
   'It is of an epoch that it does not prove: give --epochs (GET /v1/epochs at the HTTP API of a replica).';
 const otherHistory =
@@ -16,7 +21,7 @@ const remedies: Readonly<Record<string, string>> = {
   'transaction-other': 'The file proves something else. Ask for the proof of the transaction that you expect.',
   'certificate-epoch': unknownEpoch,
   'evidence-epoch': unknownEpoch,
-  'state-uncertified': 'Do not trust it. If it lacks its epoch proofs, give --epochs.',
+  'state-uncertified': `Do not trust it. If it lacks its epoch proofs, give --epochs. ${CHECK_GENESIS}`,
   'certificate-span': otherHistory,
   'epoch-fork': otherHistory,
   'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
@@ -29,6 +34,6 @@ const remedies: Readonly<Record<string, string>> = {
 
 /** Returns the error `proof-invalid`. `reason` is a stable code, and `at` names the part of the file that failed. */
 export function invalidProofError(reason: string, at = ''): ClientError {
-  const remedy = remedies[reason] ?? 'Do not trust it. Is this the genesis document of the right network?';
+  const remedy = remedies[reason] ?? `Do not trust it. ${CHECK_GENESIS}`;
   return new ClientError('proof-invalid', { reason, at, remedy });
 }

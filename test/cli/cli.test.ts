@@ -17,12 +17,13 @@ import {
 import { join } from 'node:path';
 import tap from 'tap';
 import { bitcoinMerkleRoot, parseBitcoinBlock, toReversedHex } from '../../cli/dev/demo/bitcoin.ts';
-import { ChainFileWriter, readChainFile } from '../../cli/shared/chain-file.ts';
+import { readChainFile } from '../../cli/shared/chain-file.ts';
 import { concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
+import { ChainFileWriter } from '../support/chain-file-writer.ts';
 import { type Run, synod } from '../support/program.ts';
 import { step } from '../support/step.ts';
 import { testdir } from '../support/testdir.ts';

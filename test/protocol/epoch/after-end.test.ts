@@ -5,7 +5,6 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { ChainFileWriter } from '../../../cli/shared/chain-file.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import { native } from '../../../crypto/native.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
@@ -23,6 +22,7 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type { SignedMessage, Vote } from '../../../protocol/wire/replica-messages.ts';
+import { ChainFileWriter } from '../../support/chain-file-writer.ts';
 import { adding, controlFor, EpochWorld, sha256, signerOf, start } from '../../support/core/epoch-world.ts';
 import { synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';

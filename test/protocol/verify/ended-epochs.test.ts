@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { ChainFileWriter, type OpenVerifier, readChainFile } from '../../../cli/shared/chain-file.ts';
+import { type OpenVerifier, readChainFile } from '../../../cli/shared/chain-file.ts';
 import { StreamVerifier } from '../../../client/follow/stream-verifier.ts';
 import { type Client, ClientError, connect } from '../../../client/index.ts';
 import { AuditChainReader } from '../../../client/proofs/audit-reader.ts';
@@ -38,6 +38,7 @@ import {
 import type { StreamedBlock, WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
+import { ChainFileWriter } from '../../support/chain-file-writer.ts';
 import {
   adding,
   controlFor,
