@@ -14,7 +14,7 @@
 // A default is convenient, but can name the wrong network. Two rules limit the harm:
 //   - Before a step that cannot be undone, a command calls `announceDefaultTarget`, which prints the default that was
 //     taken. It refuses if SYNOD_NETWORK names one path and the current folder is another node.
-//   - `verify` and `audit` call `findTrustedGenesis`, which never takes the current folder. The sender of a forged
+//   - `verify` and `audit` call `findTrustedFiles`, which never takes the current folder. The sender of a forged
 //     receipt could have put a matching genesis document beside it.
 //
 // Example: `synod status` runs in /etc/synod, which has a config.json. The genesis document is the one that this config
@@ -34,7 +34,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { dropRootToNodeUser } from './drop-root.ts';
-import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
+import { loadKnownEpochs } from './epochs-file.ts';
 import { unwrapOrThrow, usageError } from './errors.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
 import { formatUrlHost, type OptionsOf } from './options.ts';
@@ -225,16 +225,19 @@ export const findGenesis = (where: NetworkSelection): LoadedGenesis =>
   unwrapOrThrow(loadGenesis(native, locateNetworkFiles(where).genesisFile));
 
 /**
- * Returns the genesis document against which a proof is verified. Refuses the current folder as a default,
- * because the sender of the proof may have put a false document there.
+ * Returns the genesis document against which a proof is verified, and its folder. Refuses the current folder as a
+ * default, because the sender of the proof may have put a false document there.
  */
-export function findTrustedGenesis(where: NetworkSelection): Genesis {
-  if (selectNetworkPath(where).source !== CURRENT_FOLDER) return findGenesis(where).genesis;
+export function findTrustedFiles(where: NetworkSelection): LoadedGenesis & Location {
+  if (selectNetworkPath(where).source !== CURRENT_FOLDER)
+    return { ...locateNetworkFiles(where), ...findGenesis(where) };
   throw usageError(
     'which network? A genesis document in the current folder may have come with the file to check',
     'If you trust this folder, give `--network .`. Otherwise give your own genesis file, or set SYNOD_NETWORK.',
   );
 }
+
+export const findTrustedGenesis = (where: NetworkSelection): Genesis => findTrustedFiles(where).genesis;
 
 export interface KnownReplica {
   readonly name: string;
@@ -258,9 +261,9 @@ export interface Endpoint {
 }
 
 export interface Network extends LoadedGenesis {
-  /** The epochs that `epochsFile` proves, or only the first. */
+  /** The epochs that `--epochs` and the nodes in the folder prove, or only the first. */
   readonly epochs: EpochChain;
-  /** The given file of epoch proofs, or else the one in a node's directory. */
+  /** The file that proves the most epochs, if there is any. */
   readonly epochsFile: string | undefined;
   readonly replicas: readonly KnownReplica[];
   /** Empty for a genesis file alone, because an operator's machine may be offline. */
@@ -284,8 +287,7 @@ export function readNetwork(where: NetworkSelection): Network {
   const location = locateNetworkFiles(where);
   const { directory, config } = location;
   const { genesis, document } = unwrapOrThrow(loadGenesis(native, location.genesisFile));
-  const epochsFile = where.epochs ?? (config === null ? undefined : ownEpochsFile(config));
-  const epochs = loadEpochs(genesis, epochsFile);
+  const { epochs, epochsFile } = loadKnownEpochs(genesis, location, where.epochs);
 
   const given = replicasFromFlags(where, epochs);
   let configured: KnownReplica[] = [];
