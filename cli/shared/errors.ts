@@ -14,6 +14,7 @@
 import { basename } from 'node:path';
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
+import { SAME_GENESIS_BYTES } from '../../client/proofs/not-proved.ts';
 import { escapeControls } from '../../crypto/exact-text.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
 import { TlsFileError } from '../../daemon/http/key-pair.ts';
@@ -250,7 +251,7 @@ const genesisFromBackup = `If genesis.json is lost or has changed, ${FROM_BACKUP
 const keyFromBackup =
   `If a node's key file is lost or damaged, ${FROM_BACKUP}. ` +
   'If no backup has the key, run `synod node repair CONFIG --new-key`.';
-const sameGenesis = `${genesisFromBackup} All nodes need the same bytes: new line ends or a byte order mark make another chain.`;
+const sameGenesis = `${genesisFromBackup} ${SAME_GENESIS_BYTES}`;
 
 const remedies: Record<ConfigProblem['refused'], string> = {
   'config-unreadable': `Give the path of a config.json as \`synod init\` writes it. ${configFromBackup}`,
@@ -398,6 +399,7 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
 };
 
 const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
+  'genesis-mismatch': SAME_GENESIS_BYTES,
   'recovery-unknown': 'On this host: `synod recover accept HASH`, with the same --network.',
   'repeat-unsafe': 'Do not get round this with a later --first-attempt or another --id: either could pay twice.',
   'first-attempt-ahead': "Check this host's clock, and the zone of --first-attempt. An earlier time is always safe.",

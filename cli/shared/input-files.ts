@@ -2,7 +2,9 @@
 // limit. keys/text-file.ts has the rules for text and for JSON, which the node shares. A test forbids Node's own
 // calls for reading in the rest of cli/.
 
-import { closeSync, createReadStream, openSync, readSync } from 'node:fs';
+import { closeSync, constants, createReadStream, openSync, readSync, statSync } from 'node:fs';
+import { Socket } from 'node:net';
+import type { Readable } from 'node:stream';
 import type { z } from 'zod';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { InputError, parseJsonText, readTextFile, tooLargeError } from '../../keys/text-file.ts';
@@ -34,6 +36,12 @@ export function readMagicBytes(file: string, length = 16): Uint8Array {
 export async function* readFileChunks(path: string, start?: number): AsyncGenerator<Buffer> {
   yield* createReadStream(path, { highWaterMark: 1 << 18, ...(start === undefined ? {} : { start }) });
 }
+
+/** Returns a stream that can be destroyed while it waits. A blocking read of a pipe would keep the process alive. */
+export const openFileStream = (path: string): Readable =>
+  statSync(path).isFIFO()
+    ? new Socket({ fd: openSync(path, constants.O_RDONLY | constants.O_NONBLOCK), writable: false })
+    : createReadStream(path);
 
 /** Returns all bytes of standard input. Stops reading at the limit. @throws InputError */
 export async function readStandardInput(bytesMax: number): Promise<Buffer> {
