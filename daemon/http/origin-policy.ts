@@ -1,39 +1,23 @@
-// Protects the HTTP API from web pages. An open role trusts anyone who reaches its port. A browser on the same host or
-// behind the same firewall reaches the port too, and runs untrusted pages.
-//
-// Two checks stop such a page. The `Origin` header must be this node's own, or have a name from `http.names`, which
-// stops requests across sites. The `Host` header must be an IP address or a name of this node, which stops DNS
-// rebinding. Neither check is authentication, because a program other than a browser can send any header.
+// Protects the HTTP API from web pages: gives the refusals and the CORS headers for the rules of
+// client/net/site-policy.ts. The operator's names are `http.names` in the config.
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { isIP } from 'node:net';
+import { SitePolicy } from '../../client/net/site-policy.ts';
 import type { Reply } from './exchange.ts';
 import { httpProblem, type Problem } from './problem.ts';
 
-export class OriginPolicy {
-  readonly #host: string;
-  readonly #names: ReadonlySet<string>;
-
-  /** `host` is the listening address, and `names` are further names from the config file. */
-  constructor(host: string, names: readonly string[]) {
-    this.#host = host.toLowerCase();
-    this.#names = new Set(names.map((name) => name.toLowerCase()));
-  }
-
-  /**
-   * [HTTP-1] [HTTP-2] Returns why these headers are refused, or null. A program that sends neither header is not a
-   * browser. An IP address needs no check, because a page can rebind only a name to this host.
-   */
-  checkHostAndOrigin({ host = '', origin }: IncomingHttpHeaders): Problem | null {
-    const name = parseHostName(host);
-    if (name !== '' && !this.#isOwnHostName(name))
+export class OriginPolicy extends SitePolicy {
+  /** [HTTP-1] [HTTP-2] Returns why these headers are refused, or null. */
+  checkHostAndOrigin({ host, origin }: IncomingHttpHeaders): Problem | null {
+    const name = this.findForeignName(host);
+    if (name !== null)
       return httpProblem(
         'host-unknown',
         `this replica does not answer as ${JSON.stringify(name.slice(0, 255))}. Ask it by IP address, or add the name to http.names in its config file and restart it`,
         { field: 'host' },
       );
 
-    if (origin === undefined || this.#isAllowedOrigin(origin, host)) return null;
+    if (origin === undefined || this.isAllowedOrigin(origin, host)) return null;
     return httpProblem(
       'origin-refused',
       'pages of other sites may not ask this replica. If this one may, add the host name of the page to http.names in the config file and restart the replica',
@@ -49,23 +33,12 @@ export class OriginPolicy {
    */
   corsHeaders({ method, url, headers: { host = '', origin } }: IncomingMessage): [name: string, value: string][] {
     if (origin === undefined) return [];
-    if (!this.#isAllowedOrigin(origin, host))
+    if (!this.isAllowedOrigin(origin, host))
       return method === 'GET' && url === '/v1/genesis' ? [['access-control-allow-origin', '*']] : [];
     return [
       ['access-control-allow-origin', origin],
       ['access-control-expose-headers', 'location, retry-after'],
     ];
-  }
-
-  #isOwnHostName(name: string): boolean {
-    if (isIP(name) !== 0 || name === 'localhost' || name.endsWith('.localhost')) return true;
-    return name === this.#host || this.#names.has(name);
-  }
-
-  #isAllowedOrigin(origin: string, host: string): boolean {
-    if (!URL.canParse(origin)) return false;
-    const page = new URL(origin);
-    return page.host === host.toLowerCase() || this.#names.has(page.hostname);
   }
 }
 
@@ -81,14 +54,4 @@ export function preflightReply({ method, headers }: IncomingMessage): Reply | nu
     'access-control-max-age': '600',
   };
   return { status: 200, contentType: 'text/plain', body: '', headers: allowed };
-}
-
-/** Returns `node-0` for `Node-0.:8080`, and `::1` for `[::1]:8080`. */
-function parseHostName(authority: string): string {
-  const [, address, name = ''] = /^(?:\[([^\]]*)\]|([^:]*))(?::\d*)?$/.exec(authority) ?? [
-    undefined,
-    undefined,
-    authority,
-  ];
-  return (address ?? name).toLowerCase().replace(/\.$/, '');
 }
