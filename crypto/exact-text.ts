@@ -42,12 +42,16 @@ export const escapeControls = (text: string): string => text.replace(/[\p{Cc}\p{
 
 const unitEscape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
-/** Returns JSON that parses to the same value, with escapes for hidden characters. */
-export const jsonForDisplay = (value: unknown, indent?: number): string =>
-  JSON.stringify(value, null, indent).replace(HIDDEN, (char) =>
+/** Returns the same JSON with escapes for hidden characters. The only blanks between its tokens are spaces and LF. */
+export const escapeJsonText = (json: string): string =>
+  json.replace(HIDDEN, (char) =>
     // A line break inside a string is escaped already, so this one belongs to the indentation.
     char === '\n' ? char : char.split('').map(unitEscape).join(''),
   );
+
+/** Returns JSON that parses to the same value, with escapes for hidden characters. */
+export const jsonForDisplay = (value: unknown, indent?: number): string =>
+  escapeJsonText(JSON.stringify(value, null, indent));
 
 /**
  * Returns one line: UTF-8 as `escapeForDisplay` shows it, and other bytes as `\x` and hex.

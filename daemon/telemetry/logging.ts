@@ -3,9 +3,13 @@
 //
 // Writing never blocks the replica (log-output.ts), so a stalled reader costs log lines, not votes. The level is the
 // only setting that a running node reloads, on SIGHUP.
+//
+// A field may hold the text of a peer or an application. So both formats write each control character and line break of
+// a message or a field as an escape, and no caller has to.
 
 import { createRequire } from 'node:module';
 import pino, { type Logger } from 'pino';
+import { escapeControls, escapeJsonText } from '../../crypto/exact-text.ts';
 import { type LogFormat, type LogLevel, loadConfig } from '../config.ts';
 import { LogOutput } from './log-output.ts';
 
@@ -33,11 +37,19 @@ function renameReservedFields(fields: Record<string, unknown>): Record<string, u
   return Object.fromEntries(Object.entries(fields).map(([name, value]) => [toSafeName(name), value]));
 }
 
+/** A reviver for `JSON.parse` that escapes every string, and the name of every field. */
+function escapeStrings(_: string, value: unknown): unknown {
+  if (typeof value === 'string') return escapeControls(value);
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, each]) => [escapeControls(name), each]));
+}
+
 /** Returns a function that formats a line of JSON for people. A node that logs JSON never loads the package. */
 function loadPrettyFormatter(): (line: string) => string {
   const { prettyFactory }: typeof import('pino-pretty') = createRequire(import.meta.url)('pino-pretty');
   const colorize = process.stdout.isTTY === true && !process.env.NO_COLOR;
-  return prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
+  const prettify = prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
+  return (line) => prettify(JSON.parse(line, escapeStrings));
 }
 
 export function createLogger({ level, format, member }: LoggingOptions): FlushableLogger {
@@ -51,8 +63,8 @@ export function createLogger({ level, format, member }: LoggingOptions): Flushab
     redact: { paths: ['passphrase', 'secret', 'privateKey', '*.passphrase', '*.secret', '*.privateKey'] },
   };
 
-  const prettify = format === 'json' ? null : loadPrettyFormatter();
-  const write = (line: string) => output.write(prettify?.(line) ?? line);
+  const formatLine = format === 'json' ? escapeJsonText : loadPrettyFormatter();
+  const write = (line: string) => output.write(formatLine(line));
   return { logger: pino(options, { write }), flush: () => output.flush() };
 }
 

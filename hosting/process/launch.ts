@@ -7,6 +7,7 @@ import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
+import { escapeControls } from '../../crypto/exact-text.ts';
 import { debuggerOption } from '../../daemon/process/debugger.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import { type ToApp, WATCH_FD } from './calls.ts';
@@ -36,6 +37,13 @@ export interface AppListener {
   message(untrusted: unknown): void;
   output(text: string): void;
 }
+
+/** Returns an application's output as lines without control characters. The mark keeps them from passing for synod's. */
+export const markAppLines = (text: string): string[] =>
+  text
+    .replace(/\r?\n$/, '')
+    .split(/\r?\n/)
+    .map((line) => `app: ${escapeControls(line)}`);
 
 interface LaunchOptions {
   /** Added to the child's environment. */

@@ -23,13 +23,14 @@ import { PassThrough } from 'node:stream';
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { escapeControls } from '../../crypto/exact-text.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { AppError, AppProcess } from './app-process.ts';
 import type { ToApp } from './calls.ts';
 import { ANSWER_JSON_MAX, CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import type { AppHost, ChildHost, Slot, StartOptions } from './host.ts';
-import { type AppListener, type AppRun, CLOSE_MS_MAX, launchChild } from './launch.ts';
+import { type AppListener, type AppRun, CLOSE_MS_MAX, launchChild, markAppLines } from './launch.ts';
 import { bytesSchemaUpTo, printableText } from './return-schemas.ts';
 
 /** Raise this if a node and a supervisor of different releases would misunderstand each other. */
@@ -191,9 +192,10 @@ export class Supervisor {
   readonly server: Server = createServer((socket) => this.#serveConnection(socket));
   readonly #runs = new Set<AppRun>();
   readonly #host: ChildHost;
-  readonly #log: (text: string) => void;
+  readonly #log: (line: string) => void;
 
-  constructor(host: ChildHost, log: (text: string) => void) {
+  /** `log` gets one line at a time, without its end and without control characters. */
+  constructor(host: ChildHost, log: (line: string) => void) {
     this.#host = host;
     this.#log = log;
   }
@@ -207,7 +209,7 @@ export class Supervisor {
 
   #serveConnection(socket: Socket): void {
     const sendResultAndClose = (ended: string | null, value?: unknown) => {
-      if (ended !== null) this.#log(`synod: ${ended}\n`);
+      if (ended !== null) this.#log(`synod: ${escapeControls(ended)}`);
       sendFrame(socket, { ended, value }, () => socket.end());
     };
 
@@ -247,7 +249,12 @@ export class Supervisor {
       if (!this.server.listening || socket.destroyed) return 'the supervisor stops';
 
       const { module, pinned, options } = this.#host;
-      const run = launchChild({ message: (message) => sendFrame(socket, Object(message)), output: this.#log });
+      const run = launchChild({
+        message: (message) => sendFrame(socket, Object(message)),
+        output: (text) => {
+          for (const line of markAppLines(text)) this.#log(line);
+        },
+      });
       this.#runs.add(run);
 
       // If the node is gone, the application still gets its clean stop.
