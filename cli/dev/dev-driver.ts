@@ -4,11 +4,12 @@
 // RPC port. The first gets the program's usual port if possible, so that wallets and tools work with their defaults.
 // The addresses are printed only when every RPC shows a block.
 
-import { readFileSync } from 'node:fs';
+import { constants } from 'node:buffer';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type DriverSetup, readGenesisFile, readOptions, sha256 } from '../../hosting/contract/driver.ts';
-import { wrapDriverErrors } from '../shared/drivers.ts';
+import { type DriverSetup, readOptions, sha256 } from '../../hosting/contract/driver.ts';
+import { checkGenesisFile, wrapDriverErrors } from '../shared/drivers.ts';
 import { usageError } from '../shared/errors.ts';
+import { readBoundedFile } from '../shared/input-files.ts';
 import type { KnownReplica } from '../shared/network.ts';
 import { formatUrlHost } from '../shared/options.ts';
 import { arePortsFree, findFreePortRange, portsOf } from '../shared/ports.ts';
@@ -23,7 +24,12 @@ const rpcUrlsOf = (setup: DriverSetup, all: readonly string[][]): string[] =>
 export const devSettingsOf = (setup: DriverSetup, args: readonly string[]) =>
   wrapDriverErrors(() => {
     const { genesis } = readOptions(args, setup.rpcPort);
-    return { ...setup.devSettings, genesisSha256: genesis && sha256(readFileSync(genesis)).toString('hex') };
+    if (genesis === undefined) return setup.devSettings;
+
+    const genesisSha256 = sha256(readBoundedFile(genesis, constants.MAX_STRING_LENGTH)).toString('hex');
+    // A network that names a broken file could never run.
+    checkGenesisFile(JSON.stringify({ genesisSha256 }), genesis);
+    return { ...setup.devSettings, genesisSha256 };
   });
 
 /** Gives each replica its own port for the RPC: the usual one and those above it, if they are free. */
@@ -36,7 +42,7 @@ export async function assignRpcPorts(
   await wrapDriverErrors(() => {
     setup.checkSettings(settings);
     const { genesis } = readOptions(all[0] ?? [], setup.rpcPort);
-    return readGenesisFile(JSON.parse(settings).genesisSha256, genesis);
+    checkGenesisFile(settings, genesis);
   });
 
   const isUsual = process.env.SYNOD_PORTS === undefined && (await arePortsFree(HOST, setup.rpcPort, all.length));

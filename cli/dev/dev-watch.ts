@@ -3,21 +3,48 @@
 //
 // The new code is first opened once on an empty state, so a syntax error leaves the network running on the old code.
 // The logs stay, so the developer keeps all transactions. The replicas also forget which state hashes they have signed,
-// which would be unsafe outside development.
+// which would be unsafe outside development. So a state is deleted only if its replica listens on loopback, keeps every
+// block, and does not run.
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { loadConfig } from '../../daemon/config.ts';
+import { loadConfig, type NodeConfig } from '../../daemon/config.ts';
 import { CERTIFIED_FILE, WITNESS_FILE } from '../../hosting/execution/certified.ts';
 import { DURABLE_FILE } from '../../hosting/execution/chain-binding.ts';
 import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
-import type { LocalCluster } from '../shared/cluster.ts';
-import { unwrapOrThrow } from '../shared/errors.ts';
+import { isLoopback } from '../shared/addresses.ts';
+import type { ClusterMember, LocalCluster } from '../shared/cluster.ts';
+import { unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { printNotice } from '../shared/output.ts';
+import { arePortsFree } from '../shared/ports.ts';
 
 const POLL_MS = 300;
+
+/** Returns the replicas' configs. Throws if a state could not be built again, or if other hosts may rely on it. */
+export function requireReplayable(members: readonly ClusterMember[]): NodeConfig[] {
+  const configs = members.map(({ config }) => unwrapOrThrow(loadConfig(config)));
+  for (const { file, listen, retainBlocks, retainMiB } of configs) {
+    const prunes = retainBlocks !== 'all' || retainMiB !== undefined;
+    if (prunes || !isLoopback(listen.host))
+      throw usageError(
+        `--watch deletes the application's state, but ${file} ${prunes ? 'prunes the blocks that would rebuild it' : 'serves other hosts'}`,
+        'Leave out --watch, or give a new directory as --network.',
+      );
+  }
+  return configs;
+}
+
+/** Throws if a replica of another command has one of these folders. */
+async function requireStopped(configs: readonly NodeConfig[]): Promise<void> {
+  for (const { member, listen } of configs)
+    if (!(await arePortsFree(listen.host, listen.port, 1)))
+      throw usageError(
+        `--watch: port ${listen.port} is in use, so ${member} may run outside this command`,
+        'No state was deleted. Stop that process, and run this command again.',
+      );
+}
 
 /**
  * Runs until `signal` aborts, and then leaves the replicas alone.
@@ -42,8 +69,9 @@ export async function replayOnEdits(
     if (problem !== null) continue;
 
     await cluster.stopAll();
-    for (const { config } of cluster.members) {
-      const { dataDir } = unwrapOrThrow(loadConfig(config));
+    const configs = requireReplayable(cluster.members);
+    await requireStopped(configs);
+    for (const { dataDir } of configs) {
       // Without that record the replicas sign other hashes for old heights, which is fine only in development.
       for (const name of [WITNESS_FILE, CERTIFIED_FILE, DURABLE_FILE, 'app'])
         rmSync(join(dataDir, name), { recursive: true, force: true });

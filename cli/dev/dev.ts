@@ -27,18 +27,24 @@ import { modulePath, resolveAppModule } from '../../daemon/process/project-files
 import { deferred } from '../../daemon/shared/deferred.ts';
 import { chainFactsOf } from '../../hosting/process/host.ts';
 import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
-import { appSettingsOption, loadDriverParameters, probeAppCode, resolveGenesisApp } from '../genesis/app-option.ts';
-import { describeExit, END_SIGNALS, formatLogEntry, LocalCluster } from '../shared/cluster.ts';
+import {
+  appSettingsOption,
+  loadDriverParameters,
+  probeAppCode,
+  readAppSettings,
+  resolveGenesisApp,
+} from '../genesis/app-option.ts';
+import { describeExit, END_SIGNALS, formatLogEntry, LocalCluster, type LogEntry } from '../shared/cluster.ts';
 import { checkDriver, loadDriverSetup } from '../shared/drivers.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { findGenesis, findNetwork, type KnownReplica } from '../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network-files.ts';
 import { type OptionsOf, protocolOption, replicaCountOf, replicasHelp } from '../shared/options.ts';
-import { paletteFor, printNotice, ReaderGone, writeLine } from '../shared/output.ts';
+import { commandLine, type Lines, paletteFor, printNotice, ReaderGone, writeLine } from '../shared/output.ts';
 import { integerParser } from '../shared/values.ts';
 import { assignRpcPorts, awaitRpcWelcomeLines, devSettingsOf } from './dev-driver.ts';
 import { chooseDebugTarget, DEFAULT_INSPECT_PORT, printDebuggerAddresses } from './dev-inspect.ts';
-import { replayOnEdits } from './dev-watch.ts';
+import { replayOnEdits, requireReplayable } from './dev-watch.ts';
 
 const define = () =>
   new Command('dev')
@@ -102,7 +108,11 @@ type Options = OptionsOf<typeof define>;
 
 export const devCommand = () => define().action(runDevNetwork);
 
-async function runDevNetwork(args: string[], options: Options): Promise<void> {
+async function runDevNetwork(
+  args: string[],
+  options: Options,
+  command: Pick<Command, 'getOptionValueSource'>,
+): Promise<void> {
   if (options.app === undefined && args.length > 0) throw usageError(`${args[0]} is unknown without --app`);
   const module = options.app && resolveAppModule(options.app);
   if (options.watch && (module === undefined || (await loadDriverSetup(module)) !== undefined))
@@ -115,7 +125,9 @@ async function runDevNetwork(args: string[], options: Options): Promise<void> {
   const { protocol, basePort } = options;
 
   try {
-    if (!existsSync(join(directory, GENESIS_FILE))) {
+    if (existsSync(join(directory, GENESIS_FILE))) {
+      requireSameNetwork(directory, options, command.getOptionValueSource('protocol') === 'cli');
+    } else {
       const setup = await loadDriverSetup(module);
       const local = { settings: setup && (await devSettingsOf(setup, args)), options: appArgumentsFor(0, args) };
       const parameters = { ...(await loadDriverParameters(options)) };
@@ -126,6 +138,24 @@ async function runDevNetwork(args: string[], options: Options): Promise<void> {
   } finally {
     if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
   }
+}
+
+/** Throws if the options ask for another network than the one that exists. It would run as if they had no effect. */
+function requireSameNetwork(directory: string, options: Options, isProtocolGiven: boolean): void {
+  const { initial } = findGenesis({ network: directory }).genesis;
+  const { protocol, replicas, appSettings } = options;
+  const differences = {
+    '--protocol': isProtocolGiven && protocol !== initial.protocol,
+    '--replicas': replicas !== undefined && replicas !== initial.members.length,
+    '--app-settings': appSettings !== undefined && readAppSettings(appSettings) !== initial.app?.settings,
+  };
+
+  const [flag] = Object.entries(differences).find(([, differs]) => differs) ?? [];
+  if (flag === undefined) return;
+  throw usageError(
+    `${flag}: the network in ${directory} exists, and was created with another value`,
+    `Leave out ${flag} to run that network, or give a new directory as --network.`,
+  );
 }
 
 const appArgumentsFor = (replica: number, args: readonly string[]): string[] =>
@@ -159,15 +189,19 @@ async function runReplicas(
     return { name, program, config: configPathOf(name), debuggerPort, logFile: null };
   });
 
+  if (options.watch) requireReplayable(members);
+
   const formatPrefix = createPrefixFormatter(names);
-  const { promise: ended, resolve: end } = deferred<CommandError | null>();
-  const print = (text: string) => {
-    writeLine(text).catch((error) => end(error instanceof ReaderGone ? null : outputFailure(error)));
+  const { promise: ended, resolve: end } = deferred<Error | null>();
+  const print = (lines: Lines) => {
+    writeLine(lines).catch((error) => end(error instanceof ReaderGone ? null : outputFailure(error)));
   };
   const printReplicaLine = (name: string, text: string) => print(`${formatPrefix(name)} ${text}`);
 
   const cluster = new LocalCluster(members, {
-    line: (name, entry, text) => printReplicaLine(name, entry === null ? text : formatLogEntry(entry)),
+    line: (name, entry, text) => {
+      for (const line of entry === null ? [text] : formatLogLines(entry)) printReplicaLine(name, line);
+    },
     exit: (name, exit) => {
       if (!exit.wasRequested) printReplicaLine(name, `ended: ${describeExit(exit)}`);
       if (!members.some((member) => cluster.isRunning(member.name)) && !exit.wasRequested) end(allEndedError);
@@ -179,13 +213,11 @@ async function runReplicas(
   if (module !== undefined && setup === undefined) printLedgerHints(directory);
   if (debugTarget !== null) printDebuggerAddresses(debugTarget);
   cluster.startAll();
-  if (setup !== undefined) void awaitRpcWelcomeLines(setup, settings, local).then((lines) => print(lines.join('\n')));
+  if (setup !== undefined) void awaitRpcWelcomeLines(setup, settings, local).then(print);
 
   const stopping = new AbortController();
   const checkCodeOpens = () => probeAppCode(module!, settings, appArgumentsFor(0, args));
-  const watching =
-    options.watch &&
-    replayOnEdits(module!, cluster, checkCodeOpens, stopping.signal).catch((error) => end(outputFailure(error)));
+  const watching = options.watch && replayOnEdits(module!, cluster, checkCodeOpens, stopping.signal).catch(end);
 
   const failure = await ended;
   stopping.abort();
@@ -193,6 +225,12 @@ async function runReplicas(
   printNotice('stopping all replicas');
   await cluster.stopAll();
   if (failure !== null) throw failure;
+}
+
+/** Returns a whole log line for each line of an application's output, so that none can pass for a replica's own. */
+function formatLogLines(entry: LogEntry): string[] {
+  if (typeof entry.text !== 'string') return [formatLogEntry(entry)];
+  return entry.text.split(/\r?\n/).map((text) => formatLogEntry({ ...entry, text }));
 }
 
 const allEndedError = new CommandError({
@@ -208,14 +246,14 @@ function printAddresses(directory: string, replicas: readonly KnownReplica[]): v
   for (const { name, url, http } of replicas) printNotice(`${name}  ${url}  ${http ?? 'no HTTP API'}`);
   const served = replicas.find(({ http }) => http !== null);
   if (served !== undefined) printNotice(`console: ${served.http}/`);
-  printNotice(`try: synod status --network ${directory}    end with Ctrl-C`);
+  printNotice(commandLine`try: synod status --network ${directory}    end with Ctrl-C`);
 }
 
 function printLedgerHints(directory: string): void {
   printNotice('if the application is a Ledger, use it from another terminal:');
   printNotice('  synod keys generate user.key --unencrypted');
-  for (const words of [`send '{"your":"body"}' --key user.key`, 'list', 'get KEY'])
-    printNotice(`  synod ledger ${words} --network ${directory}`);
+  for (const words of [['send', '{"your":"body"}', '--key', 'user.key'], ['list'], ['get', 'KEY']])
+    printNotice(commandLine`  synod ledger ${words} --network ${directory}`);
 }
 
 /** Each name padded, in a colour of its own. */

@@ -208,9 +208,9 @@ function abbreviateValue(value: unknown): string {
   return text.length > 120 ? `${text.slice(0, 117)}...` : text;
 }
 
-/** Returns in words how a child process ended. */
+/** Returns in one line how a child process ended. */
 export function describeExit({ code, signal, stderr, lastError }: ReplicaExit): string {
   const how = signal === null ? `exit code ${code ?? 'unknown'}` : signal;
-  const why = stderr === '' ? lastError : stderr;
+  const why = stderr === '' ? lastError : stderr.replace(/\n */g, ' ');
   return why === null ? how : `${how}: ${why}`;
 }

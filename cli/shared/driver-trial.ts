@@ -9,14 +9,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { Option } from 'commander';
+import { z } from 'zod';
 import { resolveAppModule } from '../../daemon/process/project-files.ts';
-import { type DriverSetup, readGenesisFile, readOptions } from '../../hosting/contract/driver.ts';
+import { type DriverSetup, readOptions } from '../../hosting/contract/driver.ts';
 import { AppProcess } from '../../hosting/process/app-process.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
-import { isDriver, loadDriverSetup, wrapDriverErrors } from './drivers.ts';
+import { checkGenesisFile, isDriver, loadDriverSetup, parseDriverSettings, wrapDriverErrors } from './drivers.ts';
 import { collectValues } from './options.ts';
-import { printNotice } from './output.ts';
+import { commandLine, printNotice } from './output.ts';
 
 /** A block time in the year 2109, which is later than any scheduled fork. */
 const FAR_FUTURE_MS = 2 ** 42;
@@ -40,7 +41,7 @@ async function runDriverTrial(app: AppVersion, setup: DriverSetup, options: read
   try {
     const local = readOptions(options, setup.rpcPort);
     await setup.checkProgram(local);
-    readGenesisFile(JSON.parse(settings).genesisSha256, local.genesis, () => ({}));
+    checkGenesisFile(settings, local.genesis);
   } catch (error) {
     return {
       found: `the settings were not tried on the program: ${errorMessageOf(error)}`,
@@ -75,7 +76,7 @@ async function runDriverTrial(app: AppVersion, setup: DriverSetup, options: read
 
   if (!cost || 'refused' in cost) return { found: 'the program accepts the settings', remedy: null };
 
-  const seconds = Number(Buffer.from(cost.value ?? []).toString());
+  const seconds = z.coerce.number().parse(Buffer.from(cost.value ?? []).toString());
   const found = `the worst block takes ${seconds.toFixed(1)} s on this host, and may take ${setup.blockSecondsMax}`;
   const remedy = 'lower the setting gasLimit, or use a faster host; otherwise a user can make this node fall behind';
   return { found, remedy: seconds > setup.blockSecondsMax! ? remedy : null }; // it was measured
@@ -99,7 +100,7 @@ export async function testSwitchableDriverSettings(app: AppVersion | undefined, 
   const setup = app && isDriver(app) ? await loadDriverSetup(resolveAppModule(app.name)) : undefined;
   if (app === undefined || setup?.blockSecondsMax === undefined) return undefined;
 
-  const given = Object.entries(JSON.parse(app.settings)).filter(([field]) => setup.switchable.includes(field));
+  const given = Object.entries(parseDriverSettings(app.settings)).filter(([field]) => setup.switchable.includes(field));
   const settings = JSON.stringify({ ...setup.devSettings, ...Object.fromEntries(given) });
   const { anyVersion, command } = readOptions(options, setup.rpcPort);
   return runDriverTrial({ ...app, settings }, setup, [...(anyVersion ? ['--any-version'] : []), ...command]);
@@ -137,7 +138,9 @@ export async function checkDriverSwitch(
 
     const needed = setup.versionOf(next.settings);
     if (next.version < needed)
-      throw new Error(`these settings need the version ${needed}: \`synod change app switch ${needed}\``);
+      throw new Error(
+        `these settings need the version ${needed}: \`${commandLine`synod change app switch ${needed}`}\``,
+      );
 
     const supportingCount = offers?.filter((versions) => versions.includes(next.version)).length ?? quorum;
     if (next.version > (current?.version ?? 1) && supportingCount < quorum)

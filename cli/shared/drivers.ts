@@ -4,12 +4,14 @@
 // The commands check a driver's program, options and settings before they start anything. A mistake then gives one
 // `driver-unusable` error, and not a node whose application fails again and again.
 
+import { parseExact } from '../../crypto/exact-json.ts';
 import { driverNameOf, moduleUrl, resolveAppModule } from '../../daemon/process/project-files.ts';
-import { type DriverSetup, readOptions } from '../../hosting/contract/driver.ts';
+import { type DriverSetup, readGenesisFile, readOptions } from '../../hosting/contract/driver.ts';
 import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { CommandError } from './errors.ts';
+import { parseJsonText } from './input-files.ts';
 
 /** Returns undefined for a module that is no driver. */
 export async function loadDriverSetup(module: string | undefined): Promise<DriverSetup | undefined> {
@@ -33,6 +35,15 @@ export async function wrapDriverErrors<Result>(check: () => Result): Promise<Awa
       remedy: 'See docs/reference/drivers.md.',
     });
   }
+}
+
+/** Returns the fields of settings that the driver has checked. */
+export const parseDriverSettings = (settings: string): { readonly genesisSha256?: string } =>
+  Object(parseJsonText(settings, 'the settings'));
+
+/** Throws unless `file` is the JSON file that these settings name, or neither names one. */
+export function checkGenesisFile(settings: string, file: string | undefined): void {
+  readGenesisFile(parseDriverSettings(settings).genesisSha256, file, parseExact);
 }
 
 /** Throws if the module is a driver that cannot run with these local options. */

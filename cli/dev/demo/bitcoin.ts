@@ -127,12 +127,9 @@ class Reader {
     if (width === 2) return this.#requireShortestForm(this.#view.getUint16(at, true), 0xfd);
     if (width === 4) return this.#requireShortestForm(this.#view.getUint32(at, true), 0x1_0000);
 
-    const value = this.#view.getBigUint64(at, true);
-    // No valid length is this large. A clamped value fails at the next `readBytes`.
-    return this.#requireShortestForm(
-      value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.MAX_SAFE_INTEGER : Number(value),
-      0x1_0000_0000,
-    );
+    // A value beyond 2^53 is rounded, but no valid length is that large, so it fails at the next `readBytes`.
+    const value = this.#view.getUint32(at + 4, true) * 2 ** 32 + this.#view.getUint32(at, true);
+    return this.#requireShortestForm(value, 0x1_0000_0000);
   }
 
   #requireShortestForm(value: number, least: number): number {

@@ -5,7 +5,7 @@
 // tries a forged copy, to show that the verifier can fail.
 
 import { execFile } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
@@ -17,12 +17,14 @@ import { formatView, type Vocabulary } from '../../../daemon/inspect/why/vocabul
 import { NO_DEBUGGER } from '../../../daemon/process/debugger.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
 import { blockHash } from '../../../protocol/chain/block.ts';
+import { parseJsonText } from '../../shared/input-files.ts';
 import type { KnownReplica } from '../../shared/network.ts';
 import { GENESIS_FILE } from '../../shared/network-files.ts';
+import { createFile } from '../../shared/output-files.ts';
 import { type BitcoinBlock, bitcoinMerkleRoot, toReversedHex } from './bitcoin.ts';
 import { formatThousands } from './figures.ts';
 import type { Committed, Crash, Follower } from './ordering.ts';
-import type { Stage } from './stage.ts';
+import { AUDITOR_FOLDER, type Stage } from './stage.ts';
 
 export interface Check {
   readonly name: string;
@@ -142,7 +144,7 @@ async function fetchBlockHashes(http: KnownReplica['http']): Promise<string[]> {
   for (;;) {
     const url = `${http}/v1/blocks?from=${hashes.length + 1}&limit=${headersPerRequest}`;
     const { body } = await fetchBounded(url, { signal: AbortSignal.timeout(httpMsMax) }, headersBytesMax);
-    const { blocks } = headersSchema.parse(JSON.parse(Buffer.from(body ?? []).toString()));
+    const { blocks } = headersSchema.parse(parseJsonText(Buffer.from(body ?? []).toString(), url));
     for (const { headerBytes } of blocks) {
       const bytes = fromHex(headerBytes);
       hashes.push(bytes === undefined ? 'malformed' : toHex(blockHash(native.sha256, bytes)));
@@ -166,11 +168,11 @@ export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise
   const { transaction } = proof;
   const receipt = proof.toJSON();
 
-  const directory = join(stage.directory, 'auditor');
+  const directory = join(stage.directory, AUDITOR_FOLDER);
   mkdirSync(directory);
-  writeFileSync(join(directory, GENESIS_FILE), stage.network.document);
+  createFile(join(directory, GENESIS_FILE), stage.network.document);
   const file = join(directory, 'transaction.receipt');
-  writeFileSync(file, `${JSON.stringify(receipt, null, 2)}\n`);
+  createFile(file, `${JSON.stringify(receipt, null, 2)}\n`);
 
   const good = await runVerify(file, directory);
   const verified = verifiedSchema.safeParse(good.json);
@@ -178,7 +180,7 @@ export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise
   const passed = good.code === 0 && verified.success && verified.data.transactionSha256 === sha256;
 
   const forged = join(directory, 'forged.receipt');
-  writeFileSync(forged, `${JSON.stringify({ ...receipt, transaction: flipBitAsBase64(transaction) })}\n`);
+  createFile(forged, `${JSON.stringify({ ...receipt, transaction: flipBitAsBase64(transaction) })}\n`);
   const bad = await runVerify(forged, directory);
 
   return [
@@ -211,7 +213,7 @@ function runVerify(file: string, directory: string) {
       // A process that was killed, or could not start, has no exit code.
       const failure = typeof error?.code === 'number' ? error.code : 1;
       const code = error === null ? 0 : failure;
-      resolve({ code, json: code === 0 ? JSON.parse(stdout) : null, stderr });
+      resolve({ code, json: code === 0 ? parseJsonText(stdout, 'the output of synod verify') : null, stderr });
     });
   });
 }

@@ -4,7 +4,7 @@
 // while the panel is shown, and the panel's lines are cut to the terminal's width. Without a terminal, the panel's last
 // line is printed once a second.
 
-import { type Palette, paletteFor, renderLines } from '../../shared/output.ts';
+import { type Lines, type Palette, paletteFor, renderLines } from '../../shared/output.ts';
 
 const redrawMs = 100;
 const plainMs = 1_000;
@@ -34,10 +34,10 @@ export class Display {
     this.printLine(`${this.palette.dim(seconds)}  ${line}`);
   }
 
-  /** Prints a permanent line above the panel. */
-  printLine(line: string): void {
+  /** Prints permanent lines above the panel. */
+  printLine(lines: Lines): void {
     this.#erasePanel();
-    this.#stream.write(renderLines(line));
+    this.#stream.write(renderLines(lines));
     this.#drawPanel();
   }
 

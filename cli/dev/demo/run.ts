@@ -13,9 +13,8 @@
 // or swapped transaction would give another root.
 //
 // A signal, or a replica that ends by itself, interrupts any step. On every path the demo stops all replicas, and
-// removes their directory unless `--keep` is given.
+// removes its own files unless `--keep` is given.
 
-import { readFileSync } from 'node:fs';
 import { type Client, connect } from '../../../client/index.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -26,8 +25,9 @@ import { hasLeader, isByzantine, type Protocol, quorumsOf } from '../../../proto
 import type { Parameters } from '../../../protocol/chain/genesis.ts';
 import { END_SIGNALS } from '../../shared/cluster.ts';
 import { CommandError, EXIT } from '../../shared/errors.ts';
+import { readBoundedFile } from '../../shared/input-files.ts';
 import { openKeyFile } from '../../shared/key-files.ts';
-import { formatTable, writeLine } from '../../shared/output.ts';
+import { commandLine, formatTable, writeJson } from '../../shared/output.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
 import {
   type Check,
@@ -46,6 +46,8 @@ import { README_HTTP_PORT, Stage } from './stage.ts';
 import type { LoggedEvent } from './watch.ts';
 
 const defaultInput = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
+/** Bitcoin's limit for a serialized block. */
+const blockBytesMax = 4_000_000;
 const settleMsMax = 30_000;
 const barWidth = 30;
 
@@ -91,7 +93,7 @@ export async function runDemo(options: DemoOptions): Promise<number> {
     });
 
     const result = await Promise.race([runScenario(stage, display, block, options), aborted.promise]);
-    if (options.json === true) await writeLine(JSON.stringify(result));
+    if (options.json === true) await writeJson(result);
     checked = true;
     process.exitCode = result.passed ? EXIT.ok : EXIT.failure;
 
@@ -110,6 +112,8 @@ export async function runDemo(options: DemoOptions): Promise<number> {
       display.printTimed('stopping all replicas');
       await stage.tearDown();
       if (options.keep === true) display.printTimed(`everything is kept in ${stage.directory}`);
+      else if (stage.hasOtherFiles)
+        display.printTimed(`${stage.directory} stays, with the files that the demo did not write`);
     }
     for (const signal of END_SIGNALS) process.off(signal, interrupt);
   }
@@ -118,7 +122,7 @@ export async function runDemo(options: DemoOptions): Promise<number> {
 const interrupted = new CommandError({ code: 'interrupted', sentence: 'interrupted' });
 
 function readBlock(file: string): BitcoinBlock {
-  const block = parseBitcoinBlock(native.sha256, readFileSync(file));
+  const block = parseBitcoinBlock(native.sha256, readBoundedFile(file, blockBytesMax));
   if (!('problem' in block)) return block;
   throw new CommandError({
     code: 'input-invalid',
@@ -278,29 +282,29 @@ function printResult(display: Display, { passed, checks, figures }: DemoResult):
 }
 
 function printHints(display: Display, { network, directory }: Stage): void {
-  const http = network.replicas[0]?.http;
-  const hasReadmePort = http?.endsWith(`:${README_HTTP_PORT}`);
-  const ownPortNote = hasReadmePort
-    ? ''
-    : `\nThis demo could not use port ${README_HTTP_PORT}, so use these lines, and not the README's.`;
-  display.printLine(`
-The network keeps running. Its console is at ${http}/${ownPortNote}
-A ledger in any language needs two calls. Submit and read a transaction in another terminal:
-  curl -s ${http}/v1/transactions -H 'content-type: application/octet-stream' -d 'pay bob 5' | tee hello.json
-  curl -s '${http}/v1/deliver?from=newest'
-Then check its receipt, and look around:
-  npx synod verify hello.json --extract hello.proof --network ${directory}
-  curl ${http}/v1/status
-  curl ${http}/v1/blocks/1
-  npx synod status --network ${directory}
-  npx synod why --network ${directory}
-  npx synod submit --network ${directory} "pay 5 to bob"
-  npx synod follow --network ${directory} --from newest
-  npm run playground    # learn how it works, in your browser
-
-The lesson docs/learn/own-ledger.md builds such a ledger in Python, Go and Java.
-
-The demo is still running; Ctrl-C ends it.`);
+  const http = network.replicas[0]?.http ?? '';
+  const ownPortNote = `This demo could not use port ${README_HTTP_PORT}, so use these lines, and not the README's.`;
+  display.printLine([
+    '',
+    `The network keeps running. Its console is at ${http}/`,
+    ...(http.endsWith(`:${README_HTTP_PORT}`) ? [] : [ownPortNote]),
+    'A ledger in any language needs two calls. Submit and read a transaction in another terminal:',
+    commandLine`  curl -s ${http}/v1/transactions -H 'content-type: application/octet-stream' -d 'pay bob 5' | tee hello.json`,
+    commandLine`  curl -s ${`${http}/v1/deliver?from=newest`}`,
+    'Then check its receipt, and look around:',
+    commandLine`  npx synod verify hello.json --extract hello.proof --network ${directory}`,
+    commandLine`  curl ${http}/v1/status`,
+    commandLine`  curl ${http}/v1/blocks/1`,
+    commandLine`  npx synod status --network ${directory}`,
+    commandLine`  npx synod why --network ${directory}`,
+    commandLine`  npx synod submit --network ${directory} "pay 5 to bob"`,
+    commandLine`  npx synod follow --network ${directory} --from newest`,
+    '  npm run playground    # learn how it works, in your browser',
+    '',
+    'The lesson docs/learn/own-ledger.md builds such a ledger in Python, Go and Java.',
+    '',
+    'The demo is still running; Ctrl-C ends it.',
+  ]);
 }
 
 /** Upper bounds for the overhead of a bundle and of each transaction (docs/reference/wire.md, "Bundles"). */

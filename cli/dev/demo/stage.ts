@@ -3,8 +3,10 @@
 // The demo waits for conditions through `waitUntil`, which throws once the stage has ended. So after an error or
 // Ctrl-C, no such wait keeps the process alive. A replica that ends without being asked is reported at once, so that
 // the demo fails with the reason and not with a timeout.
+//
+// The user may save files in the directory while the demo runs, so the demo removes only what it has created.
 
-import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { mainMemberIds, type Protocol } from '../../../protocol/base/modes.ts';
@@ -16,6 +18,12 @@ import { arePortsFree } from '../../shared/ports.ts';
 import { type LoggedEvent, ReplicaMonitor } from './watch.ts';
 
 const startMsMax = 30_000;
+
+/** In the demo's directory: the folder in which a receipt is verified. */
+export const AUDITOR_FOLDER = 'auditor';
+
+/** The README names this folder. */
+const DEFAULT_DIRECTORY = 'data/demo';
 
 /** The `curl` lines of the README name this port, which is the first replica's HTTP port. */
 export const README_HTTP_PORT = 7080;
@@ -36,6 +44,14 @@ export interface StageOptions {
   readonly onUnexpectedExit: (complaint: CommandError) => void;
 }
 
+/** The paths that the demo has created. */
+interface OwnPaths {
+  /** In its directory. These are removed with their content. */
+  readonly entries: readonly string[];
+  /** Its directory and those above it, the innermost first. These are removed if they are empty. */
+  readonly folders: readonly string[];
+}
+
 export class Stage {
   readonly directory: string;
   readonly network: Network;
@@ -44,11 +60,13 @@ export class Stage {
   /** Aborted when the stage ends, which cancels all waits. */
   readonly #ending = new AbortController();
   readonly #keep: boolean;
+  readonly #own: OwnPaths;
 
-  private constructor(directory: string, network: Network, options: StageOptions) {
+  private constructor(directory: string, network: Network, own: OwnPaths, options: StageOptions) {
     this.directory = directory;
     this.network = network;
     this.#keep = options.keep;
+    this.#own = own;
     this.watch = new ReplicaMonitor(network.replicas, options.onEvent);
 
     const members = network.replicas.map(({ name }) => ({
@@ -67,10 +85,21 @@ export class Stage {
   }
 
   static async create(options: StageOptions): Promise<Stage> {
-    const directory = options.directory === undefined ? createDemoDirectory() : resolve(options.directory);
+    const wanted = resolve(options.directory ?? DEFAULT_DIRECTORY);
+    const missing = listMissingFolders(wanted);
+    const directory = options.directory === undefined ? createDemoDirectory() : wanted;
+    const folders = directory === wanted ? missing : [directory];
+    const before = listNames(directory);
+
     const plan = { directory, name: 'demo', protocol: options.protocol, parameters: {} };
     await createLocalNetwork(plan, options.replicas, await findReadmeBasePort(options.replicas));
-    return new Stage(directory, findNetwork({ network: directory }), options);
+    const entries = [...listNames(directory), AUDITOR_FOLDER].filter((name) => !before.includes(name));
+    return new Stage(directory, findNetwork({ network: directory }), { entries, folders }, options);
+  }
+
+  /** True if the directory holds anything that the demo has not created. */
+  get hasOtherFiles(): boolean {
+    return listNames(this.directory).some((name) => !this.#own.entries.includes(name));
   }
 
   /** The replicas that store the log. In Cheap Paxos not all do. */
@@ -112,8 +141,13 @@ export class Stage {
     this.#ending.abort();
     const exits = await this.cluster.stopAll();
     await this.watch.stop();
-    if (!this.#keep) removeDirectory(this.directory);
+    if (!this.#keep) this.#removeOwnPaths();
     return exits;
+  }
+
+  #removeOwnPaths(): void {
+    for (const name of this.#own.entries) rmSync(join(this.directory, name), { recursive: true, force: true });
+    for (const folder of this.#own.folders) if (existsSync(folder) && listNames(folder).length === 0) rmdirSync(folder);
   }
 }
 
@@ -122,18 +156,18 @@ export class Stage {
  */
 function createDemoDirectory(): string {
   mkdirSync('data', { recursive: true });
-  // The README names data/demo. If another demo has that folder, `mkdirSync` returns undefined.
-  return mkdirSync(resolve('data', 'demo'), { recursive: true, mode: 0o700 }) ?? mkdtempSync(resolve('data', 'demo-'));
+  // If another demo has the folder, `mkdirSync` returns undefined.
+  return (
+    mkdirSync(resolve(DEFAULT_DIRECTORY), { recursive: true, mode: 0o700 }) ??
+    mkdtempSync(resolve(`${DEFAULT_DIRECTORY}-`))
+  );
 }
 
-function removeDirectory(directory: string): void {
-  rmSync(directory, { recursive: true, force: true });
-  try {
-    if (dirname(directory) === resolve('data')) rmdirSync('data');
-  } catch {
-    // The folder holds other files.
-  }
-}
+const listNames = (folder: string): string[] => (existsSync(folder) ? readdirSync(folder) : []);
+
+/** Returns this absolute path and the folders above it, as far as they do not exist. */
+const listMissingFolders = (path: string): string[] =>
+  existsSync(path) ? [] : [path, ...listMissingFolders(dirname(path))];
 
 function replicaEndedError(name: string, exit: ReplicaExit, directory: string): CommandError {
   return new CommandError({
