@@ -9,15 +9,14 @@
 // after a change.
 
 import { isUtf8 } from 'node:buffer';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { SourceAddress } from '../client/addresses.ts';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
-import { parseExact } from '../crypto/exact-json.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
-import { decodeTextFile } from '../keys/text-file.ts';
+import { decodeTextStrictly, InputError, parseJsonText, readBoundedFile } from '../keys/text-file.ts';
 import { asHash, type Hash, type JsonOf } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { foundingProblem } from '../protocol/epoch/successor.ts';
@@ -39,10 +38,13 @@ const memberName = z.string().regex(/^[a-z0-9-]{1,32}$/, 'a name of 1 to 32 char
 const peerUrl = z
   .url({ protocol: /^wss?$/, error: 'an address such as ws://10.0.0.2:7000 or wss://host:7000' })
   .meta({ pattern: '^wss?://' });
-const publicKey = z.string().regex(/^[0-9a-f]{64}$/, 'a public key: 64 lower-case hex digits');
+const publicKey = z
+  .string()
+  .regex(/^[0-9a-fA-F]{64}$/, 'a public key: 64 hex digits')
+  .toLowerCase();
 const source = z.union(
   [peerUrl, z.strictObject({ url: peerUrl, publicKey })],
-  'an address such as ws://10.0.0.2:7000, or {"url": such an address, "publicKey": 64 lower-case hex digits}',
+  'an address such as ws://10.0.0.2:7000, or {"url": such an address, "publicKey": 64 hex digits}',
 );
 const intBetween = (low: number, high: number) => z.int().min(low).max(high);
 
@@ -274,12 +276,11 @@ const configSchema = z.strictObject({
   log: logSchema.prefault({}),
   retainBlocks: z
     .union([intBetween(1_024, Number.MAX_SAFE_INTEGER), z.literal('all')], 'a number of blocks from 1024, or "all"')
-    .default(1_000_000)
+    .default('all')
     .describe(
       'The log keeps this many of the newest decided blocks, and deletes older ones. It never keeps fewer than ' +
-        "the chain's `retainBlocksMin`. The node cannot serve a deleted block or its receipts. New configs " +
-        'have `all`, which keeps every block. The default exists for configs of release 0.4, and causes a warning ' +
-        'unless `retainMiB` is set.',
+        "the chain's `retainBlocksMin`. The node cannot serve a deleted block or its receipts. The default, " +
+        '`all`, keeps every block.',
     ),
   retainMiB: intBetween(64, 2 ** 32)
     .optional()
@@ -340,8 +341,6 @@ export interface NodeConfig extends Settings, Readonly<ReturnType<typeof dataPat
   readonly file: string;
   /** [APP-31] Set by `synod dev`: changed code runs at once. */
   readonly dev?: true;
-  /** Set if the file has neither `retainBlocks` nor `retainMiB`, so that no operator has chosen to delete blocks. */
-  readonly prunesByDefault?: true;
   /** The withdrawn settings that the file still has. */
   readonly ignoredSettings: readonly string[];
   readonly nextKey: string | null;
@@ -408,10 +407,9 @@ export function loadConfig(file: string, text?: string, withdrawn = WITHDRAWN_SE
 
   let json: unknown;
   try {
-    json = parseExact(read.text);
+    json = parseJsonText(read.text, absolutePath);
   } catch (error) {
-    // The parser quotes the text with its line ends.
-    return refuse('(file)', `not JSON: ${errorMessageOf(error).replace(/\s+/g, ' ')}`);
+    return refuse('(file)', problemOf(error));
   }
 
   const ignoredSettings = withdrawn.filter((path) => deleteSetting(json, path));
@@ -426,10 +424,8 @@ export function loadConfig(file: string, text?: string, withdrawn = WITHDRAWN_SE
   const resolvePath = (path: string) => resolve(dirname(absolutePath), path);
   // If the old key was deleted after a rotation, the next key is the node's only key.
   const isOldKeyDeleted = nextKey !== undefined && !existsSync(resolvePath(key)) && existsSync(resolvePath(nextKey));
-  const hasRetention = Object.hasOwn(Object(json), 'retainBlocks') || rest.retainMiB !== undefined;
   return {
     ...rest,
-    ...(hasRetention ? {} : { prunesByDefault: true }),
     ...(rest.app === undefined ? {} : { app: resolveAppModule(rest.app, dirname(absolutePath)) }),
     ...(rest.appSocket === undefined ? {} : { appSocket: resolvePath(rest.appSocket) }),
     http: http?.tls
@@ -450,12 +446,6 @@ export function loadConfig(file: string, text?: string, withdrawn = WITHDRAWN_SE
     ),
   };
 }
-
-/** The warning of the start and of `synod doctor` for a config with `prunesByDefault`. */
-export const defaultPruningWarning = {
-  problem: 'the config sets no retention, so the node may delete all but the newest million blocks',
-  remedy: 'set retainBlocks to "all" to keep the history, or to a number to confirm the pruning',
-};
 
 /** In the data directory. */
 export const RECORDER_FOLDER = 'recorder';
@@ -478,10 +468,11 @@ export const recoveriesFile = (genesis: string): string => join(dirname(genesis)
 function readRecoveries(file: string): readonly Hash[] | ConfigProblem {
   if (!existsSync(file)) return [];
   const read = readText(file);
-  const hashes = 'problem' in read ? [] : (read.text.match(/\S+/g) ?? []);
-  const bytes = hashes.map((line) => fromHex(line));
-  if ('problem' in read || bytes.some((each) => each?.length !== 32))
-    return { refused: 'genesis-invalid', file, field: '(file)', problem: 'one hash on each line, in hex' };
+  const refuse = (problem: string): ConfigProblem => ({ refused: 'genesis-invalid', file, field: '(file)', problem });
+  if ('problem' in read) return refuse(read.problem);
+
+  const bytes = (read.text.match(/\S+/g) ?? []).map((line) => fromHex(line));
+  if (bytes.some((each) => each?.length !== 32)) return refuse('one hash on each line, in hex');
   return bytes.map((each) => asHash(each!)); // checked above
 }
 
@@ -493,9 +484,22 @@ export interface LoadedGenesis {
 
 export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | ConfigProblem {
   const absolutePath = resolve(file);
-  const read = readText(absolutePath, false);
-  if ('problem' in read)
-    return { refused: 'genesis-unreadable', file: absolutePath, field: '(file)', problem: read.problem };
+  const unreadable = (problem: string): ConfigProblem => ({
+    refused: 'genesis-unreadable',
+    file: absolutePath,
+    field: '(file)',
+    problem,
+  });
+  const read = readText(absolutePath);
+  if ('problem' in read) return unreadable(read.problem);
+  // The chain id is the hash of the bytes, so no other encoding can be the same document.
+  if (!isUtf8(read.bytes)) return unreadable('not UTF-8, but UTF-16, so a shell or an editor has changed its bytes');
+
+  try {
+    parseJsonText(read.text, absolutePath);
+  } catch (error) {
+    return { refused: 'genesis-invalid', file: absolutePath, field: '(document)', problem: problemOf(error) };
+  }
 
   const genesis = parseGenesis(crypto, read.bytes, read.text);
   if ('refused' in genesis) return { ...genesis, file: absolutePath };
@@ -549,21 +553,16 @@ function describeFirstIssue(error: z.ZodError): [field: string, problem: string]
   return [field === '' ? '(file)' : field, issue.message.replace(/^Invalid input: /, '')];
 }
 
-function readText(
-  file: string,
-  mayBeUtf16 = true,
-): { readonly bytes: Bytes; readonly text: string } | { readonly problem: string } {
-  let bytes: Bytes;
+function readText(file: string): { readonly bytes: Bytes; readonly text: string } | { readonly problem: string } {
   try {
-    bytes = readFileSync(file);
+    const bytes = readBoundedFile(file, fileBytesMax);
+    return { bytes, text: decodeTextStrictly(bytes, file) };
   } catch (error) {
-    return { problem: errorMessageOf(error) };
+    return { problem: problemOf(error) };
   }
-  if (bytes.length > fileBytesMax) return { problem: `larger than ${fileBytesMax} bytes` };
-
-  const text = decodeTextFile(bytes);
-  return isUtf8(bytes) || (mayBeUtf16 && !text.includes('\uFFFD')) ? { bytes, text } : { problem: 'not UTF-8' };
 }
+
+const problemOf = (error: unknown): string => (error instanceof InputError ? error.problem : errorMessageOf(error));
 
 export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>): boolean =>
   (app ?? appSocket) !== undefined;

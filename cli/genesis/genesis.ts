@@ -42,39 +42,45 @@
 // Example: the assembler replaces the key of south with a key of its own. If south gets that document, `show` fails
 // there. If south gets the correct document and the others get the false one, their chain ids differ in step 3.
 
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { z } from 'zod';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
-import { type LoadedGenesis, loadGenesis, type NodeConfigDocument } from '../../daemon/config.ts';
+import {
+  configJsonSchema,
+  fileBytesMax,
+  type LoadedGenesis,
+  loadGenesis,
+  type NodeConfigDocument,
+} from '../../daemon/config.ts';
 import { GuardError } from '../../keys/errors.ts';
-import { syncDirectory } from '../../keys/exclusive-file.ts';
 import { isBoundToChain } from '../../keys/guard/sign-state.ts';
 import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Party } from '../../keys/party.ts';
 import { isAuxiliaryIn, membersMin } from '../../protocol/base/modes.ts';
-import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
 import {
-  applySetting,
-  configSettingOption,
+  allowHttpConfigOption,
   hostNameOption,
   httpsSettingsOf,
+  requireEncryptedTokens,
   tlsCertOption,
   tlsKeyOption,
   validateConfigDocument,
 } from '../shared/config-edits.ts';
+import { applySetting, configSettingOption } from '../shared/config-setting.ts';
 import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { dropRootToOwnerOf } from '../shared/drop-root.ts';
 import { CommandError, unwrapOrThrow, usageError } from '../shared/errors.ts';
-import { fromCheckedHex } from '../shared/input-files.ts';
+import { fromCheckedHex, tryReadJsonFile } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption, writeKeyFile } from '../shared/key-files.ts';
 import {
   CONFIG_FILE,
@@ -83,12 +89,11 @@ import {
   encodePrettyJson,
   GENESIS_FILE,
   HTTP_PORT_OFFSET,
+  listenHostFor,
   newGenesis,
   REPLICA_KEY_FILE,
   requireEmptyDirectory,
   SCHEMA_FILE,
-  wildcardHostFor,
-  writeConfigSchema,
 } from '../shared/network-files.ts';
 import {
   issuerOption,
@@ -98,9 +103,10 @@ import {
   passphraseFileOption,
   protocolOption,
 } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { commandLine, writeLine } from '../shared/output.ts';
+import { PUBLIC, planOutput, updateFile } from '../shared/output-files.ts';
 import { readNewKeyPassphrase } from '../shared/passphrase.ts';
-import { integerParser } from '../shared/values.ts';
+import { integerParser, parseHash } from '../shared/values.ts';
 import {
   appOption,
   appSettingsOption,
@@ -110,6 +116,7 @@ import {
 } from './app-option.ts';
 import { describeGenesis } from './describe-genesis.ts';
 import { parseParameters } from './init.ts';
+import { openOption, requireIssuerOrOpen } from './open-option.ts';
 import {
   checkNameAndAddress,
   readParty,
@@ -135,7 +142,8 @@ export function genesisCommand() {
 docs/how-to/found-a-network.md has all steps.
 
 Examples:
-  $ synod genesis assemble north.json south.json east.json west.json --name harbour --out genesis.json
+  $ synod genesis assemble north.json south.json east.json west.json --name harbour --out genesis.json \\
+      --issuer ISSUER-PUBLIC-KEY
   $ synod genesis show genesis.json --party north
   $ synod genesis accept genesis.json --party north --chain CHAIN_ID`,
     );
@@ -190,6 +198,7 @@ const defineAssemble = () =>
     .addOption(protocolOption())
     .addOption(paramOption())
     .addOption(issuerOption())
+    .addOption(openOption())
     .addOption(appOption())
     .addOption(appSettingsOption())
     .addOption(driverArgumentOption())
@@ -202,6 +211,7 @@ const defineAssemble = () =>
 
 async function assembleGenesis(files: readonly string[], options: OptionsOf<typeof defineAssemble>): Promise<void> {
   const { name, out, protocol, param = [], issuer, policy } = options;
+  const genesisFile = planOutput('--out', out);
   const members = files.map(readParty);
   if (members.length < membersMin(protocol))
     throw usageError(`${protocol} needs at least ${membersMin(protocol)} parties`, 'Give the file of every party.');
@@ -216,6 +226,10 @@ async function assembleGenesis(files: readonly string[], options: OptionsOf<type
   }
 
   requireIssuerForDriver(options, issuer);
+  requireIssuerOrOpen(
+    members.map(({ address }) => hostOf(new URL(address))),
+    options,
+  );
   const issuers = issuer?.map((key) => toHex(resolvePublicKey(key)));
   const rest = {
     ...(policy === undefined ? {} : { policy: { signatures: policy } }),
@@ -234,36 +248,34 @@ async function assembleGenesis(files: readonly string[], options: OptionsOf<type
   );
 
   await testGenesisDriverSettings(rest.app, options.appOption);
-  writeFileSync(out, document, { flag: 'wx' });
+  await genesisFile.write(document, PUBLIC);
   await writeLine(`next: send ${out} to all ${members.length} parties, for \`synod genesis show FILE --party DIR\``);
 }
 
-/** Loads the assembler's file. A parser's message may quote the file, which must not control the terminal. */
-function loadUntrustedGenesis(file: string): LoadedGenesis {
-  const loaded = loadGenesis(native, file);
-  return 'refused' in loaded ? unwrapOrThrow<LoadedGenesis>({ ...loaded, problem: printable(loaded.problem) }) : loaded;
-}
+/** Returns the host without the brackets of an IPv6 address. */
+const hostOf = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '');
 
 async function showGenesis(file: string, { party }: { readonly party?: string }): Promise<void> {
-  const { genesis } = loadUntrustedGenesis(file);
+  const { genesis } = unwrapOrThrow(loadGenesis(native, file));
   // Check before printing, so that a party whose entry was changed gets no chain id to confirm.
   const own = party === undefined ? null : requireOwnPartyUnchanged(genesis, party);
   for (const line of describeGenesis(genesis, Date.now())) await writeLine(line);
 
-  if (own === null) return writeLine('no party was checked: if you are a founder, add --party DIR');
+  if (party === undefined || own === null)
+    return writeLine('no party was checked: if you are a founder, add --party DIR');
   await writeLine(`${own.name} is in the document unchanged`);
   await writeLine(`first: compare all the words with each of the ${genesis.initial.members.length - 1} other members`);
-  await writeLine(`next: synod genesis accept ${file} --party ${party} --chain ${toHex(genesis.chainId)}`);
+  await writeLine(commandLine`next: synod genesis accept ${file} --party ${party} --chain ${toHex(genesis.chainId)}`);
 }
 
 /** Returns a new command that writes a genesis document and a config into a node's directory. */
 const configuringCommand = (name: string) =>
   new Command(name)
     .argument('<file>', 'the genesis file that you have reviewed with `synod genesis show`')
-    .requiredOption('--chain <id>', 'the chain id in hex, which you have compared with the other parties')
+    .requiredOption('--chain <id>', 'the chain id in hex, which you have compared with the other parties', parseHash)
     .option(
       '--listen <host:port>',
-      'listen here for other replicas and for clients (default: all interfaces, on the port of your address)',
+      'listen here for other replicas and for clients (default: the port of your address, on all interfaces unless that address is loopback)',
       parseHostAndPort,
     )
     .option(
@@ -274,6 +286,7 @@ const configuringCommand = (name: string) =>
     .addOption(hostNameOption())
     .addOption(tlsCertOption())
     .addOption(tlsKeyOption())
+    .addOption(allowHttpConfigOption())
     .option(
       '--metrics <host:port>',
       'serve the metrics on this port of their own, without TLS and without a token',
@@ -284,12 +297,12 @@ const configuringCommand = (name: string) =>
 type ConfigOptions = OptionsOf<typeof configuringCommand>;
 
 /** [FND-2] Returns the genesis document, if it has the chain id that the party has compared. @throws CommandError */
-function loadGenesisWithChainId(file: string, chain: string): LoadedGenesis {
-  const loaded = loadUntrustedGenesis(file);
-  if (toHex(loaded.genesis.chainId) === chain) return loaded;
+function loadGenesisWithChainId(file: string, chain: Bytes): LoadedGenesis {
+  const loaded = unwrapOrThrow(loadGenesis(native, file));
+  if (equalBytes(loaded.genesis.chainId, chain)) return loaded;
   throw new CommandError({
     code: 'genesis-differs',
-    sentence: `${file} does not have the chain id ${chain}`,
+    sentence: `${file} does not have the chain id ${toHex(chain)}`,
     remedy:
       'Run `synod genesis show` on this file, and compare the words again. Mail or an editor may have changed its line ends: it must be the same, byte for byte.',
   });
@@ -327,15 +340,18 @@ async function acceptGenesis(file: string, options: OptionsOf<typeof defineAccep
     if (isBoundToChain(opened.state))
       throw usageError(`${party.name} has already started on this chain`, `To change a setting, edit ${configFile}.`);
 
+    const ownConfig = z.object({ member: z.literal(party.name) });
+    if (existsSync(configFile) && tryReadJsonFile(configFile, ownConfig, fileBytesMax) === undefined)
+      throw usageError(`${configFile} exists, and is not a config of ${party.name}`, 'Move that file away.');
+
     // The config comes last, so that an interrupted call leaves nothing that could start.
     rmSync(configFile, { force: true });
-    writeGenesisAndConfig(directory, document, config);
-    await syncDirectory(directory);
+    await writeGenesisAndConfig(directory, document, config);
   } finally {
     await opened.file.close();
   }
 
-  await printStartAdvice(genesis, directory, '');
+  await printStartAdvice(genesis, directory, []);
 }
 
 const defineJoin = () =>
@@ -363,26 +379,27 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
     mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
     await createSignState(signStatePathIn(draft), secret, genesis);
-    writeGenesisAndConfig(draft, document, config);
+    await writeGenesisAndConfig(draft, document, config);
     // If this node replaces a lost host, a load balancer may still send users here. So mark their tokens as lost.
     if (hasIssuers(genesis.initial) && genesis.initial.members.some(({ name }) => name === options.name))
       await new TokenStore(join(draft, DATA_DIRECTORY)).markLost();
   });
 
   await writeLine(toHex(secret.publicKey));
-  await printStartAdvice(genesis, options.to, ' --observe');
+  await printStartAdvice(genesis, options.to, ['--observe']);
 }
 
-function writeGenesisAndConfig(directory: string, genesis: Bytes, config: Bytes): void {
-  writeFileSync(join(directory, GENESIS_FILE), genesis, { flush: true });
-  writeConfigSchema(directory);
-  writeFileSync(join(directory, CONFIG_FILE), config, { flush: true });
+async function writeGenesisAndConfig(directory: string, genesis: Bytes, config: Bytes): Promise<void> {
+  await updateFile(join(directory, GENESIS_FILE), genesis);
+  await updateFile(join(directory, SCHEMA_FILE), encodePrettyJson(configJsonSchema()));
+  await updateFile(join(directory, CONFIG_FILE), config);
 }
 
-async function printStartAdvice({ initial: { app } }: Genesis, directory: string, flags: string): Promise<void> {
+async function printStartAdvice({ initial: { app } }: Genesis, directory: string, flags: string[]): Promise<void> {
   if (app && isDriver(app)) await writeLine(`first: set up ${app.name}, as docs/how-to/run-a-stock-ledger.md says`);
-  const enable = `sh /opt/synod/enable.sh${flags}${app && !isDriver(app) ? ' APPLICATION' : ''}`;
-  await writeLine(`next: ${enable}, or without systemd: synod start ${directory}${flags}`);
+  const enable = commandLine`sh /opt/synod/enable.sh ${flags} ${app && !isDriver(app) ? ['APPLICATION'] : []}`;
+  const start = commandLine`synod start ${directory} ${flags}`;
+  await writeLine(`next: ${enable}, or without systemd: ${start}`);
 }
 
 /** Returns the content of a node's config file. @throws CommandError if the config is invalid */
@@ -394,7 +411,7 @@ function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'addr
     throw usageError(`${own.address} is a TLS proxy`, 'Give --listen HOST:PORT, to which the proxy forwards.');
 
   // A URL leaves out the default port.
-  const listen = options.listen ?? { host: wildcardHostFor(url.hostname), port: Number(url.port || 80) };
+  const listen = options.listen ?? { host: listenHostFor(hostOf(url)), port: integerParser(0)(url.port || '80') };
   const http = options.http ?? { host: '127.0.0.1', port: listen.port + HTTP_PORT_OFFSET };
   if (http.port > 65_535) throw usageError(`there is no port ${http.port} for the HTTP API`, 'Give --http HOST:PORT.');
 
@@ -421,6 +438,9 @@ function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'addr
   };
 
   for (const setting of options.set ?? []) applySetting(config, setting);
-  validateConfigDocument(CONFIG_FILE, config);
+  requireEncryptedTokens(validateConfigDocument(CONFIG_FILE, config), {
+    isPermissioned: hasIssuers(initial),
+    allowHttp: options.allowHttp,
+  });
   return encodePrettyJson(config);
 }

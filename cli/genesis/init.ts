@@ -4,14 +4,21 @@
 // All keys are made on this machine, so its user could sign for every member. That suits tests and a network with one
 // owner. Organisations that do not trust each other use `synod genesis` (genesis.ts) instead.
 
-import { relative } from 'node:path';
+import { relative, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine, membersMin, quorumsOf } from '../../protocol/base/modes.ts';
+import { isLoopback } from '../shared/addresses.ts';
+import { allowHttpConfigOption, requireEncryptedTokens } from '../shared/config-edits.ts';
 import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { usageError } from '../shared/errors.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
-import { createNetwork, planLocalReplicas, planRemoteReplicas } from '../shared/network-files.ts';
+import {
+  createNetwork,
+  planLocalReplicas,
+  planRemoteReplicas,
+  requireEmptyDirectory,
+} from '../shared/network-files.ts';
 import {
   formatUrlHost,
   issuerOption,
@@ -22,10 +29,10 @@ import {
   replicaCountOf,
   replicasHelp,
 } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { commandLine, writeLine } from '../shared/output.ts';
 import { readOrPromptPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
-import { integerParser } from '../shared/values.ts';
+import { integerParser, parseOrThrow } from '../shared/values.ts';
 import {
   appOption,
   appSettingsOption,
@@ -33,6 +40,7 @@ import {
   requireIssuerForDriver,
   resolveGenesisApp,
 } from './app-option.ts';
+import { openOption, requireIssuerOrOpen } from './open-option.ts';
 
 const define = () =>
   new Command('init')
@@ -70,6 +78,8 @@ const define = () =>
     .addOption(new Option('--unencrypted', 'store the keys without a passphrase').conflicts('passphraseFile'))
     .addOption(paramOption())
     .addOption(issuerOption())
+    .addOption(openOption())
+    .addOption(allowHttpConfigOption())
     .addOption(appOption())
     .addOption(appSettingsOption())
     .addOption(driverArgumentOption())
@@ -80,7 +90,7 @@ Examples:
   $ synod init net --unencrypted
   $ synod init net --unencrypted --protocol multi-paxos --replicas 3
   $ synod init net --hosts north=10.0.0.1:7000,south=10.0.0.2:7000,east=10.0.0.3:7000,west=10.0.0.4:7000 \\
-      --name harbour --passphrase-file passphrase.txt`,
+      --name harbour --issuer issuer.key --passphrase-file passphrase.txt`,
     );
 
 type Options = OptionsOf<typeof define>;
@@ -92,23 +102,38 @@ async function initNetwork(directory: string, options: Options): Promise<void> {
   const count = replicaCountOf(options);
   if (hosts !== undefined && hosts.length < membersMin(protocol))
     throw usageError(`--hosts names ${hosts.length} replicas, ${protocol} needs at least ${membersMin(protocol)}`);
-  if (hosts !== undefined) requireIssuerForDriver(options, options.issuer);
+  if (hosts !== undefined || !isLoopback(host)) requireIssuerForDriver(options, options.issuer);
+  requireIssuerOrOpen(hosts?.map((each) => each.host) ?? [host], options);
+
+  const issuers = options.issuer?.map((key) => toHex(resolvePublicKey(key)));
+  const parameters = parseParameters(options.param ?? []);
+  await requireEmptyDirectory(resolve(directory));
 
   const app = await resolveGenesisApp(options);
   await testGenesisDriverSettings(app, options.appOption);
 
-  const passphrase = await readInitPassphrase(options);
   const replicas =
     hosts !== undefined
       ? planRemoteReplicas(hosts)
       : planLocalReplicas(count, host, options.basePort ?? (await findFreePortRange(host, 2 * count)));
+  for (const { http } of replicas)
+    requireEncryptedTokens(
+      { http },
+      {
+        isPermissioned: issuers !== undefined,
+        allowHttp: options.allowHttp,
+        remedy: 'Use --hosts, which keeps the HTTP API on loopback',
+      },
+    );
+
+  const passphrase = await readInitPassphrase(options);
   const { genesis, configs, clientKey, operators } = await createNetwork({
     directory,
     name: options.name,
     protocol,
     replicas,
-    parameters: { ...(await loadDriverParameters(options)), ...parseParameters(options.param ?? []) },
-    issuers: options.issuer?.map((key) => toHex(resolvePublicKey(key))),
+    parameters: { ...(await loadDriverParameters(options)), ...parameters },
+    issuers,
     app,
     passphrase,
     // On other hosts the path differs, so their operators add it to the config.
@@ -136,11 +161,13 @@ async function initNetwork(directory: string, options: Options): Promise<void> {
     `all keys are ${passphrase === null ? 'kept without a passphrase' : 'encrypted under the passphrase'}`,
   );
 
-  const withApp = app === undefined ? '' : ` --app ${options.app}`;
+  const withApp = options.app === undefined ? [] : ['--app', options.app];
+  const runAll = commandLine`synod dev --network ${directory} ${withApp}`;
+  const runOne = commandLine`synod start CONFIG ${withApp}`;
   if (app !== undefined) await writeLine(`every replica needs the application ${app.name}, with the code ${app.code}`);
   await writeLine(
     hosts === undefined
-      ? `next: synod dev --network ${directory}${withApp}, or one \`synod start CONFIG${withApp}\` per replica`
+      ? `next: ${runAll}, or one \`${runOne}\` per replica`
       : "next: copy each replica's directory to its own host, and run `synod start config.json` there; give each operator its key, to be kept offline",
   );
 }
@@ -159,9 +186,9 @@ async function readInitPassphrase({ unencrypted, passphraseFile }: Options): Pro
 export function parseParameters(params: readonly string[]): Record<string, number> {
   return Object.fromEntries(
     params.map((param) => {
-      const [, name, value] = /^([A-Za-z]+)=(\d+)$/.exec(param) ?? [];
+      const [, name, value = ''] = /^([A-Za-z]+)=(.*)$/.exec(param) ?? [];
       if (name === undefined) throw usageError(`--param ${param}: name=number is required, such as viewTimeoutMs=1000`);
-      return [name, Number(value)];
+      return [name, parseOrThrow(`--param ${name}`, value, integerParser(0))];
     }),
   );
 }

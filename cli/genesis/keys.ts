@@ -4,22 +4,29 @@
 // the file of its double-sign protection. `generate` creates that file only together with a new key. No command makes
 // an empty sign-state for an existing key, because that key may already have voted.
 
-import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { dropRootToOwnerOf } from '../shared/drop-root.ts';
 import { usageError } from '../shared/errors.ts';
-import { inspectKeyFile, openKeyFile, resolvePublicKey, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import {
+  inspectKeyFile,
+  openKeyFile,
+  requireNewKeyPath,
+  resolvePublicKey,
+  rewriteKeyFile,
+  writeKeyFile,
+} from '../shared/key-files.ts';
 import { announceDefaultTarget, findGenesis, offlineCommand } from '../shared/network.ts';
-import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../shared/network-files.ts';
+import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE, requireEmptyDirectory } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { passphraseFileOption } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { writeJson, writeLine } from '../shared/output.ts';
+import { planOutput } from '../shared/output-files.ts';
 import { asksKeyboard, readNewKeyPassphrase, requirePassphrase } from '../shared/passphrase.ts';
-import { createParty } from './party-files.ts';
+import { checkNameAndAddress, createParty } from './party-files.ts';
 
 export function keysCommand() {
   const keys = new Command('keys')
@@ -105,6 +112,9 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
       'a founder needs --party, --address and --operator',
       "Give all three. `synod keys generate FILE` makes the operator's key.",
     );
+  checkNameAndAddress(name, address);
+  await requireEmptyDirectory(directory);
+
   const file = await createParty(
     directory,
     { name, address },
@@ -121,9 +131,10 @@ async function generateKeys(files: readonly string[], options: GenerateOptions):
   if (files.length === 1) return (isParty ? generateParty : generateKey)(first, options);
 
   if (isParty || signState !== undefined) throw usageError('--party and --sign-state take only one path');
-  const existing = files.find((file, index) => existsSync(file) || files.indexOf(file) < index);
-  if (existing !== undefined)
-    throw usageError(`${existing}: the file already exists, or is named twice`, 'Give a new path.');
+  const paths = files.map((file) => resolve(file));
+  const repeated = files.find((file, index) => paths.indexOf(resolve(file)) < index);
+  if (repeated !== undefined) throw usageError(`${repeated}: the file is named twice`, 'Give each key its own path.');
+  for (const file of files) requireNewKeyPath(file);
 
   // A mistyped passphrase must leave no file, so that the same command can be repeated.
   const passphrases: (string | null)[] = [];
@@ -142,6 +153,9 @@ async function generateKey(file: string, options: GenerateOptions): Promise<void
       '--network is only for --sign-state',
       "Add --sign-state for a replica's key, or leave --network out.",
     );
+
+  requireNewKeyPath(file);
+  if (signState !== undefined) planOutput('--sign-state', `${file}.sign-state`);
 
   const where = typeof signState === 'string' ? { network: signState } : options;
   if (signState !== undefined) announceDefaultTarget(where);
@@ -176,8 +190,7 @@ const defineShow = () =>
 async function showKey(file: string, { json, check, passphraseFile }: OptionsOf<typeof defineShow>): Promise<void> {
   const { publicKey, encrypted } = inspectKeyFile(file);
   if (check === true) await openKeyFile(file, passphraseFile);
-  if (json === true)
-    return writeLine(JSON.stringify({ publicKey, encrypted, ...(check === true ? { checked: true } : {}) }));
+  if (json === true) return writeJson({ publicKey, encrypted, ...(check === true ? { checked: true } : {}) });
   await writeLine(
     `${publicKey}  ${encrypted ? 'encrypted' : 'not encrypted'}${check === true ? ', opens, and the secret key matches' : ''}`,
   );

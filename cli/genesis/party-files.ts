@@ -7,7 +7,7 @@
 // later checks its own entry in the genesis document. The operator signs a copy on its own machine, so the host's copy
 // has only the replica's signature.
 
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -19,27 +19,27 @@ import type { Device } from '../../keys/device.ts';
 import { createUnboundSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Party, partySigningBytes, signParty } from '../../keys/party.ts';
-import { printable } from '../../protocol/base/printable.ts';
 import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { isValidAddress } from '../../protocol/epoch/address.ts';
-import { fillFolderAtomically, writeFileAtomically } from '../../storage/files.ts';
+import { fillFolderAtomically } from '../../storage/files.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import {
-  CLIENT_KEY_FILE,
-  DATA_DIRECTORY,
-  encodePrettyJson,
-  REPLICA_KEY_FILE,
-  requireEmptyDirectory,
-} from '../shared/network-files.ts';
+import { CLIENT_KEY_FILE, DATA_DIRECTORY, encodePrettyJson, REPLICA_KEY_FILE } from '../shared/network-files.ts';
 import { printNotice } from '../shared/output.ts';
+import { createFile, updateFile } from '../shared/output-files.ts';
 
 const PARTY_FILE = 'party.json';
 const fileBytesMax = 4096;
 
-const key = z.string().regex(/^[0-9a-f]{64}$/);
-const signature = z.string().regex(/^[0-9a-f]{128}$/);
+const key = z
+  .string()
+  .regex(/^[0-9a-f]{64}$/i)
+  .toLowerCase();
+const signature = z
+  .string()
+  .regex(/^[0-9a-f]{128}$/i)
+  .toLowerCase();
 const schema = z.strictObject({
   'synod-party': z.literal(1),
   party: z.strictObject({
@@ -62,7 +62,7 @@ export function checkNameAndAddress(name: string, address: string): void {
 
 /**
  * Creates the directory as a whole, so that the key never exists without its sign-state.
- * Returns the path of the party file.
+ * Returns the path of the party file. The caller has checked the name, the address and the directory.
  */
 export async function createParty(
   directory: string,
@@ -70,16 +70,13 @@ export async function createParty(
   operatorKey: Bytes,
   passphrase: string | null,
 ): Promise<string> {
-  checkNameAndAddress(name, address);
-  await requireEmptyDirectory(directory);
-
   const secret = SecretKey.generate();
   const party = { name, publicKey: toHex(secret.publicKey), operatorKey: toHex(operatorKey), address };
   const signatures = { publicKey: signParty(secret, party) };
 
   await fillFolderAtomically(resolve(directory), async (draft) => {
     mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
-    writeFileSync(join(draft, PARTY_FILE), encodePrettyJson({ 'synod-party': 1, party, signatures }));
+    createFile(join(draft, PARTY_FILE), encodePrettyJson({ 'synod-party': 1, party, signatures }));
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), passphrase);
     await createUnboundSignState(signStatePathIn(draft), secret.publicKey);
@@ -90,7 +87,7 @@ export async function createParty(
 const invalidPartyError = (file: string, problem: string): CommandError =>
   new CommandError({
     code: 'party-invalid',
-    sentence: `${file}: ${printable(problem)}`,
+    sentence: `${file}: ${problem}`,
     remedy: 'Use the party.json of `synod keys generate --party`, after its operator has run `synod genesis sign`.',
   });
 
@@ -106,7 +103,7 @@ export async function signPartyFile(file: string, key: SecretKey | Device): Prom
 
   printNotice(`to be signed: the member ${party.name} at ${party.address}, with the replica key ${party.publicKey}`);
   content.signatures.operatorKey = await new Authority(key).signParty(party);
-  await writeFileAtomically(file, encodePrettyJson(content), undefined, 0o644);
+  await updateFile(file, encodePrettyJson(content));
 }
 
 function readSignedPartyFile(file: string, signers: readonly ('publicKey' | 'operatorKey')[]) {

@@ -1,8 +1,9 @@
 // Keeps an operator from publishing a permissioned chain by mistake.
 //
-// A new observer serves the programs of its own host without a token. A proxy on that host is such a program, so behind
-// a proxy the observer serves everybody. No node can detect the proxy. But an operator who creates a token expects that
-// callers need one. So that step is refused until the operator chooses `--close` or `--leave-open`.
+// A node may serve the programs of its own host without a token, such as an observer that was made with
+// `--leave-open`. A proxy on that host is such a program, so behind a proxy the node serves everybody. No node can
+// detect the proxy. But an operator who creates a token expects that callers need one. So that step is refused until
+// the operator chooses `--close` or `--leave-open`.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -11,7 +12,7 @@ import { native } from '../../crypto/native.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { CONFIG_CHECK_MS, listOpenFields } from '../../daemon/access/openness.ts';
 import { loadGenesis, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
-import { readConfigDocument, writeConfigDocument } from '../shared/config-edits.ts';
+import { readConfigDocument, requireEncryptedTokens, writeConfigDocument } from '../shared/config-edits.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { CommandError, unwrapOrThrow } from '../shared/errors.ts';
 import { printNotice } from '../shared/output.ts';
@@ -19,12 +20,13 @@ import { printNotice } from '../shared/output.ts';
 export interface AccessChoice {
   readonly close?: true;
   readonly leaveOpen?: true;
+  readonly allowHttp?: true;
 }
 
 export const closeOption = () =>
   new Option('--close', "change the node's config, so that reading and submitting need a token").conflicts('leaveOpen');
 
-export const leaveOpenOption = () => new Option('--leave-open', 'keep allowing anonymous access, without a token');
+export const leaveOpenOption = () => new Option('--leave-open', 'allow anonymous access, without a token');
 
 export const describeOpenFields = (fields: readonly string[]): string =>
   `callers without a token can use the chain at this node (open: ${fields.join(', ')})`;
@@ -56,22 +58,32 @@ export function requireTokens(document: NodeConfigDocument): void {
  * Carries out the operator's choice, before the node gets a token.
  * @throws CommandError access-open if a permissioned chain is open here, and the operator has not chosen
  */
-export async function applyAccessChoice(config: NodeConfig, { close, leaveOpen }: AccessChoice): Promise<void> {
-  if (close) return saveConfigRequiringTokens(config.file);
+export async function applyAccessChoice(
+  config: NodeConfig,
+  { close, leaveOpen, allowHttp }: AccessChoice,
+): Promise<void> {
+  if (close) return saveConfigRequiringTokens(config, allowHttp);
 
   const fields = listOpenFields(config);
   if (fields.length === 0) return;
   if (leaveOpen) return printNotice(`Still, ${describeOpenFields(fields)}.`);
-
-  const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
-  if (hasIssuers(loadEpochs(genesis, ownEpochsFile(config)).last)) throw openAccessError(config.file, fields);
+  if (isChainPermissioned(config)) throw openAccessError(config.file, fields);
 }
 
-async function saveConfigRequiringTokens(file: string): Promise<void> {
+/** True if the last epoch that this node knows has issuers. */
+export function isChainPermissioned(config: NodeConfig): boolean {
+  const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
+  return hasIssuers(loadEpochs(genesis, ownEpochsFile(config)).last);
+}
+
+async function saveConfigRequiringTokens(before: NodeConfig, allowHttp: boolean | undefined): Promise<void> {
+  const { file } = before;
   const document = readConfigDocument(file);
   requireTokens(document);
   if (isDeepStrictEqual(document, readConfigDocument(file))) return;
 
+  const remedy = 'Set `http.tls` in the config (docs/how-to/tls.md)';
+  requireEncryptedTokens(document, { before, isPermissioned: isChainPermissioned(before), allowHttp, remedy });
   await writeConfigDocument(file, document);
   // When the command ends, a running node must already refuse strangers (AUTH-14).
   await sleep(2 * CONFIG_CHECK_MS);

@@ -15,7 +15,7 @@ import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { EXIT, unwrapOrThrow } from '../shared/errors.ts';
 import { loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
+import { formatTable, paletteFor, writeJson, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
 import { checkRunningEpoch, checkStoredEpoch, findForgedProof } from './doctor/epochs.ts';
 import { type DoctorFinding, runCheck } from './doctor/finding.ts';
@@ -126,7 +126,7 @@ interface Report {
 async function printReport(report: Report, json = false): Promise<void> {
   const { checks } = report;
   if (checks.some(({ result }) => result === 'fail')) process.exitCode = EXIT.failure;
-  if (json) return writeLine(JSON.stringify(report));
+  if (json) return writeJson(report);
 
   const { red, yellow } = paletteFor(process.stdout);
   const rows = checks.flatMap(({ check, result, found, remedy }) => [

@@ -1,22 +1,25 @@
 // `synod observe`: the one command that makes an observer's folder, for a terminal, for systemd and for Kubernetes.
 //
 // An observer is the light client of a ledger. It verifies every block, so the ledger can believe its HTTP API. By
-// default that API listens only on loopback, needs no token, and submits under the observer's key. One grant then
-// covers reading and writing.
+// default that API listens only on loopback, and gives no more access than the chain does: on a permissioned chain it
+// needs tokens. With `--leave-open` it needs none, and submits under the observer's key, so one grant covers reading
+// and writing.
 //
-// Invariant: no option offers that access to other hosts, unless `--leave-open` is given too. A new observer that other
-// hosts can reach requires tokens. An existing one may have callers without a token, so its operator must choose.
+// Invariant: no option offers access without a token to other hosts, unless `--leave-open` is given too. A new observer
+// that other hosts can reach requires tokens. An existing one may have callers without a token, so its operator must
+// choose.
 //
 // The folder is an ordinary node's folder, and is written completely or not at all. All options are saved in its
 // config, so the other commands and the systemd unit see the same node. A supervisor can repeat the same command.
 
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { Command, Option } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { listOpenFields } from '../../daemon/access/openness.ts';
+import { hasIssuers } from '../../daemon/access/access.ts';
+import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { addressOfRole } from '../../daemon/access/roles.ts';
 import {
   dataPaths,
@@ -33,27 +36,35 @@ import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
 import { isLoopback } from '../shared/addresses.ts';
 import {
-  applySetting,
-  configSettingOption,
+  allowHttpConfigOption,
   hostNameOption,
   httpsSettingsOf,
   readConfigDocument,
+  requireEncryptedTokens,
   tlsCertOption,
   tlsKeyOption,
   validateConfigDocument,
   writeConfigDocument,
 } from '../shared/config-edits.ts';
+import { applySetting, configSettingOption } from '../shared/config-setting.ts';
 import { unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { httpUrlOf, loadNodeConfigAsOwner } from '../shared/network.ts';
 import * as files from '../shared/network-files.ts';
 import { collectValues, type OptionsOf, parseHostAndPort, passphraseFileOption } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
+import { commandLine, printNotice, writeLine } from '../shared/output.ts';
+import { createFile } from '../shared/output-files.ts';
 import { readNewKeyPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { integerParser } from '../shared/values.ts';
-import { closeOption, leaveOpenOption, openAccessError, requireTokens } from './anonymous-access.ts';
+import {
+  closeOption,
+  isChainPermissioned,
+  leaveOpenOption,
+  openAccessError,
+  requireTokens,
+} from './anonymous-access.ts';
 import { runNode } from './start.ts';
 
 const LOOPBACK = '127.0.0.1';
@@ -64,7 +75,7 @@ const define = () =>
     .summary('make and run an observer (a node without a vote)')
     .description(
       'Run an observer (a full node without a vote) that verifies and keeps every block. By default its HTTP API ' +
-        "listens on loopback, and needs no token. The first run makes the node's folder, and every run saves its " +
+        "listens on loopback, and needs tokens if the chain is permissioned. The first run makes the node's folder, and every run saves its " +
         'options in the config there.',
     )
     .argument('<genesis>', "the network's genesis document, from somebody whom you trust")
@@ -79,6 +90,7 @@ const define = () =>
     .addOption(hostNameOption())
     .addOption(tlsCertOption())
     .addOption(tlsKeyOption())
+    .addOption(allowHttpConfigOption())
     .addOption(closeOption())
     .addOption(leaveOpenOption())
     .option(
@@ -101,8 +113,8 @@ const define = () =>
       'after',
       `
 On a permissioned network the observer waits until an issuer has granted its key.
-A new observer requires tokens if it has a host name, a certificate, or an HTTP address beyond loopback.
-Otherwise every program on this host can read, and submit under the observer's key, unless you give --close.
+A new observer requires tokens on such a network, and also if it has a host name, a certificate, or an HTTP address
+beyond loopback. With --leave-open it requires none: every caller can read, and submit under the observer's key.
 A new key is encrypted only with --init or --passphrase-file.
 
 Examples:
@@ -130,11 +142,17 @@ async function runObserver(file: string, folder: string, options: Options): Prom
   printNotice(`The observer's key is ${publicKey}`);
   if (config.http !== null) printNotice(`Its HTTP API is ${httpUrlOf(config)}`);
 
+  if (config.http !== null && accessModeOf(config, 'read', hasIssuers(loaded.genesis.initial)) === 'token') {
+    const create = commandLine`synod node token create NAME ${folder} --role submit,read`;
+    printNotice(`That API requires tokens. To get one: ${create}`);
+    if (options.leaveOpen) printNotice(`--leave-open opens no closed observer. For that, edit http.roles in ${path}.`);
+  }
+
   const { init, passphraseFile } = options;
   if (!init) return runNode(path, { observe: true, ...(passphraseFile && { passphraseFile }) });
 
   await writeLine(publicKey);
-  printNotice(`next: ${suggestStartCommand(path, `synod start ${folder} --observe`)}`);
+  printNotice(`next: ${suggestStartCommand(path, commandLine`synod start ${folder} --observe`)}`);
 }
 
 /** Writes the options into the document, and returns the resulting config. @throws CommandError, TlsFileError */
@@ -177,19 +195,28 @@ function listExposure({ http }: NodeConfig): string[] {
   return [...hosts.filter((host) => !isLoopback(host)), ...http.names, ...(http.tls ? ['(TLS)'] : [])];
 }
 
+/** Returns the fields that let a caller without a token use this chain, also those that are open by default. */
+function listAnonymousFields(config: NodeConfig, isPermissioned: boolean): string[] {
+  const open = (['read', 'submit'] as const).filter((role) => accessModeOf(config, role, isPermissioned) === 'open');
+  return [...new Set([...open.map((role) => `http.roles.${role}`), ...listOpenFields(config)])];
+}
+
 async function updateObserver(before: NodeConfig, options: Options): Promise<void> {
   const { file } = before;
   const document = readConfigDocument(file);
   const after = await applyOptions(file, document, options);
-
-  const openFields = listOpenFields(after);
-  const hasGrown = (list: (config: NodeConfig) => string[]) => list(after).some((item) => !list(before).includes(item));
-  const isOpenToOthers = openFields.length > 0 && listExposure(after).length > 0;
-  const needsChoice = isOpenToOthers && (hasGrown(listExposure) || hasGrown(listOpenFields));
   if (options.close) requireTokens(document);
-  else if (needsChoice && !options.leaveOpen) throw openAccessError(file, openFields);
-
+  // A pod repeats its options at each start, so no check may stop a run that changes nothing.
   if (isDeepStrictEqual(document, readConfigDocument(file))) return;
+
+  const isPermissioned = isChainPermissioned(before);
+  const listOpen = (config: NodeConfig) => listAnonymousFields(config, isPermissioned);
+  const hasGrown = (list: (config: NodeConfig) => string[]) => list(after).some((item) => !list(before).includes(item));
+  const isOpenToOthers = listOpen(after).length > 0 && listExposure(after).length > 0;
+  const needsChoice = isOpenToOthers && (hasGrown(listExposure) || hasGrown(listOpen));
+  if (needsChoice && !options.close && !options.leaveOpen) throw openAccessError(file, listOpen(after));
+  requireEncryptedTokens(document, { before, isPermissioned, allowHttp: options.allowHttp });
+
   await writeConfigDocument(file, document);
   printNotice(`The options are saved in ${file}. If the observer is running already, restart it.`);
 }
@@ -197,22 +224,26 @@ async function updateObserver(before: NodeConfig, options: Options): Promise<voi
 async function buildObserverConfig(
   file: string,
   { publicKey }: SecretKey,
+  isPermissioned: boolean,
   options: Options,
 ): Promise<NodeConfigDocument> {
   const port = options.http?.port ?? options.port ?? DEFAULT_PORT;
   const open = { access: 'open' } as const;
+  // Without `roles`, the access follows the chain, which may get its issuers after the genesis document.
+  const roles = options.leaveOpen && { roles: { read: open, submit: open, metrics: open } };
   const document: NodeConfigDocument = {
     genesis: files.GENESIS_FILE,
     member: `observer-${toHex(publicKey.subarray(0, 4))}`,
     key: files.REPLICA_KEY_FILE,
     dataDir: files.DATA_DIRECTORY,
     listen: options.listen ?? { host: LOOPBACK, port: await findFreePortRange(LOOPBACK, 1, [port]) },
-    http: { host: LOOPBACK, port, roles: { read: open, submit: open, metrics: open }, signWithNodeKey: true },
+    http: { host: LOOPBACK, port, ...roles, signWithNodeKey: true },
     peers: {},
     sources: {},
     retainBlocks: 'all',
     log: { format: options.init ? 'json' : 'pretty' },
   };
+  if (isPermissioned && !options.leaveOpen) requireTokens(document);
 
   const isExposed = listExposure(await applyOptions(file, document, options)).length > 0;
   if (options.close || (isExposed && !options.leaveOpen)) {
@@ -221,15 +252,21 @@ async function buildObserverConfig(
     // If `--set` opens a role, the next run of the same command would undo the closing.
     const reopened = listOpenFields(await applyOptions(file, structuredClone(document), options));
     if (reopened.length > 0 && !options.close) throw openAccessError(file, reopened);
-    printNotice('The HTTP API requires tokens, which `synod node token create` makes.');
   }
+
+  requireEncryptedTokens(document, { isPermissioned, allowHttp: options.allowHttp });
   return document;
 }
 
 async function createObserver(folder: string, { genesis, document }: LoadedGenesis, options: Options): Promise<void> {
   await files.requireEmptyDirectory(resolve(folder));
   const secret = SecretKey.generate();
-  const config = await buildObserverConfig(join(folder, files.CONFIG_FILE), secret, options);
+  const config = await buildObserverConfig(
+    join(folder, files.CONFIG_FILE),
+    secret,
+    hasIssuers(genesis.initial),
+    options,
+  );
 
   const hasGivenAddress = Object.keys({ ...config.peers, ...config.sources }).length > 0;
   if (!hasGivenAddress && genesis.initial.members.every(({ address }) => usableAddress(address) === undefined))
@@ -240,9 +277,9 @@ async function createObserver(folder: string, { genesis, document }: LoadedGenes
   await fillFolderAtomically(resolve(folder), async (draft) => {
     const copy = join(draft, files.GENESIS_FILE);
     mkdirSync(join(draft, files.DATA_DIRECTORY), { mode: 0o700 });
-    writeFileSync(copy, document);
-    if (genesis.recoveries) writeFileSync(recoveriesFile(copy), `${genesis.recoveries.map(toHex).join('\n')}\n`);
-    writeFileSync(join(draft, files.CONFIG_FILE), files.encodePrettyJson(config));
+    createFile(copy, document);
+    if (genesis.recoveries) createFile(recoveriesFile(copy), `${genesis.recoveries.map(toHex).join('\n')}\n`);
+    createFile(join(draft, files.CONFIG_FILE), files.encodePrettyJson(config));
     await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, passphrase);
     await files.createSignState(dataPaths(join(draft, files.DATA_DIRECTORY)).signState, secret, genesis);
   });

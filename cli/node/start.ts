@@ -12,13 +12,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import {
-  checkAgainstGenesis,
-  defaultPruningWarning,
-  hasApp,
-  loadGenesis,
-  type NodeConfig,
-} from '../../daemon/config.ts';
+import { checkAgainstGenesis, hasApp, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import type { NodeLifecycle } from '../../daemon/node/lifecycle.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
 import { resolveAppModule } from '../../daemon/process/project-files.ts';
@@ -26,7 +20,7 @@ import { describeProcessEvent, isShutdownSignal, onSignals } from '../../daemon/
 import { createLogger, reloadLogLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { appMissingError, EXIT, explainError, unwrapOrThrow, usageError } from '../shared/errors.ts';
+import { appMissingError, EXIT, unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { saveLastError } from '../shared/last-error.ts';
 import {
   announceDefaultTarget,
@@ -36,6 +30,7 @@ import {
 } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import { collectValues } from '../shared/options.ts';
+import { printError } from '../shared/output.ts';
 
 interface Options {
   readonly app?: string;
@@ -108,8 +103,7 @@ const missingFileCodes = ['config-unreadable', 'genesis-unreadable', 'key-file-m
 
 /** Prints the error, and returns the exit code. */
 function printStartError(error: unknown): number {
-  const { text, exit } = explainError(error);
-  process.stderr.write(text);
+  const exit = printError(error);
   return missingFileCodes.includes(errnoOf(error) ?? '') ? EXIT.failure : exit;
 }
 
@@ -160,7 +154,6 @@ export async function runNode(
   const { logger, flush } = createLogger({ ...config.log, member: config.member });
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
-  if (config.prunesByDefault) logger.warn(`${defaultPruningWarning.problem}; ${defaultPruningWarning.remedy}`);
   for (const field of config.ignoredSettings)
     logger.warn(
       { code: 'setting-withdrawn', field },
@@ -174,7 +167,7 @@ export async function runNode(
   };
   const onUncaughtError = (error: unknown) => {
     logger.fatal({ err: error }, 'uncaught error');
-    process.stderr.write(explainError(recordLastError(error)).text);
+    printError(recordLastError(error));
     flushAndExit(EXIT.failure);
   };
   process.on('uncaughtException', onUncaughtError);

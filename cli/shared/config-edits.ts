@@ -1,27 +1,24 @@
 // Changes a node's config for the commands. They edit the document, so defaults and relative paths stay as they are.
 
-import { realpathSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { Option } from 'commander';
+import { accessModeOf } from '../../daemon/access/openness.ts';
+import { addressOfRole, isExemptFromTls, roles } from '../../daemon/access/roles.ts';
 import { fileBytesMax, loadConfig, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
-import { readTextFile } from '../../keys/text-file.ts';
-import { writeFileAtomically } from '../../storage/files.ts';
+import { isLoopback } from './addresses.ts';
 import { usageError } from './errors.ts';
+import { parseJsonText, readTextFile } from './input-files.ts';
 import { encodePrettyJson } from './network-files.ts';
-import { collectValues } from './options.ts';
+import { collectValues, formatUrlHost } from './options.ts';
+import { updateFile } from './output-files.ts';
 
 /** The caller must have checked the file with `loadConfig`. */
-export const readConfigDocument = (file: string): NodeConfigDocument => JSON.parse(readTextFile(file, fileBytesMax));
+export const readConfigDocument = (file: string) =>
+  parseJsonText(readTextFile(file, fileBytesMax), file) as NodeConfigDocument;
 
 /** Replaces the file atomically. Its mode, and a symbolic link to it, stay. */
 export const writeConfigDocument = (file: string, document: NodeConfigDocument): Promise<void> =>
-  writeFileAtomically(realpathSync(file), encodePrettyJson(document), undefined, statSync(file).mode & 0o777);
-
-export const configSettingOption = () =>
-  new Option(
-    '--set <field=value>',
-    'set a field of the config, such as retainBlocks=100000 or peers.west=ws://10.0.0.5:7000; repeat for several',
-  ).argParser(collectValues);
+  updateFile(file, encodePrettyJson(document));
 
 export const hostNameOption = () =>
   new Option('--host-name <name>', 'a DNS name under which callers reach the HTTP API; repeat for several').argParser(
@@ -45,29 +42,57 @@ export function httpsSettingsOf({ hostName, tlsCert, tlsKey }: HttpsOptions) {
   };
 }
 
-/** Applies `FIELD=VALUE`. Dots in the field lead into objects. A value that is no JSON counts as a string. */
-export function applySetting(config: Record<string, unknown>, setting: string): void {
-  const [, field, separator, rest = ''] = /^([a-z0-9-]+)([.=])(.+)$/is.exec(setting) ?? [];
-  if (field === undefined) throw usageError(`--set ${setting}: FIELD=VALUE is required, such as log.level=debug`);
-
-  if (separator === '.') {
-    const inner = { ...Object(config[field]) };
-    config[field] = inner;
-    applySetting(inner, rest);
-    return;
-  }
-
-  try {
-    config[field] = JSON.parse(rest);
-  } catch {
-    config[field] = rest;
-  }
-}
-
 /** Returns the config that this document would give at this path. @throws CommandError if a setting is invalid */
 export function validateConfigDocument(file: string, document: NodeConfigDocument): NodeConfig {
   const config = loadConfig(file, JSON.stringify(document));
   if ('refused' in config)
     throw usageError(`--set ${config.field}: ${config.problem}`, 'See docs/reference/config.md.');
   return config;
+}
+
+export const allowHttpConfigOption = () =>
+  new Option(
+    '--allow-http',
+    'let the HTTP API take tokens without TLS beyond loopback, where the network can read them (or set ' +
+      'SYNOD_ALLOW_HTTP=1)',
+  );
+
+type HttpSettings = Pick<NodeConfigDocument, 'reading'> & {
+  readonly http: Pick<NonNullable<NodeConfigDocument['http']>, 'host' | 'port' | 'roles' | 'tls'> | null;
+};
+
+/** Returns the URLs beyond loopback at which this config demands a token without TLS. */
+export function listPlainTokenUrls(config: HttpSettings, isPermissioned: boolean): string[] {
+  const { http } = config;
+  if (http === null) return [];
+
+  const urls = roles
+    .filter((role) => accessModeOf(config, role, isPermissioned) === 'token')
+    .map((role) => addressOfRole(http, role))
+    .filter((address) => !isLoopback(address.host) && (http.tls === undefined || isExemptFromTls(http, address)))
+    .map(({ host, port }) => `http://${formatUrlHost(host)}:${port}`);
+  return [...new Set(urls)];
+}
+
+interface TokenTransportCheck {
+  readonly isPermissioned: boolean;
+  readonly allowHttp?: boolean | undefined;
+  /** The config that is replaced. Its URLs stay allowed, because a pod repeats its options at each start. */
+  readonly before?: HttpSettings;
+  /** What avoids plain HTTP in this command, as the start of a sentence. */
+  readonly remedy?: string;
+}
+
+/** Throws if this config would make callers send their tokens in plain text, unless the operator allows that. */
+export function requireEncryptedTokens(config: HttpSettings, check: TokenTransportCheck): void {
+  const { isPermissioned, allowHttp, before, remedy = 'Give --tls-cert and --tls-key' } = check;
+  if (allowHttp || process.env.SYNOD_ALLOW_HTTP === '1') return;
+
+  const known = before === undefined ? [] : listPlainTokenUrls(before, isPermissioned);
+  const url = listPlainTokenUrls(config, isPermissioned).find((each) => !known.includes(each));
+  if (url === undefined) return;
+  throw usageError(
+    `the node would take tokens at ${url}, without TLS, so the network could read them`,
+    `${remedy}, or add --allow-http if that network is encrypted or trusted.`,
+  );
 }

@@ -4,7 +4,8 @@
 // `rewriteKeyFile` writes a new file, opens it as a test, and only then renames it over the old one. A failure on the
 // way leaves the old file in place.
 
-import { readFileSync, realpathSync, renameSync, rmSync } from 'node:fs';
+import { randomUUID } from 'node:crypto';
+import { existsSync, realpathSync, renameSync, rmSync } from 'node:fs';
 import { Option } from 'commander';
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -15,10 +16,12 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
 import { announceSecretAccess } from '../../keys/secret-access.ts';
-import { decodeTextFile } from '../../keys/text-file.ts';
 import { usageError } from './errors.ts';
-import { fromCheckedHex } from './input-files.ts';
+import { fromCheckedHex, parseJsonText, readTextFile } from './input-files.ts';
+import { quoteWord } from './output.ts';
+import { planOutput } from './output-files.ts';
 import { asksKeyboard, readOrPromptPassphrase } from './passphrase.ts';
+import { looksLikeHash, parseHash, parseOrThrow } from './values.ts';
 
 const fileBytesMax = 8192;
 
@@ -27,20 +30,20 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
   announceSecretAccess();
   const schema = z.object({
     'synod-key': z.literal(1),
-    publicKey: z.string().regex(/^[0-9a-f]{64}$/),
+    publicKey: z
+      .string()
+      .regex(/^[0-9a-f]{64}$/i)
+      .toLowerCase(),
     encrypted: z.unknown().optional(),
   });
 
   try {
-    const bytes = readFileSync(path);
-    if (bytes.length > fileBytesMax) throw new KeyError('key-file-invalid', { path });
-    const { publicKey, encrypted } = schema.parse(JSON.parse(decodeTextFile(bytes)));
+    const { publicKey, encrypted } = schema.parse(parseJsonText(readTextFile(path, fileBytesMax), path));
     return { publicKey, encrypted: encrypted !== undefined };
   } catch (error) {
-    if (error instanceof KeyError) throw error;
     const errno = errnoOf(error);
     if (errno === 'EACCES' || errno === 'EIO') throw new KeyError('key-file-io', { path, errno });
-    // Hide the parsers' messages, because they quote the file's content.
+    // Hide the parsers' messages, because they may quote the file's content.
     throw new KeyError(errno === 'ENOENT' ? 'key-file-missing' : 'key-file-invalid', { path });
   }
 }
@@ -67,7 +70,7 @@ export async function openKeyFile(path: string, passphraseFile: string | undefin
 export async function rewriteKeyFile(link: string, secret: SecretKey, passphrase: string | null): Promise<void> {
   // If a link were replaced, its target would keep the old content.
   const path = realpathSync(link);
-  const draft = `${path}.${process.pid}.new`;
+  const draft = `${path}.${randomUUID()}.new`;
   try {
     await writeKeyFile(draft, secret, passphrase);
     // Check that the new file is readable before it replaces the key.
@@ -76,6 +79,12 @@ export async function rewriteKeyFile(link: string, secret: SecretKey, passphrase
   } finally {
     rmSync(draft, { force: true });
   }
+}
+
+/** Throws unless a new key file can be created at this path. Call it before a passphrase is asked for. */
+export function requireNewKeyPath(path: string): void {
+  if (existsSync(path)) throw new KeyError('key-file-exists', { path });
+  planOutput('the key file', path);
 }
 
 /** Creates a key file, unencrypted if `passphrase` is null. */
@@ -97,8 +106,8 @@ const fixedPassphraseSource = (passphrase: string): PassphraseSource => ({ from:
 
 /** Returns a public key, given in hex, or as the path of a key file or of OpenSSH's file `.pub`. Opens no secret. */
 export function resolvePublicKey(text: string): Bytes {
-  const key = /^[0-9a-f]{64}$/.test(text)
-    ? fromCheckedHex(text)
+  const key = looksLikeHash(text)
+    ? parseOrThrow('the public key', text, parseHash)
     : (readSshPublicKey(text) ?? fromCheckedHex(inspectKeyFile(text).publicKey));
   const validity = native.admitKey(key);
   if (validity !== 'ok') throw usageError(`${text}: no key that a member may have (${validity})`);
@@ -107,7 +116,7 @@ export function resolvePublicKey(text: string): Bytes {
 
 function readSshPublicKey(path: string): Bytes | undefined {
   if (!path.endsWith('.pub')) return undefined;
-  const blob = /^ssh-ed25519 (\S{68})(\s|$)/.exec(readFileSync(path, 'latin1'))?.[1];
+  const blob = /^ssh-ed25519 (\S{68})(\s|$)/.exec(readTextFile(path, fileBytesMax).trimStart())?.[1];
   if (blob === undefined)
     throw usageError(`${path} is not a key of the type ssh-ed25519`, 'Run `ssh-keygen -t ed25519`.');
   return Uint8Array.from(Buffer.from(blob, 'base64').subarray(-32));
@@ -124,6 +133,7 @@ export const signWithOption = () =>
 export async function openSigningKey(options: { key: string; signWith?: string; passphraseFile?: string }) {
   const { key, signWith: program, passphraseFile } = options;
   if (program !== undefined) return { publicKey: resolvePublicKey(key), program };
-  if (/^[0-9a-f]{64}$|\.pub$/.test(key)) throw usageError(`--key ${key} is only a public key`, 'Add --sign-with.');
+  if (looksLikeHash(key) || key.endsWith('.pub'))
+    throw usageError(`--key ${quoteWord(key)} is only a public key`, 'Add --sign-with.');
   return openKeyFile(key, passphraseFile);
 }

@@ -8,7 +8,7 @@
 // created together with its empty sign-state (the file of the double-sign protection). An empty sign-state is safe only
 // for a new key, which cannot have voted yet.
 
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -24,9 +24,11 @@ import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol
 import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { fillFolderAtomically, finishPendingMoves, listFolderContent } from '../../storage/files.ts';
+import { isLoopback } from './addresses.ts';
 import { CommandError, usageError } from './errors.ts';
 import { writeKeyFile } from './key-files.ts';
 import { formatUrlHost, type HostAndPort } from './options.ts';
+import { createFile } from './output-files.ts';
 import { findFreePortRange } from './ports.ts';
 
 export const GENESIS_FILE = 'genesis.json';
@@ -77,17 +79,23 @@ export function planLocalReplicas(count: number, host: string, basePort: number)
   }));
 }
 
-/** Returns the address to listen on for a public host. A name may lead to either family of addresses. */
-export const wildcardHostFor = (host: string): string => (isIPv4(host) ? '0.0.0.0' : '::');
+/**
+ * Returns the address to listen on for a member's host: every interface, unless the host is loopback.
+ * A name may lead to either family of addresses.
+ */
+export function listenHostFor(host: string): string {
+  if (isLoopback(host)) return host;
+  return isIPv4(host) ? '0.0.0.0' : '::';
+}
 
-/** Replicas on hosts of their own: they listen on every interface, their HTTP API on loopback only. */
+/** Replicas on hosts of their own. Their HTTP API listens on loopback only. */
 export function planRemoteReplicas(hosts: readonly HostAndPort[]): PlannedReplica[] {
   return hosts.map(({ name, host, port }, index) => {
     if (port + HTTP_PORT_OFFSET > 65_535)
       throw usageError(`--hosts: port ${port} leaves no room for the HTTP port, which is ${HTTP_PORT_OFFSET} above it`);
     return {
       name: name ?? `node-${index}`,
-      listen: { host: wildcardHostFor(host), port },
+      listen: { host: listenHostFor(host), port },
       http: { host: '127.0.0.1', port: port + HTTP_PORT_OFFSET },
       url: `ws://${formatUrlHost(host)}:${port}`,
     };
@@ -128,7 +136,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
   );
 
   await fillFolderAtomically(directory, async (draft) => {
-    writeFileSync(join(draft, GENESIS_FILE), document);
+    createFile(join(draft, GENESIS_FILE), document);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), plan.passphrase);
     mkdirSync(join(draft, OPERATORS_DIRECTORY), { mode: 0o700 });
 
@@ -137,9 +145,9 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       const folder = join(draft, replica.name);
       mkdirSync(join(folder, DATA_DIRECTORY), { recursive: true, mode: 0o700 });
       // A copy of the genesis document in each: a replica's directory is all that its host needs.
-      writeFileSync(join(folder, GENESIS_FILE), document);
+      createFile(join(folder, GENESIS_FILE), document);
       writeConfigSchema(folder);
-      writeFileSync(join(folder, CONFIG_FILE), encodeReplicaConfig(plan, replica, directory));
+      createFile(join(folder, CONFIG_FILE), encodeReplicaConfig(plan, replica, directory));
       await writeKeyFile(join(folder, REPLICA_KEY_FILE), secrets[index]!, plan.passphrase);
       await createSignState(dataPaths(join(folder, DATA_DIRECTORY)).signState, secrets[index]!, genesis);
     }
@@ -191,7 +199,7 @@ function encodeReplicaConfig(
 
 /** Writes the config's JSON Schema beside the config. So `$schema` resolves offline, wherever the directory moves. */
 export const writeConfigSchema = (directory: string): void =>
-  writeFileSync(join(directory, SCHEMA_FILE), encodePrettyJson(configJsonSchema()));
+  createFile(join(directory, SCHEMA_FILE), encodePrettyJson(configJsonSchema()));
 
 /** Creates an empty sign-state. This is safe only for a key that was just generated. */
 export async function createSignState(path: string, secret: SecretKey, { chainId }: Genesis): Promise<void> {

@@ -14,6 +14,7 @@ import type { Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { type ConnectionOptions, checkServerIdentity, connect, createSecureContext, TLSSocket } from 'node:tls';
 import { errnoOf } from '../../keys/errors.ts';
+import { decodeTextFile } from '../../keys/text-file.ts';
 import { isKeyOfCertificate } from '../../keys/tls-key.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { fileBytesMax } from '../config.ts';
@@ -119,7 +120,7 @@ async function readPem(files: TlsFiles, field: keyof TlsFiles): Promise<string> 
     // Reading a pipe could block one of the threads that write the log.
     const stats = await stat(files[field]);
     if (!stats.isFile() || stats.size > fileBytesMax) throw new Error(`not a file of at most ${fileBytesMax} bytes`);
-    return await readFile(files[field], 'utf8');
+    return decodeTextFile(await readFile(files[field]));
   } catch (error) {
     throw new TlsFileError('tls-unreadable', files, field, errorMessageOf(error));
   }

@@ -4,13 +4,15 @@
 // directory, and the check compares that note with the node. A backup is outdated by its age, after a new key, or
 // after an epoch change. The note does not show that the backup still exists.
 
-import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync, statSync } from 'node:fs';
 import { withLastStartedApp } from '../../../daemon/access/local-credentials.ts';
 import { hasApp, type NodeConfig } from '../../../daemon/config.ts';
 import { backupAgeMsMax } from '../../../daemon/inspect/why/checks.ts';
 import { formatDuration } from '../../../daemon/inspect/why/words.ts';
 import { backupNotePath, readBackupNote } from '../../../daemon/node/backup-note.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
+import { commandLine } from '../../shared/output.ts';
+import { createFile } from '../../shared/output-files.ts';
 import { type DoctorFinding, okFinding, warningFinding } from './finding.ts';
 
 const CLOCK_MS_MAX = 60_000;
@@ -24,14 +26,13 @@ const backupFingerprintOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
 export function recordBackup(config: NodeConfig, withLog = false): void {
   // Delete the old note instead of overwriting it, because it may belong to another user.
   rmSync(backupNotePath(config), { force: true });
-  writeFileSync(backupNotePath(config), JSON.stringify({ at: Date.now(), ...backupFingerprintOf(config), withLog }), {
-    flag: 'wx',
-  });
+  createFile(backupNotePath(config), JSON.stringify({ at: Date.now(), ...backupFingerprintOf(config), withLog }));
 }
 
 export function checkBackup(config: NodeConfig, epoch: number, now: number): DoctorFinding {
   const isLedger = hasApp(withLastStartedApp(config));
-  const remedy = `run \`synod backup ${config.file} --out DIR${isLedger ? ' --with-log' : ''}\`, and move DIR to another host`;
+  const backUp = commandLine`synod backup ${config.file} --out DIR ${isLedger ? ['--with-log'] : []}`;
+  const remedy = `run \`${backUp}\`, and move DIR to another host`;
 
   const lastBackup = readBackupNote(config);
   if (lastBackup === null) return warningFinding('no backup is recorded', remedy);

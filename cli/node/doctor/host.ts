@@ -19,13 +19,14 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { httpListenersOf } from '../../../daemon/access/roles.ts';
-import { type Address, defaultPruningWarning, type NodeConfig } from '../../../daemon/config.ts';
+import type { Address, NodeConfig } from '../../../daemon/config.ts';
 import { readDiskSpace } from '../../../daemon/node/disk.ts';
 import { computeSocketLimits } from '../../../daemon/node/socket-limits.ts';
 import { errnoOf } from '../../../keys/errors.ts';
 import { listFolderContent } from '../../../storage/files.ts';
 import { openFilesMax } from '../../../storage/open-files.ts';
 import { formatUrlHost } from '../../shared/options.ts';
+import { commandLine } from '../../shared/output.ts';
 import { probeListenError } from '../../shared/ports.ts';
 import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
@@ -81,10 +82,8 @@ export async function checkDiskSpace(config: NodeConfig): Promise<DoctorFinding>
   return free < 4 * reserve ? warningFinding(found, remedy) : okFinding(found);
 }
 
-/** Names the limits of the log. Warns if no operator has chosen them. */
-export function checkRetention({ prunesByDefault, retainBlocks, retainMiB }: NodeConfig): DoctorFinding {
-  if (prunesByDefault) return warningFinding(defaultPruningWarning.problem, defaultPruningWarning.remedy);
-
+/** Names the limits of the log. */
+export function checkRetention({ retainBlocks, retainMiB }: NodeConfig): DoctorFinding {
   const limits: string[] = [];
   if (retainBlocks !== 'all') limits.push(`${retainBlocks} blocks`);
   if (retainMiB !== undefined) limits.push(`${retainMiB} MiB`);
@@ -186,7 +185,7 @@ export function checkFilePermissions({
     const { mode, uid } = statSync(path);
     const isMounted = (mode & 0o777) === MOUNTED_SECRET_MODE;
     if ((modeOf(path) & 0o077) !== 0 && !isMounted)
-      return failureFinding(`other users have access to ${path}`, `chmod 600 ${path}`);
+      return failureFinding(`other users have access to ${path}`, commandLine`chmod 600 ${path}`);
     if (uid !== (process.geteuid?.() ?? uid) && !(isMounted && uid === 0))
       return failureFinding(
         `${path} belongs to user ${uid}`,
@@ -198,11 +197,11 @@ export function checkFilePermissions({
   if (foreign !== undefined)
     return failureFinding(
       `the replica's user cannot use ${foreign}`,
-      `sudo chown -R ${process.geteuid?.()} ${foreign}`,
+      commandLine`sudo chown -R ${String(process.geteuid?.())} ${foreign}`,
     );
 
   const open = [file, genesis, dataDir, signState].filter((path) => existsSync(path) && modeOf(path) & 0o022);
   if (open.length > 0)
-    return warningFinding(`other users can change ${open.join(', ')}`, `chmod go-w ${open.join(' ')}`);
+    return warningFinding(`other users can change ${open.join(', ')}`, commandLine`chmod go-w ${open}`);
   return okFinding('keys are private, and only the owner can change config and data');
 }

@@ -97,13 +97,13 @@ export function checkPeers(peers: readonly PeerAnswer[], document: EpochDocument
 }
 
 export function checkVersions(peers: readonly PeerAnswer[]): DoctorFinding {
-  const own = `synod ${version()} on Node ${process.versions.node}`;
+  const own = `version ${version()} on Node ${process.versions.node}`;
   const known = peers.flatMap(({ name, build }) => (build === null ? [] : [{ name, build }]));
   const ours = describeBuild(ownBuild());
   const others = known.filter(({ build }) => describeBuild(build) !== ours);
   if (others.length === 0) return okFinding(`${own}; ${known.length} of ${peers.length} peers confirm this version`);
 
-  const found = `synod ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(describeBuild(build))}`).join(', ')}`;
+  const found = `this node runs ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(describeBuild(build))}`).join(', ')}`;
   return others.some(({ build }) => commonWireVersion(ownBuild(), build) === null)
     ? failureFinding(found, 'install versions that share a wire format (docs/how-to/upgrade.md)')
     : warningFinding(found, 'finish the upgrade, one member at a time');
