@@ -38,7 +38,7 @@ export function createSampleContext(chainId: Bytes, random: RandomBelow, clock: 
 const TRANSACTIONS_MAX = 11;
 /** This many earlier transactions are kept, to be repeated or mutated. */
 const SEEN_MAX = 256;
-const ODD_VALUES = ['null', '{}', '[]', '""', '-1', '0.5', '1e999', 'true', '"__proto__"', '"\\ud800"', '"\\u0000"'];
+const ODD_VALUES = [null, {}, [], '', -1, 0.5, Number.POSITIVE_INFINITY, true, '__proto__', '\ud800', '\0'];
 
 /** Yields the recorded blocks unchanged, then `count` generated ones. */
 export async function* generateTestBlocks(source: {
@@ -110,9 +110,15 @@ export async function* generateTestBlocks(source: {
 }
 
 const randomBytes = (length: number, random: RandomBelow): Bytes => Uint8Array.from({ length }, () => random(256));
-const randomOddValue = (random: RandomBelow): string => ODD_VALUES[random(ODD_VALUES.length)]!;
+const randomOddValue = (random: RandomBelow): unknown => ODD_VALUES[random(ODD_VALUES.length)];
+
+function randomOddJson(random: RandomBelow): string {
+  const value = randomOddValue(random);
+  return value === Number.POSITIVE_INFINITY ? '1e999' : JSON.stringify(value);
+}
+
 const randomGarbage = (random: RandomBelow): Bytes =>
-  random(2) === 0 ? Buffer.from(randomOddValue(random)) : randomBytes(1 + random(200), random);
+  random(2) === 0 ? Buffer.from(randomOddJson(random)) : randomBytes(1 + random(200), random);
 
 /**
  * A mutation breaks a signature. So a stranger signs the body with one field odd or missing.
@@ -124,7 +130,7 @@ function signMutatedBody(transaction: Bytes, { chainId, random, sign }: SampleCo
   if ('refused' in signed || transaction.length > 2_000) return null;
 
   const names = Object.keys(signed.body);
-  const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(randomOddValue(random)) };
+  const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : randomOddValue(random) };
   try {
     return sign(new UserKey(randomBytes(32, random)), { ...signed.body, ...odd });
   } catch (error) {
@@ -147,7 +153,7 @@ function mutateBytes(bytes: Bytes, random: RandomBelow): Bytes {
       // Replaces values of JSON fields, and keeps the syntax.
       const text = Buffer.from(bytes).toString('latin1');
       return Buffer.from(
-        text.replace(/(?<=":)("[^"]*"|\d+)/g, (value) => (random(2) ? value : randomOddValue(random))),
+        text.replace(/(?<=":)("[^"]*"|\d+)/g, (value) => (random(2) ? value : randomOddJson(random))),
         'latin1',
       );
     }

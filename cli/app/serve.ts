@@ -20,6 +20,7 @@ import { checkDriver } from '../shared/drivers.ts';
 import { dropRootToOwnerOf } from '../shared/drop-root.ts';
 import { appMissingError, usageError } from '../shared/errors.ts';
 import { saveLastError } from '../shared/last-error.ts';
+import { printProgress } from '../shared/output.ts';
 
 /** Some versions of Node silently cut a longer path. */
 const SOCKET_PATH_BYTES_MAX = 103;
@@ -59,7 +60,7 @@ async function serveApplication(
   { state, socket }: { state: string; socket: string },
 ): Promise<void> {
   const host = new ChildHost(resolveAppModule(module), resolve(state), options);
-  const supervisor = new Supervisor(host, (text) => process.stdout.write(text));
+  const supervisor = new Supervisor(host, (text) => printProgress(text.trimEnd().split('\n')));
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
 
   dropRootToOwnerOf([state]);
@@ -84,7 +85,7 @@ async function serveApplication(
   );
 
   saveLastError(socket, null);
-  process.stdout.write(`serving ${host.module} at ${socket}\n`);
+  printProgress(`serving ${host.module} at ${socket}`);
 
   await stopped;
   await supervisor.close();

@@ -3,12 +3,12 @@
 // for any patch (reconfigure/app-plan.ts).
 
 import type { CommandUnknownOpts } from 'commander';
+import { toHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { HASH_PATTERN } from '../../protocol/chain/app.ts';
 import { lowestPatchHeight } from '../reconfigure/app-plan.ts';
 import { surveyCurrentEpoch } from '../reconfigure/control.ts';
 import { addDraftCommand, draftChange } from '../reconfigure/member.ts';
-import { usageError } from '../shared/errors.ts';
+import { parseHash } from '../shared/values.ts';
 
 /** [APP-47] Adds `synod change app skip` to its parent command. */
 export function addSkipCommand(parent: CommandUnknownOpts): void {
@@ -19,12 +19,9 @@ export function addSkipCommand(parent: CommandUnknownOpts): void {
         'stopped and in all later blocks. Use this if `synod why` names a transaction. The transaction stays in the ' +
         'log, with the result `skipped`. Operators then sign and submit the file with `synod change`.',
     )
-    .argument('<hash>', 'the SHA-256 of the transaction in hex, as `synod why` prints it')
-    .action(async (given, options) => {
-      const transaction = given.toLowerCase();
-      if (!HASH_PATTERN.test(transaction))
-        throw usageError('the hash must have 64 hex digits', 'Copy the hash from `synod why`.');
-
+    .argument('<hash>', 'the SHA-256 of the transaction in hex, as `synod why` prints it', parseHash)
+    .action(async (hash, options) => {
+      const transaction = toHex(hash);
       const { epoch, reported } = await surveyCurrentEpoch(options);
       // If there is no such height, `draftChange` says why.
       const from = asHeight(lowestPatchHeight(epoch, reported ?? []) ?? 1);

@@ -17,7 +17,7 @@
 // killed between the two, and comes back at the old height with a new hash. The moment of a kill is a random share of
 // the time that the reference took, so a narrow window may need many blocks.
 
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
@@ -32,6 +32,7 @@ import { launchChild } from '../../hosting/process/launch.ts';
 import { printableText } from '../../hosting/process/return-schemas.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { CommandError } from '../shared/errors.ts';
+import { createFile } from '../shared/output-files.ts';
 import { type CheckedBlock, type RandomBelow, seededRandom } from './blocks.ts';
 import { describeDivergence, describeStep } from './divergence.ts';
 import { readTrace } from './watched.ts';
@@ -96,7 +97,7 @@ export class Twins {
     const head = `import { setClock, watched } from "${moduleUrl('cli/app/watched.ts')}";\n`;
     const load = `(await import("${pathToFileURL(plan.module)}")).default`;
     for (const [name, { setup, frames }] of Object.entries(copies))
-      writeFileSync(this.#wrapperPathOf(name), `${head}${setup};\nexport default watched(${load}, ${frames});\n`);
+      createFile(this.#wrapperPathOf(name), `${head}${setup};\nexport default watched(${load}, ${frames});\n`);
   }
 
   /** Rejects with a CommandError that names the first block at which the application breaks its contract. */
@@ -289,7 +290,7 @@ export class Twins {
   }
 
   #checkError(code: keyof typeof remedies, sentence: string): CommandError {
-    const remedy = `${remedies[code]}\n  Repeat the same blocks with --seed ${this.#plan.seed}.`;
+    const remedy = [remedies[code], `Repeat the same blocks with --seed ${this.#plan.seed}.`];
     return new CommandError({ code, sentence: `block ${this.#block?.height ?? 0}: ${sentence}`, remedy });
   }
 }

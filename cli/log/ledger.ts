@@ -5,22 +5,25 @@
 // A script reads the fate from the exit code. Only the code 8 leaves open whether the transaction has had an effect.
 // A repeat that is no longer safe exits with 2, on which a script neither retries nor takes a new id.
 
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { Command, InvalidArgumentError } from 'commander';
+import { resolve } from 'node:path';
+import { Command } from 'commander';
 import * as z from 'zod';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
 import { parseUserEnvelope } from '../../client/ledger/user-transaction.ts';
 import { describeOutcome, describeUnusedId } from '../../client/proofs/describe-outcome.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
+import { isWellFormed } from '../../crypto/utf8.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { EXIT, explainError, usageError } from '../shared/errors.ts';
+import { InputError, parseJsonText, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
-import { printNotice, ReaderGone, writeLine } from '../shared/output.ts';
+import { commandLine, printError, printNotice, ReaderGone, writeJson, writeLine } from '../shared/output.ts';
+import { type OutputKind, PRIVATE, planOutput } from '../shared/output-files.ts';
 import { authorizationFor, fetchStatus } from '../shared/replica-http.ts';
-import { integerParser } from '../shared/values.ts';
+import { integerParser, looksLikeHash, parseZonedTime } from '../shared/values.ts';
 
 const EXITS = {
   applied: EXIT.ok,
@@ -32,21 +35,35 @@ const EXITS = {
 };
 /** The time that a node has to show that it runs. */
 const PROBE_MS = 5_000;
+/** More than the largest transaction needs as hex in UTF-16, and than any proof of an answer. */
+const FILE_BYTES_MAX = 32 << 20;
+
+const answerProofSchema = z.object({ path: z.string(), data: z.string(), statements: z.array(z.unknown()) });
+
+const ANSWER_PROOF: OutputKind = {
+  name: "the proof of a ledger's answer",
+  matches: (path) => tryReadJsonFile(path, answerProofSchema, FILE_BYTES_MAX) !== undefined,
+};
+
+const SIGNED_TRANSACTION: OutputKind = {
+  name: 'a signed transaction',
+  matches(path) {
+    try {
+      return parseUserEnvelope(readSavedTransaction(path)) !== null;
+    } catch {
+      return false;
+    }
+  },
+};
 
 const subcommand = (name: string, summary: string) =>
   networkCommand(name)
     .summary(summary)
     .description(`${summary[0]!.toUpperCase()}${summary.slice(1)}.`)
     .option('--proof <file>', 'save the proof of the answer to this file, for `synod verify`')
+    .option('--overwrite', 'replace an output file if it exists and is an earlier output of the same kind')
     .addOption(timeoutOption('how long to wait for a proved answer', '90s'))
     .option('--json', 'print the answer as JSON');
-
-/** Returns milliseconds since 1970. The zone is required, so that all hosts read the same time. */
-function parseZonedTime(text: string): number {
-  const time = Date.parse(text);
-  if (z.iso.datetime({ offset: true }).safeParse(text).success && time >= 0) return time;
-  throw new InvalidArgumentError('a time with its zone, such as 2030-01-31T12:00:00Z from `date -u +%FT%TZ`.');
-}
 
 const defineSend = () =>
   subcommand('send', 'sign a JSON body as a user, submit it, and print its proved outcome')
@@ -55,12 +72,13 @@ const defineSend = () =>
     .addOption(passphraseFileOption())
     .option(
       '--id <id>',
-      'the idempotency key: the ledger applies an id only once while it remembers the id (default: a random id)',
+      'the idempotency key: the ledger applies each id of a user once; a ledger that forgets ids also needs ' +
+        '--first-attempt (default: a random id)',
     )
     .option(
       '--first-attempt <time>',
-      'refuse a retry that could be applied twice; give every attempt with this --id the time of the first one, such as ' +
-        '2030-01-31T12:00:00Z (default: no check, so a retry after a day may be applied again)',
+      'give every attempt with this --id the time of the first one, such as 2030-01-31T12:00:00Z; a ledger that ' +
+        'forgets ids requires it, so that the command can refuse a retry that could be applied twice',
       parseZonedTime,
     )
     .option('--save <file>', 'save the signed transaction to this file before it is sent, for `synod ledger fate`');
@@ -72,6 +90,8 @@ const defineList = () =>
     .option('--limit <n>', 'print one page of at most this many keys (default: all pages)', integerParser(1, 256));
 
 type Options = OptionsOf<typeof subcommand>;
+type FateOptions = Options & { readonly firstAttempt?: number };
+type ProofSaver = (answer: { readonly proof: string }) => Promise<void>;
 
 export const ledgerCommand = () =>
   new Command('ledger')
@@ -115,9 +135,8 @@ const withLedgerExitCodes =
   (...args: Args) =>
     action(...args).catch((error) => {
       if (error instanceof ReaderGone) return;
-      const { text, exit } = explainError(error);
-      if (exit !== EXIT.failure) throw error;
-      process.stderr.write(text);
+      if (explainError(error).exit !== EXIT.failure) throw error;
+      printError(error);
       // A fate that is already known keeps its code.
       process.exitCode ??= error.action === 'distrust' ? EXIT.notProved : EXIT.usage;
     });
@@ -143,27 +162,32 @@ async function sendTransaction(text: string, options: OptionsOf<typeof defineSen
   const { id, firstAttempt: firstAttemptAt } = options;
   if (firstAttemptAt !== undefined && id === undefined)
     throw usageError('--first-attempt needs --id', 'Give the same --id to every attempt of an order.');
+  if (options.save !== undefined && options.proof !== undefined && resolve(options.save) === resolve(options.proof))
+    throw usageError('--save and --proof name the same file', 'Give two paths.');
 
+  const body = parseBody(text);
+  const savedFile = planOutput('--save', options.save, { kind: SIGNED_TRANSACTION, overwrite: options.overwrite });
+  const saveProof = planProof(options);
   announceDefaultTarget(options);
   const ledger = await createLedgerClient(options);
-  const body = parseBody(text);
   const user = new UserKey(await openKeyFile(options.key, options.passphraseFile));
 
   let signed: Bytes | undefined;
-  const sign: Signer['sign'] = (...parts) => {
+  const sign: Signer['sign'] = async (...parts) => {
     const bytes = user.sign(...parts);
-    if (options.save !== undefined) writeFileSync(options.save, `${toHex(bytes)}\n`);
+    // Anybody who can read the file can submit the transaction.
+    await savedFile?.write(`${toHex(bytes)}\n`, PRIVATE);
     signed = bytes;
     return bytes;
   };
 
-  for (const signal of ['SIGINT', 'SIGTERM'])
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
     process.once(signal, () => {
-      if (signed !== undefined) warnFateUnknown(signed, firstAttemptAt);
+      if (signed !== undefined) warnFateUnknown(signed, options);
       process.exit(EXIT.interrupted);
     });
 
-  await printFate(await ledger.as({ id: user.id, sign }).send(body, { id, firstAttemptAt }), options);
+  await printFate(await ledger.as({ id: user.id, sign }).send(body, { id, firstAttemptAt }), saveProof, options);
 }
 
 /** [EXACT-1] Parses a body. Refuses one that parsing would change, because the user would sign another one. */
@@ -171,51 +195,84 @@ function parseBody(text: string): Record<string, unknown> {
   const example = `Give a JSON object in single quotes, such as '{"to":"bob","amount":5}'.`;
   if (!text.trimStart().startsWith('{')) throw usageError('the body is not a JSON object', example);
   try {
-    return parsePortable(text) as Record<string, unknown>;
+    return parseJsonText(text, 'the body') as Record<string, unknown>;
   } catch (error) {
-    throw usageError(error instanceof InexactJson ? `in the body, ${error.message}` : 'the body is not JSON', example);
+    if (!(error instanceof InputError)) throw error;
+    throw usageError(
+      `${error.problem.startsWith('not JSON') ? 'the body is' : 'in the body,'} ${error.problem}`,
+      example,
+    );
   }
 }
 
 async function queryFate(given: string, options: Options): Promise<void> {
+  const bytes = looksLikeHash(given) ? parseTransactionHex(given, 'the argument') : readSavedTransaction(given);
+  const saveProof = planProof(options);
   const ledger = await createLedgerClient(options);
-  const bytes = fromHex(existsSync(given) ? readFileSync(given, 'latin1').trim() : given);
-  if (bytes === undefined) throw usageError('the transaction is not in hex', 'Give the file from `send --save`.');
-  await printFate(await ledger.fate(bytes), options);
+  await printFate(await ledger.fate(bytes), saveProof, options);
 }
+
+const readSavedTransaction = (file: string): Bytes => parseTransactionHex(readTextFile(file, FILE_BYTES_MAX), file);
+
+function parseTransactionHex(text: string, source: string): Bytes {
+  const bytes = fromHex(text.trim().replace(/^0x/i, ''));
+  if (bytes !== undefined && bytes.length > 32) return bytes;
+  throw usageError(
+    bytes?.length === 32
+      ? `${source} is a hash, and not a signed transaction`
+      : `${source} is not a transaction in hex`,
+    'Give the file from `send --save`, or all of the hex that `send` has printed.',
+  );
+}
+
+/** False if a shell or Node would change this text on its way to a command. */
+const canBeArgument = (text: string): boolean => isWellFormed(text) && !text.includes('\0');
 
 /** Returns the flags with which the order of these bytes may be sent again, in a sentence. */
 function describeSafeRetry(bytes: Bytes, firstAttemptAt: number | undefined): string {
   const { id, start } = parseUserEnvelope(bytes)!;
-  const advice = `Send it again only with --id ${jsonForDisplay(id)} and --first-attempt`;
-  if (firstAttemptAt !== undefined) return `${advice} ${new Date(firstAttemptAt).toISOString()}.`;
+  if (!canBeArgument(id))
+    return `Send it again only through the SDK: no argument can hold the id ${jsonForDisplay(id)}.`;
+
+  const advice = commandLine`Send it again only with --id ${id} and --first-attempt`;
+  if (firstAttemptAt !== undefined) return `${advice} ${new Date(firstAttemptAt).toISOString()}`;
   return `${advice}, the time of the first attempt with this id. If this was the first, that is ${new Date(start).toISOString()}.`;
 }
 
-const warnFateUnknown = (bytes: Bytes, firstAttemptAt: number | undefined) =>
-  printNotice(
-    `The transaction may have an effect. ${describeSafeRetry(bytes, firstAttemptAt)} Ask later: synod ledger fate ${toHex(bytes)}`,
-  );
+/** Returns the command that asks the same network for the fate of these bytes. */
+const fateCommandFor = (bytes: Bytes, { network }: Options): string =>
+  commandLine`synod ledger fate ${toHex(bytes)} ${network === undefined ? [] : ['--network', network]}`;
+
+const warnFateUnknown = (bytes: Bytes, options: FateOptions): void =>
+  printNotice([
+    `The transaction may have an effect. ${describeSafeRetry(bytes, options.firstAttempt)}`,
+    `Ask later: ${fateCommandFor(bytes, options)}`,
+  ]);
 
 /** Prints a fate, and sets the exit code. The fate comes first, so that a failure to save its proof cannot hide it. */
-async function printFate(fate: Fate, options: Options & { readonly firstAttempt?: number }): Promise<void> {
+async function printFate(fate: Fate, saveProof: ProofSaver, options: FateOptions): Promise<void> {
   const error = fate.status === 'unknown' ? fate.error : undefined;
   const facts = { ...fate, bytes: toHex(fate.bytes), proof: undefined };
   const json = { ...facts, error: error && { code: error.code, action: error.action, message: error.message } };
 
   process.exitCode = EXITS[fate.status];
-  await writeLine(options.json ? jsonForDisplay(json) : describeFate(fate));
+  // The advice and the proof are still needed if standard output fails.
+  await (options.json ? writeJson(json) : writeLine(describeFate(fate))).catch((failure: unknown) => {
+    if (!(failure instanceof ReaderGone)) printError(failure);
+    process.exitCode = EXITS[fate.status];
+  });
   if (error !== undefined) printNotice(error.message);
-  if (!('proof' in fate)) return warnFateUnknown(fate.bytes, options.firstAttempt);
+  if (!('proof' in fate)) return warnFateUnknown(fate.bytes, options);
 
   if (fate.status === 'never')
     printNotice(`Another attempt may have paid the order. ${describeSafeRetry(fate.bytes, options.firstAttempt)}`);
-  try {
-    saveProof(fate, options);
-  } catch (failure) {
-    // Another exit code would tell a script that the payment has failed.
-    printNotice(`the proof is not saved: ${failure}; get it with: synod ledger fate ${facts.bytes} --proof FILE`);
-  }
+  // Another exit code would tell a script that the payment has failed.
+  await saveProof(fate).catch((failure: unknown) =>
+    printNotice([
+      `the proof is not saved: ${errorMessageOf(failure)}`,
+      `get it with: ${fateCommandFor(fate.bytes, options)} --proof FILE`,
+    ]),
+  );
 }
 
 function describeFate(fate: Fate): string {
@@ -226,18 +283,22 @@ function describeFate(fate: Fate): string {
   return `${describeOutcome(fate)}, in block ${fate.height}`;
 }
 
-function saveProof({ proof }: { readonly proof: string }, options: Options): void {
-  if (options.proof === undefined) return;
-  writeFileSync(options.proof, `${proof}\n`);
-  printNotice(`proof in ${options.proof}`);
+/** Throws unless the file of `--proof` can be written. Without that option, the returned function does nothing. */
+function planProof(options: Options): ProofSaver {
+  const file = planOutput('--proof', options.proof, { kind: ANSWER_PROOF, overwrite: options.overwrite });
+  return async ({ proof }) => {
+    if (file === undefined) return;
+    await file.write(`${proof}\n`, PRIVATE);
+    printNotice(`proof in ${file.path}`);
+  };
 }
 
 async function printValue(key: string, options: Options): Promise<void> {
+  const saveProof = planProof(options);
   const provedValue = await (await createLedgerClient(options)).value(key);
   const { value, height, time } = provedValue;
-  saveProof(provedValue, options);
-  if (options.json || value !== undefined)
-    await writeLine(jsonForDisplay(options.json ? { key, value, height, time } : value));
+  await saveProof(provedValue);
+  if (options.json || value !== undefined) await writeJson(options.json ? { key, value, height, time } : value);
   if (value !== undefined) return;
 
   printNotice(`${jsonForDisplay(key)} is proved to be absent at height ${height}`);
@@ -246,14 +307,18 @@ async function printValue(key: string, options: Options): Promise<void> {
 
 async function listKeys(prefix: string | undefined, options: OptionsOf<typeof defineList>): Promise<void> {
   const { after, limit } = options;
+  const saveProof = planProof(options);
   for await (const page of (await createLedgerClient(options)).pages({ prefix, after, limit })) {
     const { entries, next, height, time } = page;
-    if (options.json) await writeLine(jsonForDisplay({ entries, next, height, time }));
+    await saveProof(page);
+    if (options.json) await writeJson({ entries, next, height, time });
     else for (const [key, value] of entries) await writeLine(`${jsonForDisplay(key)} ${jsonForDisplay(value)}`);
-    saveProof(page, options);
 
     // A proof covers one page.
-    if (next !== null && (limit !== undefined || options.proof !== undefined))
-      return printNotice(`this is one page, and the list goes on: give --after ${jsonForDisplay(next)}`);
+    if (next === null || (limit === undefined && options.proof === undefined)) continue;
+    const advice = canBeArgument(next)
+      ? commandLine`give --after ${next}`
+      : 'give another --limit, or none and no --proof';
+    return printNotice(`this is one page, and the list goes on: ${advice}`);
   }
 }
