@@ -2,7 +2,7 @@
 //
 // Transactions and bundles expire by the time of blocks, and a quiet chain makes none. Three questions need a new one:
 //   synod/fate    The expiry has passed by the quorum's clock, but not by the last block.
-//   a 202's URL   The same holds for the expiry of a bundle.
+//   a location    The same holds for the expiry of a bundle.
 //   synod/time    The user is about to sign, and counts the expiry from the time of the answer.
 // A fresh read that has found no quorum also asks for a block (challenges.ts).
 // A member then submits its own no-op, which needs no grant on a permissioned chain. An observer has no vote key, so

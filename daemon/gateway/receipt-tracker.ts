@@ -50,7 +50,7 @@ export interface ReceiptWaiter {
   close?(code: 'internal'): void;
 }
 
-/** `busy` also means that the replica refuses the bundle, and the tracker could not check whether it was decided. */
+/** `busy` also means that the tracker has closed, or could not check whether a refused bundle was decided. */
 export type TrackerCode = AdmissionResult;
 
 /**
@@ -378,9 +378,10 @@ export class ReceiptTracker {
     return maker;
   }
 
+  /** [HTTP-18] Tells the remaining waiters that the fate of their bundles is unknown here. */
   close(): void {
     this.#unsubscribe();
-    this.#entries.clear();
+    for (const entry of this.#entries.values()) this.#refuseBundle(entry, 'busy');
     this.#freshBlocks = [];
     this.#makerCache.clear();
   }

@@ -19,7 +19,7 @@ export interface AwaitedOutcomes {
   readonly height: number;
   readonly account: TimeAccount;
   readonly counted: OpenRequest | undefined;
-  /** Resolves at the request's timeout, or when the client has left. */
+  /** Resolves at the request's timeout, when the client has left, or when the API closes. */
   readonly deadline: Promise<null>;
 }
 
@@ -27,6 +27,8 @@ export interface AwaitedOutcomes {
 export interface ProvedOutcomes {
   /** The transactions without a proved outcome, each with the path at which to ask again. */
   readonly unproven: { index: number; reason: string; location: string }[];
+  /** True if the application or the members' signatures were not ready in time for one of those transactions. */
+  readonly isLate: boolean;
   toFiles(epochs: string[]): JsonOf<typeof schemas.outcomes>[];
   toPages(): JsonOf<typeof pageAnswerSchema>[];
 }

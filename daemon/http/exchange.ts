@@ -119,9 +119,10 @@ export function jsonReply<const Body extends object>(
 
 /** Returns the answer for a problem. A request whose method is unknown counts as a submission. */
 export function problemReply(problem: Problem, method = 'POST'): Reply<JsonOf<typeof schemas.error>> {
-  const { status, code, message, field, retryAfterSeconds, search, mayBeOrdered = false } = problem;
+  const { status, code, message, field, retryAfterSeconds, search, location, mayBeOrdered = false } = problem;
   const error = { code, message, field, ...(method === 'POST' && { mayBeOrdered, retryable: isRetryable(problem) }) };
   if (status === 401) return jsonReply(status, { error }, { 'www-authenticate': 'Bearer' });
+  if (location !== undefined) return jsonReply(status, { error: { ...error, location } }, { location });
   if (search !== undefined) return jsonReply(status, { error: { ...error, ...search } }, { location: search.location });
   return jsonReply(
     status,

@@ -17,6 +17,7 @@
 //   - Probes skip step 4 and have spare connections. So a flood of users does not make a supervisor restart a healthy
 //     node.
 //   - A request owns its work, which ends with its connection or its deadline (access/scheduling.ts).
+//   - The ports close only after the open submissions have their answers.
 //   - An error in a handler is logged and answered as `internal`. The client never sees its cause.
 //
 // Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts) and parses it (submission.ts).
@@ -32,6 +33,7 @@ import { createServer, type IncomingMessage, type Server, type ServerOptions, ty
 import type { Socket } from 'node:net';
 import querystring from 'node:querystring';
 import type { Duplex } from 'node:stream';
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
@@ -97,6 +99,8 @@ import { DiagnosisRoutes } from './why.ts';
 const BACKLOG_MIN = 511;
 /** The deadline of a read, and of one that may ask to wait for a minute. */
 const READ_MS = { usual: 20_000, feed: 70_000 };
+/** How often a closing API looks whether its submissions are answered. */
+const CLOSING_CHECK_MS = 10;
 /** In the metrics, as in nginx's log. */
 const CLIENT_LEFT = 499;
 const BUSY = httpProblem('busy', 'too many requests of this address or token wait', { retryAfterSeconds: 1 });
@@ -195,6 +199,8 @@ export class HttpApi {
   readonly #answeredSockets = new WeakSet<Duplex>();
   /** For each connection, the functions that end its open requests. */
   readonly #connections = new Map<Duplex, Set<() => void>>();
+  /** The POST requests whose answers are not sent yet. */
+  readonly #openSubmissions = new Set<Call>();
   /** Connections without a request, longest idle first. */
   readonly #idleSockets = new Set<Duplex>();
   /** Requests being answered, by address. */
@@ -363,11 +369,24 @@ export class HttpApi {
     this.#heightWaits.drain();
   }
 
-  /** Gives open requests a moment to finish, then closes. */
+  /** Answers the open submissions, gives the other requests a moment to finish, and closes. */
   close(): Promise<void> {
     this.drain();
     this.#events.close();
+    this.#closing ??= this.#answerOpenSubmissions().then(() => this.#closeServers());
+    return this.#closing;
+  }
 
+  /** [HTTP-18] Lets the open submissions finish for a moment, and then ends their waits, so that each has an answer. */
+  async #answerOpenSubmissions(): Promise<void> {
+    const calls = [...this.#openSubmissions];
+    const deadline = performance.now() + this.#limits.closeMsMax;
+    while (calls.some(({ isClosed }) => !isClosed) && performance.now() < deadline) await pause(CLOSING_CHECK_MS);
+
+    for (const { response, owner } of this.#openSubmissions) this.#runOrDisconnect(response, owner.cancel);
+  }
+
+  async #closeServers(): Promise<void> {
     // Unlike Node's `closeAllConnections`, this also ends unfinished TLS handshakes.
     const destroyAllSockets = () => {
       for (const socket of this.#connections.keys()) socket.destroy();
@@ -379,8 +398,8 @@ export class HttpApi {
       clearTimeout(timer);
     };
 
-    this.#closing ??= Promise.all([...this.#servers.values()].map(closeServer)).then(() => this.#health.close());
-    return this.#closing;
+    await Promise.all([...this.#servers.values()].map(closeServer));
+    this.#health.close();
   }
 
   /** The limit for all ports together. */
@@ -438,10 +457,12 @@ export class HttpApi {
       this.#pipelined -= pipelined;
       if (!socket.destroyed) this.#idleSockets.add(socket);
       call.isClosed = true;
+      this.#openSubmissions.delete(call);
       call.releaseAnswer?.();
       this.#runOrDisconnect(response, call.owner.cancel);
     };
     open.add(closeCall);
+    if (request.method === 'POST') this.#openSubmissions.add(call);
     response.on('close', closeCall);
     return call;
   }
@@ -499,6 +520,9 @@ export class HttpApi {
     const { request, route, counted } = call;
     this.#releaseRequestQuota(call);
     if (isProblem(answer)) {
+      // A signed submission has paid already, and stays open in the metrics until it is decided.
+      if (answer.location !== undefined) return this.#sendReply(call, problemReply(answer));
+
       if (route) counted?.end(metricResultOf(answer, route));
       return this.#chargeAndSend(call, problemReply(this.#makeRetryableIfProvisional(answer), request.method));
     }
@@ -681,7 +705,9 @@ export class HttpApi {
     const writeResponse = () =>
       this.#runOrDisconnect(response, () => {
         for (const [name, value] of this.#originPolicy.corsHeaders(request)) response.setHeader(name, value);
-        if (this.#closing !== null) response.setHeader('connection', 'close');
+        // Closing after this answer would cut off the answers to pipelined requests.
+        const isOnlyRequest = this.#connections.get(request.socket)?.size === 1;
+        if (this.#closing !== null && isOnlyRequest) response.setHeader('connection', 'close');
         writeReply(response, reply, discarded);
       });
     if (route?.role !== 'submit' && !route?.isFeed) writeResponse();

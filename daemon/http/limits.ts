@@ -46,7 +46,7 @@ export interface HttpLimits {
   readonly heightWaitsMax: number;
   /** Longer than a block travels between two nodes. */
   readonly heightWaitMsMax: number;
-  /** How long open requests may take when the API closes. */
+  /** When the API closes: how long open submissions may still wait, and then how long all answers may take. */
   readonly closeMsMax: number;
 }
 

@@ -135,7 +135,7 @@ function toOpenapiOperation(operation: Operation, tag: string) {
     const isTemporary = status === 429 || status === 503;
     responses[status] = {
       ...describeResponse(schemas.error, lines.join('\n')),
-      ...(isTemporary && { headers: retryAfter }),
+      ...(isTemporary && { headers: { ...retryAfter, ...(accepted && body && status === 503 && location) } }),
     };
   }
 

@@ -37,7 +37,7 @@ export const parameters = {
     max: 60_000,
     fallback: 20_000,
     about:
-      'Milliseconds until the answer is 202, or 503 if nothing was submitted. If the queue is too long for that, 503 comes at once.',
+      'Milliseconds until the answer is 503, whose `mayBeOrdered` says whether the transactions were submitted. If the queue is too long for that, 503 comes at once.',
   },
   receipts: {
     name: 'receipts',
@@ -82,7 +82,7 @@ export const parameters = {
     name: 'above',
     min: 0,
     about:
-      'From the `location` of a 202: the height at which the bundle was signed. The node then searches upwards from there, and otherwise downwards from its newest block.',
+      'From the `location` of a submission: the height at which the bundle was signed. The node then searches upwards from there, and otherwise downwards from its newest block.',
   },
   below: {
     name: 'below',
@@ -100,7 +100,8 @@ export const parameters = {
   expiresAt: {
     name: 'expiresAt',
     min: 1,
-    about: 'From the `location` of a 202. Without it, the node cannot say that a bundle has expired or is pruned.',
+    about:
+      'From the `location` of a submission. Without it, the node cannot say that a bundle has expired or is pruned.',
   },
   from: { name: 'from', min: 1, about: 'First height; default: the newest page.' },
   limit: { name: 'limit', min: 1, max: 256, fallback: 32, about: 'The maximum number of headers.' },

@@ -25,7 +25,10 @@ export const problems = {
     'the position is of another chain, or a recovery has dropped its block; check the node, or build the state again from `start`',
   ],
   'position-pruned': [410, 'this node lacks the blocks at the position; ask one that keeps more'],
-  'bundle-not-found': [404, 'this node does not know the bundle; use the whole `location` of the 202 to learn more'],
+  'bundle-not-found': [
+    404,
+    'this node does not know the bundle; use the whole `location` of its submission to learn more',
+  ],
   'bundle-pending': [404, 'the bundle is not decided at this node, and may still be; ask again'],
   'bundle-expired': [410, 'this node claims that the bundle was never ordered and never will be; send it again'],
   'bundle-pruned': [410, 'this node lacks blocks that may hold the bundle; ask one that keeps more'],
@@ -45,6 +48,10 @@ export const problems = {
   'headers-too-large': [431, 'the headers are too large'],
   'content-type-unsupported': [415, 'send application/json, or application/octet-stream for one transaction'],
   'content-encoding-unsupported': [415, 'compressed bodies are not supported'],
+  'idempotency-key-unsupported': [
+    400,
+    'no node filters repeated requests, so remove this header; put an id into the signed transaction, and apply each id once: docs/learn/own-ledger.md#deduplication-send-twice-apply-once',
+  ],
   'body-empty': [400, 'a transaction has at least one byte'],
   'body-too-large': [413, 'the body is larger than any bundle of this chain'],
   'body-not-json': [400, 'the body is not JSON'],
@@ -80,6 +87,14 @@ export const problems = {
   'app-refused': [422, "the application refuses; the message is the application's own code"],
   'app-unavailable': [503, 'the application cannot answer for this height now; see /v1/why, or ask another replica'],
   'not-ordered': [503, 'the transactions were not ordered and never will be, so they may be sent again'],
+  undecided: [
+    503,
+    'the wait has ended before a decision, and the transactions may still be ordered; ask any node at `location`, or send the same bytes again if your ledger ignores repeats',
+  ],
+  'outcome-pending': [
+    503,
+    'the transactions are ordered, but the wait has ended before their outcomes were proved; ask any node at /v1/outcomes/{hash}, or at `location` for the receipts',
+  ],
   'reads-unsupported': [
     501,
     'a PBFT chain, an auxiliary and an observer have no read points: read a ledger through `/v1/proofs`, which is linearizable',
@@ -134,13 +149,15 @@ export interface Problem {
   readonly retryAfterSeconds?: number;
   /** True if a submission has failed, and its transactions may be ordered all the same. */
   readonly mayBeOrdered?: boolean;
+  /** If the wait of a submission has ended after its bundle was signed: the path at which any node tells its fate. */
+  readonly location?: string;
   /** The part of the node's state from which the problem follows, if the code alone does not say that. */
   readonly basis?: RefusalBasis;
   /** If a search has stopped early: the heights that it has searched, and the link that goes on. */
   readonly search?: { readonly searched: readonly Gap[]; readonly location: string };
 }
 
-type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds' | 'mayBeOrdered' | 'basis' | 'search'>>;
+type Details = Omit<Problem, 'status' | 'code' | 'message'>;
 
 export function httpProblem(code: ProblemCode, message: string = problems[code][1], more: Details = {}): Problem {
   return { status: problems[code][0], code, message, ...more };

@@ -4,7 +4,7 @@
 // view: the node may be behind, or may have pruned the block. One block can be megabytes of JSON, so only a few are
 // rendered at once, and further requests get `busy`.
 //
-// The `location` of a 202 carries the lifetime of its bundle. So any node can tell the bundle's fate from its own
+// The `location` of a submission carries the lifetime of its bundle. So any node can tell the bundle's fate from its own
 // blocks, without having seen the bundle. Example: a bundle was signed at height 90, and expires at 12:01:00. A node
 // that has the blocks 91 to 95 finds it in none. If block 95 is dated 12:01:07, the bundle has expired. If block 95 is
 // dated 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. The node then asks for one

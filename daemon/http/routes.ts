@@ -106,11 +106,11 @@ const transactions = [
   defineRoute('postTransactions', 'submit', '/v1/transactions', {
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
     description:
-      'Without an answer, after 202, or after a `retryable` error, send the same bytes again to any node. They may then be ordered twice, so a ledger applies each signer and id once.',
+      'A 2xx means that `wait` was met. Without an answer, or after a `retryable` error, send the same bytes again to any node. Unless `mayBeOrdered` was false, they may then be ordered twice, so a ledger applies each signer and id once.',
     parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.proofs, parameters.epoch],
     body: { 'application/json': schemas.submission, [BYTES]: binarySchema('The bytes of one transaction.') },
     answer: schemas.submitted,
-    accepted: 'Taken, but not known here to be decided.',
+    accepted: 'Only with wait=accepted: taken, but perhaps never ordered. Ask at `location`.',
     problems: [
       ...([
         'request-malformed',
@@ -118,6 +118,7 @@ const transactions = [
         'content-type-unsupported',
         'content-encoding-unsupported',
       ] as const),
+      'idempotency-key-unsupported',
       'body-empty',
       'body-not-json',
       'body-invalid',
@@ -133,6 +134,8 @@ const transactions = [
       'app-refused',
       'app-unavailable',
       'not-ordered',
+      'undecided',
+      'outcome-pending',
       'client-quota',
       'draining',
       'mempool-full',
@@ -161,7 +164,7 @@ const transactions = [
   defineRoute('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',
     description:
-      'At the `location` of a 202, any node also says whether the bundle is pending, expired or pruned. In a long history, follow the `location` of each `search-incomplete`.',
+      'At the `location` of a submission, any node also says whether the bundle is pending, expired or pruned. In a long history, follow the `location` of each `search-incomplete`.',
     parameters: [
       ...[parameters.digest, parameters.first, parameters.count, parameters.above, parameters.expiresAt],
       ...[parameters.below, parameters.resume, parameters.receipts, parameters.proofs, parameters.epoch],

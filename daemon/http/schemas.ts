@@ -76,6 +76,11 @@ export const error = z.object({
       .optional()
       .describe('In every error of a submission: true if the same request can succeed later, or at another node.'),
     ...incompleteSearch,
+    location: text
+      .optional()
+      .describe(
+        'With `undecided` and `outcome-pending`: the path at which any node tells what has become of the bundle. If a search has stopped early: the path at which any node goes on with it.',
+      ),
   }),
 });
 
@@ -133,7 +138,7 @@ export const committed = z.object({
     .array(z.object({ index: count, reason: text, location: text.optional().describe('The path of the outcome.') }))
     .optional()
     .describe(
-      "With wait=outcome: the request's transactions that lack an outcome here. Ask GET /v1/fates/{transaction}.",
+      "With wait=outcome: the request's transactions that were executed, but lack an outcome here. Ask GET /v1/fates/{transaction}.",
     ),
 });
 
@@ -142,7 +147,9 @@ export const submitted = committed
   .extend({
     status: z
       .enum(['committed', 'accepted', 'pending'])
-      .describe('`committed` comes with 200, and with the fields of the block.'),
+      .describe(
+        '`committed` comes with 200, and with the fields of the block. Only a node of an earlier release says `pending`, in place of the error `undecided`.',
+      ),
     expiresAt: count
       .optional()
       .describe('With 202, in ms since 1970. After this time, the location gives a final answer.'),

@@ -281,11 +281,11 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       case 'sequence-passed':
         // Only this process has the key, and it abandons a session if it does not know whether a bundle was ordered.
         // So this same bundle was ordered, in blocks that a state transfer skipped.
+        notifyAccepted(ended.jobs);
         return this.#resolveAsUnknown(ended);
       case 'busy':
-        // The tracker could not check whether the bundle was ordered, or an observer has given the bundle up.
-        // Neither counts as an acceptance (RLY-3).
-        return this.#resolveAsUnknown(ended, { isAccepted: false });
+        // The tracker has closed or could not check whether the bundle was ordered, or an observer has given it up.
+        return this.#resolveAsUnknown(ended);
       case 'not-granted':
       case 'grant-refused':
         // After a change of the grants, another replica could still order its copy.
@@ -324,11 +324,10 @@ export class Submitter implements ReceiptWaiter, BundleSender {
 
   /**
    * Tells the clients where to ask for the receipt.
-   * The bundle may be in blocks that this replica lacks, so a retry could order it twice.
+   * The bundle may be in blocks that this replica lacks, so a retry could order it twice. This is not an acceptance (RLY-3).
    */
-  #resolveAsUnknown({ session, jobs }: EndedFlight, { isAccepted = true } = {}): void {
+  #resolveAsUnknown({ session, jobs }: EndedFlight): void {
     renewSession(session);
-    if (isAccepted) notifyAccepted(jobs);
     notifyCommitted(jobs, null);
     this.#scheduleSend();
   }

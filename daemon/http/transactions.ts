@@ -4,12 +4,15 @@
 //
 // A sender that got no answer sends the same bytes again, to any node. No node filters such repeats: a faulty member
 // can order old bytes again anyway, so the ledger must apply each signer and id once.
-//   200       The transactions are decided. committed.ts makes the answer.
-//   202       They are in a signed bundle and may still be ordered. `location` gives a final answer after `expiresAt`.
+//
+// [HTTP-17] Most HTTP clients take every 2xx for a success, so a 2xx means that the requested wait was met.
+//   200       The transactions are decided, and with `wait=outcome` executed. committed.ts makes the answer.
+//   202       Only with `wait=accepted`: a mempool has them. `location` gives a final answer after `expiresAt`.
 //   an error  `mayBeOrdered` says whether this request may still take effect, and `retryable` whether to try again.
 //
-// So a timeout has two answers. A request that is still queued is withdrawn, and gets 503. A request that is already in
-// a bundle cannot be withdrawn, and gets 202.
+// If the time is over or the node stops, the answer is 503. A request that is still queued is withdrawn, and is not
+// ordered. A request that is in a signed bundle cannot be withdrawn, so its error has `mayBeOrdered` and `location`.
+// That error has no `Retry-After`, which would invite a proxy or a library to repeat the request by itself.
 //
 // Thousands of requests may wait for one block, and whatever each of them keeps alive is work for the garbage collector.
 // So a request is one `PendingSubmission`, with one entry in its submitter's queue and one in Node's list of timers.
@@ -52,6 +55,9 @@ const TOO_MANY_OUTCOMES = httpProblem(
   { field: 'wait' },
 );
 
+/** A client that sends one of these headers relies on the server to filter its repeats. */
+const IDEMPOTENCY_HEADERS = ['idempotency-key', 'x-idempotency-key'];
+
 const APP_IS_BUSY = httpProblem('app-unavailable', 'the application is down or behind; try another replica', {
   retryAfterSeconds: 1,
 });
@@ -72,6 +78,9 @@ type Answer = JsonOf<typeof schemas.submitted>;
 type SubmitQuery = Exclude<ReturnType<typeof parseSubmitQuery>, Problem>;
 
 export function beginSubmission(options: TransactionsOptions, exchange: Exchange): LaterResult<Answer> | Problem {
+  const field = IDEMPOTENCY_HEADERS.find((name) => name in exchange.request.headers);
+  if (field !== undefined) return standardProblem('idempotency-key-unsupported', { field });
+
   const wanted = parseSubmitQuery(exchange.query, options);
   if (isProblem(wanted)) return wanted;
 
@@ -101,7 +110,7 @@ function parseSubmitQuery(query: Exchange['query'], { app }: TransactionsOptions
   return { known, wait, waitMs, withReceipts: receipts === 'each', isShared: proofs === 'shared' };
 }
 
-/** One request, from the first byte of its body until its job has ended. That may be after a 202. */
+/** One request, from the first byte of its body until its job has ended. That may be after its answer. */
 class PendingSubmission implements LaterResult<Answer> {
   readonly #options: TransactionsOptions;
   readonly #exchange: Exchange;
@@ -116,7 +125,7 @@ class PendingSubmission implements LaterResult<Answer> {
   #timer: NodeJS.Timeout | undefined;
   #isDecided = false;
   #outcomeDeadline: Deferred<null> | undefined;
-  /** True if the client has left before its answer. After a 202, the client has what it asked for. */
+  /** True if the client has left before its answer. A client that has its `location` has not hung up. */
   #hasHungUp = false;
 
   constructor(options: TransactionsOptions, exchange: Exchange, wanted: SubmitQuery, bodyBytes: number) {
@@ -198,11 +207,11 @@ class PendingSubmission implements LaterResult<Answer> {
     this.#respond(problem);
   }
 
-  /** Called at the request's timeout, and when the client has left. */
+  /** Called at the request's timeout, when the client has left, and when the API closes. */
   readonly #onDeadline = (): void => {
     if (this.#job === null) return this.#fail(ABANDONED);
     if (this.#isDecided) this.#outcomeDeadline?.resolve(null);
-    else this.#respondWithLocation(this.#job, 'pending');
+    else this.#respondWithLocation(this.#job, 'undecided');
   };
 
   readonly #onProgress = (progress: JobResult | 'accepted'): void => {
@@ -214,13 +223,13 @@ class PendingSubmission implements LaterResult<Answer> {
       if ('refused' in progress) return this.#respond(refusalToProblem(progress));
 
       // Without a receipt, the bundle may be in blocks that this replica lacks.
-      if (progress.delivered === null) return this.#respondWithLocation(job, 'pending');
+      if (progress.delivered === null) return this.#respondWithLocation(job, 'undecided');
       if (this.#wanted.wait === 'accepted') return this.#respondWithLocation(job, 'accepted');
       return this.#respondAsCommitted(job, progress.firstInBundle, progress.delivered);
     }, this.#fail);
   };
 
-  /** The metrics count a request when its bundle is decided or refused, which may be after a 202. */
+  /** The metrics count a request when its bundle is decided or refused, which may be after its answer. */
   #countResult({ transactions }: Job, result: JobResult): void {
     const { counted } = this.#exchange;
     if (counted === undefined) return;
@@ -236,7 +245,7 @@ class PendingSubmission implements LaterResult<Answer> {
   }
 
   /** Answers with the URL of the request's fate. If the request is in no bundle, withdraws and refuses it. */
-  #respondWithLocation(job: Job, status: 'accepted' | 'pending'): void {
+  #respondWithLocation(job: Job, status: 'accepted' | 'undecided' | 'outcome-pending'): void {
     if (this.#responder === null) return;
     if (job.position === null) {
       if (this.#submitter.tryWithdraw(job)) this.#countResult(job, { refused: 'busy' });
@@ -251,6 +260,7 @@ class PendingSubmission implements LaterResult<Answer> {
 
     const slice = `first=${firstInBundle}&count=${transactionCount}`;
     const location = `/v1/bundles/${bundle}?${slice}&above=${above}&expiresAt=${expiresAt}`;
+    if (status !== 'accepted') return this.#respond(standardProblem(status, { mayBeOrdered: true, location }));
     this.#respond(
       jsonReply(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location }),
     );
@@ -262,29 +272,29 @@ class PendingSubmission implements LaterResult<Answer> {
     const { wait, known, withReceipts, isShared } = this.#wanted;
     const slice: BundleSlice = { first, count: job.transactions.length, known };
 
+    const makeShortReply = (): Reply<Answer> => jsonReply(200, committedToShortJson(delivered, slice));
     const makeReply = (proved?: ProvedOutcomes) => {
       const unproven = proved?.unproven ?? [];
       const outcomes = unproven.length < slice.count ? proved : undefined;
       const form = committedToJson(delivered, slice, { epochs, withReceipts, isShared, outcomes });
       const answer = unproven.length > 0 ? { ...form, unproven } : form;
       const { status, contentType, body }: Reply<Answer> = jsonReply(200, answer);
-      return {
-        status,
-        contentType,
-        body,
-        lean: (): Reply<Answer> => jsonReply(200, committedToShortJson(delivered, slice)),
-      };
+      return { status, contentType, body, lean: makeShortReply };
     };
     // The price of a transaction covers its position, so only an answer with proofs is charged.
     if (!withReceipts && wait !== 'outcome') return this.#respond(makeReply());
 
     const respondInTurn = (proved?: ProvedOutcomes) => {
+      if (proved?.isLate) return this.#respondWithLocation(job, 'outcome-pending');
+
       const chargeAndRespond = () => {
         const reply = makeReply(proved);
         account.charge(passesPerByte * reply.body.length * account.prices.byte);
         this.#respond(reply);
       };
-      account.callWhenSolvent(() => runCatching(chargeAndRespond, this.#fail), this.#fail);
+      // A decided request that gets no turn must not look refused.
+      const respondWithoutProofs = () => runCatching(() => this.#respond(makeShortReply()), this.#fail);
+      account.callWhenSolvent(() => runCatching(chargeAndRespond, this.#fail), respondWithoutProofs);
     };
     // A decided request waits for its turn even after its timeout, which only ends the wait for outcomes.
     this.#isDecided = true;

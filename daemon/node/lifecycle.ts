@@ -188,9 +188,11 @@ export class NodeLifecycle {
     );
     const end = (await Promise.race([done, interrupted.then(() => undefined)])) ?? 'none';
 
-    this.#stopCurrentRole = null;
     this.fatal = withHistoryCode(node.fatal);
-    if (end !== 'fatal' && !this.#stopping.signal.aborted) await node.stop();
+    const stopped = end === 'fatal' || this.#stopping.signal.aborted ? Promise.resolve() : node.stop();
+    // A signal that arrives now must not end the process before the users have their answers (HTTP-18).
+    this.#stopCurrentRole = () => new Promise((resolve) => stopped.then(resolve, () => {}));
+    await stopped.finally(() => (this.#stopCurrentRole = null));
     return end;
   }
 

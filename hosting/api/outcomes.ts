@@ -66,6 +66,7 @@ export const toProvedOutcomes = (
   unproven: ProvedOutcomes['unproven'] = [],
 ): ProvedOutcomes => ({
   unproven,
+  isLate: unproven.some(({ reason }) => reason === APP_UNAVAILABLE.refused),
   toFiles: (epochs) => outcomes.map(({ page, offset }) => page.proofFileAt(offset, epochs)),
   toPages: () => joinIntoPages(outcomes),
 });

@@ -1,4 +1,4 @@
-// A node answers 202 while the network has no quorum, and is then killed. Real processes, without an application.
+// A node signs a request while the network has no quorum, and is then killed. Real processes, without an application.
 // Suite: wide.
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test('every 202 gets a final answer, the same at each node, on a quiet chain', async (t) => {
+t.test('every `location` gets a final answer, the same at each node, on a quiet chain', async (t) => {
   const net = new EpochNet(t, testdir(t));
   await net.init();
   const names = [0, 1, 2, 3].map((id) => `node-${id}`);
@@ -27,8 +27,9 @@ t.test('every 202 gets a final answer, the same at each node, on a quiet chain',
   const submit = async (body: string) => {
     const request = { method: 'POST', headers: { 'content-type': 'application/octet-stream' }, body };
     const answer = await fetch(`${net.api('node-3')}/v1/transactions?timeout=500`, request);
-    t.equal(answer.status, 202);
-    return (await answer.json()) as { location: string; expiresAt: number };
+    t.equal(answer.status, 503);
+    const { location } = ((await answer.json()) as { error: { location: string } }).error;
+    return { location, expiresAt: Number(/expiresAt=(\d+)/.exec(location)?.[1]) };
   };
   const fateAt = async (name: string, location: string): Promise<string> => {
     const { status, error } = JSON.parse(await (await fetch(net.api(name) + location)).text());

@@ -138,6 +138,7 @@ t.test('a network through two epochs', async (t) => {
   const stuck = await ask('/v1/transactions?wait=accepted', Buffer.from('stuck'));
   t.equal(stuck.status, 202);
   await ask(`/v1/explain/${stuck.body.bundle}`);
+  t.equal((await ask('/v1/transactions?timeout=500', Buffer.from('late'))).status, 503);
   // Without a quorum, this node's log and state may be old (FINAL-1).
   await askAll({ '/v1/blocks/999': 503, '/v1/query/throw': 503, [`/v1/bundles/${unknown}`]: 503 });
 });

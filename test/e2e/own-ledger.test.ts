@@ -122,6 +122,14 @@ t.test('three ledgers stay equal, and each acknowledged payment counts once', { 
       await net.kill(victims);
       for (const name of victims) starts.get(name)?.();
     });
+  // A rolling restart answers the waiting senders with 503.
+  await round(async () => {
+    for (const name of honest) {
+      await net.stop(name);
+      net.start(name);
+      await net.inEpoch(0, [name]);
+    }
+  });
   await send(`${net.api('node-0')} ${net.api('node-1')}`, [refused, ...random.shuffled(paid).slice(0, 10)]);
 
   await net.generateKey('operator.key');

@@ -46,6 +46,20 @@ export const httpPage = (): string =>
         'The message then quotes that refusal. ' +
         'A role may need a [token](../how-to/tokens.md); `public` never does.',
     ),
+    '## Answers to a submission',
+    'A 2xx means that the requested `wait` was met.\nA node that stops or leaves gives these answers too, before it closes its port.',
+    table(
+      ['answer', 'the transactions are'],
+      [
+        ['200', 'ordered, and with `wait=outcome` also executed'],
+        ['202, only with `wait=accepted`', 'taken, and may be ordered; [ask at `location`](#submit-without-waiting)'],
+        ['503 `undecided`', 'passed on, and may be ordered; ask at `error.location` in the same way'],
+        ['503 `outcome-pending`', 'ordered, but their outcomes are not proved yet; ask at `/v1/outcomes/{hash}`'],
+        ['an error with `"mayBeOrdered": false`', 'not ordered by this request, and never will be'],
+        ['another error, or no answer', 'perhaps ordered'],
+      ],
+    ),
+    'No node filters repeats, so the header `Idempotency-Key` is refused: [your ledger applies each id once](../learn/own-ledger.md#deduplication-send-twice-apply-once).',
     '## Routes',
     table(
       ['route', 'role', 'answer'],

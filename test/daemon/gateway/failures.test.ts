@@ -84,7 +84,7 @@ t.test('[GEN-1] the HTTP API outlives a bug in writing, and calls no decided bun
   const headers = { 'content-type': 'application/octet-stream' };
   const answer = fetch(`${url}/v1/transactions`, { method: 'POST', headers, body: 'a' });
   await replica.decide([[await eventually('the bundle is submitted', () => replica.submitted[0])]]);
-  t.equal((await answer).status, 202);
+  t.has(await (await answer).json(), { error: { code: 'undecided', mayBeOrdered: true } });
   t.strictSame(errors.splice(0), [planted, planted]);
 });
 

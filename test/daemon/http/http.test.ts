@@ -3,6 +3,7 @@
 // Suite: long, every Node, no build.
 
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { request, ServerResponse } from 'node:http';
 import { connect, Server, Socket } from 'node:net';
 import t, { type Test } from 'tap';
@@ -14,6 +15,7 @@ import { doReceiptsFitInAnswer } from '../../../daemon/http/committed.ts';
 import { problems } from '../../../daemon/http/problem.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
 import { Submitter } from '../../../daemon/http/submitter.ts';
+import { projectPath } from '../../../daemon/process/project-files.ts';
 import { ACCEPTORS } from '../../../daemon/transport/acceptors.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -178,9 +180,6 @@ t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, wit
   await replica.decide([[replica.submitted.at(-1)!]]);
   t.match((await ask(`${url}${location}`)).body, { status: 'committed' });
 
-  const pending = await post(`${url}/v1/transactions?timeout=20`, hex('p'));
-  t.strictSame([pending.status, (pending.body as { status?: string }).status], [202, 'pending']);
-
   for (const code of ['mempool-full', 'client-quota', 'sessions-full', 'valid-until-too-far'] as const) {
     replica.verdict = () => code;
     const refused = await post(`${url}/v1/transactions`, hex(code));
@@ -221,12 +220,40 @@ t.test('HTTP: each error of a submission says whether it may be ordered, and whe
   t.equal(full.replica.submitted.length, 1, 'only the answer has found no room');
 });
 
+t.test('[HTTP-17] HTTP: a wait that is not met gets 503, with the location of its fate', async (t) => {
+  const { replica, url } = await world(t);
+  replica.verdict = () => undefined;
+  for (const wait of ['committed', 'accepted']) {
+    const { status, headers, body } = await post(`${url}/v1/transactions?wait=${wait}&timeout=200`, hex(wait, 'two'));
+    const location = headers.get('location');
+    t.equal(status, 503, wait);
+    t.has(body.error, { code: 'undecided', mayBeOrdered: true, retryable: true, location });
+    t.equal(headers.get('retry-after'), null, 'nothing invites a proxy to repeat the request');
+
+    await replica.decide([replica.submitted.slice(-1)]);
+    t.has((await ask(url + location)).body, { status: 'committed', transactionCount: 2 });
+  }
+});
+
+t.test('[HTTP-17] HTTP: a request with an idempotency key is refused, with a link to the lesson', async (t) => {
+  const { replica, url } = await world(t);
+  for (const field of ['idempotency-key', 'x-idempotency-key']) {
+    const { status, body } = await post(`${url}/v1/transactions`, hex('a'), { ...jsonType, [field]: 'invoice-17' });
+    t.equal(status, 400);
+    t.has(body.error, { code: 'idempotency-key-unsupported', field, mayBeOrdered: false, retryable: false });
+
+    const [, page = '', anchor = ''] = /(docs\S+)#([a-z-]+)/.exec(JSON.stringify(body)) ?? [];
+    t.match(readFileSync(projectPath(page), 'utf8'), new RegExp(`^## ${anchor.replaceAll('-', '\\W+')}$`, 'im'));
+  }
+  t.same(replica.submitted, []);
+});
+
 // ---- a refused transaction is not ordered, so a retry orders it once
 
 const textsOf = (bundles: readonly SignedBundle[]) =>
   bundles.flatMap(({ transactions }) => transactions.map((each) => Buffer.from(each).toString()));
 const sessionOf = ({ session, sequence }: SignedBundle) => `${session}/${sequence}`;
-const outcomeOf = ({ status, body }: Answer) => [status, (body as { status?: string }).status];
+const outcomeOf = (answer: Answer) => [answer.status, answer.body.status ?? codeOf(answer)];
 
 t.test('HTTP: a bundle ordered in blocks that this replica lacks is never sent again (SES-6)', async (t) => {
   const { replica, url, metrics } = await world(t);
@@ -245,8 +272,8 @@ t.test('HTTP: a bundle ordered in blocks that this replica lacks is never sent a
   t.equal(first.length, 8, 'two wait');
   for (const { digest } of first) replica.admit(digest, 'sequence-passed');
   for (const [i, answer] of (await Promise.all(posts.slice(0, 8))).entries()) {
-    t.strictSame(outcomeOf(answer), [202, i === 1 ? 'accepted' : 'pending'], 'at once, and not refused');
-    t.equal((answer.body as { bundle?: string }).bundle, toHex(first[i]!.digest), 'with where to ask for it');
+    t.strictSame(outcomeOf(answer), i === 1 ? [202, 'accepted'] : [503, 'undecided'], 'at once, and not refused');
+    t.match(answer.headers.get('location'), toHex(first[i]!.digest), 'with where to ask for it');
   }
   // The sessions are free again, and the waiting requests are sent.
   await eventually('all ten transactions are submitted', () => textsOf(replica.submitted).length >= 10);
@@ -285,7 +312,7 @@ t.test('HTTP: a bundle whose outcome is unknown is not refused, and its sequence
   for (const code of ['sequence-passed', 'expired'] as const) {
     log.findBundle = () => Promise.reject(new StorageError('storage-read-failed'));
     replica.verdict = () => code;
-    t.strictSame(outcomeOf(await post(`${url}/v1/transactions?timeout=60000`, hex(code))), [202, 'pending']);
+    t.strictSame(outcomeOf(await post(`${url}/v1/transactions?timeout=60000`, hex(code))), [503, 'undecided']);
     log.findBundle = find;
     replica.verdict = () => 'pooled';
     const next = post(`${url}/v1/transactions`, hex(`after ${code}`));
@@ -336,7 +363,7 @@ t.test('HTTP: an expired bundle is refused only if every block that could contai
   const ahead = await submitted('ahead');
   await replica.decide(others(horizon - 1));
   replica.admit(ahead.bundle.digest, 'expired');
-  t.strictSame(outcomeOf(await ahead.answer), [202, 'pending'], 'the verdict is ahead of the blocks: one is missing');
+  t.strictSame(outcomeOf(await ahead.answer), [503, 'undecided'], 'the verdict is ahead of the blocks: one is missing');
 
   const away = await submitted('away');
   await replica.resetTo(256);
@@ -344,7 +371,7 @@ t.test('HTTP: an expired bundle is refused only if every block that could contai
   replica.admit(away.bundle.digest, 'expired');
   t.strictSame(
     outcomeOf(await away.answer),
-    [202, 'pending'],
+    [503, 'undecided'],
     'it may stand in blocks that were taken over with a state',
   );
   t.strictSame(textsOf(replica.submitted), ['never', 'late', 'ahead', 'away'], 'each was sent once');
@@ -415,7 +442,10 @@ t.test('[EPO-15] HTTP: at the end of the epoch, the response tells where to quer
     waiting: replica.submitted,
   });
   const { status, body } = await answer;
-  t.match({ status, body }, { status: 202, body: { status: 'pending', bundle: toHex(replica.submitted[0]!.digest) } });
+  t.match(
+    { status, body },
+    { status: 503, body: { error: { code: 'undecided', location: toHex(replica.submitted[0]!.digest) } } },
+  );
   const after = await post(`${url}/v1/transactions`, text('too late'), typed('application/octet-stream'));
   t.strictSame([after.status, codeOf(after)], [503, 'draining']);
 });
@@ -1070,6 +1100,17 @@ t.test('HTTP: the server answers open requests before it closes', async (t) => {
   t.equal((await open).status, 200);
   await closed;
   await t.rejects(fetch(`${url}/healthz`));
+});
+
+t.test('[HTTP-18] HTTP: a closing server answers every signed request, also a pipelined one', async (t) => {
+  const { http, replica } = await world(t, { http: { closeMsMax: 500 } });
+  const head = 'POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/octet-stream';
+  const socket = connect(http.port, '127.0.0.1');
+  socket.write(`${head}\r\ncontent-length: 1\r\n\r\na`.repeat(3));
+  await eventually('three requests are signed', () => textsOf(replica.submitted).length === 3);
+
+  const [chunks] = await Promise.all([socket.toArray(), http.close()]);
+  t.equal(chunks.join('').match(/"undecided".*"mayBeOrdered":true.*"location"/g)?.length, 3);
 });
 
 t.test('openapi.json describes exactly the routes, their parameters and the codes', async (t) => {
