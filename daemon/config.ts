@@ -133,7 +133,7 @@ const httpSchema = z.strictObject({
   expirySeconds: intBetween(1, 86_400)
     .default(60)
     .describe(
-      'A submission over HTTP expires after this many seconds. After a 202, its user learns by then whether it ' +
+      'A submission over HTTP expires after this many seconds. At its `location`, its user learns by then whether it ' +
         'was ordered. A short time can refuse submissions that only wait for a change of leader.',
     ),
   signWithNodeKey: z

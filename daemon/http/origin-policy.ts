@@ -49,7 +49,8 @@ export class OriginPolicy extends SitePolicy {
 export function preflightReply({ method, headers }: IncomingMessage): Reply | null {
   if (method !== 'OPTIONS' || headers.origin === undefined) return null;
   const allowed = {
-    'access-control-allow-headers': 'authorization, content-type',
+    // A page that sends an idempotency key must be able to read why that is refused.
+    'access-control-allow-headers': 'authorization, content-type, idempotency-key, x-idempotency-key',
     'access-control-allow-private-network': 'true',
     'access-control-max-age': '600',
   };
