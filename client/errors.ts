@@ -39,6 +39,8 @@ export const clientErrors = {
       "the node serves another chain than that of your genesis document; check the address, and use the operators' file byte for byte, because reformatting changes the chain id; never take the document from a node that you do not trust",
     'not-a-node':
       'the server at this address does not answer as a synod node; check the scheme, the port, the path and `ca`',
+    'token-needs-tls':
+      'the token was not sent, because anybody on the path could read it; use `https://`, or give `allowHttp: true` if the network is encrypted or trusted',
     'app-absent': 'the node runs no application; use a node that does',
     'origin-refused':
       "the node refuses pages of this site; ask its operator to add the page's host name to `http.names`",

@@ -63,6 +63,8 @@ export const commandErrors = {
   'config-invalid': [usage, 'the config is wrong; correct the named field'],
   'config-genesis': [usage, 'the config disagrees with the genesis document; correct the named field'],
   'file-unusable': [failure, 'the system refuses a file; check its owner and mode, its volume, and the disk'],
+  'token-file-mode': [usage, 'users other than its owner may read or write a file of tokens; run `chmod 600` on it'],
+  'token-needs-tls': [usage, 'a token would cross the network in plain text; use `https://`, or give `--allow-http`'],
   'access-open': [usage, 'the node serves callers without a token; add `--close` or `--leave-open`'],
   'tls-unreadable': [
     failure,
