@@ -42,6 +42,8 @@ export interface LedgerRequest extends Partial<NodeAddress>, KnownHistory {
    * and `ca`.
    */
   readonly urls?: readonly (string | NodeAddress)[];
+  /** If true, tokens are also sent over `http://` beyond loopback. It is the default for each of `urls`. */
+  readonly allowHttp?: boolean | undefined;
   /** The genesis document, from a source that the user trusts. */
   readonly genesis: Bytes;
   /** Each call retries for this long while the node is unavailable. Default: 60 seconds. */
@@ -108,11 +110,13 @@ export class LedgerClient<L = unknown> {
    *   `epochs` cannot be followed.
    */
   constructor(request: LedgerRequest) {
-    const known = { epochs: true, recoveries: true, urls: true, read: true, ca: true } as const;
+    const known = { epochs: true, recoveries: true, urls: true, read: true, ca: true, allowHttp: true } as const;
     refuseUnknownOptions(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
 
-    const { url = [], urls = [], token, ca, key, timeoutMs = 60_000 } = request;
-    const nodes = [url, urls].flat().map((node) => (typeof node === 'string' ? { url: node, token, ca, key } : node));
+    const { url = [], urls = [], token, ca, key, allowHttp, timeoutMs = 60_000 } = request;
+    const nodes = [url, urls]
+      .flat()
+      .map((node) => (typeof node === 'string' ? { url: node, token, ca, key, allowHttp } : { allowHttp, ...node }));
     this.#nodes = new NodeList(nodes, timeoutMs);
 
     this.epochs = chainOf(request.genesis, request);
