@@ -31,7 +31,7 @@ services:
     command:
       - |
         [ ! -e net/genesis.json ] || exit 0
-        synod init net --unencrypted --name compose --hosts node-0:7000,node-1:7001,node-2:7002,node-3:7003
+        synod init net --unencrypted --open --name compose --hosts node-0:7000,node-1:7001,node-2:7002,node-3:7003
         sed -i 's/"127.0.0.1"/"0.0.0.0"/' net/*/config.json
         for node in net/node-*; do cp net/client.key $$node; done
 

@@ -70,7 +70,7 @@ async function found(): Promise<void> {
     ${makeKeys}
     synod genesis sign north.json --key north.key`);
   const shown = await box.run(`
-    synod genesis assemble {${MEMBERS}}.json --name pods --param viewTimeoutMs=5000 --out genesis.json
+    synod genesis assemble {${MEMBERS}}.json --name pods --open --param viewTimeoutMs=5000 --out genesis.json
     synod genesis show genesis.json`);
   await everywhere(`CHAIN=${/^chain id (\w+)/m.exec(shown)![1]}\n${accept}`);
   await everywhere(start);

@@ -186,7 +186,7 @@ async function readInitPassphrase({ unencrypted, passphraseFile }: Options): Pro
 export function parseParameters(params: readonly string[]): Record<string, number> {
   return Object.fromEntries(
     params.map((param) => {
-      const [, name, value = ''] = /^([A-Za-z]+)=(.*)$/.exec(param) ?? [];
+      const [, name, value = ''] = /^([A-Za-z]+)=(\d.*)$/.exec(param) ?? [];
       if (name === undefined) throw usageError(`--param ${param}: name=number is required, such as viewTimeoutMs=1000`);
       return [name, parseOrThrow(`--param ${name}`, value, integerParser(0))];
     }),

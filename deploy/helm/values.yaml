@@ -15,6 +15,7 @@ observer:
   options: []
 # A Secret of the type kubernetes.io/tls, for the HTTP API. The node sees it in /etc/synod-tls, and follows renewals.
 # An observer uses it by itself. A member's config must name the files in `http.tls`.
+# Without this Secret, an observer gets --allow-http, and its tokens cross the cluster's network in plain text.
 tlsSecret: ""
 # A Secret whose key `passphrase` opens the node's keys. Empty if they are not encrypted.
 passphraseSecret: ""

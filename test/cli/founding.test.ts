@@ -137,7 +137,7 @@ t.test('no network is founded that its operators could never change', async (t) 
   const small = ['--param', 'transactionBytesMax=300'];
   const refusal = { message: /transactionBytesMax: at least/ };
   await t.rejects(
-    run('assemble', ...files.slice(0, 3), '--protocol', 'raft', '--name', 'a', '--out', at('a'), ...small),
+    run('assemble', ...files.slice(0, 3), '--protocol', 'raft', '--open', '--name', 'a', '--out', at('a'), ...small),
     refusal,
   );
   await t.rejects(initCommand().parseAsync([at('b'), '--unencrypted', ...small], { from: 'user' }), refusal);

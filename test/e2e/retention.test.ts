@@ -1,4 +1,4 @@
-// A node deletes blocks only if its operator has chosen that, or warns. Real processes show how much history they keep.
+// A node deletes blocks only if its operator has chosen that. Real processes show how much history they keep.
 // Suite: wide.
 
 import { writeFileSync } from 'node:fs';
@@ -18,22 +18,22 @@ await net.init();
 const cases = [
   { title: 'a new config keeps all blocks', edit: {}, keeps: 'all', doctor: 'ok +the node deletes no block' },
   {
-    title: 'a config of 0.4 keeps its meaning, with a warning',
+    title: 'a config without retainBlocks keeps all blocks',
     edit: { retainBlocks: undefined },
-    keeps: 1_000_000,
-    doctor: 'warn +the config sets no retention.*\n.*"all"',
+    keeps: 'all',
+    doctor: 'ok +the node deletes no block',
   },
   {
-    title: 'the same number is a choice if the config has it',
+    title: 'a number of blocks is a limit',
     edit: { retainBlocks: 1_000_000 },
     keeps: 1_000_000,
     doctor: 'ok .* 1000000 blocks$',
   },
   {
-    title: 'a limit of the size is a choice too',
+    title: 'a limit of the size is the only limit',
     edit: { retainBlocks: undefined, retainMiB: 64 },
-    keeps: 1_000_000,
-    doctor: 'ok .* 1000000 blocks or 64 MiB$',
+    keeps: 'all',
+    doctor: 'ok .* beyond 64 MiB$',
   },
 ];
 
@@ -47,9 +47,7 @@ for (const [index, { title, edit, keeps, doctor }] of cases.entries())
     t.match((await net.synod('doctor', file)).stdout, new RegExp(`^retention +${doctor}`, 'm'));
 
     net.start(name);
-    const node = net.nodes.get(name)!;
-    await node.printed('the chain is open');
-    t.equal(`${node.stdout}${node.stderr}`.includes('sets no retention'), doctor.startsWith('warn'));
+    await net.nodes.get(name)!.printed('the chain is open');
   });
 
 t.test('the status has the oldest block of members and observers', async (t) => {

@@ -37,7 +37,7 @@ export const membersIn = (folder: string): string[] =>
 
 /** Commands that must succeed in the folder `pbft`, without a running node. */
 export const OFFLINE = {
-  party: 'genesis assemble a/party.json b/party.json c/party.json --protocol raft --name again --out again.json',
+  party: 'genesis assemble a/party.json b/party.json c/party.json --protocol raft --name again --open --out again.json',
   change: 'change show waiting.json --network net/genesis.json --epochs net.epochs',
   key: 'keys decrypt issuer.key --passphrase-file passphrase',
   node: 'node repair net/node-0',

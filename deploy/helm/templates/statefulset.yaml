@@ -59,6 +59,8 @@ spec:
             {{- if .Values.tlsSecret }}
             - --tls-cert=/etc/synod-tls/tls.crt
             - --tls-key=/etc/synod-tls/tls.key
+            {{- else }}
+            - --allow-http
             {{- end }}
             {{- range $observer.options }}
             - {{ . | quote }}

@@ -100,7 +100,7 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
   const signState = join(east.cwd, 'east/data/sign-state');
   const unbound = readFileSync(signState);
   for (const host of parties) send(host, `${host.name}/party.json`, newHost, `${host.name}.json`);
-  await ok(newHost, `${fromPage('genesis assemble', '--issuer')} --param viewTimeoutMs=2000`);
+  await ok(newHost, `${fromPage('genesis assemble', '--issuer')} --open --param viewTimeoutMs=2000`);
   for (const host of parties) send(newHost, 'genesis.json', host);
   const show = fromPage('genesis show');
   const accept = fromPage('genesis accept', '--http');

@@ -20,7 +20,7 @@ export function configOptions(): string {
   const fields = Object.entries(SETTINGS).map(([FIELD, value]) =>
     pages.found('--set FIELD=VALUE', { FIELD, VALUE: `'${JSON.stringify(value)}'` }),
   );
-  return `${pages.found('--http')} 0.0.0.0:8000 ${fields.join(' ')}`;
+  return `${pages.found('--http')} 0.0.0.0:8000 ${pages.found('--allow-http')} ${fields.join(' ')}`;
 }
 
 export interface Software {
