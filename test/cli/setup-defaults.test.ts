@@ -132,7 +132,7 @@ t.test('a config, a public key and TLS files read alike from Windows', async (t)
   const blob = Buffer.from(`0000000b${Buffer.from('ssh-ed25519').toString('hex')}00000020${issuer}`, 'hex');
   fs.writeFileSync(at('issuer.pub'), utf16(`ssh-ed25519 ${blob.toString('base64')} me\n`));
   t.equal(toHex(resolvePublicKey(at('issuer.pub'))), issuer);
-  t.throws(() => resolvePublicKey(issuer.slice(1)), { remedy: /64 hex digits; this has 63/ });
+  t.throws(() => resolvePublicKey(issuer.slice(1)), { message: /^the public key: .* is invalid/ });
 
   const files = new PrivateCa(cwd).issue('tls', { hosts: 'DNS:localhost' });
   for (const file of [files.certFile, files.keyFile]) fs.writeFileSync(file, utf16(fs.readFileSync(file, 'utf8')));
