@@ -4,11 +4,14 @@
 // `DriverSetup` is what commands such as `synod dev` need to know about a driver without running it.
 // The commands load it by the driver's name, so the daemon imports no driver.
 
+import { constants } from 'node:buffer';
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { parsePortable } from '../../crypto/exact-json.ts';
-import { decodeUtf8 } from '../../crypto/exact-text.ts';
+import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
+import { decodeTextStrictly, describeBadJson, readBoundedFile } from '../../keys/text-file.ts';
+
+export { SitePolicy } from '../../client/net/site-policy.ts';
 
 /** Each function throws an Error whose message names the fault and the remedy. */
 export interface DriverSetup {
@@ -20,8 +23,10 @@ export interface DriverSetup {
   /** The settings that a switch may change. The others describe the first state. */
   readonly switchable: readonly string[];
   checkSettings(text: string): object;
-  /** Returns the lowest version of the driver that can follow these settings. */
+  /** Returns the version of the driver with which a new network begins under these settings. */
   versionOf(text: string): number;
+  /** Returns the lowest version that can follow these settings after a switch. Default: `versionOf`. */
+  lowestVersionOf?(text: string): number;
   /** How long the worst block may take. A driver with this limit answers the query `cost` in a copy without a node. */
   readonly blockSecondsMax?: number;
   checkProgram(options: LocalOptions): unknown;
@@ -35,6 +40,8 @@ export interface LocalOptions {
   /** The address of the users' RPC. */
   readonly host: string;
   readonly port: number;
+  /** Further host names of the RPC, and of the sites whose pages may call it. */
+  readonly names: readonly string[];
   /** The file that `genesisSha256` in the settings names. */
   readonly genesis: string | undefined;
   readonly anyVersion: boolean;
@@ -42,8 +49,14 @@ export interface LocalOptions {
   readonly command: readonly string[];
 }
 
-const USAGE = 'the local options are [--rpc HOST:PORT] [--genesis FILE] [--any-version] [PROGRAM ARGUMENT...]';
-const options = { rpc: { type: 'string' }, genesis: { type: 'string' }, 'any-version': { type: 'boolean' } } as const;
+const USAGE =
+  'the local options are [--rpc HOST:PORT] [--rpc-name NAME]... [--genesis FILE] [--any-version] [PROGRAM ARGUMENT...]';
+const options = {
+  rpc: { type: 'string' },
+  'rpc-name': { type: 'string', multiple: true },
+  genesis: { type: 'string' },
+  'any-version': { type: 'boolean' },
+} as const;
 
 export function readOptions(args: readonly string[], rpcPort: number): LocalOptions {
   const { tokens } = parseArgs({ args: [...args], options, strict: false, tokens: true });
@@ -55,31 +68,40 @@ export function readOptions(args: readonly string[], rpcPort: number): LocalOpti
   const [, host, port] = /^\[?(.+?)\]?:(\d{1,5})$/.exec(values.rpc ?? `127.0.0.1:${rpcPort}`) ?? [];
   if (host === undefined || Number(port) > 65_535) throw new Error(`--rpc ${values.rpc} is not an address; ${USAGE}`);
 
+  const names = values['rpc-name'] ?? [];
+  const invalid = names.find((name) => !/^[\w-]+(\.[\w-]+)*$/.test(name));
+  if (invalid !== undefined) throw new Error(`--rpc-name ${invalid}: give one host name, without a scheme or a port`);
+
   const anyVersion = values['any-version'] === true;
-  return { host, port: Number(port), genesis: values.genesis, anyVersion, command: args.slice(end) };
+  return { host, port: Number(port), names, genesis: values.genesis, anyVersion, command: args.slice(end) };
 }
 
 export const sha256 = (...parts: readonly (Uint8Array | string)[]): Buffer =>
   parts.reduce((hash, part) => hash.update(part), createHash('sha256')).digest();
 
-/** [DRV-1] Returns the JSON of the file that the settings name, or an empty object if they name none. */
+/**
+ * [DRV-1] Returns the JSON of the file that the settings name, or an empty object if they name none.
+ * The hash is that of the file's bytes, or of its text, so a copy may have gained a byte order mark or CR LF.
+ */
 export function readGenesisFile(
   genesisSha256: string | undefined,
   file: string | undefined,
   read = parsePortable,
 ): object {
   if (genesisSha256 === undefined && file === undefined) return {};
+  if (genesisSha256 === undefined) throw new Error('the settings have no genesisSha256; leave out --genesis');
+  const remedy = `give the file with the SHA-256 ${genesisSha256} as the local option --genesis`;
+  if (file === undefined) throw new Error(remedy);
+  if (!statSync(file).isFile()) throw new Error(`--genesis ${file}: give a regular file, because each start reads it`);
 
-  const bytes = file === undefined ? undefined : readFileSync(file);
-  if (bytes !== undefined && sha256(bytes).toString('hex') === genesisSha256) {
-    const text = decodeUtf8(bytes);
-    if (text === undefined) throw new Error(`${file} is not UTF-8`);
+  const bytes = readBoundedFile(file, constants.MAX_STRING_LENGTH);
+  const text = decodeTextStrictly(bytes, file);
+  if (![bytes, text].some((content) => sha256(content).toString('hex') === genesisSha256.toLowerCase()))
+    throw new Error(`${file} has another hash, which any edit or formatting causes; ${remedy}`);
+
+  try {
     return Object(read(text));
+  } catch (error) {
+    throw new SyntaxError(`${file}: ${error instanceof InexactJson ? error.message : describeBadJson(text)}`);
   }
-
-  throw new Error(
-    genesisSha256 === undefined
-      ? 'the settings have no genesisSha256; leave out --genesis'
-      : `give the file with the SHA-256 ${genesisSha256} as the local option --genesis`,
-  );
 }

@@ -28,7 +28,7 @@ import {
   type ToApp,
   unpackTransactions,
 } from './calls.ts';
-import { type AppRun, LAST_SEEN, launchChild, WATCHED } from './launch.ts';
+import { type AppRun, LAST_SEEN, launchChild, markAppLines, WATCHED } from './launch.ts';
 import { areValidResultCodes, printableText, returnSchema, returnSchemas } from './return-schemas.ts';
 
 export interface AppProcessOptions {
@@ -151,7 +151,11 @@ export class AppProcess {
   }
 
   private constructor(options: AppProcessOptions, launch: typeof launchChild) {
-    const { callMsMax = 30_000, output = (text) => process.stderr.write(text), signal } = options;
+    const {
+      callMsMax = 30_000,
+      output = (text) => process.stderr.write(`${markAppLines(text).join('\n')}\n`),
+      signal,
+    } = options;
     this.#process = launch(
       { output, message: (message) => this.#onMessage(message, options) },
       { debuggerPort: options.debuggerPort },
