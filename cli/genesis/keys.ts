@@ -4,6 +4,7 @@
 // the file of its double-sign protection. `generate` creates that file only together with a new key. No command makes
 // an empty sign-state for an existing key, because that key may already have voted.
 
+import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
@@ -132,8 +133,8 @@ async function generateKeys(files: readonly string[], options: GenerateOptions):
 
   if (isParty || signState !== undefined) throw usageError('--party and --sign-state take only one path');
   const paths = files.map((file) => resolve(file));
-  const repeated = files.find((file, index) => paths.indexOf(resolve(file)) < index);
-  if (repeated !== undefined) throw usageError(`${repeated}: the file is named twice`, 'Give each key its own path.');
+  const taken = files.find((file, index) => existsSync(file) || paths.indexOf(resolve(file)) < index);
+  if (taken !== undefined) throw usageError(`${taken}: the file already exists, or is named twice`, 'Give a new path.');
   for (const file of files) requireNewKeyPath(file);
 
   // A mistyped passphrase must leave no file, so that the same command can be repeated.
