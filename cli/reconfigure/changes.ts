@@ -14,7 +14,7 @@ import { recoveryIn } from '../../protocol/epoch/control.ts';
 import { decodeControl, decodeEpochProof, type EpochChain } from '../../protocol/verify/verify.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { networkCommand, readNetwork } from '../shared/network.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
+import { printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { fetchEpochsFromAll, longestEpochChain } from '../shared/replica-http.ts';
 import type { EpochOptions } from './control.ts';
 
@@ -38,7 +38,7 @@ Examples:
 
 async function listChanges(options: EpochOptions): Promise<void> {
   const history = decodeChangeHistory(await fetchEpochsOrThrow(options));
-  if (options.json === true) return writeLine(JSON.stringify(history));
+  if (options.json === true) return writeJson(history);
   if (history.length === 0) return writeLine('no changes since the genesis document');
 
   for (const { epoch, height, time, recovery, words, signed, unsigned } of history) {

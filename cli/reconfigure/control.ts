@@ -39,10 +39,13 @@ import type { Change, Control, EpochDocument } from '../../protocol/verify/verif
 import { checkNetworkHealth } from '../shared/check-health.ts';
 import { loadNodeReaderKey } from '../shared/clients.ts';
 import {
+  CHANGE_FILE,
   type ControlFile,
   combineControls,
+  fileKindOf,
   readControlFile,
   toWireOrder,
+  updateControlFile,
   writeControlFile,
 } from '../shared/control-file.ts';
 import { checkDriverSwitch } from '../shared/driver-trial.ts';
@@ -59,7 +62,8 @@ import {
   readNetwork,
 } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
+import { printNotice, writeJson, writeLine } from '../shared/output.ts';
+import { overwriteOption, planOutput } from '../shared/output-files.ts';
 import {
   fetchEpochsFromAll,
   fetchGrants,
@@ -199,6 +203,7 @@ Examples:
     .description('Merge the signatures from separately signed copies of the same change into one file.')
     .argument('<files...>', 'the signed copies')
     .requiredOption('--out <file>', 'write the change with all signatures to this new file')
+    .addOption(overwriteOption(CHANGE_FILE))
     .action(combineChangeFiles);
   return control;
 }
@@ -219,9 +224,8 @@ export async function showPlan(control: Control, survey: EpochSurvey, options: E
     survey.later,
     survey.grants,
   );
-  if (options.json === true) await writeLine(JSON.stringify(plan));
-  else for (const line of describePlan(plan)) await writeLine(line);
   if (plan.refusals.length > 0) process.exitCode = EXIT.notProved;
+  await (options.json === true ? writeJson(plan) : writeLine(describePlan(plan)));
 }
 
 const defineSign = () =>
@@ -236,10 +240,12 @@ const defineSign = () =>
     .requiredOption('--key <file>', "your operator key file, which is not the replica's key")
     .addOption(passphraseFileOption())
     .addOption(signWithOption())
-    .option('--out <file>', 'write the signed change to this new file, and leave the original unchanged');
+    .option('--out <file>', 'write the signed change to this new file, and leave the original unchanged')
+    .addOption(overwriteOption(CHANGE_FILE));
 
 async function signChange(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
   const control = readControlFile(file);
+  const output = planOutput('--out', options.out, { kind: fileKindOf(control), overwrite: options.overwrite });
   requireValidAddresses(control);
   announceDefaultTarget(options);
   const survey = await surveyEpochForChange(file, control, options);
@@ -253,7 +259,7 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
     survey.later,
     survey.grants,
   );
-  for (const line of describePlan(plan)) printNotice(line);
+  printNotice(describePlan(plan));
   // The change would be refused even with all signatures.
   if (plan.after === null) throw changeRefusedError(plan.refusals[0]);
   await checkAppSwitch(survey, control);
@@ -276,7 +282,7 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   const signatures = [...others, { operatorKey: publicKey, signature }];
   const signed = toWireOrder({ ...control, signatures });
 
-  await writeControlFile(options.out ?? file, signed, options.out === undefined);
+  await (output === undefined ? updateControlFile(file, signed) : writeControlFile(output, signed));
   await writeLine(
     `signed for ${member.name}: ${signatures.length} of ${plan.soleSigner === member.name ? signatures.length : plan.signatures.need} signatures in ${options.out ?? file}`,
   );
@@ -322,12 +328,15 @@ export function changeRefusedError(
   });
 }
 
-async function combineChangeFiles(files: readonly string[], { out }: { readonly out: string }): Promise<void> {
+async function combineChangeFiles(
+  files: readonly string[],
+  { out, overwrite }: { readonly out: string; readonly overwrite?: true },
+): Promise<void> {
   const controls = files.map(readControlFile);
   const combined = combineControls(controls);
   if ('differs' in combined)
     throw usageError(`${files[combined.differs]} is not the same change as ${files[0]}`, 'Combine copies of one file.');
-  await writeControlFile(out, combined, false);
+  await writeControlFile(planOutput('--out', out, { kind: fileKindOf(combined), overwrite }), combined);
   await writeLine(`${combined.signatures.length} signatures and ${combined.joins.length} joins in ${out}`);
 }
 

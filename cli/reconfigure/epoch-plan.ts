@@ -79,7 +79,12 @@ export interface QuorumSizes {
 type SignatureThreshold = ReturnType<typeof signaturesNeeded>;
 
 export interface EpochPlan {
+  readonly chainId: string;
   readonly epoch: number;
+  /** The hash of the payload, which is what operators sign. */
+  readonly digest: string;
+  /** The last height at which the change can be ordered. */
+  readonly validUntil: number;
   /** [REC-21] Each member accepts a recovery locally; it is never ordered. */
   readonly isRecovery: boolean;
   readonly changes: readonly string[];
@@ -142,7 +147,10 @@ export function planEpochChange(
   const loneLimit = describeLoneLimit(epoch, control);
 
   return {
+    chainId: toHex(control.body.chainId),
     epoch: epoch.epoch,
+    digest: toHex(control.digest),
+    validUntil: control.body.validUntil,
     isRecovery,
     changes: control.body.changes.map(describeChange),
     before: quorumSizesOf(epoch),
@@ -466,6 +474,8 @@ export function describePlan(plan: EpochPlan): string[] {
   const { before, after, signatures, policy, joins, catchUp, refusals, live, warnings, parameters, isRecovery } = plan;
   const lines = [`ends epoch ${plan.epoch}:`, ...plan.changes.map((change) => `  ${change}`)];
 
+  lines.push(`chain  ${plan.chainId}`);
+  lines.push(`hash   ${plan.digest}${isRecovery ? '' : `, valid up to block ${plan.validUntil}`}`);
   lines.push(`now    ${formatSizes(before)}`);
   if (after !== null) lines.push(`then   ${formatSizes(after)}`);
   if (!isRecovery) {

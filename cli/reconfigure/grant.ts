@@ -6,7 +6,6 @@
 // the issuer's last one, so an old file cannot undo a later revocation. A grant expires by the time in the blocks, and
 // not by the clock of this host.
 
-import { writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
 import { z } from 'zod';
@@ -19,12 +18,14 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { type Grant, grantChangeIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
 import type { EpochDocument } from '../../protocol/verify/verify.ts';
 import { withClient, withTimeout } from '../shared/clients.ts';
+import { hexBytes } from '../shared/control-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
+import { fromCheckedHex, readJsonFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption } from '../shared/key-files.ts';
 import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
-import { formatTable, printNotice, writeLine } from '../shared/output.ts';
+import { formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
+import { type OutputKind, overwriteOption, PUBLIC, planOutput } from '../shared/output-files.ts';
 import { fetchEpochsFromAll, fetchGrants, fetchJsonOrProblem, type GrantLists } from '../shared/replica-http.ts';
 import { integerParser, parseFutureTime } from '../shared/values.ts';
 import { surveyCurrentEpoch } from './control.ts';
@@ -32,6 +33,15 @@ import { describeRemainingRights } from './leavers.ts';
 import { parseName } from './member.ts';
 
 const POLL_MS = 100;
+const FILE_BYTES_MAX = 1 << 14;
+
+/** The file has no readable field. Another field is refused, because the issuer has not signed it. */
+const fileSchema = z.strictObject({ grant: hexBytes });
+
+const GRANT_FILE: OutputKind = {
+  name: 'a grant file',
+  matches: (path) => tryReadJsonFile(path, fileSchema, FILE_BYTES_MAX) !== undefined,
+};
 
 const define = (name: string) =>
   networkCommand(name).addOption(timeoutOption('how long to wait for the replicas', '30s'));
@@ -51,7 +61,8 @@ const defineSigning = (name: string) =>
     .option(
       '--out <file>',
       'do not submit: write the signed transaction to this new file, for `synod grant submit`; this works offline',
-    );
+    )
+    .addOption(overwriteOption(GRANT_FILE));
 
 const defineAdd = () =>
   defineSigning('add')
@@ -130,9 +141,11 @@ const describeGrant = ({ client, name, share, end }: Omit<Grant, 'issuer'>): str
     : `grant ${toHex(client)}${name ? ` (${name})` : ''}, share ${share}, ${describeExpiry(end)}`;
 
 async function signGrantChange(client: string, options: SignOptions): Promise<void> {
-  const { share = 0, until: end = NO_END, serial = Date.now(), out } = options;
+  const { share = 0, until: end = NO_END, serial = Date.now(), out, overwrite } = options;
+  const output = planOutput('--out', out, { kind: GRANT_FILE, overwrite });
   announceDefaultTarget(options);
   const name = options.name === undefined ? '' : parseName(options.name);
+  const clientKey = resolvePublicKey(client);
   const issuer = await openSigningKey(options);
   const secret = issuer instanceof SecretKey ? issuer : SecretKey.generate();
 
@@ -152,12 +165,12 @@ async function signGrantChange(client: string, options: SignOptions): Promise<vo
         'Operators name issuers with `synod change param issuers`. If a later epoch has begun, give --epochs FILE.',
     });
 
-  const change = { client: resolvePublicKey(client), name, share, end, epoch, serial };
+  const change = { client: clientKey, name, share, end, epoch, serial };
   if (options.signWith !== undefined) printNotice(`to be signed: ${describeGrant(change)}`);
   const transaction = await new Authority(issuer).signGrant(chainId, change);
-  if (out === undefined) return submitGrant(transaction, change, options, secret);
+  if (output === undefined) return submitGrant(transaction, change, options, secret);
 
-  writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
+  await output.write(`${JSON.stringify({ grant: toHex(transaction) })}\n`, PUBLIC);
   await writeLine(`${out}: ${describeGrant(change)}; submit it before any later file of this issuer`);
 }
 
@@ -165,7 +178,7 @@ function submitGrantFile(file: string, options: SubmitOptions): Promise<void> {
   announceDefaultTarget(options);
   const malformedError = (problem: string) =>
     usageError(`${file}: ${problem}`, 'Give a file that `synod grant` wrote with --out.');
-  const transaction = fromCheckedHex(readJsonFile(file, z.object({ grant: z.string() }), 1024, malformedError).grant);
+  const transaction = fromCheckedHex(readJsonFile(file, fileSchema, FILE_BYTES_MAX, malformedError).grant);
   const change = grantChangeIn({ transactions: [transaction] });
   if (change === null) throw malformedError('not a grant transaction');
   return submitGrant(transaction, change, options);
@@ -250,7 +263,7 @@ async function listGrants(options: SubmitOptions & { readonly json?: true }): Pr
       sentence: 'no replica has shown its grants',
       remedy: 'Give --replica http://HOST:PORT of a running replica that lets you read.',
     });
-  if (options.json === true) return writeLine(JSON.stringify(newest));
+  if (options.json === true) return writeJson(newest);
 
   const { epoch, height, issuers, time = Date.now() } = newest;
   const aheadMs = time - Date.now();

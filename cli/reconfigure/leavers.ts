@@ -8,6 +8,7 @@
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import type { EpochDocument, Successor } from '../../protocol/verify/verify.ts';
+import { commandLine } from '../shared/output.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
 
 const NAMES_SHOWN_MAX = 12;
@@ -16,7 +17,7 @@ type ListedGrant = GrantLists['issuers'][number]['grants'][number];
 
 /** Returns the change that ends all grants of this issuer. The last issuer needs a successor, or the chain opens. */
 const issuerRemovalCommand = (issuer: string, issuerCount: number): string =>
-  `synod change param issuers ${issuerCount > 1 ? `--remove ${issuer}` : 'NEW-ISSUER-KEY'} --out issuers.json`;
+  commandLine`synod change param issuers ${issuerCount > 1 ? ['--remove', issuer] : 'NEW-ISSUER-KEY'} --out issuers.json`;
 
 function joinGrantNames(grants: readonly ListedGrant[]): string {
   const names = grants.map(({ name, client }) => name || client);
@@ -68,7 +69,9 @@ function describeRetainedGrants(member: string, grants: readonly ListedGrant[]):
   const own = grants.filter(({ name }) => `${name}-`.startsWith(`${member}-`));
   const others = grants.filter((grant) => !own.includes(grant));
 
-  const lines = own.map(({ name, client }) => `the grant ${name} (\`synod grant revoke ${client}\`, by its issuer)`);
+  const lines = own.map(
+    ({ name, client }) => `the grant ${name} (\`${commandLine`synod grant revoke ${client}`}\`, by its issuer)`,
+  );
   if (others.length > 0) lines.push(`any of these grants that it holds: ${joinGrantNames(others)}`);
   return lines;
 }
@@ -102,7 +105,7 @@ export function describeRemainingRights(
   if (member !== undefined)
     return [
       `this key can still write, because it is the replica key of ${member.name}; ` +
-        `the operators can stop that with \`synod change member suspend ${member.name} --out suspend.json\``,
+        `the operators can stop that with \`${commandLine`synod change member suspend ${member.name} --out suspend.json`}\``,
     ];
 
   if (lists === undefined)

@@ -13,6 +13,7 @@ import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
+import { describeChange } from '../../daemon/inspect/change.ts';
 import { signJoin } from '../../keys/join.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { protocols } from '../../protocol/base/modes.ts';
@@ -23,17 +24,24 @@ import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { isRulesStatementValid } from '../../protocol/epoch/control.ts';
 import { type EpochDocument, lastAgreedEpoch } from '../../protocol/epoch/document.ts';
 import { type Change, encodeControlBody } from '../../protocol/verify/verify.ts';
+import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
 import type { ControlFile } from '../shared/control-file.ts';
-import { readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
+import {
+  CHANGE_FILE,
+  readControlFile,
+  toWireOrder,
+  updateControlFile,
+  writeControlFile,
+} from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile, resolvePublicKey } from '../shared/key-files.ts';
 import { type NetworkSelection, readNetwork } from '../shared/network.ts';
 import { collectValues, type OptionsOf, passphraseFileOption } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
-import { planOutput } from '../shared/output-files.ts';
+import { commandLine, printNotice, writeLine } from '../shared/output.ts';
+import { overwriteOption, planOutput } from '../shared/output-files.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
-import { integerParser } from '../shared/values.ts';
+import { integerParser, parseOrThrow } from '../shared/values.ts';
 import { appWarnings } from './app-plan.ts';
 import {
   assumedHeightOf,
@@ -63,6 +71,7 @@ export function addDraftCommand(parent: CommandUnknownOpts, name: string) {
       integerParser(1),
     )
     .option('--out <file>', 'write the unsigned change to this new file; either --out or --plan is required')
+    .addOption(overwriteOption(CHANGE_FILE))
     .option(
       '--plan',
       'dry run: write no file, but show the effects of the change and whether the replicas would refuse it',
@@ -259,7 +268,7 @@ Examples:
       '<name=value...>',
       'a parameter and its new value, such as viewTimeoutMs=1000; docs/reference/wire.md lists the parameters',
     )
-    .action((given, options) => draftChange(options, given.map(parseParameterChange)));
+    .action((given, options) => draftChange(options, parseParameterChanges(given)));
 
   addDraftCommand(param, 'issuers')
     .summary('draft a change of who manages the allowlist of clients')
@@ -270,7 +279,7 @@ Examples:
     .argument(
       '[keys...]',
       `the complete new list of issuers, each as ${keyArgument}; "none" opens the network, so that anybody may ` +
-        'write and read',
+        'write',
     )
     .option(
       '--add <key>',
@@ -300,11 +309,8 @@ Examples:
         'changes of the members',
     )
     .action((number, options) => {
-      if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number))
-        throw usageError('policy: a number from 1, or "quorum"');
-      return draftChange(options, [
-        { change: 'set-policy', policy: { signatures: number === 'quorum' ? 'quorum' : Number(number) } },
-      ]);
+      const signatures = number === 'quorum' ? number : parseOrThrow('policy', number, integerParser(1, MEMBERS_MAX));
+      return draftChange(options, [{ change: 'set-policy', policy: { signatures } }]);
     });
 
   addDraftCommand(param, 'protocol')
@@ -322,7 +328,8 @@ Examples:
 
 function parseIssuers(keys: readonly string[]): Bytes[] {
   if (keys.join() !== 'none') return keys.map(resolvePublicKey);
-  printNotice('warning: anybody can then read all earlier blocks, unless every config has "reading": "closed"');
+  printNotice('anybody may then write; each node keeps its blocks closed until its config has "reading": "open"');
+  printNotice('beware: a node of release 0.5.1 or older opens all blocks, unless its config has "reading": "closed"');
   return [];
 }
 
@@ -344,7 +351,7 @@ function editIssuers(
   const edited = [...issuers.filter((issuer) => !removed.some((key) => equalBytes(key, issuer))), ...added];
   if (edited.length > 0) return edited;
   throw usageError(
-    'no issuer would remain, so anybody could write and read',
+    'no issuer would remain, so anybody could write',
     'Name a successor with --add KEY. To open the chain, run `synod change param issuers none`.',
   );
 }
@@ -355,9 +362,9 @@ export async function draftChange(
   changes: readonly Change[],
   throwawayKey?: SecretKey,
 ): Promise<void> {
-  const { out, plan } = options;
+  const { out, plan, overwrite } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
-  planOutput('--out', out);
+  const output = planOutput('--out', out, { kind: CHANGE_FILE, overwrite });
 
   const survey = await surveyCurrentEpoch(options, plan === true ? changes : []);
   const { epoch } = survey;
@@ -392,15 +399,17 @@ export async function draftChange(
     printNotice(`beware: ${warning}`);
   const loneLimit = describeLoneLimit(epoch, draft);
   if (loneLimit !== null) printNotice(`beware: ${loneLimit}`);
-  if (epoch.issuers !== undefined) for (const line of kept) printNotice(line);
-  if (out === undefined) return;
+  if (epoch.issuers !== undefined) printNotice(kept);
+  if (output === undefined) return;
 
-  await writeControlFile(out, draft, false);
+  await writeControlFile(output, draft);
   await writeLine(
     `${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures${soleSigner ? `, or that of ${soleSigner}` : ''}`,
   );
-  const epochs = epoch.epoch > 0 ? ' --epochs EPOCHS' : '';
-  await writeLine(`next: synod change sign ${out} --key OPERATOR.key --network GENESIS.json${epochs}`);
+  const epochs = epoch.epoch > 0 ? ['--epochs', 'EPOCHS'] : [];
+  await writeLine(
+    commandLine`next: synod change sign ${output.path} --key OPERATOR.key --network GENESIS.json ${epochs}`,
+  );
 }
 
 const definePromote = () =>
@@ -429,6 +438,10 @@ async function signWithNewReplicaKey(
 ): Promise<void> {
   const control = readControlFile(file);
   requireValidAddresses(control);
+  printNotice([
+    `ends epoch ${control.body.epoch}:`,
+    ...control.body.changes.map((each) => `  ${describeChange(each)}`),
+  ]);
   const secret = await openKeyFile(key, passphraseFile);
   const { publicKey } = secret;
 
@@ -439,7 +452,7 @@ async function signWithNewReplicaKey(
       'Give the key file of the new replica.',
     );
 
-  await writeControlFile(file, withJoinSignature(control, secret, asHeight(at)), true);
+  await updateControlFile(file, withJoinSignature(control, secret, asHeight(at)));
   await writeLine(`${toHex(publicKey)} has signed ${file} at height ${at}`);
 }
 
@@ -463,13 +476,22 @@ export function parseMemberAddress(url: string): string {
   );
 }
 
-function parseParameterChange(text: string): Change {
-  const [, given, value] = /^([A-Za-z]+)=(\d{1,15})$/.exec(text) ?? [];
+function parseParameterChanges(texts: readonly string[]): Change[] {
+  const changes = texts.map(parseParameterChange);
+  const repeated = changes.find((change, at) =>
+    changes.slice(0, at).some((each) => each.parameter === change.parameter),
+  );
+  if (repeated !== undefined) throw usageError(`${repeated.parameter} is given twice`, 'Give each parameter once.');
+  return changes;
+}
+
+function parseParameterChange(text: string): Extract<Change, { change: 'set-parameter' }> {
+  const [, given, value = ''] = /^([A-Za-z]+)=(.+)$/.exec(text) ?? [];
   if (given === undefined) throw usageError(`${text}: name=number is required, such as viewTimeoutMs=1000`);
   const parameter = parameterNames.find((name) => name === given);
   if (parameter === undefined)
     throw usageError(`${given} is not a parameter`, `The parameters are ${parameterNames.join(', ')}.`);
-  return { change: 'set-parameter', parameter, value: Number(value) };
+  return { change: 'set-parameter', parameter, value: parseOrThrow(parameter, value, integerParser(0)) };
 }
 
 interface RulesOptions extends NetworkSelection {

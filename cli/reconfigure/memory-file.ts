@@ -5,7 +5,6 @@
 // verifies all of these. The reader cannot verify that the member is really frozen, or that it has left out no later
 // certificate. The member's operator answers for those two claims.
 
-import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -21,7 +20,8 @@ import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/
 import type { LogStore } from '../../storage/log-store.ts';
 import { hexBytes as hex } from '../shared/control-file.ts';
 import { CommandError } from '../shared/errors.ts';
-import { fromCheckedHex, readJsonFile } from '../shared/input-files.ts';
+import { fromCheckedHex, InputError, parseJsonText, tryReadJsonFile } from '../shared/input-files.ts';
+import { type OutputFile, type OutputKind, PRIVATE, PUBLIC } from '../shared/output-files.ts';
 
 /** A certificate and its block's header, which is null if no available log leads to the block. */
 export interface CertificateWithHeader {
@@ -102,7 +102,12 @@ const schema = z.strictObject({
   state: hex.nullable(),
 });
 
-export async function writeMemoryFile(file: string, { found, proofs, state, ...memory }: Memory): Promise<void> {
+export const MEMORY_FILE: OutputKind = {
+  name: 'a file of `recover freeze`',
+  matches: (path) => tryReadJsonFile(path, schema, JSON_CHARS_MAX) !== undefined,
+};
+
+export async function writeMemoryFile(output: OutputFile, { found, proofs, state, ...memory }: Memory): Promise<void> {
   const json: z.input<typeof schema> = {
     synod: 'memory',
     version: 1,
@@ -114,10 +119,12 @@ export async function writeMemoryFile(file: string, { found, proofs, state, ...m
     links: proofs.map(toHex),
     state: state && toHex(state),
   };
-  await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: 'wx' });
+  // The state of a checkpoint lists the clients, which a permissioned chain shows only to its readers.
+  await output.write(`${JSON.stringify(json, null, 2)}\n`, state === null ? PUBLIC : PRIVATE);
 }
 
-export function readMemoryFile(file: string): Memory {
+/** `file` names the source of the text in errors. */
+export function parseMemory(text: string, file: string): Memory {
   const malformedError = (problem: string) =>
     new CommandError({
       code: 'memory-file-malformed',
@@ -125,7 +132,16 @@ export function readMemoryFile(file: string): Memory {
       remedy: 'Give files that `synod recover freeze` wrote, unchanged.',
     });
 
-  const { found, links, state, ...memory } = readJsonFile(file, schema, JSON_CHARS_MAX, malformedError);
+  let json: unknown;
+  try {
+    json = parseJsonText(text, file);
+  } catch (error) {
+    throw error instanceof InputError ? malformedError(error.problem) : error;
+  }
+  const { data, error } = schema.safeParse(json);
+  if (error) throw malformedError(`${error.issues[0]?.path.join('.') || '(document)'}: ${error.issues[0]?.message}`);
+
+  const { found, links, state, ...memory } = data;
   return {
     ...memory,
     state: state === null ? null : fromCheckedHex(state),

@@ -26,10 +26,10 @@ import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
 import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { planOutput } from '../shared/output-files.ts';
+import { overwriteOption, planOutput } from '../shared/output-files.ts';
 import { describeRecoverySigners, findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { findSignOfProgress } from '../shared/read-point-check.ts';
-import { collectLatestCertificates, writeMemoryFile } from './memory-file.ts';
+import { collectLatestCertificates, MEMORY_FILE, writeMemoryFile } from './memory-file.ts';
 import { startBlockOfEpoch } from './recovery-plan.ts';
 
 export const defineFreeze = () =>
@@ -48,19 +48,21 @@ export const defineFreeze = () =>
     .option(
       '--out <file>',
       'freeze the member, and write the proofs to this new file; either --out or --plan is required',
-    );
+    )
+    .addOption(overwriteOption(MEMORY_FILE));
 
 const silentLogger = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** [REC-20] Freezes before writing the file, so that no later vote can make the file outdated. */
 export async function freezeMember(
   node: string | undefined,
-  { out, plan }: OptionsOf<typeof defineFreeze>,
+  { out, plan, overwrite }: OptionsOf<typeof defineFreeze>,
 ): Promise<void> {
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
-  planOutput('--out', out);
 
   const files = await loadNodeFiles(node);
+  // A process of root has just become the node's user, and that user must be able to write the file.
+  const output = planOutput('--out', out, { kind: MEMORY_FILE, overwrite });
   announceDefaultTarget({ network: node });
   const { config, genesis } = files;
 
@@ -95,7 +97,7 @@ export async function freezeMember(
         'this log has no block',
         'If another log has one, give this member a new key instead. If none has, create a new network.',
       );
-    if (out === undefined) return writeLine(`nothing is frozen; a recovery of epoch ${last.epoch} needs ${signers}`);
+    if (output === undefined) return writeLine(`nothing is frozen; a recovery of epoch ${last.epoch} needs ${signers}`);
 
     // Bind the sign-state now, which refuses an old copy. A founder that never started could not bind it later, because
     // this command has created a log (FND-4).
@@ -115,7 +117,7 @@ export async function freezeMember(
 
     const { member } = config;
     const chainId = toHex(genesis.chainId);
-    await writeMemoryFile(out, {
+    await writeMemoryFile(output, {
       chainId,
       member,
       proofs: epochs.proofs,

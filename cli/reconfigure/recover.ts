@@ -24,6 +24,7 @@
 // 1 = 2. node-0 has decided block 500, and node-1 also holds a prepared certificate for block 501. That block may have
 // been decided by the others, so it becomes the base, and the next epoch continues with block 502.
 
+import { statSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -37,13 +38,13 @@ import { recoveryStatePath, verifyRecoveryState } from '../../daemon/node/recove
 import { stateConfirmersNeeded } from '../../hosting/execution/peers.ts';
 import { GuardError } from '../../keys/errors.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
-import { readTextFile } from '../../keys/text-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine, mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import {
   type Change,
   type Control,
@@ -60,13 +61,12 @@ import {
   recoveryIn,
 } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
-import { replaceTextFile, writeFileAtomically } from '../../storage/files.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
-import { readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
+import { RECOVERY_FILE, readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
 import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { addEpochProofsOrThrow, fileNotProvedError, loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { CommandError, EXIT, usageError } from '../shared/errors.ts';
-import { fromCheckedHex, readMagicBytes } from '../shared/input-files.ts';
+import { fromCheckedHex, readMagicBytes, readTextFile } from '../shared/input-files.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
 import {
   announceDefaultTarget,
@@ -77,13 +77,14 @@ import {
 } from '../shared/network.ts';
 import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
 import { collectValues, type OptionsOf } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
-import { planOutput } from '../shared/output-files.ts';
+import { commandLine, writeLine } from '../shared/output.ts';
+import { overwriteOption, PRIVATE, planOutput, updateFile } from '../shared/output-files.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
+import { looksLikeHash, parseHash, parseOrThrow } from '../shared/values.ts';
 import { changeRefusedError } from './control.ts';
 import { describePlan, planEpochChange } from './epoch-plan.ts';
 import { parseMemberAddress, parseName } from './member.ts';
-import { readMemoryFile } from './memory-file.ts';
+import { parseMemory } from './memory-file.ts';
 import { defineFreeze, freezeMember } from './recover-freeze.ts';
 import {
   type FileCertificates,
@@ -169,6 +170,7 @@ const defineDraft = () =>
     .option('--address <name=url>', 'give the member NAME a new address; repeat for several', collectValues)
     .option('--plan', 'dry run: write no file, but show which blocks would be lost, and the members afterwards')
     .option('--out <file>', 'write the unsigned recovery to this new file; either --out or --plan is required')
+    .addOption(overwriteOption(RECOVERY_FILE))
     .option('--force', 'write the recovery even if decided blocks may be lost');
 
 /**
@@ -176,9 +178,9 @@ const defineDraft = () =>
  * `--force`, writes nothing if a decided block may be lost.
  */
 async function draftRecovery(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {
-  const { out, plan: isPlan, force } = options;
+  const { out, plan: isPlan, force, overwrite } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
-  planOutput('--out', out);
+  const output = planOutput('--out', out, { kind: RECOVERY_FILE, overwrite });
 
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
@@ -234,7 +236,7 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
 
   const isSafe = lost.length === 0 && frozen.length >= frozenMin;
   if (!isSafe) process.exitCode = EXIT.notProved;
-  if (out === undefined) return;
+  if (output === undefined) return;
   if (!isSafe && force !== true)
     throw new CommandError({
       code: 'recovery-loses',
@@ -243,11 +245,14 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
         'Look for more logs, receipts and exports, and freeze every member that has its sign-state. --force writes the recovery anyway.',
     });
 
-  await writeControlFile(out, recovery, false);
-  await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
-  await writeLine(`next, a quorum of operators: synod change sign ${out} --key OPERATOR.key --network GENESIS.json`);
-  await writeLine(`next, each new key: synod change member promote ${out} --key REPLICA.key --at 0`);
-  await writeLine(`last, at each node: synod recover accept ${out} --network NODE, and start the node`);
+  await writeControlFile(output, recovery);
+  const { path } = output;
+  await writeLine([
+    `the hash of this recovery: ${toHex(recovery.digest)}`,
+    commandLine`next, a quorum of operators: synod change sign ${path} --key OPERATOR.key --network GENESIS.json`,
+    commandLine`next, each new key: synod change member promote ${path} --key REPLICA.key --at 0`,
+    commandLine`last, at each node: synod recover accept ${path} --network NODE, and start the node`,
+  ]);
 }
 
 function parseNameValuePairs(flag: string, texts: readonly string[] = []): [string, string][] {
@@ -340,8 +345,8 @@ function describeRecovery(
  * to `epochs`.
  */
 async function readFileCertificates(file: string, genesis: Genesis, epochs: EpochChain): Promise<FileCertificates> {
-  const start = readMagicBytes(file);
-  if (isChainFile(start)) {
+  // A pipe can be read only once.
+  if (statSync(file).isFile() && isChainFile(readMagicBytes(file))) {
     let last: Certificate | null = null;
     for await (const block of readChainFile(file, genesis, epochs)) {
       if ('refused' in block) throw fileNotProvedError(file, block.refused);
@@ -350,14 +355,15 @@ async function readFileCertificates(file: string, genesis: Genesis, epochs: Epoc
     return { file, frozen: null, found: last === null ? [] : [{ certificate: last, header: null }] };
   }
 
-  const receipt = parseReceipt(readTextFile(file, 2 ** 29 - 24));
+  const text = readTextFile(file, JSON_CHARS_MAX);
+  const receipt = parseReceipt(text);
   if (!('refused' in receipt)) {
     addEpochProofsOrThrow(file, (receipt.epochs ?? []).map(fromCheckedHex), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.
     return { file, frozen: null, found: [{ certificate: certificateFromJson(receipt, epochs.last), header: null }] };
   }
 
-  const memory = readMemoryFile(file);
+  const memory = parseMemory(text, file);
   if (memory.chainId !== toHex(genesis.chainId)) throw fileNotProvedError(file, 'chain-mismatch');
   addEpochProofsOrThrow(file, memory.proofs, epochs);
   return {
@@ -380,10 +386,16 @@ async function acceptRecovery(file: string, where: NetworkSelection): Promise<vo
   const saveTrustedRecoveries = async (hashes: readonly Bytes[]) => {
     if (config !== null) dropRootToNodeUser(config);
     const all = new Set([...(genesis.recoveries ?? []), ...hashes.toReversed()].map(toHex));
-    await replaceTextFile(recoveriesFile(genesisFile), [...all, ''].join('\n'));
-    for (const hash of hashes.toReversed()) await writeLine(`accepted: recovery ${toHex(hash)}`);
+    await updateFile(recoveriesFile(genesisFile), [...all, ''].join('\n'));
   };
-  if (/^[0-9a-f]{64}$/.test(file)) return saveTrustedRecoveries([fromCheckedHex(file)]);
+  const printAccepted = (hashes: readonly Bytes[]) =>
+    writeLine(hashes.toReversed().map((hash) => `accepted: recovery ${toHex(hash)}`));
+
+  if (looksLikeHash(file)) {
+    const hash = parseOrThrow('the hash of the recovery', file, parseHash);
+    await saveTrustedRecoveries([hash]);
+    return printAccepted([hash]);
+  }
 
   const control = readControlFile(file);
   const files = config && (await loadNodeFiles(config.file));
@@ -407,15 +419,17 @@ async function acceptRecovery(file: string, where: NetworkSelection): Promise<vo
     isMember = await checkNodeCanStart(file, files, epochs);
     await mkdir(files.config.dataDir, { recursive: true, mode: 0o700 });
     if (control.annex?.state !== undefined)
-      await writeFileAtomically(recoveryStatePath(files.config), fromCheckedHex(control.annex.state));
+      await updateFile(recoveryStatePath(files.config), fromCheckedHex(control.annex.state), PRIVATE);
   }
 
-  await saveTrustedRecoveries(epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1)));
+  const hashes = epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1));
+  await saveTrustedRecoveries(hashes);
   if (config !== null) await writeEpochs(config.epochsFile, epochs, genesis);
 
-  for (const change of control.body.changes) await writeLine(`  ${describeChange(change)}`);
-  const node = where.network ?? [];
-  const start = ['synod start', node, isMember ? [] : '--observe'].flat().join(' ');
+  // Print only now, because a closed output ends the command.
+  await printAccepted(hashes);
+  await writeLine(control.body.changes.map((change) => `  ${describeChange(change)}`));
+  const start = commandLine`synod start ${where.network ?? []} ${isMember ? [] : '--observe'}`;
   if (config !== null) await writeLine(`next: ${suggestStartCommand(config.file, start)}`);
 }
 

@@ -3,23 +3,24 @@
 // merged.
 //
 // Operators sign only the field `payload`, and every command decodes the change from that field. The fields `chainId`,
-// `epoch` and `changes` repeat it for people. Reading checks the first two against the payload, and ignores `changes`.
+// `epoch` and `changes` repeat it for people, and reading refuses a file in which one of them differs from the payload.
 // Reading verifies no signature; the plan of the change and the replicas do that.
 
-import { writeFile } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
-import { replaceTextFile } from '../../storage/files.ts';
 import { CommandError } from './errors.ts';
-import { fromCheckedHex, readJsonFile } from './input-files.ts';
+import { fromCheckedHex, readJsonFile, tryReadJsonFile } from './input-files.ts';
+import { type OutputFile, type OutputKind, PRIVATE, PUBLIC, updateFile } from './output-files.ts';
 
 export const hexBytes = z
   .string()
-  .refine((text) => text.length % 2 === 0 && /^[0-9a-f]+$/.test(text), 'lower-case hex');
+  .toLowerCase()
+  .refine((text) => text.length % 2 === 0 && /^[0-9a-f]+$/.test(text), 'expected hex digits, two for each byte');
 
 /**
  * [REC-32] [REC-33] The epoch proofs and the checkpoint that a member with an old backup needs. Nobody signs them:
@@ -30,7 +31,10 @@ const annex = z.strictObject({ links: z.array(hexBytes), state: hexBytes.optiona
 export type ControlFile = Control & { readonly annex?: z.output<typeof annex> | undefined };
 
 const hexOfLength = (bytes: number) =>
-  z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `${2 * bytes} characters of lower-case hex`);
+  z
+    .string()
+    .toLowerCase()
+    .regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `expected ${2 * bytes} hex digits`);
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
 
 const schema = z.strictObject({
@@ -47,9 +51,19 @@ const schema = z.strictObject({
   annex: annex.optional(),
 });
 
+function controlFileKind(name: string, hasAnnex: boolean): OutputKind {
+  const ofKind = schema.refine(({ annex }) => (annex !== undefined) === hasAnnex);
+  return { name, matches: (path) => tryReadJsonFile(path, ofKind, JSON_CHARS_MAX) !== undefined };
+}
+
+export const CHANGE_FILE = controlFileKind('a change file', false);
+export const RECOVERY_FILE = controlFileKind('a recovery file', true);
+
+export const fileKindOf = ({ annex }: ControlFile): OutputKind => (annex === undefined ? CHANGE_FILE : RECOVERY_FILE);
+
 /** [WIRE-54] The annex of a recovery holds all epoch proofs, so the file may be as large as its writer can make it. */
 export function readControlFile(file: string): ControlFile {
-  const { payload, signatures, joins, chainId, epoch, annex } = readJsonFile(file, schema, JSON_CHARS_MAX, (problem) =>
+  const { payload, signatures, joins, annex, ...readable } = readJsonFile(file, schema, JSON_CHARS_MAX, (problem) =>
     malformedFileError(file, problem),
   );
 
@@ -71,14 +85,44 @@ export function readControlFile(file: string): ControlFile {
   );
   if ('refused' in control) throw malformedFileError(file, `${control.field}: ${control.refused}`);
 
-  // The readable fields must not mislead a person who does not decode the payload.
-  if (toHex(control.body.chainId) !== chainId || control.body.epoch !== epoch)
-    throw malformedFileError(file, 'chainId and epoch are not those of the payload');
+  requireTrueReadableFields(file, readable, control);
   return annex === undefined ? control : { ...control, annex };
 }
 
-export async function writeControlFile(file: string, control: ControlFile, replace: boolean): Promise<void> {
-  const { payload, body, signatures, joins, annex } = control;
+/** Throws if the readable fields would mislead a person who does not decode the payload. */
+function requireTrueReadableFields(
+  file: string,
+  { chainId, epoch, changes }: Pick<z.output<typeof schema>, 'chainId' | 'epoch' | 'changes'>,
+  { body }: Control,
+): void {
+  if (toHex(body.chainId) !== chainId || body.epoch !== epoch)
+    throw malformedFileError(file, 'chainId and epoch are not those of the payload');
+
+  const signed = body.changes.map(describeChange);
+  const withLowerCaseKeys = (line: string) => line.replace(/\b[0-9a-f]{64}\b/gi, (key) => key.toLowerCase());
+  if (isDeepStrictEqual(changes.map(withLowerCaseKeys), signed.map(withLowerCaseKeys))) return;
+  throw new CommandError({
+    code: 'control-file-malformed',
+    sentence: `${file}: the text in \`changes\` is not what the payload does`,
+    remedy: [
+      'Operators sign only the payload, which says:',
+      ...signed.map((line) => `  ${line}`),
+      'Editing the text does not edit the change. Draft the change again, or ask the sender who has edited the file.',
+    ],
+  });
+}
+
+export const writeControlFile = (output: OutputFile, control: ControlFile): Promise<void> =>
+  output.write(encodeControlFile(control), modeOf(control));
+
+/** Replaces the file atomically, so that a full disk cannot destroy the signatures that it already has. */
+export const updateControlFile = (file: string, control: ControlFile): Promise<void> =>
+  updateFile(file, encodeControlFile(control), modeOf(control));
+
+/** The state of a checkpoint lists the clients, which a permissioned chain shows only to its readers. */
+const modeOf = ({ annex }: ControlFile) => (annex?.state === undefined ? PUBLIC : PRIVATE);
+
+function encodeControlFile({ payload, body, signatures, joins, annex }: ControlFile): string {
   const json: z.input<typeof schema> = {
     synod: 'control',
     version: 1,
@@ -97,10 +141,7 @@ export async function writeControlFile(file: string, control: ControlFile, repla
     })),
     annex,
   };
-
-  const text = `${JSON.stringify(json, null, 2)}\n`;
-  // Replace the file atomically, so that a full disk cannot destroy the signatures that it already has.
-  await (replace ? replaceTextFile(file, text) : writeFile(file, text, { flag: 'wx' }));
+  return `${JSON.stringify(json, null, 2)}\n`;
 }
 
 /** Merges the signatures and joins of several copies of one change. If a key has two joins, keeps the later. */

@@ -20,6 +20,7 @@ import { openClient } from './clients.ts';
 import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
 import { CommandError } from './errors.ts';
 import type { NodeFiles } from './node-files.ts';
+import { commandLine } from './output.ts';
 
 const POLL_MS = 50;
 
@@ -64,7 +65,7 @@ const unknownRecoveryError = ({ config }: NodeFiles): CommandError =>
   new CommandError({
     refused: 'recovery-unknown',
     sentence: 'another member says that the network was recovered, and these files do not know that recovery',
-    remedy: `Run \`synod recover accept HASH --network ${config.genesis}\` with each hash that the operators have published. Then run this command again.`,
+    remedy: `Run \`${commandLine`synod recover accept HASH --network ${config.genesis}`}\` with each hash that the operators have published. Then run this command again.`,
   });
 
 const tooFewVotesError = (member: string, lost: readonly string[], quorum: number): CommandError =>

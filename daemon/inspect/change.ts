@@ -3,6 +3,9 @@
 //
 // Operators read the line before they sign the change. So keys and hashes are written in full, and the switch has no
 // default: a new kind of change does not compile without its text.
+//
+// These lines are a stored format. A change file holds them, and each release refuses a file whose lines differ from
+// its own (cli/shared/control-file.ts). So never reword a line.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

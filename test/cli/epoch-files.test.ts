@@ -8,7 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { describePlan, planEpochChange } from '../../cli/reconfigure/epoch-plan.ts';
-import { combineControls, toWireOrder, writeControlFile } from '../../cli/shared/control-file.ts';
+import { combineControls, toWireOrder, updateControlFile } from '../../cli/shared/control-file.ts';
 import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import {
   decodeEvidenceFile,
@@ -41,7 +41,6 @@ import {
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../../storage/log-store.ts';
-import { ChainFileWriter } from '../support/chain-file-writer.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from '../support/core/epoch-world.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { Program } from '../support/program.ts';
@@ -708,7 +707,7 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
   const setting = (value: number, by: readonly string[]) =>
     ({ changes: [{ change: 'set-parameter', parameter: 'window', value }], by }) as const;
   const file = async (name: string, draft: Parameters<typeof controlFor>[1]) => {
-    await writeControlFile(at(name), opened(controlFor(world.epoch, draft)), false);
+    await updateControlFile(at(name), opened(controlFor(world.epoch, draft)));
     return name;
   };
   const ours = await file('ours.json', setting(6, abc));

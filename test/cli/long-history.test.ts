@@ -8,7 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import t, { type Test } from 'tap';
-import { readControlFile, writeControlFile } from '../../cli/shared/control-file.ts';
+import { readControlFile, updateControlFile } from '../../cli/shared/control-file.ts';
 import { loadEpochs } from '../../cli/shared/epochs-file.ts';
 import { fetchEpochs } from '../../cli/shared/replica-http.ts';
 import { verifyProof } from '../../client/index.ts';
@@ -128,6 +128,6 @@ if (runsIn('release'))
     // The annex of a recovery holds the largest state beside the proofs.
     const annex = { links: proofs.map(toHex), state: '00'.repeat(80 * MIB) };
     const control = opened(controlFor(world.epoch, { changes: [set('heartbeatMs', 77)], by }));
-    await writeControlFile(join(cwd, 'change.json'), { ...control, annex }, false);
+    await updateControlFile(join(cwd, 'change.json'), { ...control, annex });
     t.equal(readControlFile(join(cwd, 'change.json')).annex?.links.length, 4_300);
   });

@@ -6,7 +6,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { writeControlFile } from '../../../cli/shared/control-file.ts';
+import { updateControlFile } from '../../../cli/shared/control-file.ts';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { connect, LedgerClient } from '../../../client/index.ts';
@@ -144,7 +144,7 @@ if (runsIn('wide'))
       net.synod('change', 'sign', file, '--key', `net/operators/${HOSTILE}.key`, ...NETWORK);
     const invalid = drawAddress(INVALID_HOSTS);
     const byHand = await signOwnChange(net, client, HOSTILE, { address: invalid });
-    await writeControlFile(join(net.dir, 'invalid'), byHand, false);
+    await updateControlFile(join(net.dir, 'invalid'), byHand);
     t.match(await draft(invalid), { code: 2, stderr: 'is not valid' });
     t.match(await sign('invalid'), { code: 2, stderr: 'is not a valid URL' });
     const promoted = await net.synod('change', 'member', 'promote', 'invalid', '--key', 'net/client.key', '--at', '1');

@@ -5,7 +5,7 @@
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readControlFile, toWireOrder, writeControlFile } from '../../../cli/shared/control-file.ts';
+import { readControlFile, toWireOrder, updateControlFile } from '../../../cli/shared/control-file.ts';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { transactionHashHex } from '../../../hosting/contract/skips.ts';
@@ -109,7 +109,7 @@ t.test('the network knows which code it runs', async (t) => {
       return run.code === 0 && run;
     });
     const control = signed(readControlFile(path('switch.json')).payload);
-    await writeControlFile(path('switch.json'), control, true);
+    await updateControlFile(path('switch.json'), control);
     const { stdout } = await net.ok('change', 'submit', 'switch.json', ...where);
     return { stderr, body: control.body, height: Number(/at height (\d+)/.exec(stdout)?.[1]) };
   };
@@ -178,7 +178,7 @@ t.test('the network knows which code it runs', async (t) => {
   const { chainId, epoch, hash: epochHash, app } = client.epochs.last;
   const changes = [{ change: 'set-app', app: app!, from: asHeight(1) }] as const;
   const low = signed(encodeControlBody({ chainId, epoch, epochHash, validUntil: asHeight(99), changes }));
-  await writeControlFile(path('low.json'), low, false);
+  await updateControlFile(path('low.json'), low);
   t.match((await net.synod('change', 'submit', 'low.json', ...where)).stderr, /\[app-patch-refused\]/, 'APP-32');
   const forced = (await client.submit(encodeControl(low))).height;
   await inTrouble('patch', ...names);

@@ -7,7 +7,7 @@ import { join, resolve } from 'node:path';
 import type { Test } from 'tap';
 import { z } from 'zod';
 import { resolveGenesisApp } from '../../../cli/genesis/app-option.ts';
-import { readControlFile, toWireOrder, writeControlFile } from '../../../cli/shared/control-file.ts';
+import { readControlFile, toWireOrder, updateControlFile } from '../../../cli/shared/control-file.ts';
 import { openKeyFile, resolvePublicKey, writeKeyFile } from '../../../cli/shared/key-files.ts';
 import { createLocalNetwork, type NetworkPlan } from '../../../cli/shared/network-files.ts';
 import { toHex } from '../../../crypto/bytes.ts';
@@ -103,7 +103,7 @@ export class EpochNet {
       return { operatorKey: key.publicKey, signature };
     });
     const signatures = [...control.signatures, ...(await Promise.all(added))];
-    await writeControlFile(join(this.dir, file), toWireOrder({ ...control, signatures }), true);
+    await updateControlFile(join(this.dir, file), toWireOrder({ ...control, signatures }));
   };
 
   start = (name: string, ...more: string[]): void => {
