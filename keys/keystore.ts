@@ -15,6 +15,7 @@ import { encryptionContextOf, type KeyFile, type LoadedKey, openKeyFile } from '
 import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readPassphrase } from './passphrase.ts';
 import { announceSecretAccess } from './secret-access.ts';
+import { classifySecretMode, formatMode } from './secret-mode.ts';
 import { decodeTextFile } from './text-file.ts';
 
 /** A key file has about 500 bytes. */
@@ -100,22 +101,18 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
 
   try {
     // Check the open file and not its path, so that the same file is checked and read.
-    const { mode, uid, gid, size } = await file.stat();
-    if ((mode & constants.S_IFMT) !== constants.S_IFREG || size > fileBytesMax)
-      throw new KeyError('key-file-invalid', { path });
+    const stats = await file.stat();
+    if (!stats.isFile() || stats.size > fileBytesMax) throw new KeyError('key-file-invalid', { path });
 
-    // Windows has no user ids.
-    const self = process.geteuid?.();
-    // Containers get a secret as a file of root that one group may read and nobody may write.
-    // No umask makes such a mode by accident.
-    const isSecret = (mode & 0o777) === 0o440;
-    // Kubernetes gives this mode to every file of a volume at each mount, if the pod has an `fsGroup`.
-    const wasShared = (mode & 0o777) === 0o660 && uid === self && process.getgroups?.().includes(gid) === true;
+    const secretMode = classifySecretMode(stats);
+    if (secretMode === 'exposed') throw new KeyError('key-file-mode', { path, mode: formatMode(stats) });
+    const wasShared = secretMode === 'widened';
     if (wasShared) await file.chmod(0o600);
-    else if ((mode & 0o077) !== 0 && !isSecret)
-      throw new KeyError('key-file-mode', { path, mode: `0${(mode & 0o777).toString(8)}` });
 
-    const hasTrustedOwner = self === undefined || uid === self || (isSecret && uid === 0);
+    // Windows has no user ids. A container's secret belongs to root.
+    const self = process.geteuid?.();
+    const { uid } = stats;
+    const hasTrustedOwner = self === undefined || uid === self || (secretMode === 'mounted' && uid === 0);
     if (!hasTrustedOwner) throw new KeyError('key-file-owner', { path, owner: uid, self });
 
     return { text: decodeTextFile(await file.readFile()), wasShared };
