@@ -2,8 +2,8 @@
 //
 // Each node can serve the same page, but then the viewer must trust that node. Here this process polls all members for
 // signed reports, and computes the health status itself. Requests of the block explorer are relayed to any node's HTTP
-// API, because the page verifies those answers or marks them as unverified. The server listens only on loopback
-// (shared/page-server.ts).
+// API, because the page verifies those answers or marks them as unverified. The server listens only on loopback,
+// and needs the token in the printed URL (shared/page-server.ts).
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';
@@ -37,7 +37,8 @@ export function consoleCommand() {
     .summary('serve a live dashboard of the network for your browser')
     .description(
       'Serve a live dashboard and block explorer on this machine. The dashboard is built from the signed reports ' +
-        'of all members, so you need not trust any single replica.',
+        'of all members, so you need not trust any single replica. The printed URL has a random token, ' +
+        'without which the server answers nobody.',
     )
     .addOption(portOption())
     .option(

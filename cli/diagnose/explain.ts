@@ -13,6 +13,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
+import { toHex } from '../../crypto/bytes.ts';
 import {
   explanationPath,
   LINKS_FOLLOWED_MAX,
@@ -24,16 +25,16 @@ import { printable, printableUpTo } from '../../protocol/base/printable.ts';
 import { fetchLatestEpochs, loadNodeReaderKey, loadReaderKey, type ReaderOptions } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from '../shared/network.ts';
-import { paletteFor, printNotice, writeLine } from '../shared/output.ts';
+import { paletteFor, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { describeHttpProblem, fetchJsonOrProblem } from '../shared/replica-http.ts';
+import { integerParser, looksLikeHash, parseHash } from '../shared/values.ts';
 import { queryMembers, stages } from './member-queries.ts';
 
 type Options = ReaderOptions & { readonly timeout: number; readonly json?: boolean };
 
 export function parseSubject(text: string): string {
-  const height = Number(text);
-  if (/^\d{1,16}$/.test(text) && Number.isSafeInteger(height) && height > 0) return String(height);
-  if (/^[0-9a-fA-F]{64}$/.test(text)) return text.toLowerCase();
+  if (looksLikeHash(text)) return toHex(parseHash(text));
+  if (/^\d+$/.test(text)) return String(integerParser(1)(text));
   throw new InvalidArgumentError('a height from 1, or 64 characters of hex.');
 }
 
@@ -77,7 +78,7 @@ export async function explainSubject(subject: string, options: Options): Promise
 
   if (options.json === true) {
     const replicas = replies.map(({ name, http, answer, problem }) => ({ name, http, problem, answer }));
-    await writeLine(JSON.stringify({ subject, stage: best?.answer.stage ?? null, replicas }));
+    await writeJson({ subject, stage: best?.answer.stage ?? null, replicas });
   }
 
   if (best === undefined)

@@ -6,6 +6,7 @@
 // honest: f+1 under PBFT.
 
 import { z } from 'zod';
+import { tryParseJsonAs } from '../../client/json.ts';
 import { QueryConnection, type QueryConnectionOptions } from '../../client/net/conversation.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
@@ -56,11 +57,8 @@ export async function queryMembers<Detail>(
   const asked = nodes.filter(({ name }) => isAsked(name));
   const answers = asked.map(async ({ name, url, publicKey: expected }): Promise<[string, Detail][]> => {
     const json = url && expected ? await fetchSignedAnswer({ ...request, url, expected }, topic) : null;
-    try {
-      return json === null ? [] : [[name, answerSchema.parse(JSON.parse(Buffer.from(json).toString())).detail]];
-    } catch {
-      return [];
-    }
+    const answer = json && tryParseJsonAs(answerSchema, Buffer.from(json).toString());
+    return answer ? [[name, answer.detail]] : [];
   });
   return new Map((await Promise.all(answers)).flat());
 }

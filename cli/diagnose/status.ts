@@ -17,7 +17,7 @@ import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
+import { formatTable, paletteFor, writeJson, writeLine } from '../shared/output.ts';
 import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
 import { consensusSummaryOf, formatConsensus, formatHealthStatus, formatNodeWarnings, formatWarning } from './why.ts';
 
@@ -72,9 +72,7 @@ async function printStatus(options: OptionsOf<typeof define>): Promise<void> {
       height: own ? status.height : undefined,
     }));
     const consensus = consensusSummaryOf(health.overview);
-    await writeLine(
-      JSON.stringify({ healthy: level === 'well', words: headline, service, node, consensus, replicas, observers }),
-    );
+    await writeJson({ healthy: level === 'well', words: headline, service, node, consensus, replicas, observers });
   } else {
     const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
     for (const line of [...formatStatus(health, observers), ...watching]) await writeLine(line);

@@ -41,7 +41,7 @@ import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { formatTable, paletteFor, writeLine } from '../shared/output.ts';
+import { formatTable, paletteFor, writeJson, writeLine } from '../shared/output.ts';
 import { fetchJsonOrProblem } from '../shared/replica-http.ts';
 import { isSystemdNodeConfig, unitAdvice } from '../shared/systemd-advice.ts';
 import { parseDuration } from '../shared/values.ts';
@@ -101,11 +101,11 @@ async function printDiagnosis(subject: string | undefined, options: OptionsOf<ty
   if (typeof health === 'string' || health.overview.level !== 'well') process.exitCode = EXIT.failure;
   if (typeof health === 'string') {
     const words = `the health of the network is unknown: ${health}`;
-    return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
+    return options.json ? writeJson({ healthy: false, state: 'unreachable', words }) : writeLine(words);
   }
 
   const past = options.since === undefined ? null : await fetchRecentIncidents(health, options.since, options.timeout);
-  if (options.json === true) return writeLine(JSON.stringify({ ...healthToJson(health), ...past }));
+  if (options.json === true) return writeJson({ ...healthToJson(health), ...past });
   const consensus = formatConsensus(health.overview);
   for (const line of [
     ...formatHealthStatus(health.overview),

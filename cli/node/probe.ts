@@ -5,7 +5,6 @@
 // so only such a user can page somebody. The probe believes no status code, which a proxy can invent or cache: it
 // verifies the receipt of a no-op, in a block that is newer than its first read. No application sees a no-op.
 
-import { readFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { addEpochsFile, epochsFileLimit } from '../../client/epochs-reader.ts';
 import { fetchBounded } from '../../client/net/fetch-bounded.ts';
@@ -13,19 +12,26 @@ import { verifyReceiptProof } from '../../client/proofs/log-kinds.ts';
 import { invalidProofError } from '../../client/proofs/not-proved.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { fileBytesMax } from '../../daemon/config.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { noOpTransaction } from '../../protocol/engine/no-op.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { httpUrlOf, nodeArgument, readNetwork, readNodeConfig } from '../shared/network.ts';
+import { parseJsonText, readTextFile } from '../shared/input-files.ts';
+import { httpUrlOf, nodeArgument, readNetwork, readNodeConfig, sendsOverHttpOption } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { printNotice } from '../shared/output.ts';
+import { commandLine, printNotice } from '../shared/output.ts';
 import { answerBytesMax, fetchJsonOrProblem, isCertificateProblem } from '../shared/replica-http.ts';
+import { readSingleToken, requireTokenProtection } from '../shared/token-files.ts';
 
 /** The proofs of this many epochs, in hex, fill at most half of an answer. */
 const EPOCHS_IN_RECEIPT_MAX = Math.floor(answerBytesMax / 2 / (2 * EPOCH_PROOF_BYTES_MAX));
+
+/** The fields in use. An answer of another form makes the probe fail. */
+type StatusAnswer = { height: number; epoch: number; ready?: unknown; reason?: { message?: string } };
+type SubmissionAnswer = { proof?: { receipts?: unknown[] } };
 
 const define = () =>
   new Command('probe')
@@ -40,8 +46,9 @@ const define = () =>
       '--url <url>',
       "submit a no-op at the users' URL, and verify its receipt; the argument may then be a genesis file",
     )
-    .option('--token-file <file>', 'with --url: a file that holds a token with the roles submit and read')
+    .option('--token-file <file>', 'with --url: a private file that holds a token with the roles submit and read')
     .option('--ca-file <file>', 'with --url: trust only the certificate authorities in this PEM file')
+    .addOption(sendsOverHttpOption())
     .addOption(timeoutOption('how long to wait', '10s'))
     .addHelpText(
       'after',
@@ -79,7 +86,7 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile, 
   throw new CommandError({
     code: 'probe-failed',
     sentence: `${url}: ${'problem' in answer ? answer.problem : JSON.stringify(answer.json)}`,
-    remedy: `Read the replica's log, or run: synod why --network ${config.file}`,
+    remedy: commandLine`Read the replica's log, or run: synod why --network ${config.file}`,
   });
 }
 
@@ -90,27 +97,26 @@ async function probeEndToEnd(
   if (!/^https?:/.test(url) || !URL.canParse(url)) throw usageError('--url: a URL such as https://node.example');
   const { genesis, epochs } = readNetwork({ network });
 
-  const token = tokenFile && /synod_\S+_[0-9a-f]{64}/.exec(readFileSync(tokenFile, 'utf8'))?.[0];
-  if (tokenFile && !token)
-    throw usageError(`${tokenFile} holds no token`, 'Save the output of `synod node token create`.');
+  const urlOfRoute = (route: string) => `${url.replace(/\/+$/, '')}/v1/${route}`;
+  const token = tokenFile === undefined ? undefined : readSingleToken(tokenFile, urlOfRoute(''));
+  if (token !== undefined) requireTokenProtection(url);
 
-  const ca = caFile && readFileSync(caFile, 'utf8');
+  const ca = caFile === undefined ? undefined : readTextFile(caFile, fileBytesMax);
   if (ca?.includes('-----BEGIN ') === false)
     throw usageError(`--ca-file: ${caFile} holds no certificate`, 'Give a file in PEM format.');
 
   const headers = { 'content-type': 'application/octet-stream', ...(token && { authorization: `Bearer ${token}` }) };
   const signal = AbortSignal.timeout(timeout);
-  const urlOfRoute = (route: string) => `${url.replace(/\/+$/, '')}/v1/${route}`;
-  const requestJson = async (route: string, post?: { method: 'POST'; body: Uint8Array }) => {
+  const requestJson = async <Answer>(route: string, post?: { method: 'POST'; body: Uint8Array }) => {
     const { status, body } = await fetchBounded(urlOfRoute(route), { headers, signal, ca, ...post }, answerBytesMax);
     if (body === null) throw new Error(`the answer of /v1/${route} is too large`);
     const text = Buffer.from(body).toString();
     if (status !== 200) throw new Error(`/v1/${route} answers ${status} ${text}`);
-    return JSON.parse(text);
+    return parseJsonText(text, `the answer of /v1/${route}`) as Answer;
   };
 
   try {
-    const { height, epoch, ready, reason } = await requestJson('status');
+    const { height, epoch, ready, reason } = await requestJson<StatusAnswer>('status');
     if (ready !== true) throw new Error(`the node behind it is not ready: ${reason?.message}`);
 
     // A long history does not fit into the receipt, so it comes as a file that is verified while it arrives (WIRE-54).
@@ -122,7 +128,7 @@ async function probeEndToEnd(
 
     const transaction = noOpTransaction();
     const route = `transactions?wait=committed&receipts=each&epoch=${epochs.last.epoch}`;
-    const { proof } = await requestJson(route, { method: 'POST', body: transaction });
+    const { proof } = await requestJson<SubmissionAnswer>(route, { method: 'POST', body: transaction });
 
     const expected = toHex(native.sha256(transaction));
     const { fields } = verifyReceiptProof(JSON.stringify(proof?.receipts?.[0] ?? {}), { genesis, epochs, expected });

@@ -4,19 +4,25 @@
 // token is printed once and cannot be shown again. Tokens are local: no other member knows them, and they are not on
 // the chain.
 
-import { text } from 'node:stream/consumers';
+import { fchmodSync, fstatSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { tryParseJsonAs } from '../../client/json.ts';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
-import { TOKEN_NAME, TOKENS_MAX, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
+import { TOKEN_NAME, TOKENS_MAX, type TokenSet, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
+import { classifySecretMode } from '../../keys/secret-mode.ts';
+import { allowHttpConfigOption } from '../shared/config-edits.ts';
 import { usageError } from '../shared/errors.ts';
+import { decodeTextStrictly, parseJsonText, readStandardInput, STANDARD_INPUT } from '../shared/input-files.ts';
 import { announceDefaultTarget, httpUrlOf, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
-import { formatTable, printNotice, writeLine } from '../shared/output.ts';
+import { commandLine, formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
+import { PRIVATE } from '../shared/output-files.ts';
 import { parseFutureTime } from '../shared/values.ts';
 import { type AccessChoice, applyAccessChoice, closeOption, leaveOpenOption } from './anonymous-access.ts';
 
 type Options = { readonly json?: true };
+
+/** Room for all tokens of a node, and for over 100,000 revocations. */
+const EXPORT_BYTES_MAX = 8 << 20;
 
 const NEW_BACKUP_NOTICE =
   'Make a new backup (`synod backup`), because a restore brings back only the tokens in its backup.';
@@ -34,9 +40,10 @@ export function tokenCommand() {
 Run these commands as the node's user, or with sudo.
 Other synod commands read their tokens from the file that SYNOD_TOKEN_FILE names, or else from the file "tokens" in
 the directory of the node or network. Each line of that file has a URL and a token, as \`node token create\` prints them.
+Only its owner may read the file. If the output of \`create\` or \`export\` goes to a file, the command sets that mode.
 
 Examples:
-  $ (umask 077; synod node token create ops --role read >> tokens) && synod why
+  $ synod node token create ops --role read >> tokens && synod why
   $ synod node token revoke ops net/node-0`,
     );
 
@@ -59,6 +66,7 @@ Examples:
     .option('--until <date>', 'the token expires at this time, such as 2040-01-31 (default: never)', parseFutureTime)
     .addOption(closeOption())
     .addOption(leaveOpenOption())
+    .addOption(allowHttpConfigOption())
     .option('--json', 'print JSON')
     .action(createToken);
 
@@ -105,14 +113,27 @@ Examples:
     .option('--none', 'import nothing, and declare that this node has all its tokens')
     .addOption(closeOption())
     .addOption(leaveOpenOption())
+    .addOption(allowHttpConfigOption())
     .action(importTokens);
   return command;
 }
 
+/**
+ * If standard output is a file, makes it private, because a shell creates that file for everybody to read.
+ * Call this before the process gives up root, because the file belongs to the caller and not to the node's user.
+ */
+function makeRedirectedOutputPrivate(): void {
+  const stats = fstatSync(process.stdout.fd);
+  const self = process.geteuid?.();
+  const mayChange = self === 0 || self === stats.uid;
+  if (stats.isFile() && mayChange && classifySecretMode(stats) !== 'private') fchmodSync(process.stdout.fd, PRIVATE);
+}
+
 async function exportTokens(node: string | undefined): Promise<void> {
+  makeRedirectedOutputPrivate();
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
   if (tokens.areLost) throw usageError('this node still waits for its own tokens', 'Export them at another node.');
-  await writeLine(JSON.stringify(tokens.export()));
+  await writeJson(tokens.export());
 }
 
 type ImportOptions = AccessChoice & { readonly none?: true; readonly fromBackup?: readonly string[] };
@@ -124,18 +145,23 @@ async function importTokens(node: string | undefined, options: ImportOptions): P
   await writeLine(`the tokens of this node: ${new TokenStore(config.dataDir).listNames().join(', ') || 'none'}`);
 }
 
+/** Returns null if standard input is empty, or is JSON of another form. */
+async function readExport(): Promise<TokenSet | null> {
+  if (process.stdin.isTTY) return null;
+  const text = decodeTextStrictly(await readStandardInput(EXPORT_BYTES_MAX), STANDARD_INPUT);
+  return text.trim() === '' ? null : (tokenSetSchema.safeParse(parseJsonText(text, STANDARD_INPUT)).data ?? null);
+}
+
 async function importExport(config: NodeConfig, options: ImportOptions): Promise<void> {
   const tokens = new TokenStore(config.dataDir);
-  const set = options.none
-    ? tokens.export()
-    : tryParseJsonAs(tokenSetSchema, process.stdin.isTTY ? '' : await text(process.stdin));
+  const set = options.none ? tokens.export() : await readExport();
   const held = [...tokens.readHeld()];
   if (set === null)
     throw usageError(
       'standard input is not imported: it is not the output of `synod node token export`',
       held.length === 0
         ? 'Give an export of another node, or --none.'
-        : `Give an export of another node, or name the tokens that are still valid: --from-backup ${held.map(([name]) => name).join(' ')}`,
+        : commandLine`Give an export of another node, or name the tokens that are still valid: --from-backup ${held.map(([name]) => name)}`,
     );
 
   const addsTokens = Object.keys(set.tokens).some((name) => tokens.readRecord(name) === null);
@@ -180,6 +206,7 @@ async function createToken(
   node: string | undefined,
   options: Options & AccessChoice & { readonly role: readonly AccessRole[]; readonly until?: number },
 ): Promise<void> {
+  makeRedirectedOutputPrivate();
   const config = loadNodeConfigAsOwner(node);
   announceDefaultTarget({ network: node });
 
@@ -197,13 +224,13 @@ async function createToken(
     options.until ? new Date(options.until) : undefined,
   );
   printNotice(NEW_BACKUP_NOTICE);
-  if (options.json) return await writeLine(JSON.stringify({ name, roles: options.role, token, clientKey }));
+  if (options.json) return await writeJson({ name, roles: options.role, token, clientKey });
 
   for (const url of new Set(options.role.map((role) => httpUrlOf(config, role)))) await writeLine(`${url} ${token}`);
   printNotice('Keep the token: it cannot be shown again.');
   if (options.role.includes('submit'))
     printNotice(
-      `Its client key is ${clientKey}. If the chain has issuers, ask one to grant this key, with --name ${`${config.member}-${name}`.slice(0, 32)}.`,
+      commandLine`Its client key is ${clientKey}. If the chain has issuers, ask one to grant this key, with --name ${`${config.member}-${name}`.slice(0, 32)}.`,
     );
 }
 
@@ -215,7 +242,7 @@ async function listTokens(node: string | undefined, options: Options): Promise<v
   };
   const rows = tokens.listNames().map((name) => toRow(name, tokens.readRecord(name)));
   const held = [...tokens.readHeld()].map(([name, record]) => toRow(name, record));
-  if (options.json) return await writeLine(JSON.stringify({ tokens: rows, ...(held.length > 0 && { held }) }));
+  if (options.json) return await writeJson({ tokens: rows, ...(held.length > 0 && { held }) });
 
   const cells = [...rows, ...held].map((row) => [
     held.includes(row) ? `${row.name} (on hold)` : row.name,
@@ -239,6 +266,6 @@ async function revokeToken(name: string, node: string | undefined): Promise<void
 
   // The salt stays in backups and exports, and gives the client key to the token's holder.
   printNotice(
-    `If its client key has a grant, ask the issuer to revoke that too: synod grant revoke ${record?.clientKey ?? 'KEY'} --key ISSUER.key`,
+    commandLine`If its client key has a grant, ask the issuer to revoke that too: synod grant revoke ${record?.clientKey ?? 'KEY'} --key ISSUER.key`,
   );
 }

@@ -7,7 +7,7 @@
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
-import { hasIssuers } from '../../daemon/access/access.ts';
+import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { passphraseSource } from '../../daemon/config.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
@@ -131,7 +131,7 @@ export async function loadReaderKey(
   { key, passphraseFile }: Pick<ReaderOptions, 'key' | 'passphraseFile'>,
   network: Network,
 ): Promise<SecretKey> {
-  const file = key ?? (network.config === null && hasIssuers(network.epochs.last) ? network.clientKey : null);
+  const file = key ?? (network.config === null && hasEverHadIssuers(network.epochs) ? network.clientKey : null);
   return file === null ? loadNodeReaderKey(network, passphraseFile) : openKeyFile(file, passphraseFile);
 }
 
@@ -141,7 +141,7 @@ export async function loadNodeReaderKey(
   passphraseFile?: string,
 ): Promise<SecretKey> {
   const written = config && readOwnReaderKey(config);
-  if (written !== null || config === null || !hasIssuers(epochs.last)) return written ?? SecretKey.generate();
+  if (written !== null || config === null || !hasEverHadIssuers(epochs)) return written ?? SecretKey.generate();
 
   // The node has not run since its founding or its restore. The replica key can sign a pass now, if it opens.
   try {

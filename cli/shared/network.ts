@@ -21,25 +21,27 @@
 // names, and the epoch proofs come from the node's data directory. The command dials this node on its local port, and
 // the other members at their addresses in the last epoch or in `peers`.
 
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Argument, Command, InvalidArgumentError, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { readOwnToken } from '../../daemon/access/local-credentials.ts';
 import { type AccessRole, addressOfRole, isExemptFromTls, roles } from '../../daemon/access/roles.ts';
-import { type LoadedGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
-import { readTextFile } from '../../keys/text-file.ts';
+import { fileBytesMax, type LoadedGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { dropRootToNodeUser } from './drop-root.ts';
 import { loadKnownEpochs } from './epochs-file.ts';
 import { unwrapOrThrow, usageError } from './errors.ts';
+import { parseJsonText, readBoundedFile, readTextFile } from './input-files.ts';
+import { LocalNode, registerIfLocal } from './local-apis.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
 import { formatUrlHost, type OptionsOf } from './options.ts';
 import { printNotice } from './output.ts';
-import { setTokenSources, skipTlsCheckIfLocal } from './replica-http.ts';
+import { setTokenSources } from './replica-http.ts';
+import { allowTokensOverHttp } from './token-files.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
 
@@ -71,16 +73,28 @@ export const offlineCommand = (name: string) =>
     ),
   );
 
+/** Permits tokens in plain text. The permission holds for all requests of the process. */
+export const sendsOverHttpOption = () =>
+  new Option(
+    '--allow-http',
+    'send tokens over http:// also beyond loopback, where anybody on the path can read them (or set SYNOD_ALLOW_HTTP=1)',
+  ).argParser((): true => {
+    allowTokensOverHttp();
+    return true;
+  });
+
 /** Returns a new command that asks replicas. */
 const onlineCommand = (name: string) =>
-  offlineCommand(name).addOption(
-    whereOption(
-      '--replica <url>',
-      'the address of a replica to contact, besides those that --network names; write NAME=ws://HOST:PORT with ' +
-        "the member's name for the port that peers and clients share, or http://HOST:PORT for the HTTP API; repeat " +
-        'for several',
-    ).argParser(parseReplicaAddress),
-  );
+  offlineCommand(name)
+    .addOption(
+      whereOption(
+        '--replica <url>',
+        'the address of a replica to contact, besides those that --network names; write NAME=ws://HOST:PORT with ' +
+          "the member's name for the port that peers and clients share, or http://HOST:PORT for the HTTP API; repeat " +
+          'for several',
+      ).argParser(parseReplicaAddress),
+    )
+    .addOption(sendsOverHttpOption().helpGroup('Where:'));
 
 /** Returns a new command that asks replicas, and must know the current members. */
 export const networkCommand = (name: string) =>
@@ -143,7 +157,6 @@ export function locateNetworkFiles(where: NetworkSelection, wanted: 'network' | 
   setTokenSources(directory, (url) =>
     config && ownApis.some((api) => url.startsWith(`${api}/`)) ? readOwnToken(config) : null,
   );
-  if (config !== null) for (const role of roles) skipTlsCheckIfLocal(httpUrlOf(config, role));
 
   // In a copy of a node's directory, the config may name a path of another host.
   const beside = join(directory, GENESIS_FILE);
@@ -154,17 +167,27 @@ export function locateNetworkFiles(where: NetworkSelection, wanted: 'network' | 
       `which network? ${beside} is not the genesis document that ${file} names`,
       'Give the right genesis file, or the config file, with --network.',
     );
-  return { genesisFile: isBeside ? beside : config.genesis, directory, config };
+
+  const genesisFile = isBeside ? beside : config.genesis;
+  if (config !== null) registerLocalApis(config, genesisFile);
+  return { genesisFile, directory, config };
+}
+
+function registerLocalApis(config: NodeConfig, genesisFile: string, dialled?: string): void {
+  const node = new LocalNode(config, genesisFile, localUrl(config));
+  for (const role of roles) registerIfLocal(httpUrlOf(config, role, dialled), node);
 }
 
 const haveDifferentContent = (one: string, other: string): boolean =>
-  existsSync(one) && existsSync(other) && !readFileSync(one).equals(readFileSync(other));
+  existsSync(one) &&
+  existsSync(other) &&
+  !readBoundedFile(one, fileBytesMax).equals(readBoundedFile(other, fileBytesMax));
 
 /** Tells a config from a genesis document by a field that only one of them has. */
 function isConfigFile(path: string, otherwise: boolean): boolean {
   try {
     // Inspect only a regular file, because a pipe can be read only once.
-    const json = statSync(path).isFile() ? JSON.parse(readTextFile(path, 1 << 20)) : {};
+    const json = statSync(path).isFile() ? Object(parseJsonText(readTextFile(path, fileBytesMax), path)) : {};
     return 'dataDir' in json || (otherwise && !('members' in json));
   } catch {
     return otherwise; // loading the file reports the problem
@@ -392,7 +415,7 @@ function replicasFromDirectory(directory: string, genesis: Genesis): KnownReplic
 
     const url = dialled ?? `ws://${formatUrlHost(own?.listen.host ?? '')}:${own?.listen.port}`;
     const http = own === undefined ? null : httpUrlOf(own, 'read', url);
-    skipTlsCheckIfLocal(http);
+    if (own !== undefined) registerLocalApis(own, join(directory, GENESIS_FILE), url);
     return [{ name, url, http, isGiven: false }];
   });
 }

@@ -1,9 +1,12 @@
 // The web server of `synod console`. It serves the built page, and the routes that the caller
 // adds.
 //
-// The server has no authentication, and the console uses the operator's key and tokens. So the server listens only on
-// the loopback interface, and refuses requests for other host names, which stops DNS rebinding.
+// [AUTH-19] The console reads with the operator's key and tokens, so other users of the machine must not use it.
+// Each path therefore begins with a random token, which only the printed URL has. The page uses relative paths and
+// sends no referrer, so the token survives a reload and reaches no other site. A cookie would reach every local port.
+// The server also listens only on loopback, and refuses other host names, which stops DNS rebinding.
 
+import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -26,13 +29,21 @@ export const portOption = () =>
     .argParser(integerParser(0, 65_535))
     .default(0, 'any free port');
 
-/** Serves the page and these routes until the process ends. Returns the URL. */
+/** Serves the page and these routes until the process ends. Returns the URL, with its token. */
 export async function servePage(port: number, extraRoutes: readonly Route[] = []): Promise<string> {
   const routes = [...extraRoutes, ...pageRoutes()];
   const hostNames = new OriginPolicy(HOST, []);
   const account = new TimeBudget({ isBusy: () => false }).accountOfAddress(HOST, 'http');
 
+  const prefix = `/token-${randomBytes(16).toString('hex')}`;
+
   const handleRequest = async (request: IncomingMessage, owner: RequestScope) => {
+    const refusal = hostNames.checkHostAndOrigin(request.headers);
+    if (refusal !== null) return refusal;
+    if (!startsWithSecret(request.url ?? '', `${prefix}/`))
+      return httpProblem('token-missing', 'open the whole URL that `synod console` has printed');
+
+    request.url = request.url?.slice(prefix.length);
     const matched = matchRoute(routes, request.method ?? '', request.url ?? '');
     if (!('route' in matched)) return matched.problem;
 
@@ -41,7 +52,7 @@ export async function servePage(port: number, extraRoutes: readonly Route[] = []
     if (isProblem(query)) return query;
 
     const exchange = { request, path: matched.path, query, address: HOST, account, owner };
-    return hostNames.checkHostAndOrigin(request.headers) ?? (await matched.route.handle(exchange));
+    return await matched.route.handle(exchange);
   };
 
   const server = createServer((request, response) => {
@@ -54,5 +65,11 @@ export async function servePage(port: number, extraRoutes: readonly Route[] = []
   server.maxConnections = CONNECTIONS_MAX;
 
   await once(server.listen(port, HOST), 'listening');
-  return `http://${HOST}:${(server.address() as AddressInfo).port}/`; // a TCP server has a port
+  return `http://${HOST}:${(server.address() as AddressInfo).port}${prefix}/`; // a TCP server has a port
+}
+
+function startsWithSecret(text: string, secret: string): boolean {
+  const expected = Buffer.from(secret);
+  const given = Buffer.from(text).subarray(0, expected.length);
+  return given.length === expected.length && timingSafeEqual(given, expected);
 }

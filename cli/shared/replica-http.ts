@@ -2,28 +2,29 @@
 //
 // The server may be a hostile member, or no synod at all. So every call has a time limit and a size limit, and control
 // characters in JSON strings are replaced before they can reach a terminal. A missing or malformed answer is a return
-// value and no exception, because callers usually ask several replicas. The token is chosen by the URL alone, and never
-// by a name that a server claims.
+// value and no exception, because callers usually ask several replicas.
+//
+// token-files.ts finds the token. If a server on this machine does not prove to be the config's node (local-apis.ts),
+// the request goes without the token, so a stopped node and an open node give their usual results.
 
-import { accessSync, constants, statSync } from 'node:fs';
-import { join } from 'node:path';
 import { z } from 'zod';
 import { epochsFileLimit } from '../../client/epochs-reader.ts';
+import type { NodeAddress } from '../../client/ledger/ask-node.ts';
 import { AdaptiveDeadline, ANSWER_MS_MAX, LATE_MESSAGE, queryAllWithRetry } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
-import { fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
+import { type BoundedAnswer, fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
+import { type NodeRequest, OTHER_CERTIFICATE } from '../../client/net/http.ts';
 import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { EVIDENCE_FILE_BYTES_MAX, proofRecordsBytes } from '../../client/proofs/evidence-file.ts';
 import { native } from '../../crypto/native.ts';
-import { TOKEN } from '../../daemon/access/tokens.ts';
 import { grants, named, status } from '../../daemon/http/schemas.ts';
 import { unknownRulesError } from '../../daemon/node/history-error.ts';
-import { readTextFile } from '../../keys/text-file.ts';
+import { errnoOf } from '../../keys/errors.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { isOwnAddress } from './addresses.ts';
-import { usageError } from './errors.ts';
+import { findLocalNode } from './local-apis.ts';
 import { printNotice } from './output.ts';
+import { findTokenInFile, mayCarryToken, requireTokenProtection, useTokensOfDirectory } from './token-files.ts';
 
 /** More than the largest block or piece of evidence, without epoch proofs. */
 const RAW_BYTES_MAX = 16 << 20;
@@ -116,8 +117,10 @@ export async function fetchEpochsFromAll(
     const url = `${base}/v1/epochs`;
     const limit = epochsFileLimit(proved);
     if (deadlineMs > timeoutMs) printNotice(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
-    const answer = await fetchBounded(url, requestOptionsFor(url, deadlineMs, signal), limit).catch((error: unknown) =>
-      error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null,
+    // The route is public, so it gets no token. A bad file of tokens still ends the command before its work begins.
+    findTokenInFile(url);
+    const answer = await fetchWithoutToken(url, { signal: deadlineOf(deadlineMs, signal) }, limit).catch(
+      (error: unknown) => (error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null),
     );
     if (answer === null || answer === 'late') return answer;
     return answer.status < 400 && answer.body !== null ? verifyEpochsFile(answer.body, genesis, proved) : null;
@@ -150,12 +153,13 @@ export async function postTransaction(
   signal?: AbortSignal,
 ): Promise<{ readonly code: string | null; readonly message: string } | null> {
   const url = `${base}/v1/transactions?wait=accepted`;
-  const request = requestOptionsFor(url, timeoutMs, signal);
-  const headers = { ...request.headers, 'content-type': 'application/octet-stream' };
+  const token = findToken(url);
+  const headers = { 'content-type': 'application/octet-stream' };
 
   try {
-    const post = { ...request, method: 'POST', headers, body: transaction } as const;
-    const { status, body } = await fetchBounded(url, post, answerBytesMax);
+    const post = { signal: deadlineOf(timeoutMs, signal), method: 'POST', headers, body: transaction } as const;
+    const { status, body, withheld } = await fetchWithToken(url, token, post, answerBytesMax);
+    if (status === 401 && withheld) return { code: withheld, message: '' };
     if (status < 400) return { code: null, message: '' };
     const parsed = problemSchema.safeParse(body && parseSanitizedJson(body));
     return parsed.success ? parsed.data.error : { code: 'failed', message: `status ${status}` };
@@ -164,32 +168,52 @@ export async function postTransaction(
   }
 }
 
-function requestOptionsFor(url: string, timeoutMs: number, signal?: AbortSignal) {
+function deadlineOf(timeoutMs: number, signal?: AbortSignal): AbortSignal {
   const timeout = AbortSignal.timeout(timeoutMs);
-  const tls = localApis.some((base) => url.startsWith(`${base}/`)) ? { rejectUnauthorized: false } : {};
-  return {
-    ...tls,
-    headers: authorizationFor(url),
-    signal: signal ? AbortSignal.any([timeout, signal]) : timeout,
-  } as const;
+  return signal ? AbortSignal.any([timeout, signal]) : timeout;
 }
 
-const localApis: string[] = [];
-
 /**
- * Turns off the check of the certificate for this URL of a node's config, if the URL has an address of this machine.
- * Such a connection crosses no network, and the certificate usually has only the node's public name. Also, an expired
- * certificate must not fail a liveness probe.
+ * Checks no certificate at a config's address on this machine. Such a connection crosses no network and carries no
+ * secret, and an expired certificate must not fail a liveness probe.
  */
-export function skipTlsCheckIfLocal(base: string | null): void {
-  if (!base?.startsWith('https:') || !URL.canParse(base) || localApis.includes(base)) return;
-  if (isOwnAddress(new URL(base).hostname.replace(/^\[|\]$/g, ''))) localApis.push(base);
+const fetchWithoutToken: typeof fetchBounded = (url, request, limit) =>
+  fetchBounded(url, findLocalNode(url) ? { ...request, rejectUnauthorized: false } : request, limit);
+
+/** `withheld` is the code of the reason why the request went without its token. */
+type TokenAnswer = BoundedAnswer & { readonly withheld?: 'token-needs-tls' | 'node-unproved' | 'certificate-other' };
+
+/** [AUTH-18] Sends the token only if the server may have it, and otherwise asks without the token. */
+async function fetchWithToken(
+  url: string,
+  token: Token | undefined,
+  request: NodeRequest,
+  bytesMax: number,
+): Promise<TokenAnswer> {
+  if (token === undefined) return fetchWithoutToken(url, request, bytesMax);
+  const withhold = async (withheld: NonNullable<TokenAnswer['withheld']>) => ({
+    ...(await fetchWithoutToken(url, request, bytesMax)),
+    withheld,
+  });
+  const withToken = { ...request, headers: { ...request.headers, authorization: `Bearer ${token.text}` } };
+
+  const node = findLocalNode(url);
+  if (node === undefined)
+    return mayCarryToken(url) ? fetchBounded(url, withToken, bytesMax) : withhold('token-needs-tls');
+
+  if (new URL(url).protocol === 'http:') {
+    const maySend = !token.isLasting || (await node.isRunning(request.signal));
+    return maySend ? fetchBounded(url, withToken, bytesMax) : withhold('node-unproved');
+  }
+
+  return fetchBounded(url, { ...withToken, fingerprint: node.readFingerprint() ?? '' }, bytesMax).catch(
+    (error: unknown) => (errnoOf(error) === OTHER_CERTIFICATE ? withhold('certificate-other') : Promise.reject(error)),
+  );
 }
 
 /** True if this error code of Node, in any case, means that the server's certificate was refused. */
 export const isCertificateProblem = (code: string): boolean => /cert|unable_to_verify/i.test(code);
 
-let defaultTokenFile: string | undefined;
 let ownTokenFor = (_url: string): string | null => null;
 
 /**
@@ -198,44 +222,43 @@ let ownTokenFor = (_url: string): string | null => null;
  */
 export function setTokenSources(directory: string, own: typeof ownTokenFor): void {
   ownTokenFor = own;
-  const file = join(directory, 'tokens');
-  try {
-    accessSync(file, constants.R_OK);
-    defaultTokenFile = statSync(file).isFile() ? file : undefined;
-  } catch {
-    defaultTokenFile = undefined; // none, or that of another user
+  useTokensOfDirectory(directory);
+}
+
+interface Token {
+  readonly text: string;
+  /** False for a node's own token, which dies with the node's process. */
+  readonly isLasting: boolean;
+}
+
+/** @throws CommandError if the file of tokens is unusable, or its token for this URL would travel in plain text */
+function findToken(url: string): Token | undefined {
+  const lasting = findTokenInFile(url);
+  if (lasting !== undefined) {
+    requireTokenProtection(url);
+    return { text: lasting, isLasting: true };
   }
+
+  const own = url.includes('/v1/') ? ownTokenFor(url) : null;
+  return own === null ? undefined : { text: own, isLasting: false };
 }
 
 /**
- * Returns the header with the token for this URL, if there is one.
- * Only the URL counts, because a server can claim any name.
+ * Returns this HTTP API as an address for the SDK, with the token if the server may have it now.
+ * The SDK checks every certificate itself.
  */
-export function authorizationFor(
-  url: string,
-  file = process.env.SYNOD_TOKEN_FILE || defaultTokenFile,
-): Record<string, string> {
-  // A probe needs no token, and so must not fail for a bad file.
-  if (!url.includes('/v1/')) return {};
+export async function resolveNodeAddress(base: string, timeoutMs: number): Promise<NodeAddress> {
+  const token = findToken(`${base}/v1/`);
+  const node = findLocalNode(base);
+  const needsProof = node !== undefined && token?.isLasting === true && new URL(base).protocol === 'http:';
+  const maySend = needsProof ? await node.isRunning(deadlineOf(timeoutMs)) : node !== undefined || mayCarryToken(base);
+  return maySend ? { url: base, token: token?.text, allowHttp: true } : { url: base };
+}
 
-  const own = ownTokenFor(url);
-  let headers = own === null ? {} : { authorization: `Bearer ${own}` };
-  if (!file) return headers;
-
-  for (const [index, line] of readTextFile(file, 1 << 20)
-    .split('\n')
-    .entries()) {
-    const [base = '', token = '', ...rest] = line.trim().split(/\s+/);
-    if (base === '' || base.startsWith('#')) continue;
-    if (!URL.canParse(base) || !TOKEN.test(token) || rest.length > 0)
-      throw usageError(
-        `${file}, line ${index + 1}: a URL and a token are required`,
-        '`synod node token create` prints such a line.',
-      );
-    if (new URL(url).href.startsWith(`${new URL(base).href.replace(/\/+$/, '')}/v1/`))
-      headers = { authorization: `Bearer ${token}` };
-  }
-  return headers;
+/** Returns the header with the token for this URL, if there is one. */
+export function authorizationFor(url: string): Record<string, string> {
+  const token = findToken(url);
+  return token === undefined ? {} : { authorization: `Bearer ${token.text}` };
 }
 
 /** The refusals that no retry can change. */
@@ -244,6 +267,13 @@ export const accessProblemTexts: ReadonlyMap<string, string> = new Map([
   ['token-unknown', 'it does not know the token in `tokens` or SYNOD_TOKEN_FILE; ask its operator for a new one'],
   ['role-missing', 'the token in `tokens` or SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
   ['role-not-served', 'this port does not serve the role; see http.roles in its config'],
+  ['token-needs-tls', 'it wants a token, which needs https://; on a trusted network, set SYNOD_ALLOW_HTTP=1'],
+  ['node-unproved', "it got no token, because the config's node does not answer at its port `listen`; start the node"],
+  [
+    'certificate-other',
+    "it got no token, because it does not show the certificate in the config's `http.tls.certFile`; check that the " +
+      'node runs, and that you may read that file',
+  ],
 ]);
 
 const problems: Readonly<Record<string, string>> = {
@@ -266,15 +296,18 @@ const problems: Readonly<Record<string, string>> = {
 
 /** `code` comes from synod or the system, never from a remote server. */
 export function describeHttpProblem(code: string): string {
-  if (isCertificateProblem(code)) return 'its certificate is refused; for a private CA, set NODE_EXTRA_CA_CERTS';
-  return problems[code] ?? accessProblemTexts.get(code) ?? 'the connection failed';
+  const known = problems[code] ?? accessProblemTexts.get(code);
+  if (known !== undefined) return known;
+  return isCertificateProblem(code)
+    ? 'its certificate is refused; for a private CA, set NODE_EXTRA_CA_CERTS'
+    : 'the connection failed';
 }
 
 /** Returns null if the answer is missing, or has more than `bytesMax` bytes. */
 export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BYTES_MAX) {
-  const request = requestOptionsFor(url, timeoutMs);
+  const token = findToken(url);
   try {
-    const { status, body } = await fetchBounded(url, request, bytesMax);
+    const { status, body } = await fetchWithToken(url, token, { signal: deadlineOf(timeoutMs) }, bytesMax);
     return body && { status, body };
   } catch {
     return null; // unreachable
@@ -296,9 +329,11 @@ export const answerBytesMax = 8 << 20;
 export type HttpAnswer = { readonly status: number; readonly json: unknown } | { readonly problem: string };
 
 export async function fetchJsonOrProblem(url: string, timeoutMs: number): Promise<HttpAnswer> {
-  const request = requestOptionsFor(url, timeoutMs);
+  const token = findToken(url);
+  const request = { signal: deadlineOf(timeoutMs) };
   try {
-    const { status, body } = await fetchBounded(url, request, answerBytesMax);
+    const { status, body, withheld } = await fetchWithToken(url, token, request, answerBytesMax);
+    if (status === 401 && withheld) return { problem: withheld };
     if (body === null) return { problem: 'too-large' };
     const json = parseSanitizedJson(body);
     const code = problemSchema.safeParse(json).data?.error.code ?? '';

@@ -28,6 +28,7 @@ import { QueryConnection, type QueryConnectionOptions } from '../net/conversatio
 import { DOWNLOAD_MS_MAX } from '../net/deadline.ts';
 import { addNewEpochProofs, learnEpochs } from '../net/epochs.ts';
 import { fetchBounded, UnfinishedAnswer } from '../net/fetch-bounded.ts';
+import { isPlainBeyondLoopback } from '../net/plain-http.ts';
 import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
 import { throwIfEpochsRefused } from './certified-state.ts';
@@ -36,8 +37,10 @@ import type { Refusal } from './refusal.ts';
 export interface NodeAddress {
   /** A node's HTTP API, or the `ws://` or `wss://` address of a member. */
   readonly url: string;
-  /** For the HTTP API. It is sent only to this URL. */
+  /** For the HTTP API. It is sent only to this URL, which must be `https://` or on loopback. */
   readonly token?: string | undefined;
+  /** If true, the token is also sent over `http://` beyond loopback, where anybody on the path can read it. */
+  readonly allowHttp?: boolean | undefined;
   /**
    * For an `https://` URL: the certificates of a private CA, as PEM text. Only these are then trusted.
    * A browser ignores this option, and uses its own trust store.
@@ -89,9 +92,13 @@ const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.
 const isWebSocketAddress = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
 const sanitizeText = (text: string): string => text.slice(0, 200).replace(/[^ -~]/g, '');
 
-/** @throws ClientError `option-invalid` unless the URL is that of an HTTP API or of a member, and `ca` is PEM. */
-export function checkAddress({ url, ca }: NodeAddress): void {
+/**
+ * @throws ClientError `option-invalid` unless the URL is that of an HTTP API or of a member, and `ca` is PEM.
+ * @throws ClientError `token-needs-tls` if the token would cross a network in plain text (AUTH-17).
+ */
+export function checkAddress({ url, ca, token, allowHttp }: NodeAddress): void {
   if (!/^(http|ws)s?:\/\//.test(url) || !URL.canParse(url)) throw new ClientError('option-invalid', { option: 'url' });
+  if (token && allowHttp !== true && isPlainBeyondLoopback(url)) throw new ClientError('token-needs-tls', { url });
 
   // Node would ignore a path, and then refuse every certificate.
   const isPem = ca === undefined || String(ca).includes('-----BEGIN ');
@@ -171,12 +178,9 @@ export const addEpochProofsOrThrow = (epochs: EpochChain, proofs: readonly Bytes
  * Returns the body of a success, or the node's objection to this particular request.
  * @throws NodeUnavailable, or ClientError if the address or the token is wrong for every request
  */
-export async function callHttp(
-  { url, token, ca }: NodeAddress,
-  route: string,
-  signal: AbortSignal,
-  body?: Bytes | string,
-) {
+export async function callHttp(node: NodeAddress, route: string, signal: AbortSignal, body?: Bytes | string) {
+  checkAddress(node);
+  const { url, token, ca } = node;
   if (token && /[^!-~]/.test(token.trim())) throw new ClientError('token-unknown', { because: 'malformed' });
 
   const headers = {

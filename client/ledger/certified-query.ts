@@ -29,6 +29,8 @@ export interface CertifiedQuery extends KnownHistory, ReadOptions {
   readonly genesis: Bytes;
   /** One node is enough. With more, a faulty one is skipped, and cannot hide an epoch. */
   readonly urls: readonly (string | NodeAddress)[];
+  /** The default for `allowHttp` of each node in `urls`. */
+  readonly allowHttp?: boolean | undefined;
   readonly path: string;
   readonly data?: Bytes;
   /** If this returns false or throws, the next node is asked. */
@@ -100,7 +102,8 @@ export const isFatalEpochError = (error: unknown): boolean =>
  */
 export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   const { genesis, path, data = new Uint8Array(), height = 0, check, timeoutMs = ANSWER_MS } = request;
-  const nodes = request.urls.map((node) => (typeof node === 'string' ? { url: node } : node));
+  const { urls, allowHttp } = request;
+  const nodes = urls.map((node) => (typeof node === 'string' ? { url: node } : { allowHttp, ...node }));
   const challenge = newReadChallenge(request.consistency);
   const chain = chainOf(genesis, request);
 

@@ -3,7 +3,9 @@
 //
 // The defaults follow the chain. While the chain has no issuers, everything is open. Once it has issuers, it is a
 // permissioned chain: every HTTP role except `probe` needs a token, and only known keys may read. The
-// config file can override both defaults (openness.ts).
+// config file can override both defaults (openness.ts). Reading stays closed after the last issuer is removed, because
+// the log still holds the permissioned blocks, and a quorum of other operators must not publish this node's copy.
+// The epoch proofs are never pruned, so that default needs no state of its own.
 //
 // Each node decides for itself, because agreement cannot stop a member from publishing its copy. The defaults follow
 // the issuers, so that nobody publishes by forgetting a setting. A former member's key reads nothing, because a key is
@@ -44,6 +46,9 @@ export const needsReadPermission: Readonly<Record<ClientMessage['kind'], boolean
 
 export const hasIssuers = ({ issuers }: Pick<EpochDocument, 'issuers'>): boolean => (issuers?.length ?? 0) > 0;
 
+/** [AUTH-20] True if the chain may hold blocks of a permissioned epoch. */
+export const hasEverHadIssuers = ({ documents }: Pick<EpochChain, 'documents'>): boolean => documents.some(hasIssuers);
+
 /** [EPO-16] Returns the members' keys of all earlier epochs, in hex. */
 export function memberKeysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string> {
   const earlier = epochs.documents.filter((document) => document.epoch < epoch);
@@ -78,6 +83,8 @@ export class Access {
   readonly #tokens: TokenStore;
   /** The members' keys of all epochs before this one, in hex. */
   #formerMembers: { readonly epoch: Epoch; readonly keys: ReadonlySet<string> } | undefined;
+  /** The result of `hasEverHadIssuers` at this last epoch. Every frame of a stream needs it. */
+  #pastIssuers: { readonly epoch: Epoch; readonly exist: boolean } | undefined;
 
   constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain) {
     this.#config = config;
@@ -93,6 +100,12 @@ export class Access {
     return hasIssuers(this.#replica.document) || hasIssuers(this.#epochs.last);
   }
 
+  get #hasEverHadIssuers(): boolean {
+    const { epoch } = this.#epochs.last;
+    if (this.#pastIssuers?.epoch !== epoch) this.#pastIssuers = { epoch, exist: hasEverHadIssuers(this.#epochs) };
+    return this.#pastIssuers.exist || this.#hasIssuers;
+  }
+
   close(): void {
     this.#watcher?.close();
   }
@@ -102,7 +115,8 @@ export class Access {
   }
 
   get #isReadingClosed(): boolean {
-    return isReadingClosed(this.#config, this.#hasIssuers) || isReadingClosed(this.#settingsInFile, this.#hasIssuers);
+    const byDefault = this.#hasEverHadIssuers;
+    return isReadingClosed(this.#config, byDefault) || isReadingClosed(this.#settingsInFile, byDefault);
   }
 
   /** [AUTH-5] [AUTH-11] True if the client may read now. */
@@ -152,7 +166,8 @@ export class Access {
   }
 
   #isRoleOpen(role: AccessRole): boolean {
-    const isOpenIn = (settings: AccessSettings) => accessModeOf(settings, role, this.#hasIssuers) === 'open';
+    const isOpenIn = (settings: AccessSettings) =>
+      accessModeOf(settings, role, this.#hasIssuers, this.#hasEverHadIssuers) === 'open';
     return isOpenIn(this.#config) && isOpenIn(this.#settingsInFile);
   }
 }

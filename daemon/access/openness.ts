@@ -16,12 +16,17 @@ export interface AccessSettings {
   readonly http: ListenSettings | null;
 }
 
-export const isReadingClosed = ({ reading }: AccessSettings, isPermissioned: boolean): boolean =>
-  reading === undefined ? isPermissioned : reading === 'closed';
+export const isReadingClosed = ({ reading }: AccessSettings, hasEverHadIssuers: boolean): boolean =>
+  reading === undefined ? hasEverHadIssuers : reading === 'closed';
 
 /** Returns the role's `access`, with the default filled in. */
-export function accessModeOf(settings: AccessSettings, role: AccessRole, isPermissioned: boolean) {
-  const isClosed = isReadingClosed(settings, isPermissioned) || (role !== 'read' && isPermissioned);
+export function accessModeOf(
+  settings: AccessSettings,
+  role: AccessRole,
+  isPermissioned: boolean,
+  hasEverHadIssuers = isPermissioned,
+) {
+  const isClosed = isReadingClosed(settings, hasEverHadIssuers) || (role !== 'read' && isPermissioned);
   return settings.http?.roles?.[role]?.access ?? (isClosed && role !== 'probe' ? 'token' : 'open');
 }
 

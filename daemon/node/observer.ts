@@ -38,6 +38,7 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
+import { commandLine } from '../../protocol/base/command-line.ts';
 import { isAuxiliaryIn, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -564,7 +565,7 @@ async function warnOfMissingGrantAndPause(
   client: Client,
 ): Promise<false> {
   port.recordReadRefused();
-  const remedy = `synod grant add ${toHex(client.publicKey)} --name ${config.member} --key ISSUER-KEY`;
+  const remedy = commandLine`synod grant add ${toHex(client.publicKey)} --name ${config.member} --key ISSUER-KEY`;
   logger.warn({ code: 'read-refused', remedy }, 'waiting for a grant, or for an entry in `clients` at the members');
   await sleepUnlessAborted(grantPauseMs, signal);
   return false;

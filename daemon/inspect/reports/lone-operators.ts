@@ -8,6 +8,7 @@
 import { equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { assert } from '../../../protocol/base/assert.ts';
+import { commandLine } from '../../../protocol/base/command-line.ts';
 import type { Member } from '../../../protocol/base/types.ts';
 import { lastAgreedEpoch } from '../../../protocol/epoch/document.ts';
 import {
@@ -60,8 +61,8 @@ function proofGrowthWarnings(epochs: EpochChain, document: EpochDocument): Findi
     const words =
       `the operator of ${name} has ended ${pluralize(changes.length, 'epoch')} alone, and so added ${kB} kB to ` +
       `everybody's epoch proofs; rules ${document.rules} set no limit: upgrade all nodes and clients, and run ` +
-      `\`synod change param rules ${LONE_LIMITS_RULES}\`, or remove that operator with ` +
-      `\`synod change member operator ${name} --key none\``;
+      `\`${commandLine`synod change param rules ${LONE_LIMITS_RULES}`}\`, or remove that operator with ` +
+      `\`${commandLine`synod change member operator ${name} --key none`}\``;
     return [{ code: 'proofs-swell', who: [name], words }];
   });
 }

@@ -8,6 +8,7 @@
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { commandLine } from '../../../protocol/base/command-line.ts';
 import { isAuxiliary, isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import { SeenSignatures, verifyCached } from '../../../protocol/base/signature-cache.ts';
 import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
@@ -281,7 +282,7 @@ function* listWarnings(statuses: readonly MemberStatus[], { reports, document }:
   for (const { name, address } of document.members) {
     if (address === undefined || isValidAddress(address)) continue;
     const problem = `the address of ${name}, ${address}, is not a valid URL, and counts as no address`;
-    const remedy = `its operator can correct it with \`synod change member address ${name} URL\``;
+    const remedy = commandLine`its operator can correct it with \`synod change member address ${name} URL\``;
     yield { code: 'address-invalid', who: [name], words: `${problem}: ${remedy}` };
   }
 

@@ -122,7 +122,8 @@ const blockingChecks: readonly Check[] = [
   {
     code: 'read-refused',
     find: ({ report }) => report.isReadRefused && 'the members refuse its key, which has no grant',
-    remedy: "ask an issuer to grant the node's key; the node's log has the command",
+    remedy:
+      "ask an issuer to grant the node's key; the node's log has the command; without issuers, ask the members to add it to `clients`",
   },
 ];
 

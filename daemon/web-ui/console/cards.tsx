@@ -5,6 +5,7 @@
 // the console of a healthy network is short.
 
 import type { ComponentChildren } from 'preact';
+import { isPlainBeyondLoopback } from '../../../client/net/plain-http.ts';
 import type { Finding, NetworkOverview } from '../../inspect/reports/feed.ts';
 import { explorerAddress, formatDuration, joinNames, toSentence } from '../format.ts';
 import type { Tone } from '../model.ts';
@@ -151,6 +152,11 @@ export function TokenForm({ onToken }: { onToken: (token: string) => void }) {
         <label>
           Token <input name="token" type="password" autocomplete="off" pattern="synod_[!-~]+" required />
         </label>{' '}
+        {isPlainBeyondLoopback(location.href) && (
+          <label>
+            <input type="checkbox" required /> Send it without TLS, although anybody on the path can read it
+          </label>
+        )}{' '}
         <button type="submit">Open</button>
       </form>
     </Card>

@@ -86,7 +86,9 @@ function healthStatusOf(overview: NetworkOverview | undefined, lost: boolean, he
   return {
     tone: 'bad',
     words: `no answer from ${isReplica ? overview.source.name : '"synod console"'}, the source of this page; the overview below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
-    action: `${isReplica ? 'open the console of another replica' : 'check that the command still runs'}. This page reconnects by itself`,
+    action: isReplica
+      ? 'open the console of another replica. This page reconnects by itself'
+      : 'check that the command still runs. If you start it again, open its new URL',
   };
 }
 

@@ -82,7 +82,9 @@ export function useFeed(): Feed & { signIn(token: string): void } {
       try {
         const response = await fetchWithToken('v1/events', signal);
         const { code = '' } = response.ok ? {} : (await response.json()).error;
-        if (TOKEN_CODES.includes(code)) {
+        // A restarted `synod console` has a new URL, which no form can supply.
+        const isFromCommand = history !== null && history.overview.source.kind !== 'replica';
+        if (TOKEN_CODES.includes(code) && !isFromCommand) {
           clearTimeout(timer);
           return setFeed({ history: null, lost: false, heardAt: 0, refusal: code });
         }

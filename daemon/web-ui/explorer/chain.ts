@@ -78,7 +78,8 @@ export class ExploredChain {
   readonly genesis: Genesis;
   readonly ledger: LedgerClient;
   readonly epochs: EpochChain;
-  readonly node = { url: new URL('.', location.href).href, token: currentToken() };
+  /** Without TLS, the form for the token has asked for the user's permission. */
+  readonly node = { url: new URL('.', location.href).href, token: currentToken(), allowHttp: true };
 
   static async open(trusted: Trusted): Promise<ExploredChain> {
     return new ExploredChain(trusted.document ?? (await fetchBytes('v1/genesis')), trusted);

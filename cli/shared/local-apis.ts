@@ -1,0 +1,91 @@
+// [AUTH-18] Tells whether the HTTP port that a config names on this machine belongs to that config's node.
+//
+// While a node is stopped, any local program can take its port, and wait for a command with a token. So the server must
+// prove itself before it gets a token from a file:
+//   - With TLS, it shows the certificate of the config's own file, or one that any client would accept. The name and
+//     the dates of the config's certificate do not count, because the certificate usually has only a public name.
+//   - Without TLS, the node answers a handshake with its replica key at its other port. A running node holds both.
+//
+// The node's own token dies with its process, so over plain HTTP it needs no such proof.
+
+import { X509Certificate } from 'node:crypto';
+import { QueryConnection } from '../../client/net/conversation.ts';
+import { ANSWER_MS_MAX } from '../../client/net/deadline.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { fileBytesMax, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { isOwnAddress } from './addresses.ts';
+import { unwrapOrThrow } from './errors.ts';
+import { readTextFile } from './input-files.ts';
+import { tryInspectKeyFile } from './key-files.ts';
+
+export class LocalNode {
+  readonly #config: NodeConfig;
+  readonly #genesisFile: string;
+  /** The port of `listen`. */
+  readonly #url: string;
+  /** Requests that run side by side share one handshake. */
+  #handshake: Promise<boolean> | undefined;
+
+  constructor(config: NodeConfig, genesisFile: string, url: string) {
+    this.#config = config;
+    this.#genesisFile = genesisFile;
+    this.#url = url;
+  }
+
+  /** Returns the SHA-256 fingerprint of the config's certificate, or null if that file is unusable. */
+  readFingerprint(): string | null {
+    const file = this.#config.http?.tls?.certFile;
+    try {
+      return file === undefined ? null : new X509Certificate(readTextFile(file, fileBytesMax)).fingerprint256;
+    } catch {
+      return null;
+    }
+  }
+
+  /** True if the node proves its key now. */
+  isRunning(signal: AbortSignal): Promise<boolean> {
+    this.#handshake ??= this.#tryHandshake(signal).finally(() => {
+      this.#handshake = undefined;
+    });
+    return this.#handshake;
+  }
+
+  async #tryHandshake(signal: AbortSignal): Promise<boolean> {
+    const { genesis } = unwrapOrThrow(loadGenesis(native, this.#genesisFile));
+    const epochs = new EpochChain({ genesis, crypto: native });
+    const options = { url: this.#url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ANSWER_MS_MAX };
+
+    for (const expected of this.#listKeys(epochs)) {
+      const connection = new QueryConnection({ ...options, expected, signal });
+      await connection.ready;
+      const isProved = connection.isOpen;
+      connection.end();
+      if (isProved) return true;
+    }
+    return false;
+  }
+
+  /** A user who cannot read the node's key files knows only the key of the genesis document. */
+  #listKeys({ last: { members } }: EpochChain): Bytes[] {
+    const { key, nextKey, member } = this.#config;
+    const stated = [key, nextKey].flatMap((file) => (file && tryInspectKeyFile(file)?.publicKey) || []);
+    if (stated.length > 0) return stated.flatMap((hex) => fromHex(hex) ?? []);
+    return members.filter(({ name }) => name === member).map(({ publicKey }) => publicKey);
+  }
+}
+
+/** By the origin of an HTTP API. */
+const localNodes = new Map<string, LocalNode>();
+
+/** Remembers the node behind this URL of a config, if the URL has an address of this machine. */
+export function registerIfLocal(base: string | null, node: LocalNode): void {
+  if (base === null || !URL.canParse(base)) return;
+  const { hostname, origin } = new URL(base);
+  if (isOwnAddress(hostname.replace(/^\[|\]$/g, ''))) localNodes.set(origin, node);
+}
+
+export const findLocalNode = (url: string): LocalNode | undefined =>
+  URL.canParse(url) ? localNodes.get(new URL(url).origin) : undefined;
