@@ -7,7 +7,7 @@ import type { CommandUnknownOpts } from 'commander';
 import t from 'tap';
 import { buildProgram } from '../../cli/program.ts';
 import { findEndpoints, findGenesis, loadNodeConfigAsOwner, readNetwork } from '../../cli/shared/network.ts';
-import { authorizationFor } from '../../cli/shared/replica-http.ts';
+import { findTokenInFile } from '../../cli/shared/token-files.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -232,15 +232,15 @@ t.test('--replica adds an address or replaces that of its name', async (t) => {
 t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_FILE names another', async (t) => {
   const { stdout } = await synod(['node', 'token', 'create', 'ops', node, '--role', 'read']);
   const [url, token] = stdout.trim().split(' ');
-  writeFileSync(join(node, 'tokens'), stdout);
+  writeFileSync(join(node, 'tokens'), stdout, { mode: 0o600 });
   loadNodeConfigAsOwner(node);
-  t.strictSame(authorizationFor(`${url}/v1/why`), { authorization: `Bearer ${token}` });
+  t.strictSame(findTokenInFile(`${url}/v1/why`), token);
   process.env.SYNOD_TOKEN_FILE = '/dev/null';
-  t.strictSame(authorizationFor(`${url}/v1/why`), {});
+  t.strictSame(findTokenInFile(`${url}/v1/why`), undefined);
   delete process.env.SYNOD_TOKEN_FILE;
   writeFileSync(join(node, 'tokens'), 'malformed');
-  t.throws(() => authorizationFor(`${url}/v1/why`), /line 1/);
-  t.strictSame(authorizationFor(`${url}/healthz`), {}, 'a probe does not read the file');
+  t.throws(() => findTokenInFile(`${url}/v1/why`), /line 1/);
+  t.strictSame(findTokenInFile(`${url}/healthz`), undefined, 'a probe does not read the file');
   loadNodeConfigAsOwner(at('net/node-2'));
-  t.strictSame(authorizationFor(`${url}/v1/why`), {});
+  t.strictSame(findTokenInFile(`${url}/v1/why`), undefined);
 });

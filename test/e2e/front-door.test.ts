@@ -2,7 +2,7 @@
 // Suite: wide, split.
 
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type RequestOptions, request, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { join } from 'node:path';
@@ -35,6 +35,7 @@ await ok('init net --unencrypted --protocol raft --param viewTimeoutMs=3000');
 write('net/node-0/config.json', JSON.stringify({ ...net.config('node-0'), reading: 'closed' }));
 for (const name of ['node-0', 'node-1', 'node-2']) net.start(name, '--app', join(net.dir, 'ledger.mjs'));
 write('token', await ok('node token create shop net/node-0 --role submit,read'));
+chmodSync(join(net.dir, 'token'), 0o600);
 const authorization = `Bearer ${/synod_\w+/.exec(readFileSync(join(net.dir, 'token'), 'utf8'))}`;
 
 type Proxy = (asked: IncomingMessage, answer: ServerResponse) => unknown;

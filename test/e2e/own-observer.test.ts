@@ -99,7 +99,7 @@ t.test('AUTH-14, WHY-27: from the lesson to tokens and TLS', { timeout: 0 }, asy
   await call(`${secure}/v1/deliver`);
   t.match(await whySays(/^idle: .*refused since then: `token-missing`/), { code: 0 });
 
-  writeFileSync(join(net.dir, 'tokens'), `${secure} ${shop.token}\n`);
+  writeFileSync(join(net.dir, 'tokens'), `${secure} ${shop.token}\n`, { mode: 0o600 });
   const probe = `node probe net/genesis.json --url ${secure} --token-file tokens --timeout 60s`;
   t.match(await run(probe), { code: 1, stderr: /--ca-file/ });
   await eventually('the probe passes', async () => (await run(`${probe} --ca-file ca.crt`)).code === 0);

@@ -26,7 +26,7 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   process.env.SYNOD_TOKEN_FILE = join(cwd, 'tokens');
   for (const { name, http } of stage.network.replicas) {
     const { token } = await new TokenStore(join(cwd, 'net', name, 'data')).create('ops', ['read', 'submit']);
-    appendFileSync(join(cwd, 'tokens'), `${http} ${token}\n`);
+    appendFileSync(join(cwd, 'tokens'), `${http} ${token}\n`, { mode: 0o600 });
   }
   const says = async (line: string, words: RegExp, where = '--network net', env = {}) => {
     const { stdout, stderr } = await synod(`${line} ${where}`.trim().split(' '), { cwd, env });
@@ -83,7 +83,7 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   await says('status', /the chain is open/);
 
   // The file has room for the first block and a half.
-  const follow = (from: number) => `follow --network net --from ${from} --to 3 --json`.split(' ');
+  const follow = (from: number) => `follow --network net/node-0 --from ${from} --to 3 --json`.split(' ');
   const appending = (limit = '') => ({ cwd, through: ['sh', '-c', `${limit}exec "$@" >>ledger`, 'sh'] });
   t.match(await synod(follow(1), appending('ulimit -f 2;')), { code: 1, stderr: /EFBIG.*\[output\]/ });
   t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /^\{"height":1,.*\}\n$/, 'no half line stays');

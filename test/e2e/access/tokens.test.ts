@@ -10,7 +10,7 @@ import t from 'tap';
 import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
-import { authorizationFor } from '../../../cli/shared/replica-http.ts';
+import { findTokenInFile } from '../../../cli/shared/token-files.ts';
 import { connect } from '../../../client/index.ts';
 import { certifiedQuery } from '../../../client/ledger/certified-query.ts';
 import { QueryConnection } from '../../../client/net/conversation.ts';
@@ -222,9 +222,10 @@ t.test('commands, certifiedQuery and the page give each node its own token', asy
   writeFileSync(
     at('tokens'),
     [...urls, { url: 'https://proxy/a/', token: ops }].map(({ url, token }) => `${url} ${token}\n`).join(''),
+    { mode: 0o600 },
   );
   process.env.SYNOD_TOKEN_FILE = at('tokens');
-  t.same(authorizationFor('https://proxy/a/v1/why'), bearing(ops));
+  t.same(findTokenInFile('https://proxy/a/v1/why'), ops);
   for (const other of [
     'http://proxy/a',
     'https://proxy:1/a',
@@ -232,7 +233,7 @@ t.test('commands, certifiedQuery and the page give each node its own token', asy
     'https://proxy/a/b',
     'https://proxy/a/v1/../../b',
   ])
-    t.same(authorizationFor(`${other}/v1/why`), {}, other);
+    t.equal(findTokenInFile(`${other}/v1/why`), undefined, other);
   t.match(
     JSON.parse((await net.ok('status', '--network', 'net', '--json')).stdout).replicas,
     running.map((name) => ({ name, answers: true })),

@@ -72,6 +72,7 @@ async function awaitReceipt(net: Consortium, owner: Party, token: string): Promi
   const { shell } = net.anyone();
   net.issuer.send('ca.crt', shell);
   await shell.write('probe.token', token);
+  await shell.run('chmod 600 probe.token');
   const probe = `synod node probe --url https://${ip}:8100 --token-file probe.token --ca-file ca.crt`;
   await eventually('the probe passes', async () => (await shell.attempt(probe)).ok, { pauseMs: 2_000 });
 }

@@ -52,7 +52,7 @@ export class User {
   constructor(name: string, witness: Witness, request: LedgerRequest) {
     this.name = name;
     this.#witness = witness;
-    this.#request = { ...request, timeoutMs: TIMEOUT_MS };
+    this.#request = { ...request, timeoutMs: TIMEOUT_MS, allowHttp: true };
     this.#ledger = new LedgerClient(this.#request);
   }
 
