@@ -22,7 +22,7 @@ import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/ne
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { commandLine, printError, printNotice, ReaderGone, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, PRIVATE, planOutput } from '../shared/output-files.ts';
-import { authorizationFor, fetchStatus } from '../shared/replica-http.ts';
+import { fetchStatus, resolveNodeAddress } from '../shared/replica-http.ts';
 import { integerParser, looksLikeHash, parseZonedTime } from '../shared/values.ts';
 
 const EXITS = {
@@ -152,8 +152,9 @@ async function createLedgerClient(options: Options): Promise<LedgerClient> {
   const probe = async (each: string) => ((await fetchStatus(each, PROBE_MS)) ? each : Promise.reject());
   const url = (urls.length > 1 && (await Promise.any(urls.map(probe)).catch(() => null))) || urls[0];
 
-  const tokenFor = (each: string) => authorizationFor(`${each}/v1/`).authorization?.replace('Bearer ', '');
-  const nodes = [...new Set([url, ...urls])].map((each) => ({ url: each, token: tokenFor(each) }));
+  const nodes = await Promise.all(
+    [...new Set([url, ...urls])].map((each) => resolveNodeAddress(each, options.timeout)),
+  );
   const history = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
   return new LedgerClient({ genesis: document, urls: nodes, timeoutMs: options.timeout, ...history });
 }
