@@ -60,6 +60,8 @@ export const clientErrors = {
     'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
   },
   'fix-call': {
+    'first-attempt-missing':
+      "this ledger forgets ids, or has forgotten some, so a late retry could pay twice, and this call has sent nothing; store the time before the order's first attempt, and give it to every attempt as `firstAttemptAt`",
     'option-invalid': 'an option is out of its range',
     'option-unknown': 'there is no such option; use one of the known names',
     'position-invalid': 'give `start`, or a position exactly as it was delivered',

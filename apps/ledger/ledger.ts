@@ -36,7 +36,7 @@
 // test.
 
 import { APP_FAILURES, LEDGER_LIMITS, refusalCodeForLimit } from '../../client/app-forms.ts';
-import { encodeIdUse, findIdUse, hashSignerAndId } from '../../client/ledger/id-bucket.ts';
+import { encodeIdUse, FOR_EVER, findIdUse, hashSignerAndId } from '../../client/ledger/id-bucket.ts';
 import {
   bodyHashOf,
   isSameEnvelope,
@@ -62,7 +62,7 @@ import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
 import { startSignatureChecks } from './signature-threads.ts';
 import { State, stringifyWithinLimit, TIMER_KEY_PREFIX } from './state.ts';
 import { misuseError, type StateContext, Store } from './store.ts';
-import { loadIdBucket, storeBucket, sweepExpiredIds, withoutExpiredIds } from './used-ids.ts';
+import { loadIdBucket, storeBucket, sweepExpiredIds, updateKeptIds, withoutExpiredIds } from './used-ids.ts';
 import { findJsonProblem, isLocalFault, TOO_DEEP } from './values.ts';
 
 /** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
@@ -84,6 +84,8 @@ interface Execution {
   /** The number of the block's first outcome. */
   readonly first: number;
   readonly keptUntil: number;
+  /** True if the block drops no id. */
+  readonly keepsEveryId: boolean;
   /** Says whether the signature at a position is valid. Undefined if the ledger has its own `read`. */
   readonly isSignatureValid: ((position: number) => boolean) | undefined;
 }
@@ -121,6 +123,7 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   readonly snapshots = this.#store.snapshots;
   readonly healing = this.#store.healing;
   readonly refusesSkipped = true;
+  readonly canKeepIds = true;
   /** The time of the earliest timer. */
   #dueAt = Number.POSITIVE_INFINITY;
   #loggedHeight = 0;
@@ -155,10 +158,11 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
 
   /**
    * [FATE-2] Returns for how many milliseconds after this block a user may safely repeat an id that the block has used.
-   * Override this for another time than a day, or return `Infinity`. On a running chain, change it by `block.version`.
+   * The default is `Infinity` if the chain keeps ids (`block.keepsIds`), and otherwise a day.
+   * Override this for another time. On a running chain, change it by `block.version`.
    */
-  safeRepeatMs(_block: OrderedBlock): number {
-    return DAY_MS;
+  safeRepeatMs(block: OrderedBlock): number {
+    return block.keepsIds ? Number.POSITIVE_INFINITY : DAY_MS;
   }
 
   /**
@@ -210,14 +214,12 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     this.#timerThrew = false;
 
     const executed = this.#store.executeBlock(block, (outcomes, first) => {
-      const execution = {
-        block: kept,
-        outcomes,
-        first,
-        keptUntil: this.#idRetentionEnd(kept),
-        isSignatureValid: isValid,
-      };
-      sweepExpiredIds(this.#store.parts.map, block);
+      const keptUntil = this.#idRetentionEnd(kept);
+      // Without `keepsIds`, a promise for ever must give the hashes that earlier releases have computed [FATE-12].
+      const keepsEveryId = block.keepsIds === true && keptUntil === FOR_EVER;
+      const execution = { block: kept, outcomes, first, keptUntil, keepsEveryId, isSignatureValid: isValid };
+      updateKeptIds(this.#store.parts.map, keepsEveryId, first > 0);
+      if (!keepsEveryId) sweepExpiredIds(this.#store.parts.map, block);
 
       this.#runBeginHook(kept, outcomes);
       this.#store.hook = null;
@@ -248,7 +250,7 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     const ms = typeof this.safeRepeatMs === 'function' ? this.safeRepeatMs(block) : undefined;
     if (typeof ms !== 'number' || !(ms >= 0))
       throw misuseError('make safeRepeatMs a method that returns 0 to Infinity');
-    return Math.min(Number.MAX_SAFE_INTEGER, block.time + Math.ceil(ms) + LIFETIME_MS.max);
+    return Math.min(FOR_EVER, block.time + Math.ceil(ms) + LIFETIME_MS.max);
   }
 
   /** Returns the keys of the earliest timers. */
@@ -322,10 +324,11 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   }
 
   /** Records that the block's next outcome uses this id. Returns false, and writes nothing, if the id is in use. */
-  #tryUseId(signed: Signed, { block: { time }, outcomes, first, keptUntil }: Execution): boolean {
+  #tryUseId(signed: Signed, { block: { time }, outcomes, first, keptUntil, keepsEveryId }: Execution): boolean {
     const { map } = this.#store.parts;
     const name = hashSignerAndId(signed);
-    const bucket = withoutExpiredIds(loadIdBucket(map, name), time);
+    const stored = loadIdBucket(map, name);
+    const bucket = keepsEveryId ? stored : withoutExpiredIds(stored, time);
     if (findIdUse(bucket, name) !== undefined) return false;
 
     const record = encodeIdUse(name, { time, keptUntil, number: first + outcomes.length });

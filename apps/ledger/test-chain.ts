@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { deriveFate, type ExecutedFate, type Fate, readTransaction } from '../../client/ledger/fate.ts';
 import {
+  FOR_EVER,
   findIdUse,
   hashSignerAndId,
   ID_KEY_PREFIX,
@@ -18,16 +19,18 @@ import {
 } from '../../client/ledger/id-bucket.ts';
 import type { BodyOf, Typed } from '../../client/ledger/ledger-types.ts';
 import { type LedgerOutcome, type ProvenOutcome, toProvenOutcome } from '../../client/ledger/outcome-log.ts';
-import { requireSafeAttempt } from '../../client/ledger/safe-repeat.ts';
+import { requireLastingId, requireSafeAttempt } from '../../client/ledger/safe-repeat.ts';
 import { parseSendArguments, type SendOptions } from '../../client/ledger/sender.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { stringifyPortable } from '../../crypto/exact-json.ts';
-import type { TracedStep } from '../../hosting/contract/application.ts';
+import type { OrderedBlock, TracedStep } from '../../hosting/contract/application.ts';
 import type { UserKey } from '../../keys/user-key.ts';
 import type { Ledger } from './ledger.ts';
 
 /** The part of a ledger that a test needs. It fits a ledger with any types. */
-type Tested = Pick<Ledger, 'open' | 'execute' | 'read'> & { readonly state: { get(key: string): unknown } };
+type Tested = Pick<Ledger, 'open' | 'execute' | 'read' | 'safeRepeatMs'> & {
+  readonly state: { get(key: string): unknown };
+};
 
 /** A payment with a new id always has an outcome of its own. */
 interface TestSender<L> {
@@ -61,6 +64,8 @@ export class TestChain<L extends Tested = Ledger> {
   /** The time and the version of the next block. Set them as you need, but time never goes back. */
   time = Date.UTC(2030, 0);
   version = 1;
+  /** True, as on a new chain. Set it to false for a chain that forgets ids after a day by default. */
+  keepsIds = true;
   readonly #ledger: Tested;
   readonly #settings: string;
   #steps: readonly TracedStep[] = [];
@@ -88,19 +93,21 @@ export class TestChain<L extends Tested = Ledger> {
   /**
    * Returns an object whose `send` signs a body, executes it in a block of its own, and
    * returns its fate. `send` throws if a method of the ledger has thrown, or its `read` refuses the transaction.
-   * With `firstAttemptAt`, in the milliseconds of `time`, `send` refuses an unsafe repeat as a `LedgerClient` does.
+   * `send` refuses an unsafe id or repeat as a `LedgerClient` does. `firstAttemptAt` is in the milliseconds of `time`.
    */
   as(user: Pick<UserKey, 'id' | 'sign'>) {
     const send = (given: BodyOf<L>, options?: SendOptions) => {
-      const { id, body, firstAttemptAt, lifetimeMs } = parseSendArguments(given, options);
+      const { id, isOwnId, body, firstAttemptAt, lifetimeMs } = parseSendArguments(given, options);
       const envelope = { id, start: this.time, expires: this.time + lifetimeMs };
-      if (firstAttemptAt !== undefined) {
-        const attempt = { ...envelope, signer: user.id, firstAttemptAt };
-        requireSafeAttempt(attempt, this.#findIdBucket(hashSignerAndId(attempt)));
+      if (isOwnId) {
+        const attempt = { ...envelope, signer: user.id };
+        const bucket = this.#findIdBucket(hashSignerAndId(attempt));
+        if (firstAttemptAt !== undefined) requireSafeAttempt({ ...attempt, firstAttemptAt }, bucket);
+        else requireLastingId(attempt, bucket, this.#ledger.safeRepeatMs(this.#nextBlock([])) >= FOR_EVER);
       }
 
       const fate = this.submit(user.sign(this.chainId, body, envelope)) as Fate;
-      if ('number' in fate || options?.id !== undefined) return fate;
+      if ('number' in fate || isOwnId) return fate;
       throw new Error("the ledger's method `read` does not return the signer, the id and the times as signed");
     };
     return { send } as TestSender<L>;
@@ -138,6 +145,12 @@ export class TestChain<L extends Tested = Ledger> {
     return parseIdBucket(JSON.stringify(this.#ledger.state.get(key)));
   }
 
+  #nextBlock(transactions: readonly Bytes[]): OrderedBlock {
+    const { chainId, time, version, keepsIds } = this;
+    const facts = { height: this.#height + 1, hash: chainId, time, version, keepsIds, settings: this.#settings };
+    return { ...facts, transactions, submitters: transactions.map(() => chainId) };
+  }
+
   get #provedAt() {
     return { height: this.#height, time: this.#lastBlockTime, epoch: 0, trust: 'byzantine' } as const;
   }
@@ -152,12 +165,13 @@ export class TestChain<L extends Tested = Ledger> {
    * @throws Error if a method of the ledger has thrown.
    */
   block(transactions: readonly Bytes[] = []): Typed<ProvenOutcome, L>[] {
-    const { chainId, time, version } = this;
+    const { time } = this;
     if (time < this.#lastBlockTime) throw new Error('the time of a chain never goes back');
     this.#lastBlockTime = time;
 
-    const facts = { height: ++this.#height, hash: chainId, time, version, settings: this.#settings };
-    this.#ledger.execute({ ...facts, transactions, submitters: transactions.map(() => chainId) });
+    const block = this.#nextBlock(transactions);
+    this.#height = block.height;
+    this.#ledger.execute(block);
 
     const error = this.#steps.find((step) => step.error !== undefined)?.error;
     if (error !== undefined) throw new Error(`the ledger has thrown: ${error}`);

@@ -11,6 +11,7 @@
 //   - An id stays at least until its `keptUntil`, whatever the ledger promises to later ids.
 //   - A bucket's `since` is after the use of every id that the bucket has dropped.
 //   - Only a bucket that is visited drops ids. Each transaction visits its own bucket, and each block one more pair.
+//   - While the state has the entry `KEPT_IDS_KEY`, no id is dropped, not even one with a shorter promise.
 //
 // Example: the bucket 01 gets its 33rd name, and becomes the buckets 010 and 011. Two days later, a block visits them.
 // Nearly all their ids are due, so the two become the bucket 01 again.
@@ -20,6 +21,8 @@ import {
   hashSignerAndId,
   ID_KEY_PREFIX,
   type IdBucket,
+  KEPT_IDS_KEY,
+  type KeptIds,
   parseIdBucket,
   parseIdUse,
   toBitString,
@@ -59,6 +62,13 @@ export function storeBucket(map: StoredMap, bucket: IdBucket): void {
       prefix,
       records: bucket.records.filter((each) => toBitString(each).startsWith(prefix)),
     });
+}
+
+/** [FATE-12] Adds or removes the entry that proves to a sender that ids are kept for ever. */
+export function updateKeptIds(map: StoredMap, isForEver: boolean, hasOutcomes: boolean): void {
+  const hasEntry = map.get(KEPT_IDS_KEY) !== undefined;
+  const kept: KeptIds = hasOutcomes ? 'new' : 'all';
+  if (hasEntry !== isForEver) map.set(KEPT_IDS_KEY, isForEver ? JSON.stringify(kept) : undefined);
 }
 
 /** [FATE-2] Visits the bucket that the height draws, so that the state also shrinks where no new id arrives. */

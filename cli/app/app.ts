@@ -139,6 +139,8 @@ async function checkApplication(file: string, local: string[], options: OptionsO
   }
 
   const next = { version: Math.max(...code.versions), ...given };
+  // A patch leaves the keeping of ids as it is, but the next ordinary switch keeps them.
+  const generated = { ...next, keepsIds: code.canKeepIds };
   const recorded =
     replay === undefined || genesis === null
       ? []
@@ -159,7 +161,7 @@ async function checkApplication(file: string, local: string[], options: OptionsO
       generateTestBlocks({
         clock,
         recorded,
-        next,
+        next: generated,
         samples,
         chainId: facts.chainId,
         count,

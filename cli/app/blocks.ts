@@ -11,7 +11,7 @@ import { InexactJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
 import type { OrderedBlock, SampleContext } from '../../hosting/contract/application.ts';
 import { LIFETIME_MS, UserKey } from '../../keys/user-key.ts';
-import { DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
+import { type BlockVersion, DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
 
 export type RandomBelow = (below: number) => number;
 
@@ -44,7 +44,7 @@ const ODD_VALUES = [null, {}, [], '', -1, 0.5, Number.POSITIVE_INFINITY, true, '
 export async function* generateTestBlocks(source: {
   readonly recorded: AsyncIterable<OrderedBlock> | Iterable<OrderedBlock>;
   /** For the generated blocks. */
-  readonly next: { readonly version: number; readonly settings?: string };
+  readonly next: BlockVersion & { readonly settings?: string };
   readonly samples: Iterator<Bytes> | AsyncIterator<Bytes> | undefined;
   readonly chainId: Bytes;
   readonly clock: Clock;

@@ -60,7 +60,7 @@ async function serveApplication(
   { state, socket }: { state: string; socket: string },
 ): Promise<void> {
   const host = new ChildHost(resolveAppModule(module), resolve(state), options);
-  const supervisor = new Supervisor(host, (text) => printProgress(text.trimEnd().split('\n')));
+  const supervisor = new Supervisor(host, printProgress);
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
 
   dropRootToOwnerOf([state]);

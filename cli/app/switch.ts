@@ -4,10 +4,20 @@
 // The hash of the code is taken from the members' reports, and all members must report the same one, except those left
 // behind by name. So the new code is installed first, and activated afterwards. This command loads no
 // application code, so it is safe on a machine with an operator's key.
+//
+// A chain that forgets the ids of payments begins to keep them with the first ordinary switch at which every member
+// can. A patch leaves that as it is, because it also changes blocks of the past. No switch ends the keeping.
 
 import type { CommandUnknownOpts } from 'commander';
 import { asHeight } from '../../protocol/base/types.ts';
-import { DEFAULT_APP_VERSION, isSameApp } from '../../protocol/chain/app.ts';
+import {
+  canExecuteVersion,
+  DEFAULT_APP_VERSION,
+  isSameApp,
+  KEEPS_IDS_OFFSET,
+  namesKeptIds,
+  toNamedVersion,
+} from '../../protocol/chain/app.ts';
 import type { Change } from '../../protocol/verify/verify.ts';
 import { readAppSettings } from '../genesis/app-option.ts';
 import { lowestPatchHeight } from '../reconfigure/app-plan.ts';
@@ -15,6 +25,7 @@ import { type EpochSurvey, surveyCurrentEpoch } from '../reconfigure/control.ts'
 import { addDraftCommand, draftChange, parseName } from '../reconfigure/member.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import type { OptionsOf } from '../shared/options.ts';
+import { printNotice } from '../shared/output.ts';
 import { integerParser } from '../shared/values.ts';
 
 const define = (parent: CommandUnknownOpts) =>
@@ -24,13 +35,14 @@ const define = (parent: CommandUnknownOpts) =>
       'Draft a reconfiguration that activates new code, another version or new settings of the application. First ' +
         'install the new code on every member, and restart the application there. This command asks the members ' +
         'which code they have loaded, and records its hash. Operators then sign and submit the file with `synod ' +
-        'change`.',
+        'change`. If every member runs a `Ledger` of a release that can, the chain also keeps the ids of payments ' +
+        'for ever from then on.',
     )
     .argument(
       '[version]',
       'the version that executes the next blocks, one of the `versions` that the module exports (1 for `abci`, and ' +
         'for `evm` 2 if the settings schedule Amsterdam); to change only code or settings, give the current version; required unless you give --undo',
-      integerParser(1),
+      integerParser(1, KEEPS_IDS_OFFSET / 8),
     )
     .option(
       '--settings <file>',
@@ -77,16 +89,20 @@ function buildSwitchChange(version: number, { epoch, reported }: EpochSurvey, op
     code: reported?.find((each) => each.name === name)?.app?.code,
   }));
 
+  const unable = members.filter(({ code }) => code?.canKeepIds !== true).map(({ name }) => name);
+  const keepsIds = namesKeptIds(epoch.app) || (unable.length === 0 && options.patch !== true);
+  const named = toNamedVersion({ version, keepsIds });
+
   const needed = members.filter(({ name }) => !behind.includes(name)).map(({ code }) => code);
   const [first] = needed;
   const isConfirmed =
     first !== undefined &&
-    needed.every((code) => code?.hash === first.hash && code.name === first.name && code.versions.includes(version));
+    needed.every((code) => code?.hash === first.hash && code.name === first.name && canExecuteVersion(code, named));
   if (!isConfirmed) {
     const words = members.map(({ name, code }) =>
       code === undefined
         ? `${name} reports no code`
-        : `${name} has versions ${code.versions.join(', ')} in code ${code.hash.slice(0, 16)}`,
+        : `${name} has versions ${code.versions.join(', ')} in code ${code.hash.slice(0, 16)}${keepsIds && !code.canKeepIds ? ', but cannot keep ids for ever' : ''}`,
     );
     throw new CommandError({
       code: 'app-code-unconfirmed',
@@ -97,11 +113,14 @@ function buildSwitchChange(version: number, { epoch, reported }: EpochSurvey, op
     });
   }
 
+  if (!keepsIds && unable.length > 0 && unable.length < members.length)
+    printNotice(`the chain goes on forgetting ids, because ${unable.join(', ')} cannot keep them for ever`);
+
   const settings =
     options.settings === undefined ? (epoch.app ?? DEFAULT_APP_VERSION).settings : readAppSettings(options.settings);
   // If there is no such height, `draftChange` says why.
   const from = options.patch === true ? asHeight(lowestPatchHeight(epoch, reported ?? []) ?? 1) : null;
-  return { change: 'set-app', app: { name: first.name, version, code: first.hash, settings }, from };
+  return { change: 'set-app', app: { name: first.name, version: named, code: first.hash, settings }, from };
 }
 
 /** Returns the patch that cancels the last skip or switch, whichever is later. */

@@ -14,7 +14,7 @@ import type { AppCode } from '../../daemon/inspect/why/schema.ts';
 import { driverNameOf, resolveAppModule } from '../../daemon/process/project-files.ts';
 import { AppProcess } from '../../hosting/process/app-process.ts';
 import { codeHashOf } from '../../hosting/process/code-hash.ts';
-import { type AppVersion, SETTINGS_PATTERN } from '../../protocol/chain/app.ts';
+import { type AppVersion, SETTINGS_PATTERN, toNamedVersion } from '../../protocol/chain/app.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { loadDriverSetup, wrapDriverErrors } from '../shared/drivers.ts';
 import { usageError } from '../shared/errors.ts';
@@ -71,7 +71,7 @@ interface AppChoice {
 }
 
 /**
- * [APP-28] A new network begins with the highest version.
+ * [APP-28] [FATE-12] A new network begins with the highest version, and keeps ids for ever if its code can.
  * @param local for a network on this machine: a driver's default settings, and the local options
  */
 export async function resolveGenesisApp(
@@ -89,8 +89,13 @@ export async function resolveGenesisApp(
     return { name: driverNameOf(module)!, version: setup.versionOf(settings), code: codeHashOf(module), settings };
   }
 
-  const { name, versions, hash } = await probeAppCode(module, settings, local?.options);
-  return { name, version: Math.max(...versions), code: hash, settings };
+  const { name, versions, hash, canKeepIds } = await probeAppCode(module, settings, local?.options);
+  return {
+    name,
+    version: toNamedVersion({ version: Math.max(...versions), keepsIds: canKeepIds }),
+    code: hash,
+    settings,
+  };
 }
 
 /** Returns the protocol parameters that a driver prefers. */

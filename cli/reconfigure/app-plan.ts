@@ -18,6 +18,7 @@
 
 import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
+import { canExecuteVersion, namesKeptIds } from '../../protocol/chain/app.ts';
 import { patchStartHeight } from '../../protocol/epoch/control.ts';
 import type { Change, EpochDocument } from '../../protocol/verify/verify.ts';
 
@@ -58,7 +59,7 @@ function revocationWarning(epoch: EpochDocument, from: number, reported: Reporte
   );
 }
 
-/** [APP-32] Returns why the members would not follow a patch among these changes. Otherwise null. */
+/** [APP-32] Returns why a patch among these changes must not be signed or submitted. Otherwise null. */
 export function findPatchProblem(
   epoch: EpochDocument,
   changes: readonly Change[],
@@ -70,7 +71,9 @@ export function findPatchProblem(
   const { n, quorum } = quorumsOf(epoch);
   const isUndo = reported.filter(({ app }) => app?.pauseReason === 'patch').length > n - quorum;
   const lowest = lowestPatchHeight(epoch, reported);
-  if (isUndo || (lowest !== null && from >= lowest)) return null;
+  if (isUndo) return null;
+  if (lowest !== null && from >= lowest)
+    return changes.flatMap((change) => findSkipProblem(epoch, change, reported) ?? [])[0] ?? null;
   return lowest === null
     ? `a patch needs ${quorum} members that report an application which is down, waits or differs`
     : `the patch begins at block ${from}, but the state at height ${lowest - 1} may be certified`;
@@ -84,18 +87,38 @@ export function appWarnings(epoch: EpochDocument, change: Change, reported: Repo
 
   return [
     from !== null && revocationWarning(epoch, from, reported ?? []),
-    ...(reported === null ? [] : [...codeWarnings(epoch, change, reported), skipWarning(epoch, change, reported)]),
+    ...(reported === null ? [] : codeWarnings(epoch, change, reported)),
     ahead.length > 0 &&
       `${ahead.map(({ name }) => name).join(', ')} may have to rebuild the state; \`synod why\` will say so`,
   ].filter((warning) => warning !== false);
 }
 
 /** Among n - q + 1 members one is honest, so their reports show that the hash is no typo and no lie. */
-function skipWarning(epoch: EpochDocument, change: Change, reported: ReportedApps): string | false {
-  if (change.change !== 'skip-transaction' || change.isUndo) return false;
+function findSkipProblem(epoch: EpochDocument, change: Change, reported: ReportedApps): string | null {
+  if (change.change !== 'skip-transaction' || change.isUndo) return null;
   const { n, quorum } = quorumsOf(epoch);
   const { length } = reported.filter(({ app }) => app?.culprit === change.transaction);
-  return length <= n - quorum && `${length} of ${n} members report that their application fails at this transaction`;
+  if (length > n - quorum) return null;
+  return `a skip needs ${n - quorum + 1} members whose application fails at this transaction, but ${length} report that`;
+}
+
+/**
+ * [FATE-12] Returns why a switch among these changes must not change the keeping of ids. Otherwise null.
+ * The tools of an earlier release draft a switch that ends the keeping, and do not say so.
+ */
+export function findKeptIdsProblem(
+  epoch: EpochDocument,
+  changes: readonly Change[],
+  reported: ReportedApps | null,
+): string | null {
+  const next = changes.findLast((change) => change.change === 'set-app')?.app;
+  if (next === undefined || namesKeptIds(next) === namesKeptIds(epoch.app)) return null;
+  if (!namesKeptIds(next)) return 'the chain keeps the ids of payments for ever, and this switch would end that';
+
+  const unable = (reported ?? []).filter(({ app }) => app?.code && !app.code.canKeepIds).map(({ name }) => name);
+  return unable.length === 0
+    ? null
+    : `this switch keeps ids for ever, which the code of ${unable.join(', ')} cannot do`;
 }
 
 function codeWarnings(epoch: EpochDocument, change: Change, reported: ReportedApps): (string | false)[] {
@@ -104,7 +127,7 @@ function codeWarnings(epoch: EpochDocument, change: Change, reported: ReportedAp
   const { n, quorum } = quorumsOf(epoch);
   const late = epoch.members.flatMap(({ name }) => {
     const loaded = reported.find((each) => each.name === name)?.app?.code;
-    return loaded?.hash === code && loaded.versions.includes(version) ? [] : name;
+    return loaded?.hash === code && canExecuteVersion(loaded, version) ? [] : name;
   });
 
   return [

@@ -6,6 +6,12 @@ import { textHash } from './merkle-map.ts';
 
 /** The key of a bucket is this and the bucket's prefix. */
 export const ID_KEY_PREFIX = 'synod/id/';
+/** [FATE-12] The key of a `KeptIds`. It sorts after every bucket. */
+export const KEPT_IDS_KEY = `${ID_KEY_PREFIX}kept`;
+/** The ids that a ledger keeps for ever: all that it has ever seen, or those that are used from now on. */
+export type KeptIds = 'all' | 'new';
+/** The `keptUntil` of an id that is never dropped. */
+export const FOR_EVER = Number.MAX_SAFE_INTEGER;
 const NAME_BYTES = 16;
 const RADIX = 36;
 

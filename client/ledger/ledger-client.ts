@@ -6,6 +6,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type UserEnvelope, UserKey } from '../../keys/user-key.ts';
+import { namesKeptIds } from '../../protocol/chain/app.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { OWN_PATHS } from '../app-forms.ts';
 import { ClientError, refuseUnknownOptions } from '../errors.ts';
@@ -15,7 +16,8 @@ import { fetchVerifiedAnswer, type verifyAnswer } from './certified-query.ts';
 import { chainOf, type KnownHistory } from './certified-state.ts';
 import { encodeBucketQuery, type Fate, fateQuestion, type ParsedTransaction, readTransaction } from './fate.ts';
 import { newReadChallenge, type ReadOptions } from './freshness.ts';
-import { hashSignerAndId, type IdBucket } from './id-bucket.ts';
+import { hashSignerAndId, type IdBucket, KEPT_IDS_KEY, type KeptIds } from './id-bucket.ts';
+import { KeptIdsCache, type ProvenKeptIds } from './kept-ids.ts';
 import type { StoredAt, Typed } from './ledger-types.ts';
 import type { ListRange } from './list-page.ts';
 import { NodeList } from './node-list.ts';
@@ -29,6 +31,7 @@ import {
   earliestStart,
   expiresInFirstHour,
   type Order,
+  requireLastingId,
   requireSafeAttempt,
   requireStartAllowed,
 } from './safe-repeat.ts';
@@ -99,6 +102,7 @@ export class LedgerClient<L = unknown> {
   readonly #chainTime = new ChainTimeCache(() =>
     this.#queryWithRetry(OWN_PATHS.time, NO_DATA, {}, ({ state }) => state.time),
   );
+  readonly #keptIds = new KeptIdsCache(() => this.#fetchKeptIds());
   readonly #withPaymentSlot = createConcurrencyLimiter(PAYMENTS_MAX);
   readonly #withFateQuerySlot = createConcurrencyLimiter(FATE_QUESTIONS_MAX);
 
@@ -284,12 +288,13 @@ export class LedgerClient<L = unknown> {
 
   /** [FATE-6] Signs a body with a proved block time, submits it, and returns its fate. */
   async #signAndSubmit(user: Signer, given: unknown, options?: SendOptions): Promise<Fate> {
-    const { id, body, firstAttemptAt, lifetimeMs } = parseSendArguments(given, options);
+    const { id, isOwnId, body, firstAttemptAt, lifetimeMs } = parseSendArguments(given, options);
     return await this.#withPaymentSlot(async () => {
       const envelope =
         firstAttemptAt === undefined
           ? { id, ...(await this.#chainTime.validityPeriod(lifetimeMs)) }
           : await this.#prepareSafeEnvelope({ signer: user.id, id, firstAttemptAt }, lifetimeMs);
+      if (isOwnId && firstAttemptAt === undefined) await this.#requireLastingId({ signer: user.id, ...envelope });
 
       const signsWithUserKey = user.sign === UserKey.prototype.sign;
       const reader = this.#reader ?? (signsWithUserKey ? readOwnTransaction : undefined);
@@ -318,6 +323,31 @@ export class LedgerClient<L = unknown> {
     const attempt = { ...order, ...span };
     if (!expiresInFirstHour(attempt)) requireSafeAttempt(attempt, await this.#fetchIdBucket(hashSignerAndId(order)));
     return { id: order.id, ...span };
+  }
+
+  /** [FATE-13] Throws unless the ledger protects this id for ever. */
+  async #requireLastingId(attempt: UserEnvelope & { readonly signer: string }): Promise<void> {
+    const kept = await this.#keptIds.keptSince(attempt.start);
+    if (kept === 'all') return;
+
+    const bucket = await this.#fetchIdBucket(hashSignerAndId(attempt));
+    // A switch may add the entry at any time.
+    if (kept === undefined) this.#keptIds.invalidate();
+    requireLastingId(attempt, bucket, kept === 'new');
+  }
+
+  /** Reads the entry of the kept ids, in a state that has executed a block of the latest switch if that keeps ids. */
+  #fetchKeptIds(): Promise<ProvenKeptIds> {
+    return this.#nodes.retryUntilTimeout(async (node, signal) => {
+      const { state } = await this.#queryNode(node, 'state', encodeKeyQuery(KEPT_IDS_KEY), {}, signal);
+      const { value: kept, time, height } = extractProvenValue<KeptIds>(state, KEPT_IDS_KEY);
+      const { app } = this.epochs.last;
+      if (kept !== undefined || app === undefined || !namesKeptIds(app) || height >= app.from) return { kept, time };
+
+      // On a quiet chain, the question for the time causes that block.
+      await this.#queryNode(node, OWN_PATHS.time, NO_DATA, {}, signal);
+      throw new NodeUnavailable('no block since the application was named', 'node-unavailable');
+    });
   }
 
   /**

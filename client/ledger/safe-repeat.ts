@@ -1,6 +1,6 @@
 // Decides whether one more attempt to pay an order is safe: `send(body, { id, firstAttemptAt })`.
 //
-// The problem: a ledger applies an id once, but forgets the id later (apps/ledger/used-ids.ts). A repeat after that
+// The problem: a ledger applies an id once, but may forget the id later (apps/ledger/used-ids.ts). A repeat after that
 // time pays again. No fate can warn the user: after `unknown` or an exception there is no proof, and `never` is about
 // one attempt only. The order's age does not decide either. Each ledger chooses how long it keeps ids, and may change
 // that time. A busy ledger drops an id at a random later block, and a quiet one at its next block.
@@ -23,8 +23,12 @@
 // back until its expiry, or orders the attempts in reverse; and if the chain's time stands still or jumps.
 //
 // The caller's clock only chooses E. If that clock is over half an hour ahead, the first attempt is refused.
-// If the clock is behind, repeats are refused that much sooner. An attempt that was sent without `firstAttemptAt` is
-// covered only if it was the first one, and no block before E has executed it.
+// If the clock is behind, repeats are refused that much sooner. An attempt with a random id is covered only if no
+// block before E has executed it.
+//
+// A caller's own id without `firstAttemptAt` needs a ledger that keeps ids for ever. If the state says that of all ids,
+// the attempt is safe: an earlier use is kept, and a later one is not before the start, and so is kept until the expiry.
+// If the ledger keeps only its newer ids for ever, the order may be as old as the chain, so b or c must hold with E = 0.
 //
 // A ledger keeps an id for its `safeRepeatMs` and one more hour, and the half hour comes out of that hour. So with a
 // clock that is right to half an hour, no attempt is refused until `safeRepeatMs` after the first one.
@@ -35,7 +39,7 @@
 
 import { LIFETIME_MS, type UserEnvelope } from '../../keys/user-key.ts';
 import { ClientError } from '../errors.ts';
-import { findIdUse, hashSignerAndId, type IdBucket, unusedSince } from './id-bucket.ts';
+import { FOR_EVER, findIdUse, hashSignerAndId, type IdBucket, parseIdUse, unusedSince } from './id-bucket.ts';
 
 /** The caller's clock may be this far ahead of the chain's time. */
 const CLOCK_AHEAD_MS_MAX = 1_800_000;
@@ -47,6 +51,8 @@ export interface Order {
   /** By the caller's clock, in milliseconds since 1970. */
   readonly firstAttemptAt: number;
 }
+
+type Attempt = Pick<Order, 'signer'> & UserEnvelope;
 
 /** Returns the block time before which no attempt of an order may start. */
 export const earliestStart = (firstAttemptAt: number): number => Math.max(0, firstAttemptAt - CLOCK_AHEAD_MS_MAX);
@@ -70,15 +76,34 @@ export const expiresInFirstHour = ({ expires, firstAttemptAt }: Order & UserEnve
  * @throws ClientError `first-attempt-ahead` or `repeat-unsafe`
  */
 export function requireSafeAttempt(attempt: Order & UserEnvelope, bucket: IdBucket): void {
-  const { id, start, expires, firstAttemptAt } = attempt;
+  const { id, start, firstAttemptAt } = attempt;
   requireStartAllowed(start, firstAttemptAt);
   if (expiresInFirstHour(attempt)) return;
 
+  if (!isUnpaidOrKept(attempt, bucket, earliestStart(firstAttemptAt)))
+    throw new ClientError('repeat-unsafe', {
+      id,
+      firstAttemptAt,
+      unusedSince: unusedSince(bucket, hashSignerAndId(attempt)),
+    });
+}
+
+/**
+ * [FATE-13] Throws unless an attempt is safe however old its order is, and the ledger keeps new ids for ever.
+ * @param bucket as for `requireSafeAttempt`
+ * @param keepsNewIds false if the state does not say so. The bucket's latest id may still show such a promise.
+ * @throws ClientError `first-attempt-missing`
+ */
+export function requireLastingId(attempt: Attempt, bucket: IdBucket, keepsNewIds: boolean): void {
+  const latest = bucket.records.at(-1);
+  const isForEver = keepsNewIds || (latest !== undefined && parseIdUse(latest).keptUntil === FOR_EVER);
+  if (!isForEver || !isUnpaidOrKept(attempt, bucket, 0))
+    throw new ClientError('first-attempt-missing', { id: attempt.id });
+}
+
+/** True if the bucket shows that the id is unused since this time, or keeps a use of it until the attempt's expiry. */
+function isUnpaidOrKept(attempt: Attempt, bucket: IdBucket, since: number): boolean {
   const name = hashSignerAndId(attempt);
   const use = findIdUse(bucket, name);
-  const since = unusedSince(bucket, name);
-  const isUnpaid = since <= earliestStart(firstAttemptAt);
-  const isKeptUntilExpiry = use !== undefined && expires <= use.keptUntil;
-  if (!isUnpaid && !isKeptUntilExpiry)
-    throw new ClientError('repeat-unsafe', { id, firstAttemptAt, unusedSince: since });
+  return unusedSince(bucket, name) <= since || (use !== undefined && attempt.expires <= use.keptUntil);
 }

@@ -29,13 +29,13 @@ export interface Signer {
 export interface SendOptions {
   /**
    * Names the payment, such as an order's number, in 1 to 128 bytes of UTF-8. The ledger applies one transaction with
-   * this signer and id, but forgets the id after a day, unless the ledger says otherwise. Default: a random id.
+   * this signer and id. A ledger that forgets ids also needs `firstAttemptAt`. Default: a random id.
    */
   readonly id?: string | undefined;
   /**
    * The time of the first attempt with this `id`, in milliseconds since 1970. Store `Date.now()` before that attempt,
    * and give the same value to every attempt, also to the first. At most one of them then has an effect, however late
-   * the others come. Default: no check, so a late repeat may pay again.
+   * the others come. A ledger that has always kept its ids for ever does not need this time.
    */
   readonly firstAttemptAt?: number | undefined;
   /** The time from now to the expiry: 10 seconds to an hour. Default: 60,000. */
@@ -51,6 +51,8 @@ export interface UserSender<L = unknown> {
    *
    * @throws {@link ClientError} `repeat-unsafe` if an earlier attempt may have paid, and this one could pay again.
    *   This call has sent nothing. Do not repeat it.
+   * @throws {@link ClientError} `first-attempt-missing` if the ledger forgets ids, and `id` comes without
+   *   `firstAttemptAt`. This call has sent nothing.
    * @throws {@link ClientError} `first-attempt-ahead` if `firstAttemptAt` is over half an hour after the chain's time.
    *   This call has sent nothing.
    * @throws {@link ClientError} otherwise only if this call has sent nothing: `option-invalid`, `option-unknown`,
@@ -85,7 +87,8 @@ export function parseSendArguments(body: unknown, options: SendOptions = {}) {
   }
 
   try {
-    return { id, firstAttemptAt, lifetimeMs, body: JSON.parse(stringifyPortable(body)) };
+    const isOwnId = options.id !== undefined;
+    return { id, isOwnId, firstAttemptAt, lifetimeMs, body: JSON.parse(stringifyPortable(body)) };
   } catch (error) {
     throw new ClientError('option-invalid', { option: 'body', because: Object(error).message });
   }

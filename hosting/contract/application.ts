@@ -46,6 +46,11 @@ export interface Application {
    * `Ledger` sets this, to give them outcomes.
    */
   readonly refusesSkipped?: boolean;
+  /**
+   * If true, this code obeys `block.keepsIds`, and a new chain sets that. Other code pauses at such a block.
+   * `Ledger` sets this.
+   */
+  readonly canKeepIds?: boolean;
   /** Opens the durable state, and returns its position. A new state has height 0. */
   open(chain: AppContext): Eventually<OpenedState>;
   /**
@@ -232,6 +237,8 @@ export interface OrderedBlock {
    */
   readonly version: number;
   readonly settings: string;
+  /** True if the operators have signed that the ids of transactions are kept for ever by default. */
+  readonly keepsIds?: boolean | undefined;
   /** In order, without synod's own control and no-op transactions. May be empty. */
   readonly transactions: readonly Uint8Array[];
   /**

@@ -34,7 +34,12 @@ import type { Logger, Meter, ReplicaPort } from '../../daemon/ports.ts';
 import { allowedDebuggerPort, applicationDebuggerPort } from '../../daemon/process/debugger.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { appVersionAt, DEFAULT_APP_VERSION, skippedTransactionsAt } from '../../protocol/chain/app.ts';
+import {
+  appVersionAt,
+  DEFAULT_APP_VERSION,
+  skippedTransactionsAt,
+  splitNamedVersion,
+} from '../../protocol/chain/app.ts';
 import { type Block, decodeHeader } from '../../protocol/chain/block.ts';
 import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import type { EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
@@ -111,7 +116,7 @@ export function toOrderedBlock(
     height,
     hash,
     time,
-    version,
+    ...splitNamedVersion(version),
     settings,
     transactions,
     submitters,

@@ -1,6 +1,6 @@
 // Says when a node may execute the next block. The application pauses for one of five reasons.
 // Three concern the state, and come from protocol/app/signing.ts. Two concern the code:
-//   version       The loaded code lacks the version of the next block.
+//   version       The loaded code lacks the version of the next block, or cannot keep ids for ever as that block demands.
 //   code          The operators have not signed the loaded code.
 //
 // This file also keeps the epoch note, inside the state's folder: the latest epoch that was known when the blocks were
@@ -13,7 +13,7 @@
 
 import type { AppCode, PauseReason } from '../../daemon/inspect/why/schema.ts';
 import { type ExecutedState, mayExecuteBlock, statePauseReason } from '../../protocol/app/signing.ts';
-import { appVersionAt, DEFAULT_APP_VERSION } from '../../protocol/chain/app.ts';
+import { appVersionAt, canExecuteVersion, DEFAULT_APP_VERSION, splitNamedVersion } from '../../protocol/chain/app.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { controlIn, type EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import type { AppHost, Slot } from '../process/host.ts';
@@ -42,16 +42,13 @@ type Documents = EpochChain['documents'];
  * The code must have the block's version. If the chain names an application, the code must also be one of these three:
  * the latest signed code, the block's own, or a newer version that is installed ahead of its switch.
  */
-export function codePauseReason(
-  { name, versions, hash }: AppCode,
-  documents: Documents,
-  height: number,
-): PauseReason | undefined {
+export function codePauseReason(code: AppCode, documents: Documents, height: number): PauseReason | undefined {
+  const { name, versions, hash } = code;
   const due = appVersionAt(documents, height);
   const latest = documents.at(-1)?.app;
-  if (!versions.includes((due ?? DEFAULT_APP_VERSION).version)) return 'version';
+  if (!canExecuteVersion(code, (due ?? DEFAULT_APP_VERSION).version)) return 'version';
   if (latest === undefined || hash === latest.code || hash === due?.code) return undefined;
-  return name === latest.name && Math.max(...versions) > latest.version ? undefined : 'code';
+  return name === latest.name && Math.max(...versions) > splitNamedVersion(latest.version).version ? undefined : 'code';
 }
 
 interface Parts {

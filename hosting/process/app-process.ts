@@ -9,6 +9,7 @@ import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppCode } from '../../daemon/inspect/why/schema.ts';
+import { toNamedVersion } from '../../protocol/chain/app.ts';
 import type {
   Answer,
   Executed,
@@ -209,7 +210,7 @@ export class AppProcess {
   }
 
   async executeCompact(
-    { height, transactions, submitters, indexes, ...block }: OrderedBlock,
+    { height, transactions, submitters, indexes, version, keepsIds, ...block }: OrderedBlock,
     chargeTime?: ChargeTime,
     node: { readonly lowest?: number; readonly isWatched?: boolean } = {},
   ): Promise<CompactExecuted> {
@@ -219,7 +220,7 @@ export class AppProcess {
       indexes: JSON.stringify(indexes),
     };
     const done = await this.#callApp<CompactExecuted>(
-      { method: 'execute', height, ...block, ...packed, ...node },
+      { method: 'execute', height, version: toNamedVersion({ version, keepsIds }), ...block, ...packed, ...node },
       chargeTime,
     );
     if (done.codes !== undefined && !areValidResultCodes(done.codes, transactions.length))

@@ -21,8 +21,10 @@ export type Call =
       readonly maySubmit: boolean;
       readonly chain: OpenFacts;
     }
-  | (Omit<OrderedBlock, 'transactions' | 'submitters' | 'indexes'> & {
+  | (Omit<OrderedBlock, 'transactions' | 'submitters' | 'indexes' | 'keepsIds'> & {
       readonly method: 'execute';
+      /** As the epoch names it, so that the process of an earlier release refuses a block that keeps ids. */
+      readonly version: number;
       readonly packed: Bytes;
       readonly submitters: Bytes;
       /** As JSON, because a long text travels more cheaply than a list. */

@@ -16,6 +16,7 @@ import { codeSchema } from '../../daemon/inspect/why/schema.ts';
 import { allowRequestedDebugger } from '../../daemon/process/debugger.ts';
 import { moduleUrl } from '../../daemon/process/project-files.ts';
 import { installSignalHandlers } from '../../daemon/process/signals.ts';
+import { canExecuteVersion, describeNamedVersion, splitNamedVersion } from '../../protocol/chain/app.ts';
 import type { Application, Executed, OrderedBlock, Position, Refusal, Snapshots } from '../contract/application.ts';
 import { SKIPPED, transactionHashHex, withoutSkipped } from '../contract/skips.ts';
 import { TRIAL_PATH } from '../contract/values.ts';
@@ -45,7 +46,7 @@ registerSynodImportHook();
 
 let app: Application;
 let position: Position;
-let versions: readonly number[];
+let loadedCode: Parameters<typeof canExecuteVersion>[0];
 let appSnapshots: Snapshots | undefined;
 const programs = new HelperPrograms();
 const ownTransactions = new OwnTransactions((submit) => sendToNode({ submit }));
@@ -129,12 +130,17 @@ async function openApp({ module, chain, pinned, options, maySubmit }: CallOf<'op
     node,
   });
 
-  const code = { name: app.name ?? 'app', versions: app.versions ?? [1], hash };
+  const code = {
+    name: app.name ?? 'app',
+    versions: app.versions ?? [1],
+    hash,
+    ...(app.canKeepIds && { canKeepIds: true }),
+  };
   assertContract(
     codeSchema.safeParse(code).success,
     'give a `name` of a-z, 0-9 and -, and 1 to 256 whole `versions` from 1 on',
   );
-  ({ versions } = code);
+  loadedCode = code;
   position = validatePosition(opened);
 
   assertContract(!app.export === !app.import, 'implement both `export` and `import`, or neither');
@@ -170,7 +176,7 @@ function unpackBlock(call: CallOf<'execute'>): OrderedBlock {
     height,
     hash,
     time,
-    version,
+    ...splitNamedVersion(version),
     settings,
     transactions: unpackTransactions(call.packed),
     submitters: unpackKeys(call.submitters),
@@ -183,7 +189,10 @@ function unpackBlock(call: CallOf<'execute'>): OrderedBlock {
 async function executeBlock(call: CallOf<'execute'>) {
   const { height, version } = call;
   assertContract(height === position.height + 1, `block ${height} does not follow ${position.height}`);
-  assertContract(versions.includes(version), `block ${height} has version ${version}, which is not in \`versions\``);
+  assertContract(
+    canExecuteVersion(loadedCode, version),
+    `block ${height} has ${describeNamedVersion(version)}, which is not in \`versions\`, or needs \`canKeepIds\``,
+  );
 
   // Leave out the transactions that the operators have skipped, unless the application refuses them itself.
   const whole = unpackBlock(call);

@@ -10,6 +10,11 @@
 // A document has only the skips that began its epoch, so no number of skips can fill it.
 // `skippedTransactionsAt` adds them up.
 //
+// The named version also says whether the chain keeps the ids of payments for ever: it is then higher by a fixed offset.
+// The application never sees the offset. A release without that feature would compute other states. Such a release finds
+// a version that its code lacks, so it pauses the application, and goes on voting. A new field would make the documents
+// unreadable for its nodes and verifiers, and it would ignore a mark in the settings.
+//
 // The reasons for this design:
 //   - A switch is a control transaction, so it needs no running application. It holds no statements of members, as a
 //     switch of rules does: a member that lacks the version still votes, so the order is never at risk.
@@ -31,6 +36,7 @@ export const SETTINGS_PATTERN = /^[ -~]{1,4096}$/;
 
 export interface AppVersion {
   readonly name: string;
+  /** As the epoch names it. `splitNamedVersion` gives the application's own number. */
   readonly version: number;
   /** The hash of the code, in hex. */
   readonly code: string;
@@ -54,6 +60,40 @@ export const appValues = ({ name, version, code, settings }: AppVersion): WireVa
 
 /** The version and settings of blocks for which no epoch names any. */
 export const DEFAULT_APP_VERSION = { version: 1, settings: '{}' } as const;
+
+/** Far above every version in use, also above one that is a date with a time. */
+export const KEEPS_IDS_OFFSET = 8_000_000_000_000_000;
+
+export interface BlockVersion {
+  readonly version: number;
+  readonly keepsIds?: boolean | undefined;
+}
+
+/** [FATE-12] Returns the application's own version, and whether the chain keeps ids for ever. */
+export const splitNamedVersion = (named: number): BlockVersion =>
+  named > KEEPS_IDS_OFFSET ? { version: named - KEEPS_IDS_OFFSET, keepsIds: true } : { version: named };
+
+/** [FATE-12] Returns the number that an epoch names for this version. */
+export const toNamedVersion = ({ version, keepsIds }: BlockVersion): number =>
+  keepsIds ? version + KEEPS_IDS_OFFSET : version;
+
+export const namesKeptIds = (app: { readonly version: number } | undefined): boolean =>
+  app !== undefined && app.version > KEEPS_IDS_OFFSET;
+
+/** Returns a named version in words, such as "version 2 (keeps ids for ever)". */
+export function describeNamedVersion(named: number): string {
+  const { version, keepsIds } = splitNamedVersion(named);
+  return `version ${version}${keepsIds ? ' (keeps ids for ever)' : ''}`;
+}
+
+/** [APP-31] True if this code can execute the blocks of a named version. */
+export function canExecuteVersion(
+  code: { readonly versions: readonly number[]; readonly canKeepIds?: boolean | undefined },
+  named: number,
+): boolean {
+  const { version, keepsIds } = splitNamedVersion(named);
+  return code.versions.includes(version) && (!keepsIds || code.canKeepIds === true);
+}
 
 export const isSameApp = (one: NamedApp | undefined, other: NamedApp): boolean =>
   one?.from === other.from && appValues(one).join() === appValues(other).join();

@@ -1,7 +1,14 @@
 // Where a patch of the application begins, and which proofs its plan says that it may revoke.
 
 import t from 'tap';
-import { appWarnings, lowestPatchHeight, type ReportedApp } from '../../cli/reconfigure/app-plan.ts';
+import {
+  appWarnings,
+  findKeptIdsProblem,
+  findPatchProblem,
+  lowestPatchHeight,
+  type ReportedApp,
+} from '../../cli/reconfigure/app-plan.ts';
+import { toNamedVersion } from '../../protocol/chain/app.ts';
 
 const epoch = { epoch: 4, members: ['a', 'b', 'c', 'd'].map((name) => ({ name })) } as never;
 const report = (proved: number, settled: number, state: 'works' | 'stopped' | 'differs'): ReportedApp => ({
@@ -29,15 +36,28 @@ t.test('APP-32: the patch of stopped applications revokes nothing', async (t) =>
   t.match(warning(99, stopped), /from height 99 to 99/);
 });
 
-t.test('the plan of a skip warns unless an honest member names the transaction', async (t) => {
+t.test('a skip is refused unless an honest member names the transaction', async (t) => {
   const change = { change: 'skip-transaction', transaction: 'ab', from: 8, isUndo: false } as const;
   const { app } = report(7, 7, 'stopped');
-  const warnings = (...culprits: string[]) =>
-    appWarnings(
+  const problem = (...culprits: string[]) =>
+    findPatchProblem(
       epoch,
-      change,
+      [change as never],
       culprits.map((culprit) => ({ name: 'a', app: { ...app!, culprit } })),
     );
-  t.same(warnings('ab', 'ab', 'cd'), []);
-  t.same(warnings('ab', 'cd', 'cd'), ['1 of 4 members report that their application fails at this transaction']);
+  t.equal(problem('ab', 'ab', 'cd'), null);
+  t.match(problem('ab', 'cd', 'cd'), /needs 2 members .* but 1 report/);
+});
+
+t.test('[FATE-12] no switch ends the keeping of ids, or begins it while a member cannot follow', async (t) => {
+  const appOf = (keepsIds: boolean) => ({ version: toNamedVersion({ version: 2, keepsIds }) });
+  const problem = (before: boolean, after: boolean, canKeepIds?: boolean) =>
+    findKeptIdsProblem(
+      { app: appOf(before) } as never,
+      [{ change: 'set-app', app: appOf(after) } as never],
+      canKeepIds === undefined ? null : [{ name: 'a', app: { code: { canKeepIds } } } as never],
+    );
+  t.match(problem(true, false), /would end that/, 'also without reports');
+  t.match(problem(false, true, false), /the code of a cannot/);
+  t.same([problem(false, true, true), problem(true, true, false), problem(false, false, false)], [null, null, null]);
 });

@@ -31,6 +31,9 @@ class Plain extends Ledger<string> {
   apply() {}
 }
 
+/** Returns a chain that forgets ids after a day by default. */
+const forgetfulChain = (ledger: Plain) => Object.assign(new TestChain(ledger), { keepsIds: false });
+
 /** Takes unsigned JSON, which has many encodings. */
 class Lenient extends Plain {
   override read = (bytes: Uint8Array): Signed => JSON.parse(Buffer.from(bytes).toString());
@@ -42,7 +45,7 @@ t.test('[OUT-1] [FATE-4] [FATE-8] a test chain shows a user what a network shows
 });
 
 t.test('[FATE-1] [FATE-2] the edges of a lifetime, and of the time in which a repeat is safe', async (t) => {
-  const chain = new TestChain(new Plain());
+  const chain = forgetfulChain(new Plain());
   const paidAt = chain.time + 1;
   const sign = (id: string, start: number) => alice.sign(chain.chainId, {}, { id, start, expires: start + HOUR_MS });
   const outcomesAt = (time: number, bytes: Uint8Array) => Object.assign(chain, { time }).block([bytes]).length;
@@ -66,15 +69,15 @@ t.test('[FATE-1] [FATE-2] the edges of a lifetime, and of the time in which a re
 });
 
 t.test('[FATE-10] a repeat is `applied`, and later `never` for the time after the payment', async (t) => {
-  const chain = new TestChain(new Plain());
+  const chain = forgetfulChain(new Plain());
   const paidAt = chain.time;
   const expired = alice.sign(chain.chainId, {}, { id: 'a', expires: paidAt - 1 });
   t.has(chain.submit(expired), { status: 'never', unusedSince: 0 });
 
-  chain.as(alice).send({}, { id: 'a' });
+  chain.as(alice).send({}, { id: 'a', firstAttemptAt: paidAt });
   t.has(chain.fate(expired), { status: 'never', unusedSince: paidAt + 1 }, 'by the record of the id');
   chain.time += 60_000;
-  const repeat = chain.as(alice).send({}, { id: 'a' });
+  const repeat = chain.as(alice).send({}, { id: 'a', firstAttemptAt: paidAt });
   t.has(repeat, { status: 'applied' });
 
   chain.time += 2 * DAY_MS;
@@ -84,7 +87,7 @@ t.test('[FATE-10] a repeat is `applied`, and later `never` for the time after th
 
 t.test('[FATE-2] ids leave in bounded steps, unless they were promised for ever', async (t) => {
   const ledger = new Lenient();
-  const chain = new TestChain(ledger);
+  const chain = forgetfulChain(ledger);
   const pay = (id: unknown) => json({ signer: 'a', id: `${id}`, start: chain.time, expires: chain.time, body: {} });
   const sizes = () =>
     ledger.state.scan({ prefix: ID_KEY_PREFIX }).map(([, text]) => parseIdBucket(`"${text}"`).records.length);

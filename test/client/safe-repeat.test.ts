@@ -27,13 +27,16 @@ class Plain extends Ledger<string> {
   apply() {}
 }
 
+/** Returns a chain that forgets ids after a day by default. */
+const forgetfulChain = (ledger: Plain) => Object.assign(new TestChain(ledger), { keepsIds: false });
+
 /** Takes unsigned JSON, which saves the time of the signatures. */
 class Unsigned extends Plain {
   override read = (bytes: Uint8Array): Signed => JSON.parse(Buffer.from(bytes).toString());
 }
 
 t.test('[FATE-11] a repeat is sent only if its id is kept until it expires', async (t) => {
-  const chain = new TestChain(new Plain());
+  const chain = forgetfulChain(new Plain());
   const firstAttemptAt = chain.time;
   const send = () => chain.as(alice).send({}, { id: 'a', firstAttemptAt, lifetimeMs: HOUR_MS });
   const paid = { status: 'applied', number: 0 };
@@ -59,7 +62,7 @@ t.test('[FATE-11] a ledger without a safe time still takes a repeat that expires
 });
 
 t.test('[FATE-11] an old order is sent if the ledger proves it unpaid', async (t) => {
-  const chain = new TestChain(new Plain());
+  const chain = forgetfulChain(new Plain());
   const send = (id: string, firstAttemptAt: number) => chain.as(alice).send({}, { id, firstAttemptAt });
   const forgottenAt = chain.time;
   send('forgotten', forgottenAt);
@@ -70,7 +73,7 @@ t.test('[FATE-11] an old order is sent if the ledger proves it unpaid', async (t
 });
 
 t.test('[FATE-11] a first attempt is a time that the chain has nearly reached, and needs an id', async (t) => {
-  const chain = new TestChain(new Plain());
+  const chain = forgetfulChain(new Plain());
   const send = (options: object) => chain.as(alice).send({}, options);
   t.throws(() => send({ id: 'a', firstAttemptAt: chain.time + HALF_HOUR_MS + 1 }), { code: 'first-attempt-ahead' });
   t.has(send({ id: 'a', firstAttemptAt: chain.time + HALF_HOUR_MS }), { status: 'applied' });

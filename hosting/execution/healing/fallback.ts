@@ -12,7 +12,12 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { StateAtHeight, StateStatement } from '../../../client/app-forms.ts';
-import { appVersionAt, DEFAULT_APP_VERSION, skippedTransactionsAt } from '../../../protocol/chain/app.ts';
+import {
+  appVersionAt,
+  canExecuteVersion,
+  DEFAULT_APP_VERSION,
+  skippedTransactionsAt,
+} from '../../../protocol/chain/app.ts';
 import { lowestContiguousHeight } from '../../../protocol/chain/gaps.ts';
 import { errorMessageOf } from '../../../storage/errors.ts';
 import { createDraftFolder, finishPendingMoves, listFolderContent, replaceWithDraft } from '../../../storage/files.ts';
@@ -95,7 +100,7 @@ export class FallbackSnapshot {
 
     const from = lowestContiguousHeight(replica.log);
     const canReplay =
-      from <= 1 && app.code.versions.includes((appVersionAt(epochs.documents, 1) ?? DEFAULT_APP_VERSION).version);
+      from <= 1 && canExecuteVersion(app.code, (appVersionAt(epochs.documents, 1) ?? DEFAULT_APP_VERSION).version);
     const old = await this.readIfUsable(replica.log.lowest);
     // An unusable fallback may be damaged, so check its files before they are deleted.
     if (old === null) for await (const _ of this.scrub());

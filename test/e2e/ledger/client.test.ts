@@ -140,8 +140,8 @@ t.test('a user of a ledger', async (t) => {
     t.match(JSON.parse(again.stdout), { status: 'applied', signer: id });
     t.match(refused, { code: 1, stdout: /^refused "not-yours"/ });
     t.match(rounded, { code: 2, stderr: /is too large or too precise; write it as a string/ });
-    t.match(never, { code: 7, stdout: /has expired; its id is unused since/, stderr: /--id "a" and --first-attempt/ });
-    t.match(unknown, { code: 8, stderr: /--first-attempt.*synod ledger fate [0-9a-f]+/ });
+    t.match(never, { code: 7, stdout: /has expired; its id is unused since/, stderr: /--id a and --first-attempt/ });
+    t.match(unknown, { code: 8, stderr: /--first-attempt.*synod ledger fate [0-9a-f]+/s });
     t.has(value, { code: 0, stdout: `"${id}"\n` });
     t.match(closed, { code: 2, stderr: /token-missing/ });
     t.has(absent, { code: 1, stdout: '' });

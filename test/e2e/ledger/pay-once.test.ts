@@ -94,7 +94,7 @@ t.test('[FATE-10] [FATE-11] nobody who follows the guide pays twice', async (t) 
   const firstAttempts = new Map<string, string>();
   const sendByCommand = (id: string) => {
     firstAttempts.set(id, firstAttempts.get(id) ?? new Date(clock.now()).toISOString());
-    const order = ['--id', id, '--first-attempt', firstAttempts.get(id)!, '--save', `${id}.signed`];
+    const order = ['--id', id, '--first-attempt', firstAttempts.get(id)!, '--save', `${id}.signed`, '--overwrite'];
     return command('send', '{"name":"dave","points":5}', '--key', 'user.key', ...order);
   };
   const pay = (id: string) => Promise.all([recipe(id), sendByCommand(id)]);
@@ -116,7 +116,7 @@ t.test('[FATE-10] [FATE-11] nobody who follows the guide pays twice', async (t) 
   step(t, 'two days later the repeat is proved `never`, but only for a time after the payment');
   await passQuietly(46 * HOUR_MS);
   const never = await eventually('the ledger has forgotten the id', async () => {
-    const run = await command('fate', 'quiet.signed', '--proof', 'never.json');
+    const run = await command('fate', 'quiet.signed', '--proof', 'never.json', '--overwrite');
     return run.code === 7 && run;
   });
   t.match(await pay('quiet'), REFUSED);
@@ -125,7 +125,7 @@ t.test('[FATE-10] [FATE-11] nobody who follows the guide pays twice', async (t) 
   t.ok(unusedSince > paid.time, 'the proof does not claim that the order is unpaid');
   for (const { stdout } of [never, await net.ok('verify', 'never.json', ...GENESIS)])
     t.match(stdout, `unused since ${new Date(unusedSince).toISOString()}`);
-  t.match(never.stderr, /only with --id "quiet" and --first-attempt/);
+  t.match(never.stderr, /only with --id quiet and --first-attempt/);
 
   step(t, 'on a busy ledger, a first attempt is applied but ends as `unknown`, and the next one throws');
   await passBusily(0);

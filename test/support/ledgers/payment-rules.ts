@@ -19,7 +19,7 @@ export async function checkPayments(t: Test, chain: Chain, passTime = () => {}):
     chain.as(bank).send({ to, amount }, { id, lifetimeMs });
   const paid = (await send(5, 'rent')) as ExecutedFate;
   const { proof, bytes, provedAt, ...event } = paid;
-  t.has(event, { status: 'applied', signer: bank.id, id: 'rent', keptUntil: paid.time + 25 * 3_600_000 });
+  t.has(event, { status: 'applied', signer: bank.id, id: 'rent', keptUntil: Number.MAX_SAFE_INTEGER });
   t.same(
     Object.keys(event).sort().join(' '),
     'bodyHash events height id keptUntil number signer status time transaction',
