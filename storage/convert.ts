@@ -18,7 +18,7 @@ import { basename, join, resolve } from 'node:path';
 import { toHex } from '../crypto/bytes.ts';
 import { describeGaps, gapsWithout } from '../protocol/chain/gaps.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
-import { assertFilesIntact, logFilesIn, setLogAside } from './damage/preserve-files.ts';
+import { assertFilesIntact, engineFile, logFilesIn, setLogAside } from './damage/preserve-files.ts';
 import { type RebuildContext, restoreDecided, restorePromises } from './damage/rebuild.ts';
 import { openSalvage, type Salvage } from './damage/salvage.ts';
 import type { Backend, EngineLocation } from './engine-location.ts';
@@ -32,7 +32,6 @@ import { SEGMENTS_FOLDER } from './segments/folder.ts';
 import { parseFileNames } from './segments/names.ts';
 
 const COPY_PREFIX = '.synod-copy-';
-const engineFile = /^(CURRENT|IDENTITY|LOCK|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|\d+\.(log|sst|ldb|dbtmp))$/;
 
 export interface CopyOptions extends Omit<RebuildContext, 'epochs'> {
   readonly backend: Backend;

@@ -9,15 +9,15 @@
 //                         while, so that the next start knows if this process has ended early.
 //   .synod-damaged-TIME   The same folder, after the log has failed its checks. salvage.ts reads it.
 //
-// The segments need no engine, and stay in their place.
+// The segments need no engine, and stay in their place. So does a file with a name that no log has, because the hidden
+// folders are deleted later.
 
 import { existsSync, readdirSync } from 'node:fs';
-import { link, mkdir, rename, rm } from 'node:fs/promises';
+import { link, mkdir, rename, rm, rmdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { listFolderContent, syncDirectory } from '../files.ts';
 import { findEngine, isBackend } from '../open.ts';
-import { SEGMENTS_FOLDER } from '../segments/folder.ts';
 import { checkBeforeOpening, checkTables } from './check-files.ts';
 
 const DAMAGED = '.synod-damaged-';
@@ -25,13 +25,19 @@ const ignoredFiles = /^(LOCK|LOG(\.old.*)?)$/;
 
 const openingFolderOf = (directory: string): string => join(directory, '.synod-opening');
 
-const entriesBesideSegments = (directory: string): string[] =>
-  listFolderContent(directory).filter((name) => name !== SEGMENTS_FOLDER);
+export const engineFile =
+  /^(CURRENT|IDENTITY|LOCK|LOG(\.old(\.\d+)?)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|\d+\.(log|sst|ldb|dbtmp))$/;
+const storeFile = /^((FORMAT|BACKEND)(\.partial)?|bodies-\d+)$/;
 
-/** Returns the paths of a log's files except its segments, relative to its directory. */
-export const logFilesIn = (directory: string): string[] =>
-  entriesBesideSegments(directory)
+/** Returns the paths of all files that the log has written, except its segments. */
+const listOwnFiles = (directory: string): string[] =>
+  listFolderContent(directory)
     .flatMap((name) => (isBackend(name) ? readdirSync(join(directory, name)).map((each) => join(name, each)) : name))
+    .filter((name) => engineFile.test(basename(name)) || storeFile.test(name));
+
+/** Returns the paths of the files that hold a log's content except its segments, relative to its directory. */
+export const logFilesIn = (directory: string): string[] =>
+  listOwnFiles(directory)
     .filter((name) => !ignoredFiles.test(basename(name)))
     .sort();
 
@@ -83,11 +89,12 @@ export async function removeHardLinks(directory: string, isStable: boolean): Pro
 }
 
 /**
- * Sets the files of a closed log aside, and leaves only its segments. Returns their new folder.
+ * Sets the files of a closed log aside, and leaves its segments. Returns their new folder.
  * After a crash, the call can be repeated.
  */
 export async function setLogAside(directory: string): Promise<string> {
-  const aside = join(directory, `${DAMAGED}${new Date().toISOString().replaceAll(':', '')}`);
+  const time = new Date().toISOString().replaceAll(':', '');
+  const aside = join(directory, `${DAMAGED}${time}`);
   await hardLinkLogFiles(directory);
   await rename(openingFolderOf(directory), aside);
 
@@ -95,7 +102,12 @@ export async function setLogAside(directory: string): Promise<string> {
     if (!existsSync(join(aside, basename(name)))) await rename(join(directory, name), join(aside, basename(name)));
   for (const folder of [aside, directory]) await syncDirectory(folder);
 
-  for (const name of entriesBesideSegments(directory)) await rm(join(directory, name), { recursive: true });
+  for (const name of listOwnFiles(directory)) await rm(join(directory, name), { recursive: true });
+  // The name of an engine's folder must become free, even if somebody has put other files into that folder.
+  for (const name of listFolderContent(directory).filter(isBackend))
+    await rmdir(join(directory, name)).catch(() =>
+      rename(join(directory, name), join(directory, `${name}.aside-${time}`)),
+    );
   return aside;
 }
 
