@@ -45,6 +45,7 @@ import { CommandError } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
 import { DATA_DIRECTORY } from '../shared/network-files.ts';
 import type { NodeFiles } from '../shared/node-files.ts';
+import { type Application, applicationOf } from './backup-app.ts';
 import { copyReadableBytes, isOwnName } from './backup-files.ts';
 import {
   describeBlocks,
@@ -56,7 +57,6 @@ import {
   lowestHeightIfHealed,
   markSegmentsProved,
   NO_CHANGES,
-  openBackup,
   readManifest,
   STATE_FOLDER,
   verifyBackupFiles,
@@ -84,25 +84,23 @@ export interface CheckResult {
   readonly lost: readonly Gap[];
 }
 
-/** @throws CommandError */
+/**
+ * Checks a backup from `openBackup`. [REC-41] Runs only `application`, and nothing that the backup's config names.
+ * @throws CommandError
+ */
 export async function checkBackupFolder(
-  from: string,
-  { appSocket, isNew = false }: Pick<History, 'appSocket' | 'isNew'> = {},
+  { config, genesis, keys }: NodeFiles,
+  application: Application,
+  { isNew = false }: Pick<History, 'isNew'> = {},
 ): Promise<CheckResult> {
-  const { config, genesis, keys } = await openBackup(from);
-  const changes = isNew ? NO_CHANGES : await verifyBackupFiles(config.dataDir, { withKeys: true });
+  const { dataDir, pruneWithoutSnapshots } = config;
+  const changes = isNew ? NO_CHANGES : await verifyBackupFiles(dataDir, { withKeys: true });
   for (const { path } of keys) inspectKeyFile(path);
 
   const callMsMax = config.limits.appCallMsMax;
-  const result = await checkBackupData({
-    ...config,
-    genesis,
-    callMsMax,
-    isNew,
-    changes,
-    appSocket: appSocket ?? config.appSocket,
-  });
-  if (isNew) markSegmentsProved(config.dataDir);
+  const history = { dataDir, pruneWithoutSnapshots, genesis, callMsMax, isNew, changes };
+  const result = await checkBackupData({ ...history, ...applicationOf(application) });
+  if (isNew) await markSegmentsProved(dataDir);
   return result;
 }
 

@@ -9,12 +9,13 @@
 // All paths here are relative to the backup's folder `data`, as in the manifest.
 
 import { readdirSync } from 'node:fs';
-import { mkdir, stat, utimes, writeFile } from 'node:fs/promises';
+import { mkdir, stat, utimes } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { listFolderContent } from '../../storage/files.ts';
 import { openReadable } from '../../storage/segments/folder.ts';
 import { CommandError } from '../shared/errors.ts';
 import { DATA_DIRECTORY } from '../shared/network-files.ts';
+import { PRIVATE, updateFile } from '../shared/output-files.ts';
 
 /** Beside the keys, because the folder `data` may be given to other members, and a salt is a secret (AUTH-15). */
 export const HELD_TOKENS_FILE = 'held-tokens.json';
@@ -39,32 +40,48 @@ export const isOwnName = (path: string): boolean => OWN_NAMES.some((pattern) => 
 export interface BackupEntries {
   /** The own files, without folders. */
   readonly own: readonly string[];
+  /** The own folders, each before those in it. */
+  readonly folders: readonly string[];
   readonly foreign: readonly string[];
+  readonly links: readonly string[];
 }
 
 /**
  * Lists the folder `data`, and `withKeys` also the files beside it.
  * @throws CommandError not-a-backup for a link
  */
-export function listBackupEntries(data: string, { withKeys }: { readonly withKeys: boolean }): BackupEntries {
+export function listBackupEntries(data: string, options: { readonly withKeys: boolean }): BackupEntries {
+  const entries = classifyBackupEntries(data, options);
+  const [link] = entries.links;
+  if (link === undefined) return entries;
+  throw notABackupError(`${join(data, link)} is a link, or not a regular file`, 'Move it out of the backup.');
+}
+
+/** Like `listBackupEntries`, but refuses nothing. */
+export function classifyBackupEntries(data: string, { withKeys }: { readonly withKeys: boolean }): BackupEntries {
   const own: string[] = [];
+  const folders: string[] = [];
   const foreign: string[] = [];
+  const links: string[] = [];
   const listFolder = (folder: string): void => {
     const content = new Set(listFolderContent(join(data, folder)));
     for (const entry of readdirSync(join(data, folder), { withFileTypes: true })) {
       const path = join(folder, entry.name);
-      if (!entry.isDirectory() && !entry.isFile())
-        throw notABackupError(`${join(data, path)} is a link, or not a regular file`, 'Move it out of the backup.');
-      if (!content.has(entry.name) || path === join('..', DATA_DIRECTORY)) continue;
+      const isLink = !entry.isDirectory() && !entry.isFile();
+      if (isLink) links.push(path);
+      if (isLink || !content.has(entry.name) || path === join('..', DATA_DIRECTORY)) continue;
 
       if (!isOwnName(path)) foreign.push(path);
-      else if (entry.isDirectory()) listFolder(path);
-      else own.push(path);
+      else if (entry.isFile()) own.push(path);
+      else {
+        folders.push(path);
+        listFolder(path);
+      }
     }
   };
 
   for (const folder of withKeys ? ['..', '.'] : ['.']) listFolder(folder);
-  return { own: own.sort(), foreign: foreign.sort() };
+  return { own: own.sort(), folders, foreign: foreign.sort(), links };
 }
 
 /**
@@ -80,7 +97,7 @@ export async function copyReadableBytes(source: string, target: string): Promise
 
   try {
     await mkdir(dirname(target), { recursive: true, mode: 0o700 });
-    await writeFile(target, readChunks(), { mode: 0o600 });
+    await updateFile(target, readChunks(), PRIVATE);
   } finally {
     await file.close();
   }

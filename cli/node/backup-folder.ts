@@ -1,20 +1,20 @@
 // Reads and validates the folder of a backup, for `backup`, `restore` and the `app` commands. backup.ts explains what a
 // backup holds.
 //
-// The manifest, data/backup.json, lists all files, and the SHA-256 of the keys, the tokens, the genesis document, the
-// log and the snapshot. It detects damage, but not forgery, because nobody signs it. A changed file is refused, unless
-// it belongs to the log, which has checksums of its own and loses only the damaged blocks (lost-blocks.ts).
+// The manifest, data/backup.json, lists all files, and the SHA-256 of their content. It detects damage and edits, but
+// not forgery, because nobody signs it (backup-app.ts). A changed file is refused, unless it belongs to the log, which
+// has checksums of its own and loses only the damaged blocks (lost-blocks.ts).
 //
 // `openBackup` demands that every sign-state is in quarantine, so a plain copy of a node's directory is refused: it
 // could vote twice. Nothing here writes into a finished backup, or takes a lock in it (REC-40).
 
 import { createHash, type Hash } from 'node:crypto';
-import { createReadStream, existsSync, lstatSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
+import { existsSync, lstatSync, realpathSync, statSync } from 'node:fs';
 import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { z } from 'zod';
-import { tryParseJsonAs } from '../../client/json.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { dataPaths } from '../../daemon/config.ts';
+import { dataPaths, fileBytesMax } from '../../daemon/config.ts';
+import { CERTIFIED_FILE } from '../../hosting/execution/certified.ts';
 import type { SavedState } from '../../hosting/execution/saved-state.ts';
 import { inspectUnusedSignState } from '../../keys/guard/sign-state-file.ts';
 import { isAuxiliaryAt, isAuxiliaryIn } from '../../protocol/base/modes.ts';
@@ -26,11 +26,20 @@ import type { LogStore } from '../../storage/log-store.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { fileNameOf, overlaps, parseFileNames } from '../../storage/segments/names.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { CommandError } from '../shared/errors.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
+import {
+  InputError,
+  parseJsonText,
+  readFileChunks,
+  readJsonFile,
+  readTextFile,
+  tryReadJsonFile,
+} from '../shared/input-files.ts';
 import { loadNodeConfigAsOwner } from '../shared/network.ts';
-import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
+import { CONFIG_FILE, DATA_DIRECTORY, GENESIS_FILE, REPLICA_KEY_FILE, SCHEMA_FILE } from '../shared/network-files.ts';
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
-import { printNotice } from '../shared/output.ts';
+import { printNotice, quoteWord } from '../shared/output.ts';
+import { PRIVATE, updateFile } from '../shared/output-files.ts';
 import { isOwnName, listBackupEntries, notABackupError } from './backup-files.ts';
 import { type BackupSegment, hashFile, segmentListSchema, segmentPath } from './backup-segments.ts';
 import { describeLostBlocks, isSegmentDamaged, type SalvagedLog } from './lost-blocks.ts';
@@ -38,6 +47,11 @@ import { describeLostBlocks, isSegmentDamaged, type SalvagedLog } from './lost-b
 /** In a backup's folder `data`, which holds no secret. */
 export const MANIFEST_FILE = 'backup.json';
 export const STATE_FOLDER = 'app';
+
+/** Enough for a million segments. */
+const MANIFEST_BYTES_MAX = 1 << 28;
+/** The entries of `data` that another member takes from a backup. */
+const HISTORY = ['log', STATE_FOLDER, 'epochs', CERTIFIED_FILE];
 
 /** A notice names at most this many foreign files. */
 const NAMED_FILES_MAX = 10;
@@ -70,26 +84,45 @@ const manifestSchema = z.object({
 export type Manifest = z.output<typeof manifestSchema>;
 export type BackedUpLog = NonNullable<Manifest['log']>;
 
+export const hasManifest = (data: string): boolean => existsSync(join(data, MANIFEST_FILE));
+
 /** Returns null if the file is missing or damaged. */
 export function readManifest(data: string): Manifest | null {
   const file = join(data, MANIFEST_FILE);
-  return existsSync(file) ? tryParseJsonAs(manifestSchema, readFileSync(file, 'utf8')) : null;
+  const isFile = hasManifest(data) && lstatSync(file).isFile();
+  return (isFile && tryReadJsonFile(file, manifestSchema, MANIFEST_BYTES_MAX)) || null;
 }
 
+/** @throws CommandError backup-damaged, which says what is wrong with the manifest */
+function requireManifest(data: string): Manifest {
+  const file = join(data, MANIFEST_FILE);
+  if (!hasManifest(data) || !lstatSync(file).isFile()) throw backupDamagedError(file);
+  return readJsonFile(file, manifestSchema, MANIFEST_BYTES_MAX, (problem) => backupDamagedError(file, problem));
+}
+
+/** Returns the paths of the files that the manifest names, and its own. */
+export function listManifestFiles({ files = [], segments }: Manifest): Set<string> {
+  const ranges = parseFileNames((segments?.files ?? []).map((file) => fileNameOf(file)));
+  return new Set([MANIFEST_FILE, ...files, ...ranges.map((file) => segmentPath('log', file))]);
+}
+
+/** Writes the manifest, with a hash for each of these files and folders. */
 export async function writeManifest(data: string, manifest: Omit<Manifest, 'sha256'>, paths: readonly string[]) {
   const sha256: Manifest['sha256'] = {};
   for (const path of paths) if (existsSync(join(data, path))) sha256[path] = await hashFileTree(data, path);
-  saveManifest(data, { ...manifest, sha256 });
+  await saveManifest(data, { ...manifest, sha256 });
 }
 
-const saveManifest = (data: string, manifest: Manifest): void =>
-  writeFileSync(join(data, MANIFEST_FILE), `${JSON.stringify(manifest, null, 2)}\n`);
+export const encodeBackupJson = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;
+
+const saveManifest = (data: string, manifest: Manifest): Promise<void> =>
+  updateFile(join(data, MANIFEST_FILE), encodeBackupJson(manifest), PRIVATE);
 
 /** Records that the sound segments of a new backup have passed `--check`. */
-export function markSegmentsProved(data: string): void {
-  const manifest = readManifest(data)!; // the check has read it
+export async function markSegmentsProved(data: string): Promise<void> {
+  const manifest = requireManifest(data);
   for (const file of manifest.segments?.files ?? []) file.isProved = !file.isDamaged;
-  saveManifest(data, manifest);
+  await saveManifest(data, manifest);
 }
 
 async function hashFileTree(data: string, root: string, isHashed = isOwnName): Promise<string> {
@@ -98,7 +131,7 @@ async function hashFileTree(data: string, root: string, isHashed = isOwnName): P
     hash.update(`${relative(root, path)}\n`);
     if (lstatSync(join(data, path)).isDirectory())
       for (const name of listFolderContent(join(data, path)).sort()) await addToHash(hash, join(path, name));
-    else for await (const chunk of createReadStream(join(data, path))) hash.update(chunk);
+    else for await (const chunk of readFileChunks(join(data, path))) hash.update(chunk);
     return hash;
   };
   return (await addToHash(createHash('sha256'), root)).digest('hex');
@@ -121,8 +154,7 @@ export async function verifyBackupFiles(data: string, { withKeys }: { withKeys: 
   const { own, foreign } = listBackupEntries(data, { withKeys });
   if (foreign.length > 0) reportForeignFiles(foreign.map((path) => join(data, path)));
 
-  const manifest = readManifest(data);
-  if (manifest === null) throw backupDamagedError(join(data, MANIFEST_FILE));
+  const manifest = requireManifest(data);
   const unlisted = findUnlistedFile(manifest, own);
   if (unlisted !== undefined) throw unlistedFileError(join(data, unlisted));
 
@@ -132,7 +164,9 @@ export async function verifyBackupFiles(data: string, { withKeys }: { withKeys: 
 
   let isEngineChanged = false;
   for (const path of Object.keys(manifest.sha256)) {
-    if ((path.startsWith('../') && !withKeys) || (await hasListedHash(data, manifest, path))) continue;
+    const isUsed = withKeys || HISTORY.includes(path);
+    if (!isUsed || (await hasListedHash(data, manifest, path)) || isReformattedConfig(data, manifest, path)) continue;
+    assertNotResaved(data, manifest, path);
     // Without a list of the files, damage cannot be told from an added file.
     if (path !== 'log' || manifest.files === undefined) throw backupDamagedError(join(data, path));
     isEngineChanged = true;
@@ -151,9 +185,9 @@ function reportForeignFiles(paths: readonly string[]): void {
 }
 
 /** A node takes a segment or a token over by its name alone, so the backup must have none that nobody has checked. */
-function findUnlistedFile({ files, segments }: Manifest, own: readonly string[]): string | undefined {
-  const ranges = parseFileNames((segments?.files ?? []).map((file) => fileNameOf(file)));
-  const listed = new Set([MANIFEST_FILE, ...(files ?? []), ...ranges.map((file) => segmentPath('log', file))]);
+function findUnlistedFile(manifest: Manifest, own: readonly string[]): string | undefined {
+  const { files } = manifest;
+  const listed = listManifestFiles(manifest);
   const mayBeInOlderBackup = (path: string) => !/^(log\/segments\/(?!.*\.pruned$)|tokens\/(?!revoked\.))/.test(path);
   return own.find((path) => !listed.has(path) && (files !== undefined || !mayBeInOlderBackup(path)));
 }
@@ -163,6 +197,34 @@ async function hasListedHash(data: string, { sha256, files }: Manifest, path: st
     sha256[path] === (await hashFileTree(data, path, isHashed).catch(ignoreLostFile));
   // Up to release 0.5.1, a backup also copied and hashed the foreign files in the node's log.
   return (await matches(isOwnName)) || (files === undefined && (await matches(() => true)));
+}
+
+/** True if the file's text has the listed hash, without a byte order mark, with LF, and after `restoreLayout`. */
+function hasListedText(data: string, { sha256 }: Manifest, path: string, restoreLayout = (text: string) => text) {
+  const file = join(data, path);
+  if (!statSync(file, { throwIfNoEntry: false })?.isFile()) return false;
+  try {
+    const text = restoreLayout(readTextFile(file, fileBytesMax));
+    return sha256[path] === createHash('sha256').update(`\n${text}`).digest('hex');
+  } catch (error) {
+    if (error instanceof InputError) return false;
+    throw error;
+  }
+}
+
+/** True if an editor has saved the config or its schema, and has changed no value. */
+const isReformattedConfig = (data: string, manifest: Manifest, path: string): boolean =>
+  [CONFIG_FILE, SCHEMA_FILE].some((name) => path === `../${name}`) &&
+  hasListedText(data, manifest, path, (text) => encodeBackupJson(parseJsonText(text, path)));
+
+/** Throws if a file that lacks its listed hash has only got another encoding or other line ends. */
+function assertNotResaved(data: string, manifest: Manifest, path: string): void {
+  if (!hasListedText(data, manifest, path)) return;
+  throw new CommandError({
+    code: 'backup-damaged',
+    sentence: `${join(data, path)} was saved with a byte order mark, CR LF or UTF-16, but its bytes must stay the same`,
+    remedy: 'Copy the backup again in binary mode, or save that file as UTF-8 with LF and without a byte order mark.',
+  });
 }
 
 const ignoreLostFile = (error: NodeJS.ErrnoException) =>
@@ -203,9 +265,29 @@ export const listNumberedBackups = (folder: string): string[] =>
     .sort()
     .map((name) => resolve(folder, name));
 
+/** True for a backup that was completed, even if it is damaged by now. The config is the last file to arrive. */
+export const looksLikeBackup = (path: string): boolean =>
+  existsSync(join(path, CONFIG_FILE)) &&
+  (hasManifest(join(path, DATA_DIRECTORY)) || existsSync(join(path, REPLICA_KEY_FILE)));
+
 /** Returns the newest complete backup in the folder, or the folder itself if it has none. */
 export const findNewestBackup = (folder: string): string =>
-  listNumberedBackups(folder).findLast((each) => existsSync(join(each, CONFIG_FILE))) ?? resolve(folder);
+  listNumberedBackups(folder).findLast(looksLikeBackup) ?? resolve(folder);
+
+/** Like `findNewestBackup`, but throws if several nodes share the folder, because the newest may be another's. */
+export function chooseBackup(folder: string): string {
+  const newestByNode = new Map<string, string>();
+  for (const path of listNumberedBackups(folder).filter(looksLikeBackup)) {
+    const manifest = readManifest(join(path, DATA_DIRECTORY));
+    if (manifest !== null) newestByNode.set(`${manifest.member} of the chain ${manifest.chainId}`, path);
+  }
+  if (newestByNode.size <= 1) return findNewestBackup(folder);
+
+  throw usageError(`which backup? ${folder} has those of several nodes`, [
+    'Give one of the newest:',
+    ...[...newestByNode].map(([node, path]) => `${quoteWord(path)} for ${node}`),
+  ]);
+}
 
 export const isNumberedBackup = (path: string): boolean => /(^|\/)backup-\d{6}$/.test(path);
 
@@ -220,6 +302,16 @@ export function findBackupData(path: string): string {
  * in quarantine.
  */
 export async function openBackup(from: string, loadNodeConfig = loadNodeConfigAsOwner): Promise<NodeFiles> {
+  const data = join(from, DATA_DIRECTORY);
+  const manifest = readManifest(data);
+  if (manifest !== null) {
+    // Refuse links and pipes before any file is opened.
+    listBackupEntries(data, { withKeys: true });
+    // Other bytes of the genesis document are another chain, and a later error would blame the sign-state.
+    const path = `../${GENESIS_FILE}`;
+    if (!(await hasListedHash(data, manifest, path))) assertNotResaved(data, manifest, path);
+  }
+
   const files = await loadNodeFiles(join(from, CONFIG_FILE), loadNodeConfig, inspectUnusedSignState);
   const { config, keys } = files;
   const named = [config.genesis, config.key, config.nextKey ?? config.key];
@@ -234,7 +326,6 @@ export async function openBackup(from: string, loadNodeConfig = loadNodeConfigAs
   }
 
   // The listing refuses links. A restore copies only own files, so the config must need no other.
-  const data = join(from, DATA_DIRECTORY);
   if (config.dataDir !== resolve(data)) throw notABackupError(`its data are in ${config.dataDir}`);
   const { own } = listBackupEntries(data, { withKeys: true });
   const foreign = named.find((path) => !own.includes(relative(data, path)));
@@ -248,8 +339,7 @@ export async function openBackup(from: string, loadNodeConfig = loadNodeConfigAs
  */
 export async function openBackupData(path: string, genesis: Genesis) {
   const data = findBackupData(path);
-  const isFile = lstatSync(join(data, MANIFEST_FILE), { throwIfNoEntry: false })?.isFile();
-  const manifest = isFile ? readManifest(data) : null;
+  const manifest = hasManifest(data) ? requireManifest(data) : null;
   if (!manifest?.log)
     throw notABackupError(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
   if (manifest.chainId !== toHex(genesis.chainId))
@@ -310,10 +400,10 @@ export function describeOutcomes({ outcomes }: SavedState): string {
   return outcomes.oldest === 0 ? ', with all outcomes' : `, with all outcomes but the first ${outcomes.oldest}`;
 }
 
-const backupDamagedError = (path: string): CommandError =>
+const backupDamagedError = (path: string, problem?: string): CommandError =>
   new CommandError({
     code: 'backup-damaged',
-    sentence: `${path} is missing, or not as \`synod backup\` wrote it`,
+    sentence: `${path} is missing, or not as \`synod backup\` wrote it${problem === undefined ? '' : ` (${problem})`}`,
     remedy:
       'Copy the backup again, or take an older one. A command that opens its log changes it too; `restore --force` takes it as it is.',
   });

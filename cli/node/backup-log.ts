@@ -72,6 +72,8 @@ export async function pinLog(directory: string): Promise<PinnedLog> {
   throw new StorageError('storage-read-failed', { reason: `the files in ${directory} change too fast for a copy` });
 }
 
+const hasBodies = (name: string): boolean => name.startsWith('bodies-');
+
 /** Returns null if the engine has changed its set of files meanwhile. */
 function tryPinFiles(directory: string): PinnedFile[] | null {
   const listOwnFiles = () => logFilesIn(directory).filter((name) => isOwnName(join('log', name)));
@@ -83,7 +85,7 @@ function tryPinFiles(directory: string): PinnedFile[] | null {
     const names = listOwnFiles();
     const before = fingerprintOf(names);
     // A body is durable before its reference, so the files of bodies are measured last.
-    for (const name of names.sort((a, b) => Number(a.startsWith('bodies-')) - Number(b.startsWith('bodies-')))) {
+    for (const name of [...names.filter((each) => !hasBodies(each)), ...names.filter(hasBodies)]) {
       const fd = openSync(join(directory, name), 'r');
       files.push({ name, fd, bytes: fstatSync(fd).size });
     }

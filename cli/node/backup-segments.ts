@@ -12,7 +12,7 @@
 // those again, and copies and verifies the 10 new ones. After 32 days, every old segment has been hashed again.
 
 import { createHash } from 'node:crypto';
-import { createReadStream, existsSync, linkSync, lstatSync, mkdirSync, rmSync } from 'node:fs';
+import { existsSync, linkSync, lstatSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
@@ -20,6 +20,7 @@ import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { SEGMENTS_FOLDER, type SegmentFolder, segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf, type HeightRange, overlaps, parseFileNames } from '../../storage/segments/names.ts';
 import { readFooter } from '../../storage/segments/segment-file.ts';
+import { readFileChunks } from '../shared/input-files.ts';
 import { printNotice } from '../shared/output.ts';
 import { copyReadableBytes } from './backup-files.ts';
 
@@ -74,7 +75,7 @@ export const segmentPath = (logDir: string, file: HeightRange): string =>
 export async function hashFile(path: string): Promise<string | null> {
   const hash = createHash('sha256');
   try {
-    for await (const chunk of createReadStream(path, { highWaterMark: 1 << 20 })) hash.update(chunk);
+    for await (const chunk of readFileChunks(path)) hash.update(chunk);
   } catch {
     return null;
   }

@@ -21,16 +21,17 @@
 // fails, because blocks 1 to 899 are gone.
 //
 // backup-log.ts and backup-segments.ts copy the live log, backup-state.ts gets the snapshot, backup-check.ts tests a
-// backup, backup-rotation.ts deletes old ones, backup-folder.ts and backup-files.ts read one, and restore.ts restores it.
+// backup with the code that backup-app.ts chooses, backup-rotation.ts deletes old ones, backup-folder.ts and
+// backup-files.ts read one, and restore.ts restores it.
 
-import { chmodSync, copyFileSync, cpSync, existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, copyFileSync, cpSync, existsSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
-import { dataPaths, hasApp, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
+import { dataPaths, fileBytesMax, hasApp, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
 import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { readDiskSpace } from '../../daemon/node/disk.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
@@ -42,7 +43,6 @@ import type { OwnOffer } from '../../hosting/execution/saved-state.ts';
 import { writeSavedState } from '../../hosting/execution/saved-state.ts';
 import { createAppHost } from '../../hosting/process/create-host.ts';
 import { createQuarantinedSignState } from '../../keys/guard/sign-state-file.ts';
-import { readTextFile } from '../../keys/text-file.ts';
 import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
@@ -57,6 +57,7 @@ import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
+import { parseJsonText, readTextFile } from '../shared/input-files.ts';
 import { nodeArgument, readNodeConfig } from '../shared/network.ts';
 import {
   CLIENT_KEY_FILE,
@@ -71,17 +72,28 @@ import {
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
+import { createFile, PRIVATE } from '../shared/output-files.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { integerParser } from '../shared/values.ts';
+import {
+  type Application,
+  appArgumentOption,
+  appOption,
+  findTrustedApplication,
+  NO_APPLICATION,
+  parseAppFlags,
+  untestedStateError,
+} from './backup-app.ts';
 import { checkBackupFolder, checkSnapshot } from './backup-check.ts';
 import { HELD_TOKENS_FILE, listBackupEntries } from './backup-files.ts';
 import {
   type BackedUpLog,
+  chooseBackup,
   describeBlocks,
   describeOutcomes,
+  encodeBackupJson,
   extentOf,
-  findNewestBackup,
-  listNumberedBackups,
+  isAuxiliaryBackup,
   lowestHeightIfHealed,
   openBackup,
   readManifest,
@@ -89,7 +101,7 @@ import {
   writeManifest,
 } from './backup-folder.ts';
 import { pinLog } from './backup-log.ts';
-import { chooseNextBackupFolder, deleteOldBackups } from './backup-rotation.ts';
+import { deleteOldBackups, listOwnBackups, withNextBackupFolder } from './backup-rotation.ts';
 import { copySegments, type PreviousBackup, removeUnusedSegments } from './backup-segments.ts';
 import { type SnapshotConsumer, withAppSnapshot } from './backup-state.ts';
 import { recordBackup } from './doctor/backup.ts';
@@ -126,7 +138,7 @@ const define = () =>
     )
     .option(
       '--keep <n>',
-      'rotate backups: write a new numbered backup below --out, and delete all but the newest n; an older ' +
+      "rotate backups: write a new numbered backup below --out, and delete all but this node's newest n; an older " +
         'backup stays if it has a block that the newer ones have lost; old blocks are hard links to the previous backup (an incremental backup); implies --with-log',
       integerParser(1, 10_000),
     )
@@ -135,6 +147,13 @@ const define = () =>
       'test that a backup would restore; `--check PATH` tests an existing backup and writes none; `--out DIR ' +
         '--check` writes a new backup with its blocks, and tests what the previous backup has not proved',
     )
+    .addOption(
+      appOption(
+        'with --check BACKUP: test the restore with this application, which is a JavaScript module, `evm` or `abci` ' +
+          '(default: the application of the node; code that only the backup names is never run)',
+      ),
+    )
+    .addOption(appArgumentOption())
     .option(
       '--app-socket <path>',
       'with --check BACKUP: test the restore with the application that `synod app serve` runs at this socket, for ' +
@@ -151,6 +170,7 @@ The backup contains the replica's key, so protect it like the key. \`synod resto
 
 If damage has taken some blocks, the backup has all others, names the lost ones, and exits with 0.
 \`--check BACKUP\` only reads the backup, and exits with 9 if it would restore all but some lost blocks.
+It exits with 3 if the backup has an application that neither the node nor an option names.
 
 Examples:
   $ synod backup net/node-3 --out backup/node-3
@@ -167,20 +187,12 @@ export const backupCommand = () => define().action(runBackup);
  * restoring the backup now would leave the network without a quorum.
  */
 async function runBackup(node: string | undefined, options: Options): Promise<void> {
-  const { out, keep, check, appSocket } = options;
+  const { out, keep, check } = options;
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
+  const application = parseAppFlags(options);
 
-  const isCheckOnly = typeof check === 'string' && (out ?? keep ?? node) === undefined;
-  if (isCheckOnly) {
-    const from = findNewestBackup(check);
-    const { content, lost } = await checkBackupFolder(from, { appSocket });
-    await writeLine(`${from} would restore ${content}`);
-    for (const line of describeRestoreNeeds(await openBackup(from))) await writeLine(line);
-    if (lost.length > 0) throw blocksLostError(lost, 'all other blocks have passed the check');
-    return;
-  }
-
-  if (out === undefined || typeof check === 'string' || appSocket !== undefined)
+  if (typeof check === 'string' && (out ?? keep) === undefined) return checkExistingBackup(check, node, application);
+  if (out === undefined || typeof check === 'string' || application !== null)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
 
   dropRootToNodeUser(readNodeConfig(node), resolve(out));
@@ -195,9 +207,8 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
     });
 
   if (keep !== undefined) deleteOldBackups(out, keep, files);
-  const directory = keep === undefined ? out : chooseNextBackupFolder(out);
   const previous = keep === undefined ? null : findPreviousBackup(out, files, check === true);
-  await requireEmptyDirectory(resolve(directory));
+  if (keep === undefined) await requireEmptyDirectory(resolve(out));
   let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
 
   const damage = new DamageRecord(config.dataDir);
@@ -205,13 +216,18 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
   if (unsound !== undefined) await damage.recordDamage('signed-states', unsound);
   for (const each of damage.all) if (!each.isHealed) printNotice(`${describeDamage(each, config.member)} [damaged]`);
 
-  await fillFolderAtomically(resolve(directory), async (draft) => {
-    content = (await copyNodeFiles(files, draft, withLog, previous)) ?? content;
-    await (check === true ? checkBackupFolder(draft, { isNew: true }) : checkSnapshot(files, draft));
-  }).catch(async (error) => {
-    if (isDamage(error)) await recordLogDamage(config, [error]);
-    throw error;
-  });
+  const writeInto = async (folder: string): Promise<string> => {
+    await fillFolderAtomically(resolve(folder), async (draft) => {
+      content = (await copyNodeFiles(files, draft, withLog, previous)) ?? content;
+      if (check === true) await checkBackupFolder(await openBackup(draft), config, { isNew: true });
+      else await checkSnapshot(files, draft);
+    }).catch(async (error) => {
+      if (isDamage(error)) await recordLogDamage(config, [error]);
+      throw error;
+    });
+    return folder;
+  };
+  const directory = await (keep === undefined ? writeInto(out) : withNextBackupFolder(out, files, writeInto));
   const spared = keep === undefined ? [] : deleteOldBackups(out, keep, files);
 
   const lost = readManifest(join(directory, DATA_DIRECTORY))?.log?.lost ?? [];
@@ -221,7 +237,7 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
   await writeLine(
     `${directory}: ${config.member}, ${content}, in quarantine${check === true ? '; it would restore' : ''}`,
   );
-  if (check === true) for (const line of describeRestoreNeeds(await openBackup(directory))) await writeLine(line);
+  if (check === true) await writeLine(describeRestoreNeeds(await openBackup(directory)));
 
   try {
     recordBackup(config, withLog);
@@ -233,6 +249,20 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
   if (problem !== null) printNotice(`do not restore it now: ${problem.message} [${problem.code}]`);
 }
 
+/** [REC-41] Without an application that the person has named, proves the blocks, and then fails. */
+async function checkExistingBackup(path: string, node: string | undefined, given: Application | null): Promise<void> {
+  const from = chooseBackup(path);
+  const backup = await openBackup(from);
+  const application = given ?? (await findTrustedApplication(backup, node));
+  const { content, lost } = await checkBackupFolder(backup, application ?? NO_APPLICATION);
+
+  const isStateUntested = application === null && !isAuxiliaryBackup(backup.config.dataDir, backup.genesis);
+  await writeLine(`${from} ${isStateUntested ? 'has' : 'would restore'} ${content}`);
+  if (isStateUntested) throw untestedStateError(backup.config);
+  await writeLine(describeRestoreNeeds(backup));
+  if (lost.length > 0) throw blocksLostError(lost, 'all other blocks have passed the check');
+}
+
 /** Records the damage of the node's log, and names the damaged segments. A running node then checks its log at once. */
 async function recordLogDamage({ dataDir, logDir }: NodeConfig, findings: readonly StorageError[]): Promise<void> {
   for (const file of parseFileNames(findings.map(({ fields }) => String(fields.file))))
@@ -242,16 +272,10 @@ async function recordLogDamage({ dataDir, logDir }: NodeConfig, findings: readon
 }
 
 /** Returns this member's newest numbered backup that lists its segments, or null. */
-function findPreviousBackup(
-  out: string,
-  { config, genesis }: NodeFiles,
-  hashesUnproved: boolean,
-): PreviousBackup | null {
-  for (const backup of listNumberedBackups(out).reverse()) {
-    const data = join(backup, DATA_DIRECTORY);
-    const { member, chainId, segments } = readManifest(data) ?? {};
-    const isOwn = member === config.member && chainId === toHex(genesis.chainId);
-    if (isOwn && segments !== undefined) return { ...segments, logDir: dataPaths(data).logDir, hashesUnproved };
+function findPreviousBackup(out: string, files: NodeFiles, hashesUnproved: boolean): PreviousBackup | null {
+  for (const { path, manifest } of listOwnBackups(out, files).reverse()) {
+    const { logDir } = dataPaths(join(path, DATA_DIRECTORY));
+    if (manifest.segments !== undefined) return { ...manifest.segments, logDir, hashesUnproved };
   }
   return null;
 }
@@ -277,8 +301,7 @@ async function copyNodeFiles(
 
   for (const { path, signState, owner } of keys) {
     const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
-    copyFileSync(path, copy);
-    chmodSync(copy, 0o600);
+    copyKeyFile(path, copy);
     await createQuarantinedSignState(
       signState === config.signState ? data.signState : `${copy}.sign-state`,
       owner,
@@ -288,25 +311,31 @@ async function copyNodeFiles(
 
   // Copy a founder's client key too, because it may hold a grant.
   const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
-  if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
+  if (existsSync(clientKey)) copyKeyFile(clientKey, join(draft, CLIENT_KEY_FILE));
 
   writeConfigSchema(draft);
-  writeFileSync(join(draft, CONFIG_FILE), encodeBackupConfig(config));
+  createFile(join(draft, CONFIG_FILE), encodeBackupConfig(config));
   copyEvidence(config, data.evidenceDir);
   await copyTokens(config, draft);
 
-  const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE, CLIENT_KEY_FILE, HELD_TOKENS_FILE].map(
-    (name) => `../${name}`,
-  );
+  const { own } = listBackupEntries(folder, { withKeys: true });
   const manifest = {
     chainId: toHex(genesis.chainId),
     member: config.member,
     log: history?.log ?? null,
     segments: history?.segments,
-    files: listBackupEntries(folder, { withKeys: true }).own.filter((path) => !path.endsWith('.segment')),
+    files: own.filter((path) => !path.endsWith('.segment')),
   };
-  await writeManifest(folder, manifest, [...fixed, 'log', STATE_FOLDER, CERTIFIED_FILE]);
+  // Each entry of the backup and of its folder `data` has one hash. The revocations are only names.
+  const roots = new Set(own.map((path) => (path.startsWith('../') ? path : path.split('/')[0]!)));
+  roots.delete('tokens');
+  await writeManifest(folder, manifest, [...roots]);
   return history && `with its log (${describeBlocks(history.log)})${history.state}`;
+}
+
+function copyKeyFile(source: string, target: string): void {
+  copyFileSync(source, target);
+  chmodSync(target, PRIVATE);
 }
 
 /**
@@ -443,13 +472,13 @@ export async function requireFreeSpace(config: NodeConfig, folder: string, bytes
 
 /** Returns the original config, with the paths of copied files changed to the copies. */
 function encodeBackupConfig({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): string {
-  const document: NodeConfigDocument = JSON.parse(readTextFile(file, 1 << 20));
+  const document = parseJsonText(readTextFile(file, fileBytesMax), file) as object; // the config's schema has checked it
   const $schema = `./${SCHEMA_FILE}`;
   const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
   const application = { app: driverNameOf(app) ?? app, appOptions, appSocket };
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, ...application };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
-  return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
+  return encodeBackupJson({ ...document, $schema, ...moved });
 }
 
 /** [AUTH-15] Copies the revocations, and the tokens' records. The mark also keeps an older release's restore unready. */
@@ -460,7 +489,7 @@ async function copyTokens({ dataDir }: NodeConfig, draft: string): Promise<void>
   await saved.addRevoked(set.revoked);
 
   const hasRecords = Object.keys(set.tokens).length > 0;
-  if (hasRecords) writeFileSync(join(draft, HELD_TOKENS_FILE), `${JSON.stringify(set)}\n`, { mode: 0o600 });
+  if (hasRecords) createFile(join(draft, HELD_TOKENS_FILE), `${JSON.stringify(set)}\n`, PRIVATE);
   if (hasRecords || own.areLost || own.listNames().length > 0) await saved.markLost();
 }
 

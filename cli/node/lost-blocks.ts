@@ -123,7 +123,7 @@ export function listLostBlocks(log: LogStore, nodeLogDir: string): readonly Gap[
 /** True if one of the findings is of this segment file. */
 export function isSegmentDamaged(file: HeightRange, findings: readonly StorageError[]): boolean {
   const ofSegments = findings.filter(({ fields }) => fields.kind === 'segment');
-  const heights = ofSegments.map(({ fields }) => ({ from: Number(fields.height), to: Number(fields.to) }));
+  const heights = ofSegments.map(({ fields }) => ({ from: fields.height as number, to: fields.to as number }));
   return overlaps(heights, file);
 }
 

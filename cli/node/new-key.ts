@@ -26,7 +26,7 @@ import { unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { inspectKeyFile, tryInspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { createSignState } from '../shared/network-files.ts';
 import { assertNodeStopped, type NodeFiles } from '../shared/node-files.ts';
-import { writeLine } from '../shared/output.ts';
+import { commandLine, writeLine } from '../shared/output.ts';
 import { requirePassphrase } from '../shared/passphrase.ts';
 import { loadNodeEpochs } from '../shared/quorum-check.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
@@ -107,20 +107,20 @@ export function describeRetiredKey(files: NodeFiles, epoch: EpochDocument): stri
 export function describeStepsToStart(files: NodeFiles, epoch: EpochDocument, node: string | undefined): string[] {
   const { config, keys } = files;
   const { member } = config;
-  const command = ['synod start', node ?? [], isMember(files, epoch) ? [] : '--observe'].flat().join(' ');
+  const command = commandLine`synod start ${node ?? []} ${isMember(files, epoch) ? [] : '--observe'}`;
   const start = `next: ${suggestStartCommand(config.file, command)}`;
   const key = keys.at(-1);
   if (key === undefined || isMember(files, epoch) || !epoch.members.some(({ name }) => name === member)) return [start];
 
   const file = `rotate-${toHex(key.owner.publicKey).slice(0, 8)}.json`;
-  const network = `--network ${node ?? config.file}`;
+  const network = ['--network', node ?? config.file];
   return [
     'first: if the other members have lost their quorum, follow `synod recover --help` instead',
     start,
-    `then: synod change member rotate ${member} --key ${key.path} ${network} --out ${file}`,
-    `then, the operator of ${member}: synod change sign ${file} --key OPERATOR.key ${network}`,
-    `then, when the node has caught up to HEIGHT: synod change member promote ${file} --key ${key.path} --at HEIGHT`,
-    `then: synod change submit ${file} ${network}`,
+    commandLine`then: synod change member rotate ${member} --key ${key.path} ${network} --out ${file}`,
+    commandLine`then, the operator of ${member}: synod change sign ${file} --key OPERATOR.key ${network}`,
+    commandLine`then, when the node has caught up to HEIGHT: synod change member promote ${file} --key ${key.path} --at HEIGHT`,
+    commandLine`then: synod change submit ${file} ${network}`,
     'last: make a new backup, because no older one has this key',
   ];
 }

@@ -3,12 +3,13 @@
 // A recording may come from somebody else's bug report, so its size is checked before it is read. A problem is returned
 // and not thrown, because the caller skips a segment that a running replica has just deleted or begun.
 
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../../daemon/inspect/replay/format.ts';
 import { type Origin, parseRecordingOrigin, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
 import { segmentNumber } from '../../daemon/replica/segment-files.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
+import { InputError, readBoundedFile } from '../shared/input-files.ts';
 
 /** Returns the segments in ascending order. The path is a segment, a folder of segments, or a data directory. */
 export function listRecordingSegments(path: string, folderName: string): readonly string[] | RecordingProblem {
@@ -32,9 +33,9 @@ export function readRecording(file: string): Recording | RecordingProblem {
   const refuse = (refused: RecordingProblem['refused'], problem: string) => ({ refused, file, problem });
   let bytes: Uint8Array;
   try {
-    if (statSync(file).size > SEGMENT_BYTES_MAX) return refuse('recording-malformed', 'larger than any segment');
-    bytes = readFileSync(file);
+    bytes = readBoundedFile(file, SEGMENT_BYTES_MAX);
   } catch (error) {
+    if (error instanceof InputError) return refuse('recording-malformed', 'larger than any segment');
     return refuse('recording-missing', errorMessageOf(error));
   }
 

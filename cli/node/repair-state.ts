@@ -12,6 +12,7 @@ import { printableUpTo } from '../../protocol/base/printable.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { finishPendingMoves, listFolderContent } from '../../storage/files.ts';
 import type { NodeFiles } from '../shared/node-files.ts';
+import { isBackupConfig } from './backup-app.ts';
 import { appStartOptionsOf } from './backup-state.ts';
 
 export interface StateFinding {
@@ -26,6 +27,9 @@ export async function checkStoppedState(
 ): Promise<StateFinding | null> {
   const host = createAppHost(withLastStartedApp(files.config));
   if (host === null) return null;
+  // [REC-41] Only the backup names this application.
+  if (await isBackupConfig(files.config))
+    return { status: 'unchecked', words: 'not checked (this folder is a backup)' };
 
   let finding: StateFinding | undefined;
   const recordDamage: DamageRecord['recordDamage'] = (part, what) => {

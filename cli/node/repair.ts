@@ -71,7 +71,7 @@ import {
   withCheckedLog,
 } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { commandLine, writeLine } from '../shared/output.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { asidePathOf, listMovedAsideFiles, moveAside } from './aside-files.ts';
 import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
@@ -182,18 +182,15 @@ async function repairNode(node: string | undefined, options: Options): Promise<v
   const damage = new DamageRecord(files.config.dataDir);
   await applyRepairs(files, damage, options);
 
-  const { advice, checks, epoch } = await diagnoseFiles(
-    files,
-    damage,
-    ['synod node repair', node ?? []].flat().join(' '),
-  );
+  const command = commandLine`synod node repair ${node ?? []}`;
+  const { advice, checks, epoch } = await diagnoseFiles(files, damage, command);
   for (const each of damage.all)
     await writeLine(`${new Date(each.at).toISOString()}: ${describeDamage(each, files.config.member)}`);
 
   const isSound = advice.length + checks.length === 0 && damage.all.every(({ isHealed }) => isHealed);
   if (!isSound) process.exitCode = EXIT.failure;
   for (const check of checks) await writeLine(`first: ${check}`);
-  if (advice.length > 0) return writeLine(['next: synod node repair', node ?? [], advice].flat().join(' '));
+  if (advice.length > 0) return writeLine(`next: ${command} ${advice.join(' ')}`);
 
   const steps = describeStepsToStart(files, epoch, node);
   await writeLine(isSound && steps.length === 1 ? `nothing to repair; ${steps[0]}` : steps);

@@ -39,6 +39,7 @@ import { nodeArgument, readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
+import { integerParser } from '../shared/values.ts';
 import { listRecordingSegments, type Recording, readRecording } from './recordings.ts';
 
 const define = () =>
@@ -86,8 +87,9 @@ export const replayCommand = () => define().action(replayRecording);
 
 function parseStepName(text: string): StepName {
   const [, segment, step] = /^(\d{1,10})\.(\d{1,10})$/.exec(text) ?? [];
-  if (step === undefined) throw new InvalidArgumentError('a step is SEGMENT.STEP, such as 17.204.');
-  return { segment: Number(segment), step: Number(step) };
+  if (segment === undefined || step === undefined)
+    throw new InvalidArgumentError('a step is SEGMENT.STEP, such as 17.204.');
+  return { segment: integerParser(0)(segment), step: integerParser(0)(step) };
 }
 
 async function replayRecording(path: string | undefined, options: Options): Promise<void> {
@@ -276,7 +278,7 @@ class ReplayRun {
     return new CommandError({
       code: 'replay-differs',
       sentence: `${where}: ${printable(problem)}`,
-      remedy: `The same core on the same inputs must do the same. If this is synod ${printable(software)} as it was then, it is a bug: SECURITY.md says where to send this file and these lines.`,
+      remedy: `The same core on the same inputs must do the same. If this is version ${printable(software)} as it was then, it is a bug: SECURITY.md says where to send this file and these lines.`,
     });
   }
 
@@ -311,12 +313,12 @@ class ReplayRun {
     return [this.#first.position[what], this.#explanation[what]];
   }
 
-  #describeSummary(): string {
+  #describeSummary(): string[] {
     const first = this.#first;
     const last = this.#last;
     const lines: string[] = [];
     if (this.#options.state === true && this.#explanation !== null)
-      lines.push(toAsciiJson(this.#explanation, 2), `state ${this.#state}`);
+      lines.push(...toAsciiJson(this.#explanation, 2).split('\n'), `state ${this.#state}`);
 
     const plural = (count: number, thing: string) => `${count} ${thing}${count === 1 ? '' : 's'}`;
     const what = `${plural(this.#steps, 'step')} in ${plural(this.#segments, 'segment')} of ${this.#member}`;
@@ -339,7 +341,7 @@ class ReplayRun {
 
     if (this.#difference !== null) lines.push('differs');
     else lines.push(this.#damage === null ? 'identical' : 'identical up to the damage');
-    return lines.join('\n');
+    return lines;
   }
 }
 

@@ -3,7 +3,7 @@
 // The danger of a restore is a key that votes twice. So the command accepts only a directory that `synod backup` wrote,
 // whose sign-states are in quarantine. The restored replica follows the chain, and votes only
 // when its forgotten votes no longer matter. The steps:
-//   1. Validate the backup and the hashes of its files (backup-folder.ts).
+//   1. Validate the backup and the hashes of its files (backup-folder.ts). It must bring no code (backup-app.ts).
 //   2. With `--history`, take the log and the state from another member's backup if they reach further. That log is
 //      verified first, and that state must be signed by a quorum.
 //   3. Check that a quorum of the other members can vote during the quarantine (shared/quorum-check.ts).
@@ -19,23 +19,23 @@
 // Example: node-2 and node-3 of four members have both lost their disks. Step 3 refuses each of them, because only two
 // members vote and a quorum is three. Their operators restore with `--new-key`, and continue with `synod recover`.
 
-import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, join, relative, resolve } from 'node:path';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command } from 'commander';
 import { withAcceptedRecoveries } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { httpListenersOf, roles } from '../../daemon/access/roles.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
-import { dataPaths, hasApp, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
+import { dataPaths, fileBytesMax, hasApp, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
+import { driverNameOf } from '../../daemon/process/project-files.ts';
 import { HighWaterMarks, isCertified, readCertifiedState } from '../../hosting/execution/certified.ts';
 import { pendingSnapshotFolder, readSavedState } from '../../hosting/execution/saved-state.ts';
 import { inspectUnusedSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
-import { readTextFile } from '../../keys/text-file.ts';
 import type { Gap } from '../../protocol/chain/gaps.ts';
 import { describeStorageDamage, errorMessageOf, isDamage } from '../../storage/errors.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
@@ -44,23 +44,34 @@ import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf } from '../../storage/segments/names.ts';
 import { isOwnAddress } from '../shared/addresses.ts';
 import { CommandError } from '../shared/errors.ts';
+import { parseJsonText, readBoundedFile, readTextFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, DATA_DIRECTORY, requireEmptyDirectory } from '../shared/network-files.ts';
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
+import { commandLine, printNotice, writeLine } from '../shared/output.ts';
+import { createFile, PRIVATE, updateFile } from '../shared/output-files.ts';
 import { requirePassphrase } from '../shared/passphrase.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
+import { parseHash } from '../shared/values.ts';
 import { describeOpenFields } from './anonymous-access.ts';
+import {
+  appArgumentOption,
+  appOption,
+  assertNoCodeFromBackup,
+  describeAppFromBackup,
+  parseAppFlags,
+} from './backup-app.ts';
 import { checkBackupData } from './backup-check.ts';
 import { copyOwnFolder, copyReadableBytes, HELD_TOKENS_FILE, listBackupEntries } from './backup-files.ts';
 import {
+  chooseBackup,
   describeBlocks,
   describeOutcomes,
+  encodeBackupJson,
   findBackupData,
-  findNewestBackup,
   isAuxiliaryBackup,
   isInsideDirectory,
   isNumberedBackup,
@@ -83,6 +94,8 @@ import { publicKeysOf, replaceSignedStatesIfLost } from './signed-states.ts';
 
 /** Stored beside the key that it replaces. */
 const NEW_KEY_FILE = 'new.key';
+/** Far more than the records of all tokens and revocations take. */
+const HELD_TOKENS_BYTES_MAX = 64 << 20;
 
 const define = () =>
   new Command('restore')
@@ -119,6 +132,14 @@ const define = () =>
         'accepts that recovery; repeat for several',
       parseRecoveryHash,
     )
+    .addOption(
+      appOption(
+        'write this application into the restored config: a JavaScript module, `evm` or `abci` (default: the one ' +
+          "that the backup names, unless that is a file of the backup or a driver's command line)",
+      ),
+    )
+    .addOption(appArgumentOption())
+    .option('--app-socket <path>', 'write this socket of `synod app serve` into the restored config')
     .option(
       '--force',
       'skip the safety checks: restore even if a file of the backup has changed, if no quorum has signed the ' +
@@ -154,8 +175,7 @@ export const restoreCommand = () =>
   );
 
 function parseRecoveryHash(text: string, before: readonly string[] = []): readonly string[] {
-  if (!/^[0-9a-f]{64}$/.test(text)) throw new InvalidArgumentError('a hash of 64 hexadecimal digits, in lower case.');
-  return [...before, text];
+  return [...before, toHex(parseHash(text))];
 }
 
 /** The usual remedy, `synod recover accept`, would write into the backup. */
@@ -175,11 +195,13 @@ interface HistorySource {
 /**
  * [REC-7] [REC-11] Validates the backup, checks that the other members keep a quorum, and writes the node's directory.
  */
-async function restoreNode(
-  backup: string,
-  { to, passphraseFile: given, newKey, history, recovery, force }: Options,
-): Promise<void> {
-  const from = findNewestBackup(backup);
+async function restoreNode(backup: string, options: Options): Promise<void> {
+  const { to, passphraseFile: given, newKey, history, recovery, force } = options;
+  const application = parseAppFlags(options);
+  const directory = resolve(to);
+  await requireEmptyDirectory(directory);
+
+  const from = chooseBackup(backup);
   const opened = await openBackup(from, readNodeConfig);
   const own = { ...opened, genesis: withAcceptedRecoveries(opened.genesis, recovery) };
   const throwUnlessForced = (problem: Error) => {
@@ -191,15 +213,15 @@ async function restoreNode(
   const newer = history === undefined ? null : await openNewerHistory(own, history, throwUnlessForced);
   const source = newer ?? { dataDir: own.config.dataDir, changes: changes ?? NO_CHANGES };
   const data = source.dataDir;
-  const files = { ...own, config: { ...own.config, epochsFile: dataPaths(data).epochsFile } };
+  const files = { ...own, config: { ...own.config, ...application, epochsFile: dataPaths(data).epochsFile } };
   const { config, genesis, keys } = files;
+  if (application === null)
+    assertNoCodeFromBackup(config, (path) => [backup, from].some((each) => isInsideDirectory(each, path)));
 
   if (given !== undefined) await readPassphrase({ from: 'file', path: given });
   const named = given === undefined ? config.passphraseFile : resolve(given);
   const passphraseFile = named !== null && existsSync(named) ? named : null;
 
-  const directory = resolve(to);
-  await requireEmptyDirectory(directory);
   const problem = force === true || newKey === true ? null : await findQuorumLossError(files);
   if (problem !== null) throw problem;
 
@@ -213,6 +235,9 @@ async function restoreNode(
   await fillFolderAtomically(directory, async (draft) => {
     const dataDir = join(draft, DATA_DIRECTORY);
     await copyBackup(config, data, dataDir);
+    // The config may also name a file of the backup at its new place.
+    if (application === null)
+      assertNoCodeFromBackup(config, (path) => isInsideDirectory(draft, join(draft, relative(directory, path))));
     lost = (await checkRestoredLog(files, source, dataDir).catch(throwUnlessForced)) ?? lost;
     await holdTokens(from, dataDir);
     await addLaterRevocations(from, history, dataDir);
@@ -222,7 +247,7 @@ async function restoreNode(
       await copyReadableBytes(passphraseFile, join(draft, relative(from, passphraseFile)));
     const recoveries = new Set(genesis.recoveries?.map(toHex));
     if (recoveries.size > 0)
-      writeFileSync(recoveriesFile(join(draft, relative(from, config.genesis))), `${[...recoveries].join('\n')}\n`);
+      await updateFile(recoveriesFile(join(draft, relative(from, config.genesis))), `${[...recoveries].join('\n')}\n`);
 
     // Adopt only a certified state, because another member's record of its own signatures proves nothing (REC-29).
     const known = readCertifiedState(data);
@@ -233,14 +258,17 @@ async function restoreNode(
     await marks.flush();
 
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
-    writeFileSync(join(draft, CONFIG_FILE), encodeRestoredConfig(from, { ...config, key, passphraseFile }));
+    createFile(join(draft, CONFIG_FILE), encodeRestoredConfig(from, { ...config, key, passphraseFile }), PRIVATE);
     if (secret !== null) {
       await writeKeyFile(join(draft, NEW_KEY_FILE), secret, passphrase);
       await createSignState(join(draft, `${NEW_KEY_FILE}.sign-state`), secret, genesis);
     }
   });
 
-  for (const line of describeLoss(data, config, lost)) await writeLine(line);
+  await writeLine(describeLoss(data, config, lost));
+  if (application === null) await writeLine(describeAppFromBackup(config));
+  if (given === undefined && passphraseFile !== null && !isInsideDirectory(from, passphraseFile))
+    await writeLine(`from the backup, the node has this passphrase file: ${passphraseFile}`);
   await printPreparations(files, to);
   await (secret === null ? printStepsToStart(files, to, passphraseFile) : printStepsForNewKey(files, to, secret));
   if (lost.length > 0) throw blocksLostError(lost, `${to} is restored, and the steps above apply`);
@@ -269,18 +297,18 @@ async function printPreparations(files: NodeFiles, to: string): Promise<void> {
   const openFields = isPermissioned ? listOpenFields(config) : [];
   if (openFields.length > 0)
     await writeLine(`warning: as at the time of the backup, ${describeOpenFields(openFields)}`);
-  for (const line of describeTokens(config, to, isPermissioned)) await writeLine(line);
+  await writeLine(describeTokens(config, to, isPermissioned));
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
 }
 
 /** [AUTH-15] Returns the lines that say how the restored node gets its tokens. */
 function describeTokens(config: NodeConfig, to: string, isPermissioned: boolean): string[] {
   const tokens = new TokenStore(join(to, DATA_DIRECTORY));
-  const command = `synod node token import ${to}`;
+  const command = commandLine`synod node token import ${to}`;
   const held = [...tokens.readHeld().keys()];
   if (held.length > 0)
     return [
-      `also: run \`${command} --from-backup ${held.join(' ')}\`, without every token that was revoked after the backup`,
+      `also: run \`${command} ${commandLine`--from-backup ${held}`}\`, without every token that was revoked after the backup`,
       "  or import a new export of another node; until then the backup's tokens are on hold, and the node is not ready",
     ];
   if (tokens.areLost)
@@ -298,7 +326,7 @@ async function printStepsForNewKey(files: NodeFiles, to: string, secret: SecretK
   const { member } = files.config;
   await writeLine(`${to}: ${member}, with a new key: ${toHex(secret.publicKey)}`);
   const restored = await loadNodeFiles(to, readNodeConfig, inspectUnusedSignState);
-  for (const line of describeStepsToStart(restored, loadNodeEpochs(files).last, to)) await writeLine(line);
+  await writeLine(describeStepsToStart(restored, loadNodeEpochs(files).last, to));
   await writeLine(describeRecoveryNeeds(files));
 }
 
@@ -307,12 +335,13 @@ async function printStepsToStart(files: NodeFiles, to: string, passphraseFile: s
   const file = join(to, CONFIG_FILE);
   await writeLine(`${to}: ${config.member}, in quarantine`);
   if (needsNewKey(files)) {
-    await writeLine(`next: synod node repair ${to} --new-key, because this key can never vote again`);
+    await writeLine(commandLine`next: synod node repair ${to} --new-key, because this key can never vote again`);
     return writeLine(describeRecoveryNeeds(files));
   }
 
   const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).encrypted);
-  const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}synod start ${file}${isMember(files) ? '' : ' --observe'}`;
+  const command = commandLine`synod start ${file} ${isMember(files) ? [] : '--observe'}`;
+  const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}${command}`;
   await writeLine(`next: ${suggestStartCommand(file, start)}, once no other process with this key runs, anywhere`);
 }
 
@@ -360,7 +389,14 @@ async function openNewerHistory(
 
 /** Copies the backup's own files into the new folder `data` and beside it. The history comes from `data`. */
 async function copyBackup({ dataDir }: NodeConfig, data: string, target: string): Promise<void> {
-  const handledElsewhere = ['log', 'epochs', STATE_FOLDER, MANIFEST_FILE, `../${HELD_TOKENS_FILE}`];
+  const handledElsewhere = [
+    'log',
+    'epochs',
+    STATE_FOLDER,
+    MANIFEST_FILE,
+    `../${HELD_TOKENS_FILE}`,
+    `../${CONFIG_FILE}`,
+  ];
   mkdirSync(target, { mode: 0o700 });
   for (const path of listBackupEntries(dataDir, { withKeys: true }).own)
     if (!handledElsewhere.some((name) => path === name || path.startsWith(`${name}/`)))
@@ -403,7 +439,7 @@ const unusableLogError = (data: string, damage: string): CommandError =>
 async function holdTokens(from: string, dataDir: string): Promise<void> {
   const tokens = new TokenStore(dataDir);
   const file = join(from, HELD_TOKENS_FILE);
-  await (existsSync(file) ? tokens.hold(readFileSync(file)) : tokens.markRestored());
+  await (existsSync(file) ? tokens.hold(readBoundedFile(file, HELD_TOKENS_BYTES_MAX)) : tokens.markRestored());
 }
 
 /** [AUTH-16] A revocation can only refuse a token, so it counts from any backup, without a check of that backup. */
@@ -442,9 +478,9 @@ function describeLoss(data: string, config: NodeConfig, lost: readonly Gap[]): s
 /** Returns the restored config. No path in it points into the backup or to a missing file. */
 function encodeRestoredConfig(
   from: string,
-  { file, genesis, key, nextKey, dataDir, passphraseFile }: NodeConfig,
+  { file, genesis, key, nextKey, dataDir, passphraseFile, app, appOptions, appSocket }: NodeConfig,
 ): string {
-  const document: unknown = JSON.parse(readTextFile(file, 1 << 20));
+  const document: unknown = parseJsonText(readTextFile(file, fileBytesMax), file);
   const relativeToBackup = (path: string | null) => (path === null ? undefined : relative(from, path));
   const own = {
     genesis: relativeToBackup(genesis),
@@ -454,6 +490,7 @@ function encodeRestoredConfig(
   };
   const isOwn = passphraseFile !== null && isInsideDirectory(from, passphraseFile);
   const passphrase = { passphraseFile: isOwn ? relativeToBackup(passphraseFile) : (passphraseFile ?? undefined) };
+  const application = { app: driverNameOf(app) ?? app, appOptions, appSocket };
   // The config schema has checked that this is an object. Undefined fields are omitted.
-  return `${JSON.stringify({ ...(document as object), ...own, ...passphrase }, null, 2)}\n`;
+  return encodeBackupJson({ ...(document as object), ...own, ...passphrase, ...application });
 }

@@ -4,17 +4,20 @@
 // The command writes a request file into the node's data directory, and waits for an answer file there. So only a user
 // who may write to that directory can move the leader, and no network route needs protection.
 
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Command } from 'commander';
 import { leadershipTransferFiles, type TransferAnswer } from '../../daemon/node/transfer-leadership.ts';
 import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { CommandError } from '../shared/errors.ts';
+import { parseJsonText, readTextFile } from '../shared/input-files.ts';
 import { loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { commandLine, writeLine } from '../shared/output.ts';
+import { updateFile } from '../shared/output-files.ts';
 
 const POLL_MS = 50;
+const ANSWER_BYTES_MAX = 1_024;
 
 const define = () =>
   new Command('transfer-leadership')
@@ -54,16 +57,17 @@ async function transferLeadership(node: string | undefined, { timeout }: Options
   if (!existsSync(config.dataDir)) throw noAnswerError;
 
   rmSync(answer, { force: true });
-  writeFileSync(request, '');
+  await updateFile(request, '');
   const until = performance.now() + timeout;
   while (!existsSync(answer) && performance.now() < until) await pause(POLL_MS);
   rmSync(request, { force: true });
   if (!existsSync(answer)) throw noAnswerError;
 
-  const { before, after } = JSON.parse(readFileSync(answer, 'utf8')) as TransferAnswer; // the node has written it
+  // The node has written the answer.
+  const { before, after } = parseJsonText(readTextFile(answer, ANSWER_BYTES_MAX), answer) as TransferAnswer;
   rmSync(answer);
   if (after === null || after === config.member)
-    throw transferError('no other member has taken the lead', `Run: synod why --network ${config.file}`);
+    throw transferError('no other member has taken the lead', commandLine`Run: synod why --network ${config.file}`);
   await writeLine(
     before === config.member ? `${before} has transferred leadership, and ${after} leads` : `${after} leads already`,
   );

@@ -222,7 +222,7 @@ t.test('[DMG-13] an application without snapshots does not fail the backup of th
   writeFileSync(at(NODE, 'data/app/plain'), '');
   destroyBlock(NODE, 100);
   t.match(await run(BACK_UP), { code: 0, stdout: /builds its state only below the lost blocks/ });
-  t.match(await run('backup --check backups'), { code: 9, stdout: /state up to block 99/ });
+  t.match(await run(`backup ${NODE} --check backups`), { code: 9, stdout: /state up to block 99/ });
   t.match(await run(`app set-aside ${NODE}`), { code: 1, stderr: /\[app-no-source\]/ }, 'the log cannot rebuild it');
 });
 

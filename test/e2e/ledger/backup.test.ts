@@ -107,7 +107,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   writeFileSync(chunk, readFileSync(chunk, 'utf8').replace('"count":', '"count":1'));
   t.match(await synod('restore', 'forged', '--to', 'nowhere'), { stderr: /data\/app .*\[backup-damaged\]/ });
   await writeManifest(path('forged/data'), readManifest(path('forged/data'))!, []);
-  t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ });
+  t.match(await synod('backup', 'net/node-1', '--check', 'forged'), { code: 3, stderr: /would not restore/ });
   const forged = await loadNodeFiles(path('forged'));
   await t.rejects(checkSnapshot(forged, path('forged')), /not the confirmed one/, 'the check of every backup');
 
