@@ -41,6 +41,7 @@ import {
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../../storage/log-store.ts';
+import { ChainFileWriter } from '../support/chain-file-writer.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from '../support/core/epoch-world.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { Program } from '../support/program.ts';
