@@ -20,7 +20,7 @@
 // node-3 have committed block B at the same height and view. node-0 and node-1 have signed both, and are named. If B
 // were of a later view, the audit would also need the new-view messages in between.
 
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import {
   EVIDENCE_FILE_BYTES_MAX,
   type EvidenceFile,
@@ -29,7 +29,10 @@ import {
   isEvidenceFile,
   readEvidenceFile,
 } from '../../client/proofs/evidence-file.ts';
+import { CHECK_GENESIS } from '../../client/proofs/not-proved.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
+import { peekFirstBytes } from '../../client/proofs/verify-proof.ts';
+import { readAllUpTo } from '../../client/read-whole.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -39,13 +42,14 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { Audit, type AuditReport, type Branch, type Fork, type Need } from '../../protocol/verify/audit.ts';
 import { decodeEpochProof, EpochChain, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { isChainFile } from '../shared/chain-file.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
+import { listEpochsFiles, loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, EXIT, usageError } from '../shared/errors.ts';
-import { readMagicBytes } from '../shared/input-files.ts';
-import { findTrustedGenesis, offlineCommand } from '../shared/network.ts';
+import { readFileChunks } from '../shared/input-files.ts';
+import { findTrustedFiles, offlineCommand } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
-import { planOutput } from '../shared/output-files.ts';
+import { printNotice, writeJson, writeLine } from '../shared/output.ts';
+import { type OutputFile, overwriteOption, planOutput } from '../shared/output-files.ts';
+import { chainDataMode, EVIDENCE_FILE } from '../shared/proof-file.ts';
 import {
   type ComparedChains,
   compareChainFiles,
@@ -54,6 +58,7 @@ import {
   findGapsBelowEpochEnds,
   findRunsPastEpochEnds,
   type MissingBlocks,
+  type OpenedFile,
   type Source,
 } from './forks.ts';
 
@@ -72,12 +77,14 @@ const define = () =>
     .option(
       '--epochs <file>',
       "a file with the proofs of all reconfigurations (a node's data/epochs); the audit also looks for blocks " +
-        'that contradict these proofs; files copied from data/evidence of a reconfigured network need this option',
+        'that contradict these proofs, or those of the nodes in the folder of --network; files copied from ' +
+        'data/evidence of a reconfigured network need one of the two',
     )
     .option(
       '--out <file>',
       'save the proofs against the guilty members to this new file, which anybody can check with `synod verify`',
     )
+    .addOption(overwriteOption(EVIDENCE_FILE))
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -101,26 +108,27 @@ type Options = OptionsOf<typeof define>;
 export const forksCommand = () => define().action(auditForks);
 
 async function auditForks(files: readonly string[], options: Options): Promise<void> {
-  const genesis = findTrustedGenesis(options);
+  const trusted = findTrustedFiles(options);
+  const { genesis } = trusted;
   if (!isByzantine(genesis.initial.protocol))
     throw usageError(
       `${genesis.name}: the members of a ${genesis.initial.protocol} chain are trusted`,
       'There are no signed votes to check: audit is for pbft chains.',
     );
-  planOutput('--out', options.out);
+  const out = planOutput('--out', options.out, { kind: EVIDENCE_FILE, overwrite: options.overwrite });
 
-  const chains: string[] = [];
-  const evidenceFiles: string[] = [];
+  const chains: OpenedFile[] = [];
+  const opened: OpenedEvidenceFile[] = [];
   for (const file of files) {
-    const start = readMagicBytes(file);
-    if (isChainFile(start)) chains.push(file);
-    else if (isEvidenceFile(start)) evidenceFiles.push(file);
+    const [start, chunks] = await peekFirstBytes(readFileChunks(file));
+    if (isChainFile(start)) chains.push({ file, chunks });
+    else if (isEvidenceFile(start)) opened.push(await openEvidenceFile({ file, chunks }, genesis));
     else throw invalidInputError(file, 'audit-file-unknown', 'neither a chain file nor an evidence file');
   }
 
-  const opened = evidenceFiles.map((file) => openEvidenceFile(file, genesis));
-  const others: Source[] = [...opened];
-  if (options.epochs !== undefined) others.push({ file: options.epochs, epochs: loadEpochs(genesis, options.epochs) });
+  // Each file of epochs is a source of its own, because two of them may show the fork.
+  const known = listEpochsFiles(trusted, options.epochs).map((file) => ({ file, epochs: loadEpochs(genesis, file) }));
+  const others: Source[] = [...opened, ...known];
   const read = await compareChainFiles(chains, genesis, others);
   if ('refused' in read) throw invalidInputError(read.file, read.refused, read.problem);
 
@@ -145,10 +153,8 @@ async function auditForks(files: readonly string[], options: Options): Promise<v
   const report = auditor.report(fork);
   const comparison = { ...read, fork, gaps: fork === null ? findGapsBelowEpochEnds(sources, read.epochs) : [] };
 
-  if (options.out !== undefined) writeProofs(options.out, genesis, report);
-  await writeLine(
-    options.json === true ? JSON.stringify(auditToJson(comparison, report)) : describeAudit(comparison, report),
-  );
+  if (out !== undefined) await writeProofs(out, genesis, report);
+  await (options.json ? writeJson(auditToJson(comparison, report)) : writeLine(describeAudit(comparison, report)));
   process.exitCode = { clean: EXIT.ok, guilty: EXIT.guilty, 'too-few': EXIT.tooFew }[report.verdict];
 }
 
@@ -176,10 +182,10 @@ interface OpenedEvidenceFile extends Source {
 }
 
 /** Verifies a file against its own epoch proofs. */
-function openEvidenceFile(file: string, genesis: Genesis): OpenedEvidenceFile {
-  if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX)
-    throw invalidInputError(file, 'witness-file-malformed', 'larger than any evidence file');
-  const bytes = readFileSync(file);
+async function openEvidenceFile({ file, chunks }: OpenedFile, genesis: Genesis): Promise<OpenedEvidenceFile> {
+  const bytes =
+    statSync(file).size > EVIDENCE_FILE_BYTES_MAX ? null : await readAllUpTo(chunks, EVIDENCE_FILE_BYTES_MAX);
+  if (bytes === null) throw invalidInputError(file, 'witness-file-malformed', 'larger than any evidence file');
   const epochs = new EpochChain({ genesis, crypto: native });
   return { file, bytes, epochs, evidence: readEvidenceFile(bytes, genesis, native, epochs) };
 }
@@ -205,9 +211,9 @@ function verifyAgainstAnySource(
 /**
  * Writes a self-contained evidence file. If two histories have different members, uses the history that proves most.
  */
-function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): void {
+async function writeProofs(out: OutputFile, genesis: Genesis, { culprits }: AuditReport): Promise<void> {
   const all = culprits.flatMap(({ proofs }) => proofs.map(({ piece }) => piece));
-  if (all.length === 0) return printNotice(`${out}: not written, because nothing is proved`);
+  if (all.length === 0) return printNotice(`${out.path}: not written, because nothing is proved`);
 
   const piecesValidIn = (epochs: EpochChain | undefined) =>
     all.filter((piece) => !('refused' in verifyEvidence(piece, { genesis, crypto: native, epochs })));
@@ -217,19 +223,19 @@ function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): 
     .sort((a, b) => b.pieces.length - a.pieces.length);
   if (pieces.length < all.length)
     printNotice(
-      `${out}: without ${all.length - pieces.length} proofs against members of another history: audit its files alone`,
+      `${out.path}: without ${all.length - pieces.length} proofs against members of another history: audit its files alone`,
     );
 
   const records = pieces.map((bytes) => ({ sort: 'evidence' as const, bytes }));
   const proof = { epochs: epochs ?? new EpochChain({ genesis, crypto: native }), crypto: native };
-  writeFileSync(out, encodeProvenEvidenceFile(genesis, records, proof), { flag: 'wx' });
+  await out.write(encodeProvenEvidenceFile(genesis, records, proof), chainDataMode(proof.epochs));
 }
 
 function invalidInputError(file: string, code: string, detail: string): CommandError {
   return new CommandError({
     refused: code,
     sentence: `not proved: ${file}: ${detail}`,
-    remedy: 'Leave this file out, or fetch it again. Is this the genesis document of the right network?',
+    remedy: `Leave this file out, or fetch it again. ${CHECK_GENESIS}`,
   });
 }
 
@@ -246,7 +252,7 @@ type ChainComparison = Pick<ComparedChains, 'files' | 'fork'> & { readonly gaps:
 function describeAudit(
   { files, fork, gaps }: ChainComparison,
   { epoch, n, culprits, verdict, f, needs }: AuditReport,
-): string {
+): string[] {
   const lines: string[] = files.map(({ file, from, to }) => `${file}: blocks ${from} to ${to} hold`);
 
   if (fork !== null) {
@@ -286,7 +292,7 @@ function describeAudit(
     lines.push(
       `${file} may be of another history than the one that ended epoch ${ended}: to compare them, give a chain file that holds the blocks ${from} to ${to}`,
     );
-  return lines.join('\n');
+  return lines;
 }
 
 function describeMissingInput(need: Need): string {

@@ -8,7 +8,6 @@
 // A replica also cannot fill this process's memory. Each file is verified before the next one is fetched, and the
 // command stops asking a replica that has sent more than an honest one can keep.
 
-import { writeFileSync } from 'node:fs';
 import {
   decodeEvidenceFile,
   EVIDENCE_FILE_BYTES_MAX,
@@ -31,8 +30,9 @@ import { fetchLatestEpochs } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
 import { findNetwork, networkCommand, readNetwork, readNodeConfig } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { formatTable, paletteFor, printNotice, writeLine } from '../shared/output.ts';
-import { planOutput } from '../shared/output-files.ts';
+import { formatTable, paletteFor, printNotice, writeJson, writeLine } from '../shared/output.ts';
+import { overwriteOption, planOutput } from '../shared/output-files.ts';
+import { chainDataMode, EVIDENCE_FILE } from '../shared/proof-file.ts';
 import { evidenceBytesMax, fetchEvidenceIds, fetchRaw, fetchStatus } from '../shared/replica-http.ts';
 
 const define = () =>
@@ -52,6 +52,7 @@ const define = () =>
       'also save the evidence to this new file, for `synod verify` or `synod audit forks`; the file includes the signed ' +
         'messages of past leader changes, which an audit may need',
     )
+    .addOption(overwriteOption(EVIDENCE_FILE))
     .option('--json', 'print JSON')
     .addOption(timeoutOption('how long to wait for each answer of a replica', '10s'))
     .addHelpText(
@@ -85,16 +86,14 @@ interface MergedPiece {
 }
 
 async function listEvidence(options: Options): Promise<void> {
-  planOutput('--out', options.out);
+  const file = planOutput('--out', options.out, { kind: EVIDENCE_FILE, overwrite: options.overwrite });
   const { genesis, epochs, sources } = await (options.offline ? readNodeEvidence : fetchNetworkEvidence)(options);
   const { records, found, views } = mergeEvidence(sources);
 
-  if (options.out !== undefined) {
-    if (records.length === 0) printNotice(`${options.out}: not written, because nothing is kept`);
+  if (file !== undefined) {
+    if (records.length === 0) printNotice(`${file.path}: not written, because nothing is kept`);
     else
-      writeFileSync(options.out, encodeProvenEvidenceFile(genesis, records, { epochs, crypto: native }), {
-        flag: 'wx',
-      });
+      await file.write(encodeProvenEvidenceFile(genesis, records, { epochs, crypto: native }), chainDataMode(epochs));
   }
 
   if (options.json === true) {
@@ -105,7 +104,7 @@ async function listEvidence(options: Options): Promise<void> {
       words: describeOffence(conflict),
       keptBy,
     }));
-    return writeLine(JSON.stringify({ evidence: pieces, newViews: views, asked: sources.map(({ from }) => from) }));
+    return writeJson({ evidence: pieces, newViews: views, asked: sources.map(({ from }) => from) });
   }
 
   const { red, dim } = paletteFor(process.stdout);

@@ -1,5 +1,5 @@
 // `synod audit export`: writes decided blocks to a chain file, which `synod verify` can check with only the genesis
-// document. shared/chain-file.ts has the format.
+// document. client/proofs/chain-records.ts has the format.
 //
 // The blocks come from the running network, or with `--offline` from the log of one stopped node. After a fork, only
 // the second way shows which branch that node has.
@@ -7,9 +7,10 @@
 // Not every block has a certificate of its own; the certificate of a later block covers it through the parent hashes.
 // So the file may end a few blocks above `--to`. If a block in the range is missing, no file is written.
 
-import { existsSync } from 'node:fs';
+import { existsSync, fstatSync, statSync } from 'node:fs';
+import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../client/proofs/chain-records.ts';
 import { epochProofsUpTo } from '../../client/proofs/file-proofs.ts';
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, concatAll } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
@@ -19,13 +20,14 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
-import { ChainFileWriter } from '../shared/chain-file.ts';
 import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { findNetwork, loadNodeConfigAsOwner, readNetwork } from '../shared/network.ts';
 import { withNodeLog } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
+import { type OutputFile, overwriteOption, planOutput } from '../shared/output-files.ts';
+import { CHAIN_FILE, chainDataMode } from '../shared/proof-file.ts';
 import { integerParser } from '../shared/values.ts';
 
 const progressMs = 1_000;
@@ -39,7 +41,8 @@ const define = () =>
       'Save decided blocks, with the signatures that prove them, to a file (a chain file). Anybody who has the ' +
         'genesis file can check that file with `synod verify`.',
     )
-    .requiredOption('--out <file>', 'the file to write; it appears only when the export is complete')
+    .requiredOption('--out <file>', 'the new file to write; it appears only when the export is complete')
+    .addOption(overwriteOption(CHAIN_FILE))
     .option(
       '--offline',
       'read the blocks from the disk of one stopped node, which --network names, instead of asking the running ' +
@@ -71,19 +74,24 @@ type Options = OptionsOf<typeof define>;
 
 export const exportCommand = () => define().action(exportChain);
 
+const planChainFile = ({ out, overwrite }: Options): OutputFile =>
+  planOutput('--out', out, { kind: CHAIN_FILE, overwrite });
+
 async function exportChain(options: Options): Promise<void> {
   if (options.offline) return exportLog(options);
   const network = findNetwork(options);
+  const file = planChainFile(options);
   await withClient({ network, key: await loadReaderKey(options, network) }, async (client) => {
     const to = chooseLastHeight(options, client.head().height);
     const blocks = client.follow({ from: options.from ?? 'oldest' });
-    await writeChain(options.out, { genesis: network.genesis, epochs: () => client.epochs, to, blocks });
+    await writeChain(file, { genesis: network.genesis, epochs: () => client.epochs, to, blocks });
   });
 }
 
 /** Exports the log of a stopped replica. Its chain may differ from that of the others. */
 async function exportLog(options: Options): Promise<void> {
   const config = loadNodeConfigAsOwner(options);
+  const file = planChainFile(options); // as the node's user, who will write it
   const { logDir, member } = config;
   const { genesis, epochs } = readNetwork(options);
   if (!existsSync(logDir))
@@ -100,7 +108,7 @@ async function exportLog(options: Options): Promise<void> {
       throw blocksMissingError(`${member} lacks block ${missing}: ${describeMissingBlock(log, missing)}`);
     if (to > log.head) throw blocksMissingError(`${member} has blocks up to ${log.head} only`);
 
-    await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: readCertifiedBlocks(reader, from) });
+    await writeChain(file, { genesis, epochs: () => epochs, to, blocks: readCertifiedBlocks(reader, from) });
   });
 }
 
@@ -146,49 +154,64 @@ interface ExportedChain {
   readonly blocks: AsyncIterable<StreamedBlock>;
 }
 
-/** Writes blocks up to the first certificate at or above `to`, or until they end. */
-async function writeChain(out: string, { genesis, epochs, to, blocks }: ExportedChain): Promise<void> {
-  const file = await ChainFileWriter.create(out, genesis);
-  try {
-    let progressPrintedAt = performance.now();
-    let first: number | undefined;
-    let last = 0;
-    let transactions = 0;
+interface ExportTotals {
+  first: number | undefined;
+  last: number;
+  transactions: number;
+  bytes: number;
+}
 
-    for await (const block of blocks) {
-      const header = decodeHeader(block.headerBytes);
-      if (header === undefined) throw new Error('export: a block whose header does not decode');
-      if (first === undefined && header.height > to)
-        throw blocksMissingError(`the oldest block that is kept is ${header.height}, which lies above ${to}`);
+async function writeChain(file: OutputFile, chain: ExportedChain): Promise<void> {
+  const totals: ExportTotals = { first: undefined, last: 0, transactions: 0, bytes: 0 };
+  await file.write(encodeChain(chain, totals), chainDataMode(chain.epochs()));
 
-      if (first === undefined)
-        for (const proof of leadingEpochProofsFor(header, epochs())) await file.appendEpochProof(proof);
-      await file.appendBlock(block);
+  const summary = `${file.path}: blocks ${totals.first} to ${totals.last}, ${totals.transactions} transactions, ${totals.bytes} bytes`;
+  const output = fstatSync(1);
+  const written = statSync(file.path);
+  const isStandardOutput = output.dev === written.dev && output.ino === written.ino;
+  if (isStandardOutput) printNotice(summary);
+  else await writeLine(summary);
+}
 
-      first ??= header.height;
-      last = header.height;
-      transactions += header.transactionCount;
-      if (performance.now() - progressPrintedAt > progressMs) {
-        progressPrintedAt = performance.now();
-        printNotice(`block ${last} of ${to}`);
-      }
+/** Yields the file up to the first certificate at or above `to`, or until the blocks end. Counts in `totals`. */
+async function* encodeChain(
+  { genesis, epochs, to, blocks }: ExportedChain,
+  totals: ExportTotals,
+): AsyncGenerator<Bytes> {
+  let progressPrintedAt = performance.now();
 
-      // A log without the end of the epoch has no inclusion proofs. So after LINKS_MAX further blocks, any certificate
-      // ends the file.
-      const isComplete =
-        last >= to &&
-        (canEndChainFile(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX));
-      if (isComplete) break;
+  for await (const block of blocks) {
+    const header = decodeHeader(block.headerBytes);
+    if (header === undefined) throw new Error('export: a block whose header does not decode');
+    const { height } = header;
+
+    let bytes = encodeChainBlockRecord(block);
+    if (totals.first === undefined) {
+      if (height > to) throw blocksMissingError(`the oldest block that is kept is ${height}, which lies above ${to}`);
+      const proofs = leadingEpochProofsFor(header, epochs()).map(encodeProofRecord);
+      bytes = concatAll([CHAIN_TAG, genesis.chainId, ...proofs, bytes]);
+    }
+    yield bytes;
+
+    totals.first ??= height;
+    totals.last = height;
+    totals.transactions += header.transactionCount;
+    totals.bytes += bytes.length;
+    if (performance.now() - progressPrintedAt > progressMs) {
+      progressPrintedAt = performance.now();
+      printNotice(`block ${height} of ${to}`);
     }
 
-    if (first === undefined)
-      throw new CommandError({ code: 'chain-empty', sentence: 'no block with a certificate is kept' });
-    await file.commit();
-    await writeLine(`${out}: blocks ${first} to ${last}, ${transactions} transactions, ${file.bytes} bytes`);
-  } catch (error) {
-    await file.discard();
-    throw error;
+    // A log without the end of the epoch has no inclusion proofs. So after LINKS_MAX further blocks, any certificate
+    // ends the file.
+    const isComplete =
+      height >= to &&
+      (canEndChainFile(block, header, epochs()) || (block.certificate !== null && height > to + LINKS_MAX));
+    if (isComplete) break;
   }
+
+  if (totals.first === undefined)
+    throw new CommandError({ code: 'chain-empty', sentence: 'no block with a certificate is kept' });
 }
 
 /**

@@ -20,6 +20,7 @@
 // certificates that cover block 80.
 
 import { AuditBlockRuns, AuditChainReader } from '../../client/proofs/audit-reader.ts';
+import { type Chunks, readChain } from '../../client/proofs/chain-file.ts';
 import type { EvidenceFileProblem } from '../../client/proofs/evidence-file.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -29,7 +30,6 @@ import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Branch, Continuation, Fork, Need } from '../../protocol/verify/audit.ts';
 import { decodeEpochProof, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
-import { readChainFile } from '../shared/chain-file.ts';
 
 /** Blocks above a fork whose certificates are looked at. */
 const ABOVE_FORK_MAX = 256;
@@ -42,6 +42,12 @@ export interface ComparedChains {
   readonly certificates: readonly { readonly certificate: Certificate; readonly epochs: EpochChain }[];
   /** For each file the epochs that it proves and the blocks around their ends, as far as the file was read. */
   readonly epochs: readonly ChainSource[];
+}
+
+/** A file whose bytes can be read once. */
+export interface OpenedFile {
+  readonly file: string;
+  readonly chunks: Chunks;
 }
 
 export interface Source {
@@ -61,7 +67,7 @@ const openTestimonyVerifier = (...of: ConstructorParameters<typeof AuditChainRea
 /** One chain file, block by block. */
 class ChainCursor {
   readonly file: string;
-  readonly #blocks: ReturnType<typeof readChainFile>;
+  readonly #blocks: ReturnType<typeof readChain>;
   readonly epochs: EpochChain;
   current: ProvenBlock | null = null;
   problem: EvidenceFileProblem | null = null;
@@ -69,10 +75,10 @@ class ChainCursor {
   to = 0;
   readonly runs = new AuditBlockRuns();
 
-  constructor(file: string, genesis: Genesis) {
+  constructor({ file, chunks }: OpenedFile, genesis: Genesis) {
     this.file = file;
     this.epochs = new EpochChain({ genesis, crypto: native });
-    this.#blocks = readChainFile(file, genesis, this.epochs, openTestimonyVerifier);
+    this.#blocks = readChain(chunks, genesis, this.epochs, openTestimonyVerifier);
   }
 
   async advance(): Promise<void> {
@@ -102,7 +108,7 @@ class ChainCursor {
 
 /** If a chain is invalid, the returned problem names its file. `others` are further proofs of epochs. */
 export async function compareChainFiles(
-  files: readonly string[],
+  files: readonly OpenedFile[],
   genesis: Genesis,
   others: readonly Source[],
 ): Promise<ComparedChains | (EvidenceFileProblem & { readonly file: string })> {

@@ -3,12 +3,13 @@
 //
 // The command trusts only the genesis document and the hashes of accepted recoveries. So it never takes the genesis
 // document from the current folder by default, which the sender of the file may have filled. Only `--renew` uses the
-// network.
+// network. The epochs come from `--epochs` and from the named folder. If neither has any, the command says what it has
+// assumed.
 //
 // Example: an outcome was signed in epoch 0, and `--epochs` shows that one of its three signers has left. The old key
 // may have leaked since, so the proof is refused. `--renew` fetches the outcome with the present members' signatures.
 
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { z } from 'zod';
 import { NO_CLAIM, sharedProofSchema } from '../../client/app-forms.ts';
 import { ClientError } from '../../client/errors.ts';
@@ -16,26 +17,36 @@ import { withAcceptedRecoveries } from '../../client/genesis.ts';
 import { tryParseJsonAs } from '../../client/json.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
 import { splitSharedProof } from '../../client/proofs/shared-proof.ts';
-import { verifyProof } from '../../client/proofs/verify-proof.ts';
+import { type ProvenFacts, peekFirstBytes, verifyProof } from '../../client/proofs/verify-proof.ts';
+import { readAllUpTo } from '../../client/read-whole.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
-import { readTextFile } from '../../keys/text-file.ts';
+import { decodeTextFile, tooLargeError } from '../../keys/text-file.ts';
+import { storedParameters } from '../../protocol/chain/genesis.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
-import { replaceTextFile } from '../../storage/files.ts';
 import { loadReaderKey, readerCommand, resolveMemberUrl, withClient } from '../shared/clients.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
+import { listNodesIn, loadKnownEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { readFileChunks, readMagicBytes } from '../shared/input-files.ts';
-import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
-import { collectValues, type OptionsOf } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
-import { planOutput } from '../shared/output-files.ts';
+import {
+  decodeTextStrictly,
+  InputError,
+  parseJsonText,
+  readBoundedFile,
+  readFileChunks,
+} from '../shared/input-files.ts';
+import { findNetwork, findTrustedFiles } from '../shared/network.ts';
+import type { OptionsOf } from '../shared/options.ts';
+import { printNotice, writeJson, writeLine } from '../shared/output.ts';
+import { overwriteOption, PRIVATE, planOutput, updateFile } from '../shared/output-files.ts';
+import { chainDataMode, JSON_PROOF } from '../shared/proof-file.ts';
+import { looksLikeHash, parseHash, parseOrThrow } from '../shared/values.ts';
 
 const define = () =>
   readerCommand('verify')
     .summary('verify a receipt or another proof offline')
     .description(
-      'Verify a proof offline, against the genesis file that --network names. The exit code is 3 if the proof is ' +
-        'invalid.',
+      'Verify a proof offline, against the genesis file that --network names, and the epochs that the nodes in ' +
+        'that folder know. The exit code is 3 if the proof is invalid.',
     )
     .argument(
       '<file>',
@@ -48,6 +59,7 @@ const define = () =>
       'refuse a proof that is not about this transaction; give its SHA-256 in hex, or a file with its bytes',
     )
     .option('--extract <file>', "verify only the proof inside a node's answer, and save that proof to this new file")
+    .addOption(overwriteOption(JSON_PROOF))
     .option(
       '--renew',
       'use this if a proof is refused as outdated, because keys were replaced or blocks were patched after it, or ' +
@@ -59,7 +71,7 @@ const define = () =>
       "for this call, trust the disaster recovery with this hash, which the network's operators publish; a proof " +
         'from after a recovery is refused unless you give this option or have run `synod recover accept`; repeat ' +
         'for several',
-      collectValues,
+      (text: string, before: readonly string[] = []): readonly string[] => [...before, toHex(parseHash(text))],
     )
     .option('--json', 'print JSON')
     .addHelpText(
@@ -67,8 +79,9 @@ const define = () =>
       `
 Take the genesis file from a source that you trust. This command never uses the current folder by default, because
 the sender of a proof could have put a false genesis file there.
-Keys that were replaced in a reconfiguration may have leaked. If you give --epochs, a proof is valid only while the
-keys of enough of its signers are in force. After that, renew it with --renew.
+Keys that were replaced in a reconfiguration may have leaked. So a proof is valid only while the keys of enough of
+its signers are in force. After that, renew it with --renew. A genesis file alone shows no reconfiguration: add
+--epochs, or name a node's folder.
 
 Examples:
   $ synod verify hello.receipt --network net/genesis.json
@@ -83,40 +96,81 @@ type Options = OptionsOf<typeof define>;
 
 export const verifyCommand = () => define().action(verifyProofFile);
 
-async function verifyProofFile(file: string, options: Options): Promise<void> {
-  const genesis = withAcceptedRecoveries(findTrustedGenesis(options), options.recovery);
-  const { extract, transaction: given } = options;
-  planOutput('--extract', extract);
+/** The text of a proof, or the stream of a binary one. */
+type ProofContent = string | AsyncIterable<Bytes>;
 
-  let proof = extract === undefined ? undefined : extractProof(readJsonProofText(file));
-  const renewal = options.renew && (await fetchRenewedProof(proof ?? readJsonProofText(file), options));
+async function verifyProofFile(file: string, options: Options): Promise<void> {
+  const trusted = findTrustedFiles(options);
+  const genesis = withAcceptedRecoveries(trusted.genesis, options.recovery);
+  const transaction = options.transaction === undefined ? undefined : readExpectedTransaction(options.transaction);
+  const extracted = planOutput('--extract', options.extract, { kind: JSON_PROOF, overwrite: options.overwrite });
+  if (options.renew && extracted === undefined && !statSync(file).isFile())
+    throw usageError(`--renew cannot replace ${file}, which is not a regular file`, 'Add --extract NEW-FILE.');
+
+  let proof = await readProof(file).catch(throwAsMalformed(file));
+  if (extracted !== undefined) proof = extractProof(requireJsonProof(proof));
+  const renewal = options.renew && (await fetchRenewedProof(requireJsonProof(proof), options));
   proof = renewal?.proof ?? proof;
 
-  const epochs = renewal?.epochs ?? loadEpochs(genesis, options.epochs);
-  const transaction = given === undefined || /^[0-9a-f]{64}$/i.test(given) ? given : readFileSync(given);
+  const local = renewal ? undefined : loadKnownEpochs(genesis, trusted, options.epochs);
+  const { epochs } = renewal ?? local!;
   const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [], transaction };
-  const { text, ...fields } = await verifyOrThrow(
-    file,
-    proof ?? readFileChunks(file),
-    findGenesis(options).document,
-    known,
-  );
+  const facts = await verifyProof(proof, trusted.document, known).catch((error) => throwNotProved(file, proof, error));
 
   // Nothing is written before every check has passed.
-  if (extract !== undefined) writeFileSync(extract, `${proof}\n`, { flag: 'wx' });
-  else if (renewal) await replaceTextFile(file, `${proof}\n`);
-  if (extract !== undefined) printNotice(`Believe only ${extract}: the rest of ${file} is not checked.`);
-  await writeLine(options.json === true ? jsonForDisplay({ valid: true, ...fields }) : text);
+  if (extracted !== undefined) {
+    // An epoch that only the proof shows may have issuers.
+    const mayBeClosed = latestEpochOf(facts) > epochs.last.epoch || (statSync(file).mode & 0o044) === 0;
+    await extracted.write(`${proof}\n`, mayBeClosed ? PRIVATE : chainDataMode(epochs));
+    printNotice(`Believe only ${extracted.path}: the rest of ${file} is not checked.`);
+  } else if (renewal) await updateFile(file, `${proof}\n`);
+
+  // A node that has never seen a reconfiguration has no file of epochs. Evidence never becomes outdated.
+  const knowsEpochs =
+    local === undefined ||
+    local.epochsFile !== undefined ||
+    listNodesIn(trusted).some(({ logDir }) => existsSync(logDir));
+  const assumedEpoch = knowsEpochs || facts.kind === 'witness' ? undefined : latestEpochOf(facts);
+
+  const { text, ...fields } = facts;
+  if (options.json) return writeJson({ valid: true, ...fields, assumedEpoch });
+  await writeLine([...text.split('\n'), ...(assumedEpoch === undefined ? [] : describeAssumption(assumedEpoch))]);
 }
 
-/** Returns the text of a file that may be JSON. */
-function readJsonProofText(file: string): string {
-  const mayBeJson =
-    statSync(file).size <= JSON_CHARS_MAX && !/^synod[-/]/.test(Buffer.from(readMagicBytes(file)).toString());
-  const text = mayBeJson ? readTextFile(file, JSON_CHARS_MAX) : null;
-  if (text === null || isProofTooLarge(text))
-    throw usageError('--renew and --extract are for receipts and answers', 'Export or fetch this file again.');
-  return text;
+const describeAssumption = (epoch: number): string[] => [
+  `assumed: the keys of epoch ${epoch} are still in force, because no later epoch was given`,
+  "  retired keys can forge a proof; to rule that out, give --epochs, or a node's folder with --network",
+];
+
+function latestEpochOf(facts: ProvenFacts): number {
+  if (facts.kind === 'submission') return facts.parts.reduce((latest, { epoch }) => Math.max(latest, epoch), 0);
+  return 'epoch' in facts ? facts.epoch : 0;
+}
+
+/** Returns the SHA-256 in hex, or the bytes of the file. */
+const readExpectedTransaction = (text: string): string | Bytes =>
+  looksLikeHash(text)
+    ? toHex(parseOrThrow('--transaction', text, parseHash))
+    : readBoundedFile(text, storedParameters.transactionBytesMax);
+
+/** Returns a binary proof as a stream, and any other proof as text. Reads a pipe only once. @throws InputError */
+async function readProof(file: string): Promise<ProofContent> {
+  const [start, chunks] = await peekFirstBytes(readFileChunks(file));
+  const startText = decodeTextFile(start.subarray(0, 1024));
+  if (startText.startsWith('synod-v1:')) return chunks;
+
+  // A binary file of another kind may be huge, and its start is enough to refuse it.
+  if (startText.includes('\0')) return decodeTextStrictly(start, file);
+  const bytes = statSync(file).size > JSON_CHARS_MAX ? null : await readAllUpTo(chunks, JSON_CHARS_MAX);
+  if (bytes === null) throw tooLargeError(file, JSON_CHARS_MAX);
+  return decodeTextStrictly(bytes, file);
+}
+
+const isCheckpoint = (text: string): boolean => text.startsWith('synod/');
+
+function requireJsonProof(proof: ProofContent): string {
+  if (typeof proof === 'string' && !isCheckpoint(proof) && !isProofTooLarge(proof)) return proof;
+  throw usageError('--renew and --extract are for receipts and answers', 'Export or fetch this file again.');
 }
 
 /** Returns the proof in a node's answer, without the claims that nothing proves. Returns any other text unchanged. */
@@ -124,7 +178,8 @@ function extractProof(answer: string): string {
   const shared = tryParseJsonAs(z.object({ sharedProof: sharedProofSchema }), answer);
   if (shared !== null) {
     const { receipts, outcomes } = splitSharedProof(shared.sharedProof);
-    return jsonForDisplay(JSON.parse(`{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`));
+    const submission = `{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`;
+    return jsonForDisplay(parseJsonText(submission, 'the shared proof'));
   }
 
   const named = z.looseObject({ kind: z.string() });
@@ -147,11 +202,30 @@ async function fetchRenewedProof(text: string, options: Options) {
   });
 }
 
-/** Returns what the content of the file proves. Throws a `CommandError` if it proves nothing. */
-const verifyOrThrow = (file: string, ...args: Parameters<typeof verifyProof>) =>
-  verifyProof(...args).catch((error) => {
-    if (!(error instanceof ClientError) || error.code !== 'proof-invalid') throw error;
-    const { reason, at, remedy } = error.details;
-    const sentence = `not proved: ${file}${at === '' ? '' : `: ${at}`}`;
-    throw new CommandError({ refused: String(reason), sentence, remedy: String(remedy) });
-  });
+/** Throws the reason why the file proves nothing. For bad JSON, the reason has the line and the column. */
+function throwNotProved(file: string, proof: ProofContent, error: unknown): never {
+  if (!(error instanceof ClientError) || error.code !== 'proof-invalid') throw error;
+  const { reason, at, remedy } = error.details;
+
+  if (reason === 'proof-malformed' && typeof proof === 'string' && !isCheckpoint(proof) && !isProofTooLarge(proof))
+    try {
+      parseJsonText(proof, file);
+    } catch (inputError) {
+      throwAsMalformed(file)(inputError);
+    }
+
+  const sentence = `not proved: ${file}${at === '' ? '' : `: ${at}`}`;
+  throw new CommandError({ refused: String(reason), sentence, remedy: String(remedy) });
+}
+
+/** Returns a function that throws an error of the reader with the exit code of an invalid proof. */
+const throwAsMalformed =
+  (file: string) =>
+  (error: unknown): never => {
+    if (!(error instanceof InputError)) throw error;
+    throw new CommandError({
+      refused: 'proof-malformed',
+      sentence: `not proved: ${file}: ${error.problem}`,
+      remedy: 'The file is damaged, or is not a proof. Get it again, as synod wrote it.',
+    });
+  };

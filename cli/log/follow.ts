@@ -4,10 +4,10 @@
 // With `--after`, the command prints the users' transactions instead, each with its position. It saves no position,
 // because it cannot know what the reader of its output has taken.
 
-import { createReadStream, fstatSync } from 'node:fs';
-import { text as wholeText } from 'node:stream/consumers';
+import { fstatSync } from 'node:fs';
 import { InvalidArgumentError, Option } from 'commander';
 import type { Client, FollowedBlock } from '../../client/index.ts';
+import { readAllUpTo } from '../../client/read-whole.ts';
 import { systemTransactionIndexes } from '../../client/system.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { toHex } from '../../crypto/bytes.ts';
@@ -15,9 +15,10 @@ import { bytesForDisplay } from '../../crypto/exact-text.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
+import { readFileChunks } from '../shared/input-files.ts';
 import { findNetwork } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
+import { printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { integerParser } from '../shared/values.ts';
 
 type From = 'oldest' | 'newest' | number;
@@ -63,8 +64,7 @@ export const followCommand = () => define().action(followChain);
 
 function parseFrom(text: string): From {
   if (text === 'oldest' || text === 'newest') return text;
-  const height = Number(text);
-  if (/^\d+$/.test(text) && Number.isSafeInteger(height) && height >= 1) return height;
+  if (/^\d+$/.test(text)) return integerParser(1)(text);
   throw new InvalidArgumentError('oldest, newest or a height from 1.');
 }
 
@@ -87,18 +87,20 @@ async function printStream(client: Client, { after, from = 'newest', to, json, h
   const end = to === undefined ? {} : { to };
   if (after === undefined) {
     for await (const block of client.follow({ from, headersOnly: headersOnly === true, ...end }))
-      await writeLine(json ? formatBlockJson(block, client.epochs) : formatBlockText(block, client.epochs));
+      await (json ? writeJson(blockToJson(block, client.epochs)) : writeLine(describeBlock(block, client.epochs)));
     return;
   }
 
   const onStatus = (status: string) =>
     printNotice(status === 'live' ? 'current: a quorum of the members answers' : 'not current: too few members answer');
   for await (const { data, ...facts } of client.deliver({ after, onStatus, ...end }))
-    await writeLine(
-      json
-        ? JSON.stringify({ ...facts, data: toBase64(data) })
-        : `${facts.position}  ${new Date(facts.time).toISOString()}  ${facts.submitter}  ${bytesForDisplay(data, previewCharsMax)}`,
-    );
+    if (json) await writeJson({ ...facts, data: toBase64(data) });
+    else {
+      const { position, time, submitter } = facts;
+      await writeLine(
+        `${position}  ${new Date(time).toISOString()}  ${submitter}  ${bytesForDisplay(data, previewCharsMax)}`,
+      );
+    }
 }
 
 /**
@@ -107,17 +109,17 @@ async function printStream(client: Client, { after, from = 'newest', to, json, h
 async function terminatePartialLine(): Promise<void> {
   const output = fstatSync(1);
   if (!output.isFile() || output.size === 0) return;
-  const last = await wholeText(createReadStream('/dev/stdout', { start: output.size - 1 })).catch(() => '\n');
-  if (last !== '\n') await writeLine('');
+  const last = await readAllUpTo(readFileChunks('/dev/stdout', output.size - 1), 1).catch(() => null);
+  if (last !== null && last[0] !== 0x0a) await writeLine('');
 }
 
 /** Replica ids are valid for one epoch. The epoch of a proven block is always known. */
 const proposerOf = ({ header }: FollowedBlock, epochs: EpochChain): string | undefined =>
   epochs.at(header.epoch)?.members[header.proposer]?.name;
 
-function formatBlockJson(block: FollowedBlock, epochs: EpochChain): string {
+function blockToJson(block: FollowedBlock, epochs: EpochChain): object {
   const { header, hash, bundles } = block;
-  return JSON.stringify({
+  return {
     height: header.height,
     time: header.time,
     hash: toHex(hash),
@@ -135,10 +137,10 @@ function formatBlockJson(block: FollowedBlock, epochs: EpochChain): string {
         transactions: transactions.map(toBase64),
         system: systemTransactionIndexes(transactions),
       })) ?? null,
-  });
+  };
 }
 
-function formatBlockText(block: FollowedBlock, epochs: EpochChain): string {
+function describeBlock(block: FollowedBlock, epochs: EpochChain): string[] {
   const { header, hash, bundles } = block;
   const proposer = proposerOf(block, epochs) ?? String(header.proposer);
   const head = `${header.height}  ${new Date(header.time).toISOString()}  ${proposer}  ${header.transactionCount} tx  ${toHex(hash)}`;
@@ -146,5 +148,5 @@ function formatBlockText(block: FollowedBlock, epochs: EpochChain): string {
   return [
     head,
     ...transactions.map((transaction, index) => `  ${index}  ${bytesForDisplay(transaction, previewCharsMax)}`),
-  ].join('\n');
+  ];
 }

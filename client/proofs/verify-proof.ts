@@ -205,7 +205,7 @@ async function verifyReceiptOrAnswer(
 }
 
 /** Returns the first bytes of a file, which tell its kind, and the whole file. */
-export async function peekFirstBytes(file: Chunks): Promise<[Bytes, Chunks]> {
+export async function peekFirstBytes(file: Chunks): Promise<[Bytes, AsyncIterable<Bytes>]> {
   const rest = concatStreams(file);
   let start: Bytes = new Uint8Array(0);
   while (start.length < TAG_BYTES) {

@@ -71,10 +71,13 @@ t.test('exact input and output', async (t) => {
   });
 
   await t.test('[EXACT-1] the commands', async (t) => {
-    const lines = LOOKALIKES.flatMap((line, index) => [line, Buffer.from(index % 2 ? '\r\n' : '\n\n')]);
+    const lines = LOOKALIKES.flatMap((line, index) => [
+      Buffer.from(toHex(line)),
+      Buffer.from(index % 2 ? '\r\n' : '\n\n'),
+    ]);
     writeFileSync(at('lines'), Buffer.concat([Buffer.from('\ufeff'), ...lines.slice(0, -1)]));
     const submit = ['submit', '--network', 'net', '--timeout', '120s', '--json'];
-    const { stdout } = await net.ok(...submit, '--lines', '--file', 'lines');
+    const { stdout } = await net.ok(...submit, '--lines', '--hex', '--file', 'lines');
     const ordered = stdout
       .trim()
       .split('\n')

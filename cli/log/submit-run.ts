@@ -1,0 +1,341 @@
+// Sends the transactions of `synod submit`, and accounts for each one that it has sent.
+//
+// The problem: the command does not wait for one answer before it sends the next transaction. If it just failed, a
+// person could not tell where to resume, and would pay twice. So two loops share a queue. The sender reads and sends
+// until the input ends or something fails. The printer takes each answer in the order of the input, and prints it:
+//   ordered    A receipt proves the position. With `--wait accepted`, one replica has taken the transaction.
+//   rejected   The transaction can never be ordered.
+//   unknown    The transaction may still be ordered.
+//
+// Invariants:
+//   - After the first failure, the sender sends nothing more.
+//   - No failure ends the printer. If standard output fails, the remaining lines go to standard error.
+//   - Every answer settles: a timeout or a signal closes the client, which rejects all that is pending.
+//   - The queue is bounded, so endless input does not fill the memory.
+//
+// Example: line 11 of a pipe is too long. The sender stops. The printer waits for the receipts of lines 1 to 10, and
+// prints them. Then the command fails, and names line 11.
+
+import { setTimeout as pause } from 'node:timers/promises';
+import { type Client, ClientError, type ProvenOutcome, type Receipt } from '../../client/index.ts';
+import { describeOutcome } from '../../client/proofs/describe-outcome.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { jsonForDisplay } from '../../crypto/exact-text.ts';
+import { native } from '../../crypto/native.ts';
+import { deferred } from '../../daemon/shared/deferred.ts';
+import { isGrant } from '../../protocol/chain/grant.ts';
+import { isControl } from '../../protocol/verify/verify.ts';
+import { CommandError } from '../shared/errors.ts';
+import { printNotice, ReaderGone, writeLine } from '../shared/output.ts';
+import { describeOrigin, type InputTransaction, type Origin } from './submit-input.ts';
+
+/** The limits of what is sent and not yet printed. Both are below those of the client's queue, which never refuses. */
+const UNPRINTED_MAX = 8192;
+const UNPRINTED_BYTES_MAX = 16 << 20;
+/** After a signal, standard output gets this long to take the last lines. */
+const OUTPUT_GRACE_MS = 1_000;
+const OUTPUT_POLL_MS = 5;
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
+/** After these errors of `Client.submit`, the transaction can never be ordered. */
+const FINAL_REFUSALS: readonly string[] = ['expired', 'session-ended', 'bundle-invalid', 'control-refused'];
+
+export interface OutcomeProof {
+  readonly proof: string;
+  readonly outcome: ProvenOutcome;
+}
+
+export interface SubmitPlan {
+  readonly client: Client;
+  readonly transactions: AsyncIterable<InputTransaction> | Iterable<InputTransaction>;
+  /** Makes `transactions` throw if it waits for input. */
+  closeInput(): void;
+  readonly wait: 'accepted' | 'committed' | 'outcome';
+  readonly timeoutMs: number;
+  readonly json: boolean;
+  proveOutcome(receipt: Receipt): Promise<OutcomeProof>;
+  saveProof(receipt: Receipt, outcomeProof: string | undefined): Promise<void>;
+}
+
+type Answer = { readonly receipt: Receipt } | { readonly replica: string } | { readonly error: unknown };
+
+interface Sent extends InputTransaction {
+  /** Never rejects. */
+  readonly answer: Promise<Answer>;
+}
+
+export class SubmitRun {
+  readonly #plan: SubmitPlan;
+  readonly #unprinted: Sent[] = [];
+  #unprintedBytes = 0;
+  /** Resolved and replaced whenever a loop that waits for the other one may go on. */
+  #progress = deferred<void>();
+  #sender: 'sending' | 'sent-all' | 'stopped' = 'sending';
+  #lastSent: Origin | undefined;
+  /** The first failure. */
+  #failure: unknown;
+  #outputError: unknown;
+  #interruptedAt: number | undefined;
+  /** Ends the printer's wait for the proof of an outcome. */
+  #cancelProof: ((error: unknown) => void) | undefined;
+  #mayProve = true;
+  readonly #counts = { ordered: 0, accepted: 0, rejected: 0, unknown: 0 };
+  #firstNotOrdered: Origin | undefined;
+  #refusedByLedger: { readonly first: Origin; count: number } | undefined;
+
+  constructor(plan: SubmitPlan) {
+    this.#plan = plan;
+  }
+
+  /** Resolves if all transactions were sent, and the wait of each was met. Otherwise prints a summary, and throws. */
+  async submitAll(): Promise<void> {
+    const onSignal = () => this.#interrupt();
+    for (const signal of SIGNALS) process.once(signal, onSignal);
+    try {
+      await Promise.all([this.#sendAll(), this.#printAll()]);
+    } finally {
+      for (const signal of SIGNALS) process.off(signal, onSignal);
+      if (this.#interruptedAt !== undefined) exitWhenErrorIsPrinted();
+    }
+
+    if (this.#failure !== undefined) {
+      printNotice(this.#summarize());
+      throw this.#failure;
+    }
+    if (this.#lastSent === undefined)
+      throw new CommandError({
+        code: 'usage',
+        sentence: 'there is nothing to submit',
+        remedy: 'Give transactions as arguments, files or standard input.',
+      });
+    if (this.#refusedByLedger !== undefined) {
+      const { count, first } = this.#refusedByLedger;
+      throw new CommandError({
+        code: 'outcome-refused',
+        sentence: `the ledger has refused ${count} of ${this.#counts.ordered}, first ${describeOrigin(first)}`,
+        remedy: 'Each refusal is proved, and has used up its id. Correct the transaction, and sign it with a new id.',
+      });
+    }
+  }
+
+  // ---- ending early -------------------------------------------------------------------------------------------------
+
+  /** Sends nothing more, but still waits for the pending answers. */
+  #stopSending(failure: unknown): void {
+    this.#failure ??= failure;
+    this.#plan.closeInput();
+    this.#reportProgress();
+  }
+
+  /** Sends nothing more, and waits for no answer. */
+  #giveUp(failure: unknown): void {
+    this.#stopSending(failure);
+    void this.#plan.client.close();
+  }
+
+  #interrupt(): void {
+    const error = new CommandError({ code: 'interrupted', sentence: 'interrupted' });
+    this.#interruptedAt ??= performance.now();
+    this.#mayProve = false;
+    this.#cancelProof?.(error);
+    this.#giveUp(error);
+  }
+
+  #reportProgress(): void {
+    this.#progress.resolve();
+    this.#progress = deferred<void>();
+  }
+
+  // ---- the sender ---------------------------------------------------------------------------------------------------
+
+  async #sendAll(): Promise<void> {
+    try {
+      for await (const transaction of this.#plan.transactions) {
+        if (this.#failure !== undefined) return;
+        const answer = this.#send(transaction);
+
+        // The client may refuse such a transaction without ending the session, and would then send the next ones.
+        if (isControl(transaction.bytes) || isGrant(transaction.bytes)) await answer;
+        while (this.#failure === undefined && this.#isQueueFull()) await this.#progress.promise;
+        if (this.#failure !== undefined) return;
+      }
+      this.#sender = 'sent-all';
+    } catch (error) {
+      this.#stopSending(error);
+    } finally {
+      if (this.#sender === 'sending') this.#sender = 'stopped';
+      this.#reportProgress();
+    }
+  }
+
+  #isQueueFull(): boolean {
+    return this.#unprinted.length >= UNPRINTED_MAX || this.#unprintedBytes >= UNPRINTED_BYTES_MAX;
+  }
+
+  #send({ bytes, origin }: InputTransaction): Promise<Answer> {
+    const { client, wait, timeoutMs } = this.#plan;
+    const timer = setTimeout(() => this.#giveUp(timeoutError(origin, timeoutMs)), timeoutMs);
+    const fail = (error: unknown): Answer => {
+      this.#stopSending(error);
+      return { error };
+    };
+
+    const submitted: Promise<Answer> =
+      wait === 'accepted'
+        ? client.submit(bytes, { wait }).then(({ replica, committed }) => {
+            committed.catch(fail);
+            // `replica` is null if the receipt arrived before any replica's acknowledgement.
+            return { replica: replica ?? 'a quorum' };
+          }, fail)
+        : client.submit(bytes).then((receipt) => ({ receipt }), fail);
+    const answer = submitted.finally(() => clearTimeout(timer));
+
+    this.#unprinted.push({ bytes, origin, answer });
+    this.#unprintedBytes += bytes.length;
+    this.#lastSent = origin;
+    this.#reportProgress();
+    return answer;
+  }
+
+  // ---- the printer --------------------------------------------------------------------------------------------------
+
+  async #printAll(): Promise<void> {
+    while (this.#unprinted.length > 0 || this.#sender === 'sending') {
+      const sent = this.#unprinted[0];
+      if (sent === undefined) {
+        await this.#progress.promise;
+        continue;
+      }
+
+      const { fields, words } = await this.#describeAnswer(sent);
+      await this.#printLine(this.#plan.json ? jsonForDisplay(fields) : words);
+
+      this.#unprinted.shift();
+      this.#unprintedBytes -= sent.bytes.length;
+      this.#reportProgress();
+    }
+  }
+
+  /** Waits for the answer, and counts it. Returns its line for programs and for people. */
+  async #describeAnswer({ bytes, origin, answer: pending }: Sent): Promise<{ fields: object; words: string }> {
+    const answer = await pending;
+    const sha256 = toHex(native.sha256(bytes));
+
+    if ('error' in answer) {
+      const isFinal = answer.error instanceof ClientError && FINAL_REFUSALS.includes(answer.error.code);
+      const status = isFinal ? 'rejected' : 'unknown';
+      this.#counts[status] += 1;
+      this.#firstNotOrdered ??= origin;
+      return { fields: { status, sha256, ...origin }, words: `${status}  ${sha256}  ${describeOrigin(origin)}` };
+    }
+
+    // Only empty lines make the place of a transaction differ from that of its answer.
+    const [placeFields, place] = origin.line === undefined ? [{}, ''] : [origin, `  ${describeOrigin(origin)}`];
+    if ('replica' in answer) {
+      this.#counts.accepted += 1;
+      const { replica } = answer;
+      return {
+        fields: { accepted: replica, sha256, ...placeFields },
+        words: `accepted by ${replica}  ${sha256}${place}`,
+      };
+    }
+
+    this.#counts.ordered += 1;
+    const { height, index, position, time, blockHash } = answer.receipt;
+    const outcome = await this.#proveAndSave(answer.receipt);
+    if (outcome?.status === 'refused') {
+      this.#refusedByLedger ??= { first: origin, count: 0 };
+      this.#refusedByLedger.count += 1;
+    }
+
+    const unproved = this.#plan.wait === 'outcome' ? '  outcome unknown' : '';
+    const result = outcome ? `  in block ${outcome.height} ${describeOutcome(outcome)}` : unproved;
+    return {
+      fields: { height, index, position, time, blockHash: toHex(blockHash), sha256, outcome, ...placeFields },
+      words: `height ${height}  index ${index}  ${sha256}${result}${place}`,
+    };
+  }
+
+  /** Returns the outcome if it is wanted and proved. A failure here stops the sender, but the transaction is ordered. */
+  async #proveAndSave(receipt: Receipt): Promise<ProvenOutcome | undefined> {
+    const { wait, proveOutcome, saveProof } = this.#plan;
+    if (wait === 'outcome' && !this.#mayProve) return undefined;
+
+    let proven: OutcomeProof | undefined;
+    try {
+      if (wait === 'outcome')
+        proven = await new Promise<OutcomeProof>((resolve, reject) => {
+          this.#cancelProof = reject;
+          proveOutcome(receipt).then(resolve, reject);
+        });
+      await saveProof(receipt, proven?.proof);
+    } catch (error) {
+      // Each further proof could take a whole timeout to fail.
+      this.#mayProve = false;
+      this.#stopSending(error);
+    }
+    return proven?.outcome;
+  }
+
+  /** Prints to standard output, or to standard error once that has failed. */
+  async #printLine(line: string): Promise<void> {
+    if (this.#outputError === undefined)
+      try {
+        return await this.#writeAndFlush(line);
+      } catch (error) {
+        this.#outputError = error;
+        // A reader that leaves has lost nothing that it wanted. So that is a failure only if input remains.
+        if (!(error instanceof ReaderGone)) this.#stopSending(error);
+        else if (this.#sender !== 'sent-all') this.#stopSending(outputClosedError());
+      }
+    printNotice(line);
+  }
+
+  /** Resolves when the system has the line. A line in this process's buffer would be lost if the reader left. */
+  async #writeAndFlush(line: string): Promise<void> {
+    const written = writeLine(line);
+    if (process.stdout.writableLength === 0) return written;
+
+    written.catch(() => undefined);
+    while (process.stdout.writableLength > 0) {
+      if (performance.now() > (this.#interruptedAt ?? Infinity) + OUTPUT_GRACE_MS) throw outputClosedError();
+      await pause(OUTPUT_POLL_MS);
+    }
+    await written;
+    // This throws if the line has failed meanwhile.
+    await writeLine([]);
+  }
+
+  #summarize(): string[] {
+    if (this.#lastSent === undefined) return ['nothing was sent'];
+
+    const counts = Object.entries(this.#counts).flatMap(([status, count]) => (count > 0 ? `${count} ${status}` : []));
+    const lines = [`${counts.join(', ')}; nothing after ${describeOrigin(this.#lastSent)} was sent`];
+    if (this.#firstNotOrdered !== undefined)
+      lines.push(`the first transaction that has failed is ${describeOrigin(this.#firstNotOrdered)}`);
+    if (this.#counts.unknown > 0)
+      lines.push('an unknown transaction may still be ordered: ask `synod why SHA-256` before you submit it again');
+    return lines;
+  }
+}
+
+const timeoutError = (origin: Origin, timeoutMs: number): CommandError =>
+  new CommandError({
+    code: 'not-in-time',
+    sentence: `no answer for ${describeOrigin(origin)} within ${timeoutMs} ms; the transaction may still be ordered`,
+    remedy: '`synod status` shows whether the network makes progress.',
+  });
+
+const outputClosedError = (): CommandError =>
+  new CommandError({
+    code: 'output',
+    sentence: 'standard output was closed before the end of the input',
+    remedy: 'The remaining answers are printed above. Submit the rest of the input.',
+  });
+
+/** A full standard output, or a query for a proof, would keep the process alive after a signal. */
+function exitWhenErrorIsPrinted(): void {
+  setInterval(
+    () => process.exitCode !== undefined && process.stderr.writableLength === 0 && process.exit(),
+    100,
+  ).unref();
+}
