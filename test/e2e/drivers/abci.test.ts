@@ -92,7 +92,7 @@ async function underKills(
   await t.rejects(broadcast(rpc('node-2'), good), /tx already exists in cache/, 'DRV-31: elsewhere, after a restart');
   await more?.(net);
   await net.ok('backup', 'net/node-1', '--out', 'backup', '--with-log');
-  const { stdout } = await net.ok('backup', '--check', 'backup');
+  const { stdout } = await net.ok('backup', 'net/node-1', '--check', 'backup');
   t.match(stdout, /would restore blocks 1 to .*\(certified at height/, 'a fresh program reaches that hash');
   return executed.size;
 }
