@@ -8,6 +8,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
 import type { LocalOptions } from '../../../hosting/contract/driver.ts';
 import { type AppNode, decodeUtf8, parseExact } from '../../ledger/index.ts';
+import { mayBeEmbeddedRequest, PAGE_REFUSED } from '../shared/pages.ts';
 import { parseOrThrow } from '../shared/setup.ts';
 import { ConnectionWorkLimit, createSerialQueue, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Abci } from './connection.ts';
@@ -280,8 +281,15 @@ export function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server
     };
 
     return async (request, response) => {
+      // [DRV-34] Such a page cannot read an answer, so only a broadcast can do harm.
+      const addToMempool = mayBeEmbeddedRequest(request.headers) ? refusePage : add;
+      async function refusePage(): Promise<never> {
+        response.statusCode = PAGE_REFUSED.status;
+        throw new Error('a link or an image of a web page may not broadcast; use POST, or a program such as curl');
+      }
+
       const text = await readRpcCalls(request)
-        .then((calls) => handleCalls(calls, { ...parts, query, addToMempool: add }))
+        .then((calls) => handleCalls(calls, { ...parts, query, addToMempool }))
         .catch((error) => stringifyWithBigInts(rpcError(null, -32_600, 'Invalid Request', error)));
       response.setHeader('content-type', 'application/json').end(text);
     };

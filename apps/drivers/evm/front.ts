@@ -10,15 +10,15 @@
 //   - Each connection of a user has its own connection to geth, and its own limits (shared/users.ts). It executes one
 //     call at a time, since nobody pays for those. geth ends no call whose user has left, so a trace's time is capped.
 //
-// There is no check of the Host header, which would refuse every proxy. A page that a browser has loaded from a foreign
-// site, also by DNS rebinding, is refused by its Origin header instead.
+// shared/pages.ts refuses foreign host names, and pages of other sites. geth's flags can allow further origins.
 
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws';
-import type { LocalOptions } from '../../../hosting/contract/driver.ts';
+import { createWebSocketStream, type VerifyClientCallbackAsync, type WebSocket, WebSocketServer } from 'ws';
+import { type LocalOptions, SitePolicy } from '../../../hosting/contract/driver.ts';
 import type { AppNode } from '../../ledger/index.ts';
+import { checkPage } from '../shared/pages.ts';
 import { ConnectionWorkLimit, createSerialQueue, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Ipc } from './geth.ts';
 import { errorTail, GethError, type GethProcess, gethFlagValue, isArchive, toHexQuantity } from './geth.ts';
@@ -67,15 +67,9 @@ function extractCallIds(text: string, calls: readonly Record<string, unknown>[])
   return calls.map(({ id = null }, index) => (typeof id === 'number' ? quoted[index].id : JSON.stringify(id)));
 }
 
-/** Programs send no origin, and a wallet's is that of a browser extension. The patterns are geth's. */
-function isOriginAllowed(
-  options: LocalOptions,
-  flag: 'http.corsdomain' | 'ws.origins',
-  { headers }: IncomingMessage,
-): boolean {
-  const origin = headers.origin?.toLowerCase();
-  if (origin === undefined || /^\w+-extension:/.test(origin)) return true;
-
+/** True if this flag of geth matches the origin. The patterns are geth's. */
+function isListedOrigin(options: LocalOptions, flag: 'http.corsdomain' | 'ws.origins', given: string): boolean {
+  const origin = given.toLowerCase();
   const spellings = [origin, origin.replace(/^\w+:\/\//, '')].flatMap((each) => [each, each.replace(/:\d+$/, '')]);
   return (gethFlagValue(options, flag)?.toLowerCase().split(/ *, */) ?? []).some((pattern) => {
     if (flag === 'ws.origins') return pattern === '*' || spellings.includes(pattern);
@@ -85,13 +79,24 @@ function isOriginAllowed(
 }
 
 /** @throws the system's error if the port is taken */
-export async function serveEvmRpc(parts: FrontParts): Promise<void> {
-  const server = await serveUsers(parts.options, parts.node, (socket) => new Session(parts, socket).serveHttp);
-  const verifyClient = ({ req }: { req: IncomingMessage }, done: (isAllowed: boolean, status: number) => void) =>
-    done(isOriginAllowed(parts.options, 'ws.origins', req), 403);
+export async function serveEvmRpc(parts: FrontParts): Promise<Server> {
+  const { options, node } = parts;
+  const server = await serveUsers(
+    options,
+    node,
+    (socket) => new Session(parts, socket).serveHttp,
+    (origin) => isListedOrigin(options, 'http.corsdomain', origin),
+  );
+
+  const policy = new SitePolicy(options.host, options.names);
+  const verifyClient: VerifyClientCallbackAsync = ({ req }, done) => {
+    const refusal = checkPage(policy, req.headers, (origin) => isListedOrigin(options, 'ws.origins', origin));
+    done(refusal === null, refusal?.status, refusal?.text);
+  };
   new WebSocketServer({ server, maxPayload: LIMITS.bytes, verifyClient })
     .on('connection', (web, { socket }) => new Session(parts, socket).serveWebSocket(web).catch(() => web.terminate()))
     .on('error', () => undefined);
+  return server;
 }
 
 /** One connection of a user. Its connection to geth ends with it, and so do its subscriptions. */
@@ -110,12 +115,7 @@ class Session {
 
   readonly serveHttp = async (request: IncomingMessage, response: ServerResponse): Promise<unknown> => {
     const { method, headers } = request;
-    if (!isOriginAllowed(this.#parts.options, 'http.corsdomain', request))
-      return response.writeHead(403).end("geth's flag --http.corsdomain does not name this origin\n");
-    if (headers.origin !== undefined)
-      response.setHeader('access-control-allow-origin', headers.origin).setHeader('access-control-allow-headers', '*');
-
-    if (method !== 'POST') return response.writeHead(method === 'OPTIONS' ? 204 : 405).end();
+    if (method !== 'POST') return response.writeHead(405).end();
     if (Number(headers['content-length']) > LIMITS.bytes) return response.writeHead(413, { connection: 'close' }).end();
 
     const chunks: Buffer[] = [];

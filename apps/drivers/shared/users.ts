@@ -11,8 +11,9 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
-import type { LocalOptions } from '../../../hosting/contract/driver.ts';
+import { type LocalOptions, SitePolicy } from '../../../hosting/contract/driver.ts';
 import type { AppNode } from '../../ledger/index.ts';
+import { checkPage } from './pages.ts';
 
 const CONNECTIONS_MAX = 2_000;
 /** A connection takes no further work while it has this much. So one larger piece always fits. */
@@ -50,16 +51,27 @@ export function createSerialQueue() {
 
 type Serve = (request: IncomingMessage, response: ServerResponse) => Promise<unknown>;
 
-/** Calls `createHandler` for each connection, and its result for one request at a time. @throws if the port is taken */
+/**
+ * Calls `createHandler` for each connection, and its result for one request at a time. Refuses pages of other sites,
+ * unless `isListedOrigin` names them. @throws if the port is taken
+ */
 export async function serveUsers(
-  { host, port }: LocalOptions,
+  { host, port, names }: LocalOptions,
   node: AppNode,
   createHandler: (socket: Socket) => Serve,
+  isListedOrigin?: (origin: string) => boolean,
 ) {
+  const policy = new SitePolicy(host, names);
   const users = new WeakMap<Socket, { serve: Serve; inTurn: ReturnType<typeof createSerialQueue>; waiting: number }>();
   // A balancer must be the one that closes an idle connection.
   const server: Server = createServer({ keepAliveTimeout: 120_000, requestTimeout: 60_000 }, (request, response) => {
-    const { socket, method, url } = request;
+    const { socket, method, url, headers } = request;
+    const refusal = checkPage(policy, headers, isListedOrigin);
+    if (refusal !== null) return void response.writeHead(refusal.status, { connection: 'close' }).end(refusal.text);
+    if (headers.origin !== undefined)
+      response.setHeader('access-control-allow-origin', headers.origin).setHeader('access-control-allow-headers', '*');
+    if (method === 'OPTIONS') return void response.writeHead(204).end();
+
     const code = node.whyNotReady?.();
     if (method === 'GET' && url === '/') return void response.writeHead(code ? 503 : 200).end(`${code ?? 'ready'}\n`);
 
