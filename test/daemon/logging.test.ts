@@ -29,3 +29,20 @@ t.test('only the format `pretty` loads pino-pretty', async (t) => {
 
   t.match(stdout, /"msg":"loaded: false"\}\n.* INFO: loaded: true/);
 });
+
+t.test('foreign text adds no line and no control character, in either format', async (t) => {
+  const text = 'a\nforged\r\u001b[31m\u009b\u007f\u2028\u202e\\n';
+  const script = `
+    import { createLogger } from '${moduleUrl('daemon/telemetry/logging.ts')}';
+    const text = ${JSON.stringify(text)};
+    for (const format of ['json', 'pretty']) {
+      const { logger, flush } = createLogger({ level: 'info', format, member: 'north' });
+      logger.child({ name: text }).warn({ text, [text]: [{ text }], error: text, err: new Error(text) }, text);
+      flush();
+    }`;
+  const { stdout } = await new Program(['--input-type=module', '-e', script], { executable: process.execPath }).ended;
+
+  t.notMatch(stdout, /[^\n -~]/);
+  t.notMatch(stdout, /^\s*forged/m);
+  t.match(JSON.parse(stdout.split('\n')[0]!), { msg: text, text }, 'a collector gets the exact text');
+});
