@@ -136,7 +136,7 @@ export async function checkDriverSwitch(
         `settings.${field}: only ${setup.switchable.join(', ')} can change; keep the value of the genesis document`,
       );
 
-    const needed = setup.versionOf(next.settings);
+    const needed = (setup.lowestVersionOf ?? setup.versionOf)(next.settings);
     if (next.version < needed)
       throw new Error(
         `these settings need the version ${needed}: \`${commandLine`synod change app switch ${needed}`}\``,

@@ -41,6 +41,16 @@ t.test('DRV-1: a genesis file must have its hash, and a wrong switch brings no e
   t.throws(() => buildGethGenesis(read({ genesisSha256: '0'.repeat(64) }), '0x', file), /give the file/);
   t.throws(() => buildGethGenesis(read({}), '0x', file), /leave out --genesis/);
 
+  const clean = '{\n"chain_id": "saved"\n}\n';
+  for (const saved of [
+    Buffer.from(`\ufeff${clean}`, 'utf16le'),
+    Buffer.from(`\ufeff${clean.replaceAll('\n', '\r\n')}`),
+  ]) {
+    writeFileSync(file, saved);
+    for (const hash of [sha256(clean).toString('hex'), sha256(saved).toString('hex').toUpperCase()])
+      t.match(abciGenesis(JSON.stringify({ genesisSha256: hash }), file), { chain_id: 'saved' }, 'as people save it');
+  }
+
   const settingsOf = settingsReader(JSON.stringify(settings), readSettings);
   t.equal(settingsOf(JSON.stringify({ ...settings, idleSeconds: 9 })).idleSeconds, 9);
   t.throws(() => settingsOf('{"idleSeconds":9}'), /--patch.*settings.chainId/);
@@ -142,7 +152,8 @@ t.test('[EXACT-1] a genesis reaches the program exactly, or is refused', async (
     t.throws(() => abciGenesis(`{"app_state":${text}}`, undefined), SyntaxError);
     t.throws(() => fromFile(Buffer.from(`{"app_state":${text}}`)), SyntaxError);
   }
-  t.throws(() => fromFile(Buffer.from('{"app_state":"M\xfcller"}', 'latin1')), /is not UTF-8/);
+  t.throws(() => fromFile(Buffer.from('{"app_state":"M\xfcller"}', 'latin1')), /genesis.json: not UTF-8/);
+  t.throws(() => fromFile(Buffer.from('{\n"a" 1}')), /genesis.json: not JSON: .* line 2, column 5/);
   const withGas = (gas: bigint) => abciGenesis(`{"consensus_params":{"block":{"max_gas":"${gas}"}}}`, undefined);
   t.equal(withGas(2n ** 63n - 1n).consensus_params.block.max_gas, 2n ** 63n - 1n);
   t.throws(() => withGas(2n ** 63n), /max_gas/);

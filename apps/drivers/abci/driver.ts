@@ -6,8 +6,8 @@
 // PrepareProposal only rewrites single transactions, at the member that takes them. There are no vote extensions.
 //
 // `execute` takes these steps for each block:
-//   1. Repeats, and transactions that the settings refuse, are left out. ProcessProposal chooses among the others
-//      (propose.ts).
+//   1. Transactions beyond the block's limits (block-limits.ts), repeats, and transactions that the settings refuse are
+//      left out. ProcessProposal chooses among the others (propose.ts).
 //   2. FinalizeBlock executes them.
 //   3. The results are stored for the RPC (results.ts).
 //   4. Commit makes the state durable, and the pending transactions are checked again (mempool.ts).
@@ -27,15 +27,20 @@ import { readOptions, sha256 } from '../../../hosting/contract/driver.ts';
 import type { AppContext, Application, OrderedBlock, Result } from '../../ledger/index.ts';
 import { IDLE_LAG_MS, keepTime, quorumTime } from '../../ledger/index.ts';
 import { settingsReader } from '../shared/setup.ts';
+import {
+  type BlockLimits,
+  decodeDeclaration,
+  LIMITS_VERSION,
+  limitsOf,
+  selectFittingTransactions,
+} from './block-limits.ts';
 import { type Abci, startProgram } from './connection.ts';
 import { AbciMempool, REPEATED } from './mempool.ts';
 import { maybeRewriteTransaction, selectAcceptedTransactions } from './propose.ts';
-import { ResultStore, txHashHex, upperHex } from './results.ts';
+import { type AbciBlock, ResultStore, txHashHex, upperHex } from './results.ts';
 import { NOBODY, serveRpc, VERSIONS } from './rpc.ts';
 import { type AbciGenesis, abciSetup, checkProgram, loadAbciGenesis, readSettings } from './setup.ts';
 
-/** CometBFT's limit for a `max_bytes` of -1. */
-const BLOCK_BYTES_MAX = 100n << 20n;
 const NO_VALIDATORS = { nextValidatorsHash: sha256(), proposerAddress: NOBODY };
 
 const timestampOf = (ms: number, nanos = 0) => ({
@@ -45,12 +50,18 @@ const timestampOf = (ms: number, nanos = 0) => ({
 
 export default class AbciDriver implements Application {
   readonly name = 'abci';
+  readonly versions = [1, LIMITS_VERSION];
   #consensus!: Abci;
   #mempool!: AbciMempool;
   #store!: ResultStore;
   #parseSettings!: (text: string) => ReturnType<typeof readSettings>;
   /** Of the last block, or of the genesis document before the first block of this run. */
   #rules!: Pick<OrderedBlock, 'settings' | 'skipped'>;
+  /** Of the genesis, and of the first block, for which InitChain may have set others. */
+  #genesisLimits!: BlockLimits;
+  #firstLimits!: BlockLimits;
+  /** Of the last stored block. */
+  #last: Pick<AbciBlock, 'version' | 'limits'> | undefined;
   /** The time of the next tick. Cosmos SDK answers no query before block 1, so the first is due at once. */
   #dueAt = 0;
 
@@ -63,26 +74,28 @@ export default class AbciDriver implements Application {
     const { consensus, mempool, query } = await startProgram(chain, options.command);
     const info = await query('info', VERSIONS);
     const height = Number(info.lastBlockHeight);
-    const { appHash } =
-      height === 0
-        ? await consensus('initChain', initChainRequest(genesis, chainId))
-        : { appHash: info.lastBlockAppHash };
+    const initRequest = initChainRequest(genesis, chainId);
+    const initialized = height === 0 ? await consensus('initChain', initRequest) : undefined;
+    const appHash = initialized?.appHash ?? info.lastBlockAppHash;
 
+    this.#genesisLimits = limitsOf(initRequest.consensusParams.block);
+    this.#firstLimits = limitsOf(initialized?.consensusParams?.block ?? initRequest.consensusParams.block);
     this.#parseSettings = settingsReader(chain.settings, readSettings);
     this.#consensus = consensus;
     this.#rules = chain;
-    const { maxBytes } = initChainRequest(genesis, chainId).consensusParams.block;
     this.#mempool = new AbciMempool({
       abci: mempool,
-      prepare: (tx) =>
-        maybeRewriteTransaction(tx, (txs) =>
-          this.#prepareProposal(chain, txs, maxBytes > 0n ? maxBytes : BLOCK_BYTES_MAX),
-        ),
+      prepare: (tx) => maybeRewriteTransaction(tx, (txs) => this.#prepareProposal(chain, txs)),
       refusalReason: (tx, isPrepared) => this.#refusalReason(tx, isPrepared),
+      nextBlock: () => ({
+        limits: this.#limitsFor(this.#last?.version),
+        version: this.#last && (this.#last.version ?? 1),
+      }),
     });
 
     this.#store = new ResultStore(chain.directory, height);
     const last = this.#store.getBlock(height);
+    this.#last = last;
     // A backup's check, or a state that was set aside, would otherwise share the real state.
     if (height > 0 && last === undefined)
       throw new Error(`the program is at height ${height} of another chain; it must keep its state in {dir}`);
@@ -95,7 +108,17 @@ export default class AbciDriver implements Application {
     return { height, hash: sha256(appHash), blockHash: last && Buffer.from(last.orderedHash, 'hex') };
   }
 
-  async #prepareProposal({ node }: AppContext, txs: Uint8Array[], maxTxBytes: bigint): Promise<Uint8Array[]> {
+  /**
+   * [DRV-33] Returns the limits of the next block, if it has this version. An earlier release did not store the
+   * program's updates, so after a switch of the version only the genesis is known to every member.
+   */
+  #limitsFor(version: number | undefined): BlockLimits {
+    if (this.#last === undefined) return this.#firstLimits;
+    return (this.#last.version === version && this.#last.limits) || this.#genesisLimits;
+  }
+
+  async #prepareProposal({ node }: AppContext, txs: Uint8Array[]): Promise<Uint8Array[]> {
+    const maxTxBytes = BigInt(this.#limitsFor(this.#last?.version).bytes);
     const time = (node && quorumTime(node)) ?? this.#store.getBlock(this.#store.height)?.time ?? 0;
     const next = { ...NO_VALIDATORS, height: BigInt(this.#store.height + 1), time: timestampOf(time) };
     return (await this.#consensus('prepareProposal', { ...next, txs, maxTxBytes, localLastCommit: {} })).txs;
@@ -105,6 +128,7 @@ export default class AbciDriver implements Application {
   #refusalReason(tx: Uint8Array, isPrepared: boolean): string | undefined {
     const hash = txHashHex(tx);
     if (this.#store.hasSucceeded(hash)) return REPEATED;
+    if (decodeDeclaration(tx) !== undefined) return 'these bytes are reserved for the driver';
     if (this.#rules.skipped?.some((each) => upperHex(each) === hash))
       return 'the operators have signed to skip this tx';
     return isPrepared && this.#isFiltered(tx) ? "the tx matches the network's refusePattern" : undefined;
@@ -116,8 +140,8 @@ export default class AbciDriver implements Application {
   }
 
   /**
-   * [DRV-9] Executes and commits the transactions that the program accepts. The others get the refusal `filtered`,
-   * `repeated` or `not-proposable`.
+   * [DRV-9] Executes and commits the transactions that the program accepts. The others get the refusal `block-full`,
+   * `declaration`, `filtered`, `repeated` or `not-proposable`.
    */
   async execute(block: OrderedBlock) {
     const { height, time, settings, skipped } = block;
@@ -128,11 +152,18 @@ export default class AbciDriver implements Application {
   }
 
   async #finalizeAndCommit(block: OrderedBlock) {
-    const { height, time, transactions } = block;
+    const { height, time, transactions, submitters, version = 1 } = block;
+    const limits = this.#limitsFor(version);
+    const hasLimits = version >= LIMITS_VERSION;
+    const fitting = hasLimits ? selectFittingTransactions(block, limits) : [...transactions.keys()];
+
     const hashes = transactions.map(txHashHex);
+    const fits = new Set(fitting);
     const refusals = transactions.map((tx, position) => {
+      if (hasLimits && decodeDeclaration(tx) !== undefined) return 'declaration';
       if (this.#isFiltered(tx)) return 'filtered';
-      return this.#store.hasSucceeded(hashes[position]!) ? 'repeated' : undefined;
+      if (this.#store.hasSucceeded(hashes[position]!)) return 'repeated';
+      return fits.has(position) ? undefined : 'block-full';
     });
 
     // [DRV-31] Copies are dropped from each tried list, so that a copy in a liar's queue does not hide an honest one.
@@ -150,21 +181,28 @@ export default class AbciDriver implements Application {
       hash: sha256(block.hash, Buffer.from(positions.map((position) => hashes[position]).join(''), 'hex')),
     });
 
-    const accepted = await selectAcceptedTransactions(block, async (tried) => {
-      const request = { ...blockRequestFor(withoutRefusedOrRepeated(tried)), proposedLastCommit: {} };
-      return (await this.#consensus('processProposal', request)).status === Status.ACCEPT;
-    });
+    const positionsOf = (indexes: readonly number[]) => indexes.map((index) => fitting[index]!);
+    const chosen = await selectAcceptedTransactions(
+      { submitters: fitting.map((at) => submitters[at]!) },
+      async (tried) => {
+        const request = { ...blockRequestFor(withoutRefusedOrRepeated(positionsOf(tried))), proposedLastCommit: {} };
+        return (await this.#consensus('processProposal', request)).status === Status.ACCEPT;
+      },
+    );
+    const accepted = positionsOf(chosen);
     const positions = withoutRefusedOrRepeated(accepted);
 
     const request = { ...blockRequestFor(positions), decidedLastCommit: {} };
-    const { appHash, txResults, events } = await this.#consensus('finalizeBlock', request);
+    const { appHash, txResults, events, consensusParamUpdates } = await this.#consensus('finalizeBlock', request);
     if (txResults.length !== positions.length)
       throw new Error('FinalizeBlock must return one result for each transaction');
 
     const names = { hash: upperHex(request.hash), orderedHash: upperHex(block.hash), appHash: upperHex(appHash) };
-    this.#store.putBlock({ ...names, height, time, events }, request.txs, txResults);
+    const next = { version, limits: consensusParamUpdates?.block ? limitsOf(consensusParamUpdates.block) : limits };
+    this.#store.putBlock({ ...names, ...next, height, time, events }, request.txs, txResults);
     await this.#consensus('commit');
     this.#store.height = height;
+    this.#last = next;
 
     const results: Result[] = refusals.map((refused) => ({ refused: refused ?? 'not-proposable' }));
     for (const position of accepted) results[position] = { refused: refusals[position] ?? 'repeated' };
@@ -174,7 +212,8 @@ export default class AbciDriver implements Application {
     // A liar may order a copy too early, where it fails. So a failure ends only a transaction without a later copy.
     const lastCopies = new Map(hashes.map((hash, position) => [hash, position]));
     const done = positions.filter((at) => results[at] === 'applied' || lastCopies.get(hashes[at]!) === at);
-    return { hash: sha256(appHash), results, done: done.map((position) => hashes[position]!) };
+    const deferred = hashes.filter((_, position) => refusals[position] === 'block-full');
+    return { hash: sha256(appHash), results, done: done.map((position) => hashes[position]!), deferred };
   }
 }
 

@@ -1,6 +1,6 @@
 // Keeps blocks, results and events in SQLite, in the JSON of CometBFT, for the RPC methods such as `tx` and
 // `tx_search`. No hash covers these tables, so a user who reads them trusts this node.
-// The driver also reads them to leave out repeats, so they are a part of the state.
+// The driver also reads them for repeats and for the limits of a block, so they are a part of the state.
 // A block is stored before the program commits it.
 // Every read is limited to the committed height, so no user sees it early.
 
@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import type { ExecTxResult, ResponseFinalizeBlock } from 'cosmjs-types/tendermint/abci/types';
 import { sha256 } from '../../../hosting/contract/driver.ts';
 import { type Database, openSqlite } from '../../ledger/index.ts';
+import type { BlockLimits } from './block-limits.ts';
 
 const schema = `
   PRAGMA journal_mode = WAL;
@@ -39,6 +40,9 @@ export interface AbciBlock {
   readonly appHash: string;
   readonly time: number;
   readonly events: ResponseFinalizeBlock['events'];
+  /** The driver's version for this block, and the limits for the next one. Blocks of earlier releases have neither. */
+  readonly version?: number;
+  readonly limits?: BlockLimits;
 }
 
 export interface StoredTx {

@@ -8,6 +8,7 @@ import { z } from 'zod';
 import { type DriverSetup, type LocalOptions, readGenesisFile } from '../../../hosting/contract/driver.ts';
 import { parsePortable } from '../../ledger/index.ts';
 import { callRpc, commonSettings, parseOrThrow } from '../shared/setup.ts';
+import { LIMITS_VERSION } from './block-limits.ts';
 
 const int64Schema = z
   .union([z.int(), z.string().regex(/^-?\d{1,19}$/)])
@@ -72,7 +73,8 @@ export const abciSetup: DriverSetup = {
   devSettings: {},
   switchable: ['idleSeconds', 'refusePattern'],
   checkSettings: readSettings,
-  versionOf: () => 1,
+  versionOf: () => LIMITS_VERSION,
+  lowestVersionOf: () => 1,
   checkProgram,
   async heightAt(url) {
     const status = await callRpc<{ sync_info: { latest_block_height: string } }>(url, 'status');

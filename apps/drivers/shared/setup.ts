@@ -6,7 +6,7 @@ export const commonSettings = {
   /** For a genesis that is too large for the settings. */
   genesisSha256: z
     .string()
-    .regex(/^[0-9a-f]{64}$/)
+    .regex(/^[0-9a-f]{64}$/i)
     .optional(),
   /** A quiet chain gets an empty block this often. */
   idleSeconds: z.int().min(1).max(3_600).default(5),

@@ -141,7 +141,7 @@ async function colons(t: Test, net: LedgerNet): Promise<void> {
   await t.rejects(broadcast(net.rpc('node-1'), 'c:d'), /signed to skip/);
 
   writeFileSync(net.path('next.json'), JSON.stringify({ refusePattern: ':', idleSeconds: 1 }));
-  await net.decide('change', 'app', 'switch', '1', '--settings', 'next.json');
+  await net.decide('change', 'app', 'switch', '2', '--settings', 'next.json');
   const filtered = await liar.submitBundle([Buffer.from('e:f')]);
   t.same(await resultsOf(net, filtered), [{ refused: 'filtered' }], 'DRV-32: a switch ends the whole kind');
 }
