@@ -9,6 +9,7 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { describeNamedVersion } from '../../protocol/chain/app.ts';
 import { type Genesis, parameterDefaults, parameterNames } from '../../protocol/chain/genesis.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { formatTable } from '../shared/output.ts';
@@ -53,7 +54,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
     ...(app === undefined
       ? []
       : [
-          `application ${app.name}, version ${app.version}`,
+          `application ${app.name}, ${describeNamedVersion(app.version)}`,
           `  code      ${app.code} (${isDriver(app) ? "synod's own driver" : '`synod app check` prints it'})`,
           `  settings  ${app.settings}`,
         ]),

@@ -72,7 +72,7 @@ import {
   longestEpochChain,
 } from '../shared/replica-http.ts';
 import { integerParser } from '../shared/values.ts';
-import { findPatchProblem } from './app-plan.ts';
+import { findKeptIdsProblem, findPatchProblem } from './app-plan.ts';
 import { describePlan, nextHeight, planEpochChange, type ReportedHeight, type SecondSample } from './epoch-plan.ts';
 import { submitChange } from './submit-change.ts';
 
@@ -304,6 +304,14 @@ export function requireValidAddresses({ body }: Control): void {
  */
 export async function checkAppSwitch({ genesis, epoch, reported }: EpochSurvey, control: Control): Promise<void> {
   if (epochMismatch(epoch, control, null) !== null) return;
+
+  const idsProblem = findKeptIdsProblem(epoch, control.body.changes, reported);
+  if (idsProblem !== null)
+    throw new CommandError({
+      code: 'app-code-unconfirmed',
+      sentence: idsProblem,
+      remedy: 'Upgrade synod on every member, restart the applications, and write the switch again with this release.',
+    });
 
   const offers = reported?.map(({ app }) => app?.code?.versions ?? []) ?? null;
   for (const change of control.body.changes) {

@@ -185,11 +185,11 @@ export const commandErrors = {
   'app-check-history': [failure, 'the code executes old blocks to another state than the one that a quorum has signed'],
   'app-code-unconfirmed': [
     failure,
-    'some members do not report the code or the version that `change app switch` would activate',
+    'some members do not report the code or the version that `change app switch` would activate, or the switch would end the keeping of ids',
   ],
   'app-patch-refused': [
     failure,
-    '`change app switch --patch` or `change app skip` would change a state that a quorum may have signed',
+    '`change app switch --patch` or `change app skip` would change a state that a quorum may have signed, or too few members name the skipped transaction',
   ],
   'app-check-refused': [failure, 'the application has refused every sample, so the check shows too little'],
   'outcome-refused': [failure, 'the ledger has refused a submitted transaction, and that is proved'],
@@ -404,6 +404,8 @@ const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
   'genesis-mismatch': SAME_GENESIS_BYTES,
   'recovery-unknown': 'On this host: `synod recover accept HASH`, with the same --network.',
   'repeat-unsafe': 'Do not get round this with a later --first-attempt or another --id: either could pay twice.',
+  'first-attempt-missing':
+    'Give every attempt with this --id the time of the first one as --first-attempt. An earlier time is always safe.',
   'first-attempt-ahead': "Check this host's clock, and the zone of --first-attempt. An earlier time is always safe.",
 };
 

@@ -9,6 +9,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { describeNamedVersion } from '../../protocol/chain/app.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Change } from '../../protocol/verify/verify.ts';
 
@@ -39,7 +40,7 @@ export function describeChange(change: Change): string {
     case 'set-app': {
       const { name, version, code, settings } = change.app;
       const when = change.from === null ? 'from the next block' : `as a patch, from block ${change.from}`;
-      return `application ${name}, version ${version}, ${when}; code ${code}, settings ${settings}`;
+      return `application ${name}, ${describeNamedVersion(version)}, ${when}; code ${code}, settings ${settings}`;
     }
     case 'skip-transaction':
       return `${change.isUndo ? 'undo the skip of' : 'skip'} transaction ${change.transaction}, as a patch, from block ${change.from}`;
