@@ -252,7 +252,7 @@ const configSchema = z.strictObject({
     .describe(
       'This says who may read the chain from this node. With `open`, anybody may. With `closed`, the SDK needs ' +
         'the key of a member, of an entry in `clients` or with a grant, and HTTP needs a token. By default, ' +
-        'reading is closed while the chain has issuers.',
+        'reading is closed if the chain has ever had issuers.',
     ),
   peers: z
     .record(memberName, peerUrl)

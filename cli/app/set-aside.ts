@@ -9,7 +9,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
-import { hasIssuers } from '../../daemon/access/access.ts';
+import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
@@ -146,7 +146,7 @@ async function createPeers(files: NodeFiles, { passphraseFile }: Options): Promi
   );
 
   const key =
-    hasIssuers(epochs.last) || config.reading === 'closed'
+    hasEverHadIssuers(epochs) || config.reading === 'closed'
       ? await openKeyFile(current?.path ?? config.key, passphraseFile ?? config.passphraseFile ?? undefined)
       : SecretKey.generate();
   return new AppPeers(RemoteNodes.fromConfig(config, epochs, () => key));

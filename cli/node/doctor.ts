@@ -13,7 +13,7 @@ import { READER_KEY_HELP } from '../shared/clients.ts';
 import { testSwitchableDriverSettings } from '../shared/driver-trial.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { EXIT, unwrapOrThrow } from '../shared/errors.ts';
-import { loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
+import { loadNodeConfigAsOwner, nodeArgument, sendsOverHttpOption } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, writeJson, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
@@ -47,6 +47,7 @@ const define = () =>
     .addArgument(nodeArgument())
     .addOption(timeoutOption("how long to wait for the other members' answers", '5s'))
     .option('--key <file>', READER_KEY_HELP)
+    .addOption(sendsOverHttpOption())
     .option('--json', 'print JSON')
     .addHelpText(
       'after',

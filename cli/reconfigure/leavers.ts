@@ -62,8 +62,14 @@ export function describeRetainedAccess(epoch: EpochDocument, next: Successor, li
 
   const removedIssuers = (epoch.issuers ?? []).map(toHex).filter((issuer) => !issuers.includes(issuer));
   const issuerLines = removedIssuers.map((issuer) => `${describeIssuer(issuer, lists)} leaves, and its grants end`);
-  return [...memberLines, ...issuerLines];
+  const opensChain = removedIssuers.length > 0 && issuers.length === 0;
+  return [...memberLines, ...issuerLines, ...(opensChain ? WITHOUT_ISSUERS : [])];
 }
+
+const WITHOUT_ISSUERS = [
+  'anybody may then write, but each node keeps its blocks closed until its own config has "reading": "open"',
+  'an observer or a program that reads with a grant needs an entry under `clients` at the members first',
+];
 
 function describeRetainedGrants(member: string, grants: readonly ListedGrant[]): string[] {
   const own = grants.filter(({ name }) => `${name}-`.startsWith(`${member}-`));
