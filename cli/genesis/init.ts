@@ -4,6 +4,7 @@
 // All keys are made on this machine, so its user could sign for every member. That suits tests and a network with one
 // owner. Organisations that do not trust each other use `synod genesis` (genesis.ts) instead.
 
+import { statSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
@@ -127,6 +128,9 @@ async function initNetwork(directory: string, options: Options): Promise<void> {
     );
 
   const passphrase = await readInitPassphrase(options);
+  const { passphraseFile } = options;
+  // On other hosts the path differs, and a pipe is gone by the first start.
+  const isFileReusable = hosts === undefined && passphraseFile !== undefined && statSync(passphraseFile).isFile();
   const { genesis, configs, clientKey, operators } = await createNetwork({
     directory,
     name: options.name,
@@ -136,8 +140,7 @@ async function initNetwork(directory: string, options: Options): Promise<void> {
     issuers,
     app,
     passphrase,
-    // On other hosts the path differs, so their operators add it to the config.
-    passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,
+    passphraseFile: isFileReusable ? passphraseFile : null,
   });
 
   const { n, f, quorum } = quorumsOf(genesis.initial);

@@ -54,7 +54,7 @@ import * as files from '../shared/network-files.ts';
 import { collectValues, type OptionsOf, parseHostAndPort, passphraseFileOption } from '../shared/options.ts';
 import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { createFile } from '../shared/output-files.ts';
-import { readNewKeyPassphrase } from '../shared/passphrase.ts';
+import { asksKeyboard, readNewKeyPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { integerParser } from '../shared/values.ts';
@@ -115,7 +115,7 @@ const define = () =>
 On a permissioned network the observer waits until an issuer has granted its key.
 A new observer requires tokens on such a network, and also if it has a host name, a certificate, or an HTTP address
 beyond loopback. With --leave-open it requires none: every caller can read, and submit under the observer's key.
-A new key is encrypted only with --init or --passphrase-file.
+Without --init, a new key is encrypted only if --passphrase-file or SYNOD_PASSPHRASE gives a passphrase.
 
 Examples:
   $ synod observe genesis.json
@@ -130,12 +130,13 @@ export const observeCommand = () => define().action(runObserver);
 async function runObserver(file: string, folder: string, options: Options): Promise<void> {
   const loaded = unwrapOrThrow(loadGenesis(native, file));
   const path = join(folder, files.CONFIG_FILE);
+  let newPassphrase: string | null = null;
   if (existsSync(path)) {
     const existing = loadNodeConfigAsOwner(path);
     if (!equalBytes(unwrapOrThrow(loadGenesis(native, existing.genesis)).genesis.chainId, loaded.genesis.chainId))
       throw usageError(`${folder} belongs to another chain than ${file}`, 'Give a new folder.');
     await updateObserver(existing, options);
-  } else await createObserver(folder, loaded, options);
+  } else newPassphrase = await createObserver(folder, loaded, options);
 
   const config = unwrapOrThrow(loadConfig(path));
   const { publicKey } = inspectKeyFile(config.key);
@@ -149,6 +150,11 @@ async function runObserver(file: string, folder: string, options: Options): Prom
   }
 
   const { init, passphraseFile } = options;
+  if (!init && newPassphrase !== null) {
+    // A pipe or the environment gives the passphrase only once. The node deletes the variable when it opens the key.
+    process.env.SYNOD_PASSPHRASE = newPassphrase;
+    return runNode(path, { observe: true });
+  }
   if (!init) return runNode(path, { observe: true, ...(passphraseFile && { passphraseFile }) });
 
   await writeLine(publicKey);
@@ -258,7 +264,8 @@ async function buildObserverConfig(
   return document;
 }
 
-async function createObserver(folder: string, { genesis, document }: LoadedGenesis, options: Options): Promise<void> {
+/** Returns the passphrase of the new key, or null if it has none. */
+async function createObserver(folder: string, { genesis, document }: LoadedGenesis, options: Options) {
   await files.requireEmptyDirectory(resolve(folder));
   const secret = SecretKey.generate();
   const config = await buildObserverConfig(
@@ -273,7 +280,7 @@ async function createObserver(folder: string, { genesis, document }: LoadedGenes
     throw usageError('the genesis document has no addresses', "Give a node's address with --source.");
 
   // The backups of a service leave its host, and hold the key.
-  const passphrase = options.init || options.passphraseFile ? await readNewKeyPassphrase(options) : null;
+  const passphrase = options.init || !asksKeyboard(options.passphraseFile) ? await readNewKeyPassphrase(options) : null;
   await fillFolderAtomically(resolve(folder), async (draft) => {
     const copy = join(draft, files.GENESIS_FILE);
     mkdirSync(join(draft, files.DATA_DIRECTORY), { mode: 0o700 });
@@ -283,4 +290,5 @@ async function createObserver(folder: string, { genesis, document }: LoadedGenes
     await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, passphrase);
     await files.createSignState(dataPaths(join(draft, files.DATA_DIRECTORY)).signState, secret, genesis);
   });
+  return passphrase;
 }

@@ -1,5 +1,5 @@
 // The commands that found a network or set up a node give no more access than the chain does, read values and files
-// as they are meant, and refuse before they write. No node runs here.
+// as they are meant, and refuse before they write.
 // Suite: long.
 
 import * as fs from 'node:fs';
@@ -7,7 +7,8 @@ import { join } from 'node:path';
 import t from 'tap';
 import { applySetting } from '../../cli/shared/config-setting.ts';
 import { unwrapOrThrow } from '../../cli/shared/errors.ts';
-import { resolvePublicKey } from '../../cli/shared/key-files.ts';
+import { inspectKeyFile, resolvePublicKey } from '../../cli/shared/key-files.ts';
+import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { accessModeOf } from '../../daemon/access/openness.ts';
@@ -15,7 +16,7 @@ import { loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { loadKeyPair } from '../../daemon/http/key-pair.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { PrivateCa } from '../support/certificates.ts';
-import { synod } from '../support/program.ts';
+import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -54,6 +55,15 @@ t.test('a new observer gives no more access than its chain', async (t) => {
     t.equal(accessModeOf(configOf('shared'), role, true), 'open');
   }
   t.match(await run('observe net/genesis.json early --init --http 0.0.0.0:8100'), { code: 2, stderr: /access-open/ });
+});
+
+t.test('a passphrase in the environment encrypts the key of a new observer, which then starts', async (t) => {
+  const port = await findFreePortRange('127.0.0.1', 1);
+  const env = { SYNOD_PASSPHRASE: 'a long passphrase' };
+  const observer = new Program(['observe', 'closed/genesis.json', 'trial', '--port', `${port}`], { cwd, env });
+  t.teardown(() => observer.end());
+  await observer.printed('observing');
+  t.ok(inspectKeyFile(at('trial/replica.key')).encrypted);
 });
 
 t.test('no config takes tokens without TLS beyond loopback, unless an option says so', async (t) => {
