@@ -6,7 +6,7 @@ import { accessModeOf } from '../../daemon/access/openness.ts';
 import { addressOfRole, isExemptFromTls, roles } from '../../daemon/access/roles.ts';
 import { fileBytesMax, loadConfig, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
 import { isLoopback } from './addresses.ts';
-import { usageError } from './errors.ts';
+import { CommandError, usageError } from './errors.ts';
 import { parseJsonText, readTextFile } from './input-files.ts';
 import { encodePrettyJson } from './network-files.ts';
 import { collectValues, formatUrlHost } from './options.ts';
@@ -91,8 +91,9 @@ export function requireEncryptedTokens(config: HttpSettings, check: TokenTranspo
   const known = before === undefined ? [] : listPlainTokenUrls(before, isPermissioned);
   const url = listPlainTokenUrls(config, isPermissioned).find((each) => !known.includes(each));
   if (url === undefined) return;
-  throw usageError(
-    `the node would take tokens at ${url}, without TLS, so the network could read them`,
-    `${remedy}, or add --allow-http if that network is encrypted or trusted.`,
-  );
+  throw new CommandError({
+    code: 'token-needs-tls',
+    sentence: `the node would take tokens at ${url}, without TLS, so the network could read them`,
+    remedy: `${remedy}, or add --allow-http if that network is encrypted or trusted.`,
+  });
 }
