@@ -125,7 +125,7 @@ tap.test('init: a local network', async (t) => {
 tap.test('init: a network of several hosts', async (t) => {
   const net = join(testdir(t), 'net');
   const hosts = 'north=10.0.0.1:7000,10.0.0.2:7000,[fd00::3]:7000,west=ledger.example:7000,10.0.0.5:7000';
-  t.match(await synod(['init', net, '--unencrypted', '--hosts', hosts]), { code: 0, stderr: '' });
+  t.match(await synod(['init', net, '--unencrypted', '--open', '--hosts', hosts]), { code: 0, stderr: '' });
   const config = loadConfig(join(net, 'north', 'config.json'));
   if ('refused' in config) return t.fail(config.problem);
   t.strictSame(config.listen, { host: '0.0.0.0', port: 7000 });
@@ -153,7 +153,7 @@ tap.test('init: what it refuses, it refuses before it writes', async (t) => {
     [['--hosts', 'a:1,b,c:3,d:4'], /"b" is not/],
   ];
   for (const [args, sentence] of cases)
-    complains(t, await synod(['init', net, '--unencrypted', ...args]), 'usage', 2, sentence);
+    complains(t, await synod(['init', net, '--unencrypted', '--open', ...args]), 'usage', 2, sentence);
   complains(t, await synod(['init', net]), 'usage', 2, /passphrase.*\n.*--unencrypted/);
   t.strictSame(readdirSync(dir), [], 'not even a draft is left');
 });

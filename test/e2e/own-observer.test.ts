@@ -52,7 +52,7 @@ t.test('AUTH-14, WHY-27: from the lesson to tokens and TLS', { timeout: 0 }, asy
   for (const name of ['node-0', 'node-1', 'node-2']) net.start(name);
 
   step(t, 'one grant lets the programs of the host read and submit');
-  const first = observe('--port', `${port}`);
+  const first = observe('--port', `${port}`, '--leave-open');
   await first.printed(/synod grant add .* --key/);
   t.match(await whySays(/^observer-\w+ does not serve its users.*\[read-refused\]/), { code: 1, stdout: /grant/ });
   const [, advice, key] = /synod grant add ((\w+) .*) --key /.exec(first.stdout) ?? [];
@@ -126,7 +126,7 @@ t.test(
     t.match(await run(`${init} --host-name shop --set reading=open`), { code: 2, stderr: /access-open/ });
     t.notOk(existsSync(join(net.dir, 'net/front')));
 
-    t.match(await ok(`${init} --unencrypted --http 0.0.0.0:8100`), /^\w{64}\n$/);
+    t.match(await ok(`${init} --unencrypted --http 0.0.0.0:8100 --allow-http`), /^\w{64}\n$/);
     t.equal(net.config('front').retainBlocks, 'all');
     t.match(await run('node token create shop net/front --role read'), { code: 0 }, 'nothing is open');
 
