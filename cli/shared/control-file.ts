@@ -11,6 +11,7 @@ import { z } from 'zod';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
+import { describeNamedVersion } from '../../protocol/chain/app.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { CommandError } from './errors.ts';
@@ -100,7 +101,13 @@ function requireTrueReadableFields(
 
   const signed = body.changes.map(describeChange);
   const withLowerCaseKeys = (line: string) => line.replace(/\b[0-9a-f]{64}\b/gi, (key) => key.toLowerCase());
-  if (isDeepStrictEqual(changes.map(withLowerCaseKeys), signed.map(withLowerCaseKeys))) return;
+  // An earlier release writes the number of a version that keeps ids as the payload has it.
+  const withVersionInWords = (line: string, index: number): string => {
+    const change = body.changes[index];
+    const named = change?.change === 'set-app' ? change.app.version : undefined;
+    return named === undefined ? line : line.replace(`version ${named},`, `${describeNamedVersion(named)},`);
+  };
+  if (isDeepStrictEqual(changes.map(withVersionInWords).map(withLowerCaseKeys), signed.map(withLowerCaseKeys))) return;
   throw new CommandError({
     code: 'control-file-malformed',
     sentence: `${file}: the text in \`changes\` is not what the payload does`,
