@@ -25,7 +25,7 @@ import { decodeTextFile, tooLargeError } from '../../keys/text-file.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { loadReaderKey, readerCommand, resolveMemberUrl, withClient } from '../shared/clients.ts';
-import { listNodesIn, loadKnownEpochs } from '../shared/epochs-file.ts';
+import { listNodeData, loadKnownEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import {
   decodeTextStrictly,
@@ -129,7 +129,7 @@ async function verifyProofFile(file: string, options: Options): Promise<void> {
   const knowsEpochs =
     local === undefined ||
     local.epochsFile !== undefined ||
-    listNodesIn(trusted).some(({ logDir }) => existsSync(logDir));
+    listNodeData(trusted).some(({ logDir }) => existsSync(logDir));
   const assumedEpoch = knowsEpochs || facts.kind === 'witness' ? undefined : latestEpochOf(facts);
 
   const { text, ...fields } = facts;

@@ -23,14 +23,15 @@ import { toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
+import { errnoOf } from '../../keys/errors.ts';
 import { isGrant } from '../../protocol/chain/grant.ts';
 import { isControl } from '../../protocol/verify/verify.ts';
 import { CommandError } from '../shared/errors.ts';
 import { printNotice, ReaderGone, writeLine } from '../shared/output.ts';
 import { describeOrigin, type InputTransaction, type Origin } from './submit-input.ts';
 
-/** The limits of what is sent and not yet printed. Both are below those of the client's queue, which never refuses. */
-const UNPRINTED_MAX = 8192;
+/** The limits of what is sent and not yet printed. They are below those of the client's queue, so it never refuses. */
+const UNPRINTED_MAX = { inSharedBundles: 8192, inOwnBundles: 256 };
 const UNPRINTED_BYTES_MAX = 16 << 20;
 /** After a signal, standard output gets this long to take the last lines. */
 const OUTPUT_GRACE_MS = 1_000;
@@ -52,6 +53,8 @@ export interface SubmitPlan {
   readonly wait: 'accepted' | 'committed' | 'outcome';
   readonly timeoutMs: number;
   readonly json: boolean;
+  /** False if the client signs a bundle for each transaction. */
+  readonly sharesBundles: boolean;
   proveOutcome(receipt: Receipt): Promise<OutcomeProof>;
   saveProof(receipt: Receipt, outcomeProof: string | undefined): Promise<void>;
 }
@@ -168,7 +171,8 @@ export class SubmitRun {
   }
 
   #isQueueFull(): boolean {
-    return this.#unprinted.length >= UNPRINTED_MAX || this.#unprintedBytes >= UNPRINTED_BYTES_MAX;
+    const countMax = this.#plan.sharesBundles ? UNPRINTED_MAX.inSharedBundles : UNPRINTED_MAX.inOwnBundles;
+    return this.#unprinted.length >= countMax || this.#unprintedBytes >= UNPRINTED_BYTES_MAX;
   }
 
   #send({ bytes, origin }: InputTransaction): Promise<Answer> {
@@ -228,7 +232,7 @@ export class SubmitRun {
       return { fields: { status, sha256, ...origin }, words: `${status}  ${sha256}  ${describeOrigin(origin)}` };
     }
 
-    // Only empty lines make the place of a transaction differ from that of its answer.
+    // Empty lines are skipped, so a person cannot find the line by counting the answers.
     const [placeFields, place] = origin.line === undefined ? [{}, ''] : [origin, `  ${describeOrigin(origin)}`];
     if ('replica' in answer) {
       this.#counts.accepted += 1;
@@ -312,6 +316,8 @@ export class SubmitRun {
     const lines = [`${counts.join(', ')}; nothing after ${describeOrigin(this.#lastSent)} was sent`];
     if (this.#firstNotOrdered !== undefined)
       lines.push(`the first transaction that has failed is ${describeOrigin(this.#firstNotOrdered)}`);
+    if (this.#plan.sharesBundles && this.#counts.unknown > 1 && errnoOf(this.#failure) === 'app-refused')
+      lines.push('the application refuses whole bundles, so the cause may be one of the later unknown transactions');
     if (this.#counts.unknown > 0)
       lines.push('an unknown transaction may still be ordered: ask `synod why SHA-256` before you submit it again');
     return lines;

@@ -128,7 +128,12 @@ async function submit(args: readonly string[], options: Options): Promise<void> 
   const input = await SubmitInput.open(args, options);
   const largest = await checkBeforeSending(input, storedParameters.transactionBytesMax);
   const { wait, timeout: timeoutMs } = options;
-  const client = await openClient({ network, key, observers, options: { connectTimeoutMs: Math.max(1, timeoutMs) } });
+
+  // An application refuses a whole bundle. Only a bundle for each transaction shows which one the application means.
+  const mayBeRefused = network.epochs.last.app !== undefined || network.config?.app != null;
+  const bundling = mayBeRefused ? { bundleTransactionsMax: 1 } : {};
+  const settings = { connectTimeoutMs: Math.max(1, timeoutMs), ...bundling };
+  const client = await openClient({ network, key, observers, options: settings });
   try {
     // Only the replicas know the present limit.
     const bytesMax = () => client.epochs.last.parameters.transactionBytesMax;
@@ -141,6 +146,7 @@ async function submit(args: readonly string[], options: Options): Promise<void> 
       wait,
       timeoutMs,
       json: options.json === true,
+      sharesBundles: !mayBeRefused,
       proveOutcome: createOutcomeProver(client, network, key, options),
       saveProof: async (receipt, proof) => receiptFile && saveProof(receiptFile, client, receipt, proof, options),
     }).submitAll();

@@ -16,7 +16,7 @@ import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import { SAME_GENESIS_BYTES } from '../../client/proofs/not-proved.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadConfig, type NodeConfig } from '../../daemon/config.ts';
+import { dataPaths, loadConfig, type NodeConfig } from '../../daemon/config.ts';
 import { forgedEpochError, unknownRulesError } from '../../daemon/node/history-error.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
@@ -45,22 +45,28 @@ export interface KnownEpochs {
 export const ownEpochsFile = ({ epochsFile }: NodeConfig): string | undefined =>
   existsSync(epochsFile) ? epochsFile : undefined;
 
-/** Returns the config of the named node, or those of all nodes in a network's folder. */
-export function listNodesIn({ directory, config }: NamedFolder): NodeConfig[] {
-  if (config !== null) return [config];
+/**
+ * Returns the data paths of the named node, or of all nodes in a network's folder. The usual place counts too, because
+ * a config may be damaged, and a copied one may name a path of another host.
+ */
+export function listNodeData({ directory, config }: NamedFolder): Pick<NodeConfig, 'epochsFile' | 'logDir'>[] {
   if (directory === null) return [];
 
-  const files = readdirSync(directory).map((name) => join(directory, name, CONFIG_FILE));
-  return files.flatMap((file) => {
-    const loaded = existsSync(file) ? loadConfig(file) : null;
-    return loaded === null || 'refused' in loaded ? [] : [loaded];
+  const folders = config === null ? readdirSync(directory).map((name) => join(directory, name)) : [directory];
+  return folders.flatMap((folder) => {
+    const file = join(folder, CONFIG_FILE);
+    const loaded = config ?? (existsSync(file) ? loadConfig(file) : null);
+    if (loaded === null) return [];
+    if (!('refused' in loaded) && existsSync(loaded.dataDir)) return [loaded];
+    return [dataPaths(join(folder, 'data'))];
   });
 }
 
 /** Returns the given file of epoch proofs, and then those of the nodes in the folder. */
-export const listEpochsFiles = (folder: NamedFolder, given: string | undefined): string[] => [
-  ...new Set([given, ...listNodesIn(folder).map(ownEpochsFile)].filter((file) => file !== undefined)),
-];
+export function listEpochsFiles(folder: NamedFolder, given: string | undefined): string[] {
+  const found = listNodeData(folder).flatMap(({ epochsFile }) => (existsSync(epochsFile) ? epochsFile : []));
+  return [...new Set(given === undefined ? found : [given, ...found])];
+}
 
 /**
  * [EPO-11] Returns the epochs that the given file and the folder prove together. Throws if two files disagree.

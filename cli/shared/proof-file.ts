@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { savedAnswerSchema } from '../../client/app-forms.ts';
 import { isChainFile } from '../../client/proofs/chain-file.ts';
 import { isEvidenceFile } from '../../client/proofs/evidence-file.ts';
-import { hasIssuers } from '../../daemon/access/access.ts';
+import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { readMagicBytes, tryReadJsonFile } from './input-files.ts';
@@ -25,6 +25,6 @@ export const EVIDENCE_FILE: OutputKind = {
   matches: (path) => isEvidenceFile(readMagicBytes(path)),
 };
 
-/** Returns the mode of a file with this chain's data. Blocks stay closed after the last issuer is removed. */
-export const chainDataMode = ({ documents }: EpochChain): typeof PRIVATE | typeof PUBLIC =>
-  documents.some(hasIssuers) ? PRIVATE : PUBLIC;
+/** Returns the mode of a file with this chain's data. */
+export const chainDataMode = (epochs: EpochChain): typeof PRIVATE | typeof PUBLIC =>
+  hasEverHadIssuers(epochs) ? PRIVATE : PUBLIC;

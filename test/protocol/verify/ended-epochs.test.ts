@@ -3,7 +3,7 @@
 // Suite: long.
 
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
@@ -693,6 +693,37 @@ t.test(
     t.match(hopeless, { code: 3, said: /history-fork/ });
   },
 );
+
+t.test('[EPO-11] `synod verify` uses the epochs of the named folder, and otherwise says what it assumes', async (t) => {
+  const world = worldWith(6, growing);
+  const rival = rivalOf(world);
+  const directory = testdir(t);
+  const at = (name: string) => join(directory, name);
+  const verify = (network: string, ...more: string[]) =>
+    synod('verify', at('forged.receipt'), '--network', at(network), ...more);
+
+  writeFileSync(at('genesis.json'), world.document);
+  writeFileSync(at('forged.receipt'), `\ufeff${JSON.stringify(fileOf(rival, rival.blocks[2]!))}\r\n`, 'utf16le');
+  for (const [member, proofs] of Object.entries({ a: [], b: world.links })) {
+    const listen = { host: '127.0.0.1', port: 1 };
+    const config = { genesis: '../genesis.json', member, key: 'replica.key', dataDir: 'data', listen, peers: {} };
+    mkdirSync(at(`${member}/data`), { recursive: true });
+    writeFileSync(at(`${member}/config.json`), JSON.stringify({ ...config, http: null }));
+    writeFileSync(at(`${member}/data/epochs`), encodeEpochsFile(world.genesis.chainId, proofs));
+  }
+
+  const refused = { code: 3, said: /\[inclusion-unproven\]/ };
+  t.match(await verify('.'), refused, 'one node of the folder knows the later epoch');
+  t.match(await verify('b', '--epochs', at('a/data/epochs')), refused, 'an old file hides no epoch');
+  writeFileSync(at('b/config.json'), '{');
+  t.match(await verify('.'), refused, 'nor does a damaged config');
+  t.match(await verify('genesis.json'), { code: 0, said: /^assumed: the keys of epoch 0 /m });
+
+  writeFileSync(at('saved.json'), `${Buffer.from(world.document)}\r\n`);
+  t.match(await verify('saved.json'), { code: 3, said: /new line ends or a byte order mark make another chain/ });
+  writeFileSync(at('forged.receipt'), '{\n  "kind": receipt\n}');
+  t.match(await verify('genesis.json'), { code: 3, said: /line 2, column 11/ });
+});
 
 t.test('[PRF-6] [WIRE-41] `synod audit export` does not end its file at a false inclusion proof', async (t) => {
   const world = worldWith(6, growing);
