@@ -255,12 +255,6 @@ export async function resolveNodeAddress(base: string, timeoutMs: number): Promi
   return maySend ? { url: base, token: token?.text, allowHttp: true } : { url: base };
 }
 
-/** Returns the header with the token for this URL, if there is one. */
-export function authorizationFor(url: string): Record<string, string> {
-  const token = findToken(url);
-  return token === undefined ? {} : { authorization: `Bearer ${token.text}` };
-}
-
 /** The refusals that no retry can change. */
 export const accessProblemTexts: ReadonlyMap<string, string> = new Map([
   ['token-missing', 'it wants a token; see `synod node token --help` for the file `tokens` and SYNOD_TOKEN_FILE'],

@@ -45,7 +45,7 @@ t.test('[AUTH-20] the blocks of a chain that has had issuers stay closed', async
 
   step(t, 'a later observer reads through `clients`, and is closed too');
   const { listen } = net.config('node-2');
-  await net.observer('watch', { sources: { source: `ws://${listen.host}:${listen.port}` } });
+  await net.observer('watch', { peers: {}, sources: { source: `ws://${listen.host}:${listen.port}` } });
   const { publicKey } = inspectKeyFile(join(net.dir, 'net/watch/replica.key'));
   await restartWith('node-2', { clients: { watch: publicKey } });
   await net.stop('watch');

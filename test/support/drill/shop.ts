@@ -117,7 +117,7 @@ export class Shop {
   async proven(urls: readonly { url: string; token: string }[], height: number): Promise<Account | undefined> {
     const { genesis, recoveries = [] } = this.#request;
     const known = { epochs: this.#client!.epochs.proofs, recoveries: recoveries.map((hex) => Buffer.from(hex, 'hex')) };
-    const proof = await fetchValueProof({ genesis, urls, key: this.#user.id, height, ...known });
+    const proof = await fetchValueProof({ genesis, urls, key: this.#user.id, height, allowHttp: true, ...known });
     return verifyValueProof<Account>(proof, genesis, this.#user.id, known).value;
   }
 }
