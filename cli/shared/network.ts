@@ -260,8 +260,6 @@ export function findTrustedFiles(where: NetworkSelection): LoadedGenesis & Locat
   );
 }
 
-export const findTrustedGenesis = (where: NetworkSelection): Genesis => findTrustedFiles(where).genesis;
-
 export interface KnownReplica {
   readonly name: string;
   /** The address for peers and clients. */

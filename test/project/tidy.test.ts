@@ -86,7 +86,6 @@ t.test('folders are filled in one way', async (t) => {
   const renamers = [
     'keys/exclusive-file.ts',
     'cli/shared/key-files.ts',
-    'cli/shared/chain-file.ts',
     'cli/node/repair.ts',
     'cli/node/aside-files.ts',
   ];
