@@ -15,6 +15,7 @@
 //   - The replicas check every change themselves. The plan calls the same rules, only to report a refusal earlier.
 //   - The signed payload names the chain and the epoch, and a change runs at most once (EPO-34).
 //   - `sign` refuses a change that would be invalid even with all signatures.
+//   - `submit` sends nothing if it knows that the next epoch would have no quorum (next-quorum.ts).
 //   - `submit` reports success only from a verified epoch proof, and never from a replica's answer.
 //
 // Example: operators sign "add east" and "remove north" for epoch 3, and submit both. If "add east" is ordered first,
@@ -74,6 +75,7 @@ import {
 import { integerParser } from '../shared/values.ts';
 import { findKeptIdsProblem, findPatchProblem } from './app-plan.ts';
 import { describePlan, nextHeight, planEpochChange, type ReportedHeight, type SecondSample } from './epoch-plan.ts';
+import { requireQuorumInNextEpoch } from './next-quorum.ts';
 import { submitChange } from './submit-change.ts';
 
 export interface EpochSurvey {
@@ -353,10 +355,12 @@ const defineSubmit = () =>
     .summary('submit a signed change, and wait until it takes effect')
     .description(
       'Send a fully signed change to every member that this host can reach, and wait until it takes effect. This ' +
-        'needs no key, so anybody can do it.',
+        'needs no key, so anybody can do it. The command first asks the members of the next epoch, and sends nothing ' +
+        'if it knows that fewer than a quorum of them would vote. A member that it cannot ask gives only a warning.',
     )
     .argument('<file>', 'the file with the signed change')
-    .addOption(timeoutOption('how long to wait for the change to take effect', '30s'));
+    .addOption(timeoutOption('how long to wait for the change to take effect', '30s'))
+    .option('--force', 'submit the change even if the next epoch would have no quorum, and so would order nothing');
 
 async function submitChangeFile(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {
   const control = readControlFile(file);
@@ -367,7 +371,10 @@ async function submitChangeFile(file: string, options: OptionsOf<typeof defineSu
 
   // A given address adds to those of the other members.
   const replicas = [...localNetwork.replicas, ...readNetwork({ ...options, replica: [] }).replicas];
-  const began = await submitChange(control, { ...localNetwork, replicas }, options.timeout);
+  const network = { ...localNetwork, replicas };
+  if (options.force !== true) await requireQuorumInNextEpoch(control, network);
+
+  const began = await submitChange(control, network, options.timeout);
   await writeLine(describeNewEpoch(began));
 }
 

@@ -9,6 +9,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
 import { z } from 'zod';
+import { ClientError } from '../../client/errors.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
@@ -203,18 +204,33 @@ async function submitGrant(
 
   const network = findNetwork(options);
   if (change.end !== NO_END) throwIfExpired(change, await fetchChainTime(network), 'nothing was submitted');
+
+  let isPending = false;
   const { height, time, epoch } = await withClient({ network, key }, async (client) => {
+    isPending = true;
     const { height, time } = await withTimeout(options.timeout, client.submit(transaction), timeoutError);
+    isPending = false;
+
+    // Print before the client closes, because a signal ends the command at once from then on.
+    throwIfExpired(change, time, `it was decided at height ${height}, and the client cannot write`);
+    await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
     return { height, time, epoch: client.epochs.last };
+  }).catch((error: unknown) => {
+    if (isPending && !statesResult(error))
+      printNotice(`sent, and may still be ordered (see \`synod grant list\`): ${describeGrant(change)}`);
+    throw error;
   });
 
-  throwIfExpired(change, time, `it was decided at height ${height}, and the client cannot write`);
-  await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
   if (change.share > 0) return;
 
   const lists = await fetchGrantsFrom(height, epoch, network);
   for (const line of describeRemainingRights(change.client, epoch, lists, time)) await writeLine(`warning: ${line}`);
 }
+
+/** True if the error itself says whether the transaction can still be ordered. */
+const statesResult = (error: unknown): boolean =>
+  (error instanceof ClientError || error instanceof CommandError) &&
+  ['grant-refused', 'not-granted', 'bundle-invalid', 'expired', 'grant-not-decided'].includes(error.code);
 
 /** Returns the grants at this height or later. Undefined if no node shows them soon, or if there is only one list. */
 async function fetchGrantsFrom(

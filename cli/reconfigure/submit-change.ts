@@ -8,6 +8,7 @@
 //
 // A change runs at most once (EPO-34), so its copies are harmless. The command reports success only from a verified
 // epoch proof. One node's refusal may be a lie, so the command gives up early only if it has a second reason.
+// If the command ends in any other way after it has sent the change, it says that the change may still take effect.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError } from '../../client/index.ts';
@@ -15,6 +16,7 @@ import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
+import { deferred } from '../../daemon/shared/deferred.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -39,6 +41,8 @@ const POLL_MS = 20;
 /** The pause before the command asks and posts again. */
 const RETRY_MS = 200;
 const RECONNECT_MS = 2_000;
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const MAY_TAKE_EFFECT = 'the change was sent, and may still take effect; `synod change list` will show that';
 
 /**
  * Returns the epoch that the change has begun.
@@ -47,15 +51,26 @@ const RECONNECT_MS = 2_000;
  */
 export async function submitChange(control: Control, network: Network, timeoutMs: number): Promise<EpochDocument> {
   const closing = new AbortController();
+  const interruption = deferred<never>();
+  const interrupt = () => interruption.reject(new CommandError({ code: 'interrupted', sentence: 'interrupted' }));
+  for (const signal of SIGNALS) process.once(signal, interrupt);
+
   const urls = new Set(network.endpoints.flatMap(({ http }) => http ?? []));
   const apis = [...urls].map((url) => new HttpSubmission(url, control, network, closing.signal));
   const members = new MemberSubmission(encodeControl(control), network, closing.signal);
 
   try {
-    if (apis.length === 0) await members.connected;
+    if (apis.length === 0) await Promise.race([members.connected, interruption.promise]);
     else members.keepConnecting();
-    return await awaitResult(control, { apis, members, network }, performance.now() + timeoutMs);
+    const submissions = { apis, members, network, signal: closing.signal };
+    return await Promise.race([awaitResult(control, submissions, performance.now() + timeoutMs), interruption.promise]);
+  } catch (error) {
+    const statesResult = error instanceof CommandError && error.code.startsWith('control-');
+    const isSent = members.isSent || apis.some((api) => api.isSent);
+    if (!statesResult) printNotice(isSent ? MAY_TAKE_EFFECT : 'the change was not sent');
+    throw error;
   } finally {
+    for (const signal of SIGNALS) process.off(signal, interrupt);
     closing.abort();
   }
 }
@@ -64,14 +79,15 @@ interface Submissions {
   readonly apis: readonly HttpSubmission[];
   readonly members: MemberSubmission;
   readonly network: Network;
+  readonly signal: AbortSignal;
 }
 
 /** Watches the submissions, which run by themselves. So a slow node delays neither the others nor the deadline. */
 async function awaitResult(control: Control, submissions: Submissions, deadline: number): Promise<EpochDocument> {
-  const { apis, members } = submissions;
+  const { apis, members, signal } = submissions;
   let provedAt: number | null = null;
 
-  for (; ; await sleep(POLL_MS)) {
+  for (; ; await sleep(POLL_MS, undefined, { signal })) {
     const now = performance.now();
     const answers = apis.map((api) => api.lastAnswer());
     const shown = answers.find(({ began }) => began !== undefined)?.began;
@@ -113,6 +129,7 @@ class MemberSubmission {
   /** Words for the operator, if the time runs out. */
   status = 'no replica answers';
   isUnreachable = false;
+  isSent = false;
   /** True if the SDK has found the change invalid, at the members' certified height. */
   hasRefused = false;
   readonly #transaction: Bytes;
@@ -158,6 +175,7 @@ class MemberSubmission {
 
   #submit(client: Client): void {
     this.status = 'not decided yet';
+    this.isSent = true;
     client.submit(this.#transaction).catch((error: Error) => {
       const code = error instanceof ClientError ? error.code : null;
       this.status = error.message;
@@ -182,17 +200,23 @@ interface HttpAnswer {
 class HttpSubmission {
   #answer: HttpAnswer = { kind: 'silent', message: '' };
   #error: unknown = null;
+  #hasPosted = false;
 
   constructor(url: string, control: Control, network: Network, signal: AbortSignal) {
     const postUntilDecided = async () => {
       while (this.#answer.kind !== 'decided') {
-        this.#answer = await postChange(url, control, network, signal);
+        this.#answer = await postChange(url, control, network, signal, () => (this.#hasPosted = true));
         await sleep(RETRY_MS, undefined, { signal });
       }
     };
     postUntilDecided().catch((error: unknown) => {
       this.#error = error;
     });
+  }
+
+  /** True if the node may have the change. */
+  get isSent(): boolean {
+    return this.#hasPosted && this.#answer.kind !== 'denied';
   }
 
   /** @throws CommandError control-overtaken, or HistoryError rules-unknown, if the node's epoch proofs show that */
@@ -208,12 +232,14 @@ async function postChange(
   control: Control,
   { genesis }: Network,
   signal: AbortSignal,
+  onPost: () => void,
 ): Promise<HttpAnswer> {
   const before = await fetchEpochs(url, genesis, FIRST_ANSWER_MS, signal);
   const began = before === null ? undefined : findEpochBegunBy(before, control);
   if (began !== undefined) return { kind: 'decided', message: '', began };
 
   const transaction = encodeControl(control);
+  onPost();
   const answer = await postTransaction(url, transaction, FIRST_ANSWER_MS, signal);
   if (answer === null) return { kind: 'silent', message: '' };
   if (answer.code === null) return { kind: 'open', message: 'accepted, but not decided yet' };
@@ -266,5 +292,8 @@ const notDecidedError = (reason: string): CommandError =>
   new CommandError({
     code: 'control-not-decided',
     sentence: `the epoch has not ended: ${reason}`,
-    remedy: '`synod change show` says what would be refused; it may still be decided until its last height.',
+    remedy: [
+      '`synod change show` says what would be refused. A valid change may still be decided until its last height.',
+      'Submitting the same file again is harmless, and tells you the result.',
+    ],
   });

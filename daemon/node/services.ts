@@ -269,6 +269,7 @@ async function openReporter(
       outflow: () => transport().outboundStats(),
       name: config.member,
       version: version(),
+      replicaKeys: role.keys.map(({ secret }) => toHex(secret.publicKey)),
       incidents,
       key: () => nodeKeyOf(role),
       urlOf: ({ name, address }) => chooseDialAddress(address, configuredAddress(epochs, name, config.peers.get(name))),

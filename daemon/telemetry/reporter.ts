@@ -67,6 +67,8 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly epochs: EpochChain;
   readonly name: string;
   readonly version: string;
+  /** In hex. */
+  readonly replicaKeys?: readonly string[];
   readonly disk?: { readonly outlook: SelfReport['disk'] };
   readonly damage?: { readonly all: Report['damage'] };
   readonly tokens?: { readonly areLost: boolean };
@@ -301,7 +303,7 @@ export class Reporter {
   }
 
   #buildFullReport(): SelfReport {
-    const { replica, version, disk } = this.#parts;
+    const { replica, version, disk, replicaKeys } = this.#parts;
     const { certificate } = replica.head();
     const { oldestMs = null, controls = [] } = replica.explainMempool?.() ?? {};
     this.#measured = this.service.collectFigures(oldestMs ?? 0, Math.round(replica.currentWriteMs()));
@@ -315,6 +317,7 @@ export class Reporter {
       gaps: isAuxiliaryIn(replica.document, replica.self) ? [] : replica.log.gaps.slice(0, GAPS_MAX),
       wallClock: Date.now(),
       version,
+      replicaKeys: replicaKeys && [...replicaKeys],
       disk: disk?.outlook ?? null,
       oldestMs,
       controls: [...controls],

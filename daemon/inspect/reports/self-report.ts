@@ -43,6 +43,8 @@ const schema = reportSchema.extend({
   /** Only the node's own health checkers read this, so a form that is unknown here must not spoil the report. */
   health: nodeHealthSchema.optional().catch(undefined),
   wallClock: count.optional(),
+  /** The public keys that the node has loaded: `key`, and `nextKey` if it has one. Release 0.5 sends none. */
+  replicaKeys: z.array(z.string().length(64)).max(2).optional(),
   oldestMs: count.nullable(),
   controls: z.array(bytes).max(POOLED_CONTROLS_MAX),
   /** The newest certificate, and the header of the newest block. */
