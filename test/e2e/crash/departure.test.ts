@@ -38,7 +38,8 @@ t.test('[EPO-42] the others learn of the decision with which a leader has remove
   await net.kill([down!]);
 
   muted = leader;
-  const submitted = net.synod('change', 'submit', removal, '--network', 'net', '--timeout', '180s');
+  // Without --force the command would ask for reports, which the lossy route takes for the entry.
+  const submitted = net.synod('change', 'submit', removal, '--network', 'net', '--timeout', '180s', '--force');
   await eventually('the others have lost their leader', async () => {
     const statuses = await Promise.all(stay.map(net.status));
     return statuses.every((status) => status?.ready === false);
@@ -67,7 +68,8 @@ t.test('[EPO-42] the only main with the history stays until a promoted auxiliary
   await net.inEpoch(1, [only, promoted, auxiliary]);
 
   step(t, 'that main removes itself, and exits');
-  await change('member', 'remove', only);
+  // Two of the remaining four members run, which is no quorum.
+  await net.submit(only, await net.change(only, operators, ['change', 'member', 'remove', only]), '--force');
   const gone = await eventually('the removed member exits', () => net.nodes.get(only)!.ended);
   t.match(gone, { code: 2, stderr: /\[not-a-member\]/ });
   t.match(await eventually(`${promoted} answers`, () => net.status(promoted)), { epoch: 2, gaps: { length: 0 } });

@@ -179,8 +179,9 @@ export class EpochNet {
   };
 
   /** Submits the change to this replica. Resolves when the next epoch has begun there. */
-  submit = async (by: string, file: string): Promise<Run> => {
-    const run = await this.ok('change', 'submit', file, ...GENESIS, '--replica', this.api(by), '--timeout', '180s');
+  submit = async (by: string, file: string, ...more: string[]): Promise<Run> => {
+    const where = [...GENESIS, '--replica', this.api(by)];
+    const run = await this.ok('change', 'submit', file, ...where, '--timeout', '180s', ...more);
     // Another member may have proved the epoch first. If the change removes this replica, it gives no status.
     const epoch = Number(/^epoch (\d+)/.exec(run.stdout)?.[1]);
     await eventually(`epoch ${epoch} at ${by}`, async () => ((await this.status(by))?.epoch ?? epoch) >= epoch);
