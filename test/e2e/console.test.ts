@@ -58,7 +58,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
 
   for (const name of names.slice(2)) signal(name, 'SIGSTOP');
   await shows(/^nothing is ordered.*node-2.*node-3/);
-  const submitted = net.submit('node-1', file);
+  const submitted = net.submit('node-1', file, '--force');
   const stuck = await shows(/^nothing is ordered/, ({ changes, waiting }) => changes.length === 2 && Boolean(waiting));
   t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'mempool', signed, unsigned: ['node-3'] }] });
   const metrics = async () => (await fetch(`${net.api('node-0')}/metrics`)).text();
