@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import { hasIssuers } from '../../daemon/access/access.ts';
+import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { CONFIG_CHECK_MS, listOpenFields } from '../../daemon/access/openness.ts';
 import { loadGenesis, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
 import { readConfigDocument, requireEncryptedTokens, writeConfigDocument } from '../shared/config-edits.ts';
@@ -70,10 +70,10 @@ export async function applyAccessChoice(
   if (isChainPermissioned(config)) throw openAccessError(config.file, fields);
 }
 
-/** True if the last epoch that this node knows has issuers. */
+/** True if an epoch that this node knows has issuers. The node stays closed after the last one is removed. */
 export function isChainPermissioned(config: NodeConfig): boolean {
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
-  return hasIssuers(loadEpochs(genesis, ownEpochsFile(config)).last);
+  return hasEverHadIssuers(loadEpochs(genesis, ownEpochsFile(config)));
 }
 
 async function saveConfigRequiringTokens(before: NodeConfig, allowHttp: boolean | undefined): Promise<void> {
