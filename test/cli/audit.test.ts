@@ -164,7 +164,7 @@ t.test('EVD-5: a fork in one view names the members that signed both certificate
   const verified = await synod(['verify', proofs, '--network', forger.path('genesis.json')]);
   t.match(verified, { code: 0, stderr: '' });
   t.match(verified.stdout, /^proved, .*\n {2}node-1 signed commits of two blocks.*\n {2}node-2 signed commits/);
-  t.match(await forger.words(a, b, '--out', proofs), { code: 2, stderr: /\[usage\]/ }, 'never overwritten');
+  t.match(await forger.words(a, b, '--out', proofs), { code: 2, stderr: /\[output-exists\]/ }, 'never overwritten');
 
   // The same from a greater height, and with a third file that agrees with one chain.
   const part = await forger.chain('part.chain', right, { 4: at(right, 4, 3, [1, 2, 3]) }, 3);
