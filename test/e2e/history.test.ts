@@ -62,7 +62,7 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
   await eventually('the status shows the pruning', async () =>
     /oldest block.*\nnode-0 +\d\d /.test((await ok('status', '--network', 'net')).stdout),
   );
-  const exported = (...more: string[]) => synod('audit', 'export', '--out', 'part.chain', ...more);
+  const exported = (...more: string[]) => synod('audit', 'export', '--out', 'part.chain', '--overwrite', ...more);
   t.match(await exported('--network', 'net', '--to', '3'), { code: 1, stderr: /lies above 3.*blocks-missing/s });
   t.notOk(existsSync(join(dir, 'part.chain')));
 
