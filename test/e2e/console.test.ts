@@ -47,7 +47,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   for (const base of [url, net.api('node-1')]) {
     for (const type of ['block', 'commit'])
       await eventually(type, async () => (await read(base)).entries.some((entry) => entry.type === type));
-    t.match(await (await fetch(base)).text(), /<script/);
+    t.match(await (await fetch(`${base}/`)).text(), /<script/);
   }
   await eventually('an explanation', async () =>
     /^\{"stage":"decided".*"signers".*"confirmedBy":\["node-.","node-/.test(
