@@ -51,7 +51,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'node transfer-leadership': [],
   submit: ['hello'],
   'ledger send': ['{}', '--key', key],
-  'ledger fate': ['00'],
+  'ledger fate': ['00'.repeat(40)],
   'ledger get': ['key'],
   'ledger list': [],
   follow: [],
