@@ -36,7 +36,7 @@ export const PRIVATE = 0o600;
 /** The umask decides who may read the file. */
 export const PUBLIC = 0o666;
 
-export type Content = string | Uint8Array | AsyncIterable<Uint8Array>;
+export type FileContent = string | Uint8Array | AsyncIterable<Uint8Array>;
 
 /** A kind of output, such as a chain file. */
 export interface OutputKind {
@@ -49,7 +49,7 @@ export interface OutputKind {
 export interface OutputFile {
   readonly path: string;
   /** Writes all of the content, or nothing. If an iterable throws, the error passes on. */
-  write(content: Content, mode: typeof PRIVATE | typeof PUBLIC): Promise<void>;
+  write(content: FileContent, mode: typeof PRIVATE | typeof PUBLIC): Promise<void>;
 }
 
 /** What a command that has the option `--overwrite` may replace. */
@@ -94,7 +94,7 @@ export function planOutput(flag: string, path: string | undefined, replacing?: R
  * Replaces the content of a file that the command has read and owns, such as a change that it has signed.
  * The file keeps its mode, and a link keeps leading to it. A missing file is created with `modeIfNew`.
  */
-export async function updateFile(path: string, content: Content, modeIfNew: number = PUBLIC): Promise<void> {
+export async function updateFile(path: string, content: FileContent, modeIfNew: number = PUBLIC): Promise<void> {
   const exists = existsSync(path);
   const mode = exists ? statSync(path).mode & 0o777 : modeIfNew;
   await writeThroughDraft(exists ? realpathSync(path) : path, content, mode, rename, exists);
@@ -118,7 +118,7 @@ const draftPathIn = (folder: string): string => join(folder, `.synod-${randomUUI
 
 async function writeThroughDraft(
   path: string,
-  content: Content,
+  content: FileContent,
   mode: number,
   publish: (draft: string, path: string) => Promise<void>,
   ignoresUmask = false,
