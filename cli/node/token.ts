@@ -48,8 +48,8 @@ Examples:
     );
 
   const addSubcommand = (name: string, example: string) =>
-    command.command(name).addHelpText('after', `\nExamples:\n  $ synod node token ${example}`);
-  addSubcommand('create', 'create shop --role submit,read')
+    command.command(name).addHelpText('after', `\nExamples:\n  $ ${example}`);
+  addSubcommand('create', 'synod node token create shop --role submit,read')
     .summary('create a token, and print it')
     .description(
       'Create a token, and print it. The token cannot be shown again. If the node lets callers without a token ' +
@@ -70,7 +70,7 @@ Examples:
     .option('--json', 'print JSON')
     .action(createToken);
 
-  addSubcommand('list', 'list')
+  addSubcommand('list', 'synod node token list')
     .summary('list the tokens')
     .description(
       "List the name, the roles and the client key of each token. The node signs a token's submissions with that " +
@@ -80,7 +80,7 @@ Examples:
     .option('--json', 'print JSON')
     .action(listTokens);
 
-  addSubcommand('revoke', 'revoke shop')
+  addSubcommand('revoke', 'synod node token revoke shop')
     .summary('revoke a token')
     .description(
       "Revoke a token. The node refuses the token from then on. Also have the grant of the token's client key revoked.",
@@ -89,13 +89,13 @@ Examples:
     .addArgument(nodeArgument())
     .action(revokeToken);
 
-  addSubcommand('export', 'export > tokens.json')
+  addSubcommand('export', 'synod node token export > tokens.json')
     .summary("print the tokens' hashes and the revocations, for another node")
     .description("Print the tokens' hashes and the revocations, for another node behind the same load balancer.")
     .addArgument(nodeArgument())
     .action(exportTokens);
 
-  addSubcommand('import', 'import < tokens.json\n  $ synod node token import --from-backup shop ops')
+  addSubcommand('import', 'synod node token import < tokens.json\n  $ synod node token import --from-backup shop ops')
     .summary("add another node's tokens and revocations, or those of a restored backup")
     .description(
       'Add the output of `node token export` from standard input. A restored node that had tokens is not ready ' +
