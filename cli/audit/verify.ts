@@ -134,7 +134,8 @@ async function verifyProofFile(file: string, options: Options): Promise<void> {
 
   const { text, ...fields } = facts;
   if (options.json) return writeJson({ valid: true, ...fields, assumedEpoch });
-  await writeLine([...text.split('\n'), ...(assumedEpoch === undefined ? [] : describeAssumption(assumedEpoch))]);
+  const proved = text.split('\n');
+  await writeLine([...proved, ...(assumedEpoch === undefined ? [] : describeAssumption(assumedEpoch))]);
 }
 
 const describeAssumption = (epoch: number): string[] => [

@@ -25,12 +25,12 @@ import { printNotice, quoteWord } from '../shared/output.ts';
 
 /** The largest transaction of any chain, in hex and in UTF-16, with room for line breaks. */
 const INPUT_BYTES_MAX = 8 * storedParameters.transactionBytesMax;
-/** Standard input cannot be read twice. If it is a file up to this size, it is kept in memory. */
+/** The limit of an input that is kept in memory: a file on standard input, which cannot be read twice, or UTF-16. */
 const KEPT_INPUT_BYTES_MAX = 64 << 20;
 const USE_HEX = 'To submit other bytes, write each transaction in hex, and give --hex.';
 
 /** The place of a transaction in the input. Without `argument` and `file`, the place is in standard input. */
-export interface Origin {
+export interface InputPlace {
   readonly argument?: number;
   readonly file?: string;
   readonly line?: number;
@@ -38,7 +38,7 @@ export interface Origin {
 
 export interface InputTransaction {
   readonly bytes: Bytes;
-  readonly origin: Origin;
+  readonly origin: InputPlace;
 }
 
 interface InputOptions {
@@ -54,7 +54,7 @@ interface Source {
 
 type Chunks = AsyncIterable<Buffer> | Iterable<Buffer>;
 
-export function describeOrigin({ argument, file = STANDARD_INPUT, line }: Origin): string {
+export function describeOrigin({ argument, file = STANDARD_INPUT, line }: InputPlace): string {
   if (argument !== undefined) return `argument ${argument}`;
   return line === undefined ? file : `line ${line} of ${file}`;
 }
@@ -99,7 +99,7 @@ export class SubmitInput {
     this.#addLines({}, true, () => [content]);
   }
 
-  #addWhole(content: Buffer, origin: Origin): void {
+  #addWhole(content: Buffer, origin: InputPlace): void {
     const { hex } = this.#options;
     const bytes = hex
       ? decodeHex(decodeTextStrictly(content, describeOrigin(origin)).replaceAll(/\s/g, ''), origin)
@@ -107,7 +107,7 @@ export class SubmitInput {
     this.#sources.push({ canBeReadTwice: true, read: () => [{ bytes, origin }] });
   }
 
-  #addLines(origin: Origin, canBeReadTwice: boolean, open: () => Chunks): void {
+  #addLines(origin: InputPlace, canBeReadTwice: boolean, open: () => Chunks): void {
     this.#sources.push({ canBeReadTwice, read: () => readLines(open(), origin, this.#options.hex === true) });
   }
 
@@ -159,7 +159,7 @@ function requireSize(transaction: InputTransaction, bytesMax: number): InputTran
   });
 }
 
-const tooLargeError = (origin: Origin, limit: string): CommandError =>
+const tooLargeError = (origin: InputPlace, limit: string): CommandError =>
   new CommandError({
     refused: 'transaction-too-large',
     exit: EXIT.failure,
@@ -168,9 +168,9 @@ const tooLargeError = (origin: Origin, limit: string): CommandError =>
   });
 
 /** [EXACT-1] Yields the bytes of each line. Leaves out only line ends, empty lines and a leading byte order mark. */
-async function* readLines(chunks: Chunks, input: Origin, isHex: boolean): AsyncGenerator<InputTransaction> {
+async function* readLines(chunks: Chunks, input: InputPlace, isHex: boolean): AsyncGenerator<InputTransaction> {
   let line = 0;
-  for await (const raw of splitLines(isHex ? convertUtf16(chunks) : chunks)) {
+  for await (const raw of splitLines(isHex ? convertUtf16(chunks, describeOrigin(input)) : chunks)) {
     line += 1;
     const origin = { ...input, line };
     const latin1 = line === 1 ? raw.replace(/^\xef\xbb\xbf/, '') : raw;
@@ -199,7 +199,7 @@ const AMBIGUITIES: readonly (readonly [RegExp, string])[] = [
   [/\x1a$/, 'ends with Ctrl-Z, as in files that Windows has joined'],
 ];
 
-const encodingError = (origin: Origin, problem: string): CommandError =>
+const encodingError = (origin: InputPlace, problem: string): CommandError =>
   new CommandError({
     code: 'input-encoding',
     sentence: `${describeOrigin(origin)} ${problem}`,
@@ -220,20 +220,21 @@ async function* splitLines(chunks: Chunks): AsyncGenerator<string> {
   yield rest;
 }
 
-/** Yields UTF-16 with a byte order mark as UTF-8, and other chunks unchanged. Hex means the same in both. */
-async function* convertUtf16(chunks: Chunks): AsyncGenerator<Buffer> {
-  let decoder: InstanceType<typeof TextDecoder> | null | undefined;
-  for await (const chunk of chunks) {
-    if (decoder === undefined) {
-      const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[chunk.toString('hex', 0, 2)];
-      decoder = encoding === undefined ? null : new TextDecoder(encoding);
-    }
-    yield decoder === null ? chunk : Buffer.from(decoder.decode(chunk, { stream: true }));
+/** Yields UTF-16 with a byte order mark as UTF-8, and other input unchanged. Hex means the same in both. */
+async function* convertUtf16(input: Chunks, source: string): AsyncGenerator<Buffer> {
+  const utf16: Buffer[] = [];
+  let size = 0;
+  for await (const chunk of input) {
+    const isUtf16 = utf16.length > 0 || (size === 0 && /^(fffe|feff)/.test(chunk.toString('hex', 0, 2)));
+    size += chunk.length;
+    if (!isUtf16) yield chunk;
+    else if (size <= KEPT_INPUT_BYTES_MAX) utf16.push(chunk);
+    else throw usageError(`${source} is UTF-16, and too large to convert`, 'Save it as UTF-8.');
   }
-  if (decoder) yield Buffer.from(decoder.decode());
+  yield Buffer.from(decodeTextStrictly(Buffer.concat(utf16), source));
 }
 
-function decodeHex(text: string, origin: Origin): Bytes {
+function decodeHex(text: string, origin: InputPlace): Bytes {
   const bytes = fromHex(text);
   if (bytes !== undefined) return bytes;
   throw usageError(`${describeOrigin(origin)} is not hex`, 'Give two hex digits for each byte, without 0x.');

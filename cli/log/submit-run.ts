@@ -28,7 +28,7 @@ import { isGrant } from '../../protocol/chain/grant.ts';
 import { isControl } from '../../protocol/verify/verify.ts';
 import { CommandError } from '../shared/errors.ts';
 import { printNotice, ReaderGone, writeLine } from '../shared/output.ts';
-import { describeOrigin, type InputTransaction, type Origin } from './submit-input.ts';
+import { describeOrigin, type InputPlace, type InputTransaction } from './submit-input.ts';
 
 /** The limits of what is sent and not yet printed. They are below those of the client's queue, so it never refuses. */
 const UNPRINTED_MAX = { inSharedBundles: 8192, inOwnBundles: 256 };
@@ -73,7 +73,7 @@ export class SubmitRun {
   /** Resolved and replaced whenever a loop that waits for the other one may go on. */
   #progress = deferred<void>();
   #sender: 'sending' | 'sent-all' | 'stopped' = 'sending';
-  #lastSent: Origin | undefined;
+  #lastSent: InputPlace | undefined;
   /** The first failure. */
   #failure: unknown;
   #outputError: unknown;
@@ -82,8 +82,8 @@ export class SubmitRun {
   #cancelProof: ((error: unknown) => void) | undefined;
   #mayProve = true;
   readonly #counts = { ordered: 0, accepted: 0, rejected: 0, unknown: 0 };
-  #firstNotOrdered: Origin | undefined;
-  #refusedByLedger: { readonly first: Origin; count: number } | undefined;
+  #firstNotOrdered: InputPlace | undefined;
+  #refusedByLedger: { readonly first: InputPlace; count: number } | undefined;
 
   constructor(plan: SubmitPlan) {
     this.#plan = plan;
@@ -324,7 +324,7 @@ export class SubmitRun {
   }
 }
 
-const timeoutError = (origin: Origin, timeoutMs: number): CommandError =>
+const timeoutError = (origin: InputPlace, timeoutMs: number): CommandError =>
   new CommandError({
     code: 'not-in-time',
     sentence: `no answer for ${describeOrigin(origin)} within ${timeoutMs} ms; the transaction may still be ordered`,

@@ -34,7 +34,7 @@ interface NamedFolder {
   readonly config: NodeConfig | null;
 }
 
-export interface KnownEpochs {
+export interface LoadedEpochs {
   /** All epochs that the files prove, or only the first. */
   readonly epochs: EpochChain;
   /** The file that proves the most epochs. Undefined if there is no file. */
@@ -72,7 +72,7 @@ export function listEpochsFiles(folder: NamedFolder, given: string | undefined):
  * [EPO-11] Returns the epochs that the given file and the folder prove together. Throws if two files disagree.
  * A node's damaged file is reported and skipped if another file is sound, because that node fetches the proofs anew.
  */
-export function loadKnownEpochs(genesis: Genesis, folder: NamedFolder, given: string | undefined): KnownEpochs {
+export function loadKnownEpochs(genesis: Genesis, folder: NamedFolder, given: string | undefined): LoadedEpochs {
   const epochs = new EpochChain({ genesis, crypto: native });
   const damaged: { readonly file: string; readonly problem: EpochsFileProblem }[] = [];
   let epochsFile: string | undefined;
