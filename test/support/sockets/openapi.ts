@@ -65,7 +65,8 @@ async function bodyOf(response: Response): Promise<Buffer> {
 /** Sends a GET, or a POST if there is a body. Returns the checked answer. */
 export async function described(url: string, sent?: Buffer | object) {
   const method = sent === undefined ? 'GET' : 'POST';
-  const matched = matchRoute(routes, method, new URL(url).pathname);
+  // The paths of `synod console` begin with its token.
+  const matched = matchRoute(routes, method, new URL(url).pathname.replace(/^\/token-[0-9a-f]+/, ''));
   if (!('route' in matched)) throw new Error(`${method} ${url} is not in openapi.json`);
   const { operationId, requestBody, responses } = paths[matched.route.path]![method.toLowerCase()]!;
   const headers = new Headers();
