@@ -28,7 +28,7 @@ import { hasManifest } from './backup-folder.ts';
 /** The units, the chart and the image use this socket. */
 const INSTALLED_SOCKET = '/run/synod-app/app.sock';
 
-export type Application = Pick<NodeConfig, 'app' | 'appOptions' | 'appSocket'>;
+export type AppChoice = Pick<NodeConfig, 'app' | 'appOptions' | 'appSocket'>;
 
 interface AppFlags {
   readonly app?: string | undefined;
@@ -36,7 +36,7 @@ interface AppFlags {
   readonly appSocket?: string | undefined;
 }
 
-export const NO_APPLICATION: Application = { app: undefined, appOptions: undefined, appSocket: undefined };
+export const NO_APPLICATION: AppChoice = { app: undefined, appOptions: undefined, appSocket: undefined };
 
 export const appOption = (help: string) => new Option('--app <module>', help).conflicts('appSocket');
 
@@ -45,14 +45,14 @@ export const appArgumentOption = () =>
     collectValues,
   );
 
-export const applicationOf = ({ app, appOptions, appSocket }: Application): Application => ({
+export const applicationOf = ({ app, appOptions, appSocket }: AppChoice): AppChoice => ({
   app,
   appOptions,
   appSocket,
 });
 
 /** Returns the application that the options name, or null. */
-export function parseAppFlags({ app, appOption, appSocket }: AppFlags): Application | null {
+export function parseAppFlags({ app, appOption, appSocket }: AppFlags): AppChoice | null {
   if (app !== undefined)
     return { ...NO_APPLICATION, app: resolveAppModule(app), appOptions: appOption && [...appOption] };
   if (appOption !== undefined) throw usageError('--app-option needs --app');
@@ -60,7 +60,7 @@ export function parseAppFlags({ app, appOption, appSocket }: AppFlags): Applicat
 }
 
 /** Returns the application for a check without options, or null if only the backup names one. */
-export async function findTrustedApplication(backup: NodeFiles, node: string | undefined): Promise<Application | null> {
+export async function findTrustedApplication(backup: NodeFiles, node: string | undefined): Promise<AppChoice | null> {
   if (!hasApp(backup.config)) return NO_APPLICATION;
 
   const config = node === undefined && !process.env.SYNOD_NETWORK ? await findNodeThatRanHere() : readNodeConfig(node);
@@ -94,13 +94,13 @@ async function hasRunHere(config: NodeConfig): Promise<boolean> {
 }
 
 /** Returns the options that name this application. */
-export function describeAppFlags({ app, appOptions = [], appSocket }: Application): string {
+export function describeAppFlags({ app, appOptions = [], appSocket }: AppChoice): string {
   if (app === undefined) return commandLine`--app-socket ${appSocket ?? []}`;
   return commandLine`--app ${driverNameOf(app) ?? app} ${appOptions.map((each) => `--app-option=${each}`)}`;
 }
 
 /** Returns the error with which a check ends after it has proved the blocks. */
-export const untestedStateError = (named: Application): CommandError =>
+export const untestedStateError = (named: AppChoice): CommandError =>
   new CommandError({
     code: 'backup-unproven',
     sentence: "the blocks have passed the check, but the application's state is not tested: only the backup names code",
@@ -111,7 +111,7 @@ export const untestedStateError = (named: Application): CommandError =>
   });
 
 /** Throws if the restored node would run code that has come in the backup. `isFromBackup` tells that for a path. */
-export function assertNoCodeFromBackup(named: Application, isFromBackup: (path: string) => boolean): void {
+export function assertNoCodeFromBackup(named: AppChoice, isFromBackup: (path: string) => boolean): void {
   const { app, appOptions = [] } = named;
   if (app === undefined) return;
   const isCommandLine = driverNameOf(app) !== undefined && appOptions.length > 0;
@@ -127,7 +127,7 @@ export function assertNoCodeFromBackup(named: Application, isFromBackup: (path: 
 }
 
 /** Returns a line that shows the application which the restored config has from the backup, unless the host chooses. */
-export const describeAppFromBackup = (named: Application): string[] =>
+export const describeAppFromBackup = (named: AppChoice): string[] =>
   hasApp(named) && named.appSocket !== INSTALLED_SOCKET
     ? [`from the backup, the node has this application: ${describeAppFlags(named)}`]
     : [];

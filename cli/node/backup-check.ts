@@ -45,7 +45,7 @@ import { CommandError } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
 import { DATA_DIRECTORY } from '../shared/network-files.ts';
 import type { NodeFiles } from '../shared/node-files.ts';
-import { type Application, applicationOf } from './backup-app.ts';
+import { type AppChoice, applicationOf } from './backup-app.ts';
 import { copyReadableBytes, isOwnName } from './backup-files.ts';
 import {
   describeBlocks,
@@ -90,7 +90,7 @@ export interface CheckResult {
  */
 export async function checkBackupFolder(
   { config, genesis, keys }: NodeFiles,
-  application: Application,
+  application: AppChoice,
   { isNew = false }: Pick<History, 'isNew'> = {},
 ): Promise<CheckResult> {
   const { dataDir, pruneWithoutSnapshots } = config;

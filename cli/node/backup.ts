@@ -76,7 +76,7 @@ import { createFile, PRIVATE } from '../shared/output-files.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { integerParser } from '../shared/values.ts';
 import {
-  type Application,
+  type AppChoice,
   appArgumentOption,
   appOption,
   findTrustedApplication,
@@ -250,7 +250,7 @@ async function runBackup(node: string | undefined, options: Options): Promise<vo
 }
 
 /** [REC-41] Without an application that the person has named, proves the blocks, and then fails. */
-async function checkExistingBackup(path: string, node: string | undefined, given: Application | null): Promise<void> {
+async function checkExistingBackup(path: string, node: string | undefined, given: AppChoice | null): Promise<void> {
   const from = chooseBackup(path);
   const backup = await openBackup(from);
   const application = given ?? (await findTrustedApplication(backup, node));
