@@ -86,7 +86,7 @@ its signers are in force. After that, renew it with --renew. A genesis file alon
 Examples:
   $ synod verify hello.receipt --network net/genesis.json
   $ synod verify hello.receipt --network net/genesis.json --epochs net.epochs
-  $ synod verify payment.proof --network net/genesis.json --transaction payment.signed
+  $ synod verify payment.proof --network net/genesis.json --transaction payment.bin
   $ synod verify hello.receipt --network net --renew
   $ synod verify net.chain --network net/genesis.json --json
   $ synod verify net.witness --network net/genesis.json`,

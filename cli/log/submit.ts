@@ -101,7 +101,7 @@ With --wait outcome, the exit code is 1 if the application refuses a transaction
 Examples:
   $ synod submit --network net "pay 5 to bob"
   $ echo hello | synod submit --network net --receipt hello.receipt
-  $ synod submit --network net --file payment.signed --wait outcome --receipt payment.proof
+  $ synod submit --network net --hex --file payment.signed --wait outcome --receipt payment.proof
   $ synod submit --network genesis.json --observer ws://10.0.0.9:7000 --key client.key hello
   $ synod submit --network net --lines --hex --file transactions.hex`,
     );
