@@ -566,3 +566,10 @@ const problemOf = (error: unknown): string => (error instanceof InputError ? err
 
 export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>): boolean =>
   (app ?? appSocket) !== undefined;
+
+/** In the data directory: the height up to which the application's state is on disk. */
+export const DURABLE_FILE = 'app-durable';
+
+/** [APP-2] True if the log must keep an application's blocks, even if this start has left the application out. */
+export const keepsBlocksForApp = (config: Pick<NodeConfig, 'app' | 'appSocket' | 'dataDir'>): boolean =>
+  hasApp(config) || existsSync(join(config.dataDir, DURABLE_FILE));

@@ -11,10 +11,10 @@ import { Command } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
+import { DURABLE_FILE } from '../../daemon/config.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import { isCertified } from '../../hosting/execution/certified.ts';
-import { DURABLE_FILE } from '../../hosting/execution/chain-binding.ts';
 import { AppPeers } from '../../hosting/execution/peers.ts';
 import {
   deletePendingSnapshot,

@@ -9,9 +9,8 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { loadConfig, type NodeConfig } from '../../daemon/config.ts';
+import { DURABLE_FILE, loadConfig, type NodeConfig } from '../../daemon/config.ts';
 import { CERTIFIED_FILE, WITNESS_FILE } from '../../hosting/execution/certified.ts';
-import { DURABLE_FILE } from '../../hosting/execution/chain-binding.ts';
 import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { isLoopback } from '../shared/addresses.ts';

@@ -51,7 +51,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
 import { isStateNear } from '../../storage/damage/rebuild.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { hasApp, type NodeConfig } from '../config.ts';
+import { keepsBlocksForApp, type NodeConfig } from '../config.ts';
 import { needsOnlyCheckpoint } from '../loop/auxiliary.ts';
 import { isObserverAtGoal, mayGiveUp, type ObserverGoal } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
@@ -534,7 +534,9 @@ async function followChain(following: ObserverContext): Promise<boolean> {
     // Skip blocks that would be pruned at once, unless an application needs them.
     // A node that will replace an auxiliary keeps none (CHP-10).
     const distance = client.head().height - observer.height;
-    const isFar = isAuxiliaryIn(epochs.last, config.member) ? distance > 0 : !hasApp(config) && distance > retain;
+    const isFar = isAuxiliaryIn(epochs.last, config.member)
+      ? distance > 0
+      : !keepsBlocksForApp(config) && distance > retain;
     const wantsCheckpoint = isFar || awaited?.lacksState;
     const hasCheckpoint = wantsCheckpoint && (await tryInstallCheckpoint(following));
     // The checkpoint may be the goal, and an idle chain sends no block that would show this.

@@ -24,7 +24,7 @@ import { isVolumeFull, StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
-import { hasApp, type NodeConfig } from '../config.ts';
+import { keepsBlocksForApp, type NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { acceptedBlocksUpTo } from './accepted-chain.ts';
 import { ENGINE_START_BYTES, pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
@@ -127,7 +127,7 @@ export async function openOwnLog(
     retainBlocks: config.retainBlocks,
     segmentBytes: segmentBytesMaxOf(config),
     // The application's height is not known yet [APP-2].
-    ...(hasApp(config) ? { retainFrom: 0 } : {}),
+    ...(keepsBlocksForApp(config) ? { retainFrom: 0 } : {}),
   });
   return applyAcceptedRecovery(opened, { config, genesis, logger });
 }

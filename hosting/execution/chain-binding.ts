@@ -15,13 +15,13 @@ import { z } from 'zod';
 import type { StateAtHeight } from '../../client/app-forms.ts';
 import { hex32Schema } from '../../client/json.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { DURABLE_FILE } from '../../daemon/config.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
 import type { AppProcess } from '../process/app-process.ts';
 import type { AppHost, Slot } from '../process/host.ts';
 import { decodeJsonAs } from './peers.ts';
 
 const NOTE = 'synod-chain';
-export const DURABLE_FILE = 'app-durable';
 const hash = z.optional(hex32Schema);
 const bindingSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash });
 type Executed = Pick<StateAtHeight, 'height' | 'blockHash'>;

@@ -10,7 +10,7 @@ import t from 'tap';
 import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { loadConfig } from '../../../daemon/config.ts';
+import { keepsBlocksForApp, loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
 import { runObserver } from '../../../daemon/node/observer.ts';
 import { modulePath, moduleUrl } from '../../../daemon/process/project-files.ts';
@@ -306,6 +306,8 @@ t.test('a network with an application', async (t) => {
   });
   await net.stop('node-4');
   const config = { ...unwrapOrThrow(loadConfig(file('node-4/config.json'))), app: undefined, retainBlocks: 1 };
+  t.ok(keepsBlocksForApp(config), '[APP-2] a start without the application keeps its blocks');
+  rmSync(file('node-4/data/app-durable'));
   const ending = new AbortController();
   const skipping = runObserver({
     config,
