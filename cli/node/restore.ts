@@ -25,7 +25,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { withAcceptedRecoveries } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { hasIssuers } from '../../daemon/access/access.ts';
+import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { httpListenersOf, roles } from '../../daemon/access/roles.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
@@ -293,7 +293,7 @@ async function printPreparations(files: NodeFiles, to: string): Promise<void> {
 
   for (const path of Object.values(readNodeConfig(file).http?.tls ?? {}))
     if (!existsSync(path)) await writeLine(`first: provide ${path}, because a backup has no file of \`http.tls\``);
-  const isPermissioned = hasIssuers(loadNodeEpochs(files).last);
+  const isPermissioned = hasEverHadIssuers(loadNodeEpochs(files));
   const openFields = isPermissioned ? listOpenFields(config) : [];
   if (openFields.length > 0)
     await writeLine(`warning: as at the time of the backup, ${describeOpenFields(openFields)}`);

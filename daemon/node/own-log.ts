@@ -34,7 +34,7 @@ import { readLastWrite } from './last-write.ts';
 import type { NodeContext } from './node-context.ts';
 
 export interface OwnLogOptions extends Pick<LogOptions, 'lastWrite' | 'onDamage'> {
-  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'retainMiB' | 'app' | 'appSocket'>;
+  readonly config: Pick<NodeConfig, 'dataDir' | 'epochsFile' | 'retainBlocks' | 'retainMiB' | 'app' | 'appSocket'>;
   readonly genesis: Genesis;
   /** The position that the log must have reached. Null or sequence 0 allows any. */
   readonly floor: LogPosition | null;

@@ -231,7 +231,7 @@ t.test('[REC-31] the block that began an epoch is a base, also twice in a row', 
 
   // One write takes a log through both recoveries.
   const dir = testdir(t);
-  const config = { epochsFile: join(dir, 'epochs'), retainBlocks: 'all' } as const;
+  const config = { dataDir: dir, epochsFile: join(dir, 'epochs'), retainBlocks: 'all' } as const;
   const kv = await openStore(join(dir, 'log'));
   const own = await openOwnLog(kv, { config, genesis: told, floor: null, logger: quiet });
   const observer = new Observer({ crypto: native, genesis }, null);
@@ -327,7 +327,7 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
   /** The files of a member that has accepted the recovery at this height. */
   const recovered = (height: number) => {
     const { link, hash } = recover(world, world.blocks[height - 1]!);
-    const config = { epochsFile: join(dir, `epochs-${height}`), retainBlocks: 'all' } as const;
+    const config = { dataDir: dir, epochsFile: join(dir, `epochs-${height}`), retainBlocks: 'all' } as const;
     const options = { config, genesis: accepting(genesis, hash), floor: null, logger: quiet };
     return { options, write: () => writeEpochs(config.epochsFile, chainOf(options.genesis, link).epochs, genesis) };
   };
