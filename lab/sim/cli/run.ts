@@ -272,7 +272,7 @@ export async function runScript(source: string, { json, trace, svg }: SimOptions
   const { script, moment } = await read(source);
   const run = play(script, trace ? (line) => void lines.push(line) : null);
   if (svg) {
-    await writeLine(filmOf(run, Math.min(run.ms, moment ?? run.ms)));
+    await writeLine(filmOf(run, Math.min(run.ms, moment ?? run.ms)).split('\n'));
     return 0;
   }
   const { ms, digest, failure, isBeyondPromise } = run;
