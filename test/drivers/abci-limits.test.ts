@@ -18,6 +18,14 @@ import { shortFolder } from '../support/ledgers/programs.ts';
 
 t.setTimeout(0);
 
+/** Returns a submitter whose lot at this height is lower than those of both drivers. */
+function firstSubmitterAt(height: number): Uint8Array {
+  const lotOf = (name: string) => sha256(`${height}/`, sha256(name)).toString('hex');
+  let name = 'liar';
+  while (lotOf(name) > lotOf('north') || lotOf(name) > lotOf('south')) name += '+';
+  return sha256(name);
+}
+
 /** Two drivers. The submissions of a few milliseconds share one block. */
 class Pair {
   readonly urls: string[] = [];
@@ -25,6 +33,8 @@ class Pair {
   /** The number of further submissions that the log refuses as `busy`. */
   busyCount = 0;
   readonly ordered: string[] = [];
+  /** Returns what a liar adds to the end of a block. Its batch is tried first. */
+  lie: (transactions: readonly string[]) => readonly Uint8Array[] = () => [];
   readonly #apps: AppProcess[] = [];
   readonly #waiting: { transaction: Uint8Array; submitter: Uint8Array }[] = [];
   #next: Promise<number> | undefined;
@@ -72,6 +82,8 @@ class Pair {
     this.#next = undefined;
     const entries = this.#waiting.splice(0);
     const height = ++this.#height;
+    const lies = this.lie(entries.map(({ transaction }) => Buffer.from(transaction).toString()));
+    entries.push(...lies.map((transaction) => ({ transaction, submitter: firstSubmitterAt(height) })));
     const transactions = entries.map(({ transaction }) => transaction);
     this.ordered.push(...transactions.map((each) => Buffer.from(each).toString()));
 
@@ -113,6 +125,27 @@ t.test('DRV-33: no valid transaction fails for a max_gas that the program sets',
   await pair.broadcast('0/limit=100');
   t.same(await pair.codesOf(['0/limit=100']), [0], 'a transaction outlasts a busy network');
   t.equal(await pair.countFailures('later'), 0, 'in FinalizeBlock');
+});
+
+t.test("DRV-33: a liar's copy neither ends a transaction nor keeps it for ever", async (t) => {
+  const pair = await new Pair().open(t, { max_gas: '250' });
+  const countOf = (tx: string) => pair.ordered.filter((each) => each === tx).length;
+  const batchOf = (gas: bigint, ...txs: string[]) => [encodeDeclaration(gas), ...txs.map((tx) => Buffer.from(tx))];
+
+  // The copy runs first and fails. With 0, the true one follows it; with 250, the true one is left out.
+  for (const gas of [0n, 250n]) {
+    const tx = `100/copied-${gas}`;
+    pair.lie = (txs) => (txs.includes(tx) && countOf(tx) === 0 ? batchOf(gas, `250/filler-${gas}`, tx) : []);
+    await pair.broadcast(tx);
+    await eventually(`${tx} succeeds`, async () => (await pair.codesOf([tx]))[0] === 0);
+  }
+
+  // The true one fails in each block, and the copy is left out.
+  const failing = '250/fail';
+  pair.lie = (txs) => (txs.includes(failing) ? batchOf(251n, failing) : []);
+  await pair.broadcast(failing);
+  await pair.broadcast('100/behind');
+  t.same(await pair.codesOf(['100/behind']), [0]);
 });
 
 t.test('DRV-33: version 1 executes every ordered transaction, until a switch', async (t) => {

@@ -210,9 +210,14 @@ export default class AbciDriver implements Application {
       results[positions[index]!] = code === 0 ? 'applied' : { refused: `abci-${code}` };
 
     // A liar may order a copy too early, where it fails. So a failure ends only a transaction without a later copy.
-    const lastCopies = new Map(hashes.map((hash, position) => [hash, position]));
+    // The order is the program's, and a copy that is left out counts as later.
+    const leftOut = [...hashes.keys()].filter((position) => refusals[position] === 'block-full');
+    const lastCopies = new Map([...fitting, ...leftOut].map((position) => [hashes[position]!, position]));
     const done = positions.filter((at) => results[at] === 'applied' || lastCopies.get(hashes[at]!) === at);
-    const deferred = hashes.filter((_, position) => refusals[position] === 'block-full');
+
+    // A try counts if any copy fits. Otherwise a liar's copies could keep a failing transaction pending for ever.
+    const tried = new Set(fitting.map((position) => hashes[position]!));
+    const deferred = leftOut.map((position) => hashes[position]!).filter((hash) => !tried.has(hash));
     return { hash: sha256(appHash), results, done: done.map((position) => hashes[position]!), deferred };
   }
 }

@@ -1,5 +1,6 @@
 // An ABCI program with a gas meter for each block, as the Cosmos SDK has. No stock example has one.
 // The transaction `GAS/anything` wants that much gas, and fails with code 11 if its block has less left.
+// The transaction `GAS/fail` always fails, with code 1.
 // The transaction `0/limit=N` sets `max_gas`. Arguments: the socket, and perhaps a `max_gas` for InitChain to set.
 
 import { createHash } from 'node:crypto';
@@ -19,6 +20,7 @@ function finalize({ txs }: RequestFinalizeBlock): DeepPartial<Response> {
   const txResults = txs.map((tx) => {
     used += gasOf(tx);
     state.update(tx);
+    if (Buffer.from(tx).toString().endsWith('/fail')) return { code: 1 };
     return { code: block.maxGas > 0n && used > block.maxGas ? 11 : 0 };
   });
 
