@@ -23,7 +23,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { open, rename, rm, writeFile } from 'node:fs/promises';
+import { open, rename, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Option } from 'commander';
 import { errnoOf } from '../../keys/errors.ts';
@@ -116,6 +116,38 @@ export function createFile(path: string, content: string | Uint8Array, mode: num
 
 const draftPathIn = (folder: string): string => join(folder, `.synod-${randomUUID()}.partial`);
 
+const END_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
+const openDrafts = new Set<string>();
+
+function removeOpenDrafts(): void {
+  for (const draft of openDrafts) rmSync(draft, { force: true });
+}
+
+/** A signal ends a process without the event `exit`. If the command handles the signal, the command decides. */
+function endWithoutDrafts(signal: NodeJS.Signals): void {
+  if (process.listenerCount(signal) > 1) return;
+  removeOpenDrafts();
+  process.off(signal, endWithoutDrafts);
+  process.kill(process.pid, signal);
+}
+
+/** Has the draft removed if the process ends. Returns the function that cancels this. */
+function removeAtEnd(draft: string): () => void {
+  if (openDrafts.size === 0) {
+    process.on('exit', removeOpenDrafts);
+    // Run first, because a listener of `once` is no longer counted when it has run.
+    for (const signal of END_SIGNALS) process.prependListener(signal, endWithoutDrafts);
+  }
+  openDrafts.add(draft);
+
+  return () => {
+    openDrafts.delete(draft);
+    if (openDrafts.size > 0) return;
+    process.off('exit', removeOpenDrafts);
+    for (const signal of END_SIGNALS) process.off(signal, endWithoutDrafts);
+  };
+}
+
 async function writeThroughDraft(
   path: string,
   content: FileContent,
@@ -124,8 +156,7 @@ async function writeThroughDraft(
   ignoresUmask = false,
 ): Promise<void> {
   const draft = draftPathIn(dirname(path));
-  const removeDraft = (): void => rmSync(draft, { force: true });
-  process.once('exit', removeDraft);
+  const cancelRemoval = removeAtEnd(draft);
   try {
     const file = await open(draft, 'wx', mode);
     try {
@@ -137,8 +168,8 @@ async function writeThroughDraft(
     }
     await publish(draft, path);
   } finally {
-    process.off('exit', removeDraft);
-    await rm(draft, { force: true });
+    rmSync(draft, { force: true });
+    cancelRemoval();
   }
 
   await syncDirectory(dirname(path));
