@@ -22,7 +22,6 @@ import { readAllUpTo } from '../../client/read-whole.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { decodeTextFile, tooLargeError } from '../../keys/text-file.ts';
-import { storedParameters } from '../../protocol/chain/genesis.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { loadReaderKey, readerCommand, resolveMemberUrl, withClient } from '../shared/clients.ts';
 import { listNodeData, loadKnownEpochs } from '../shared/epochs-file.ts';
@@ -39,6 +38,7 @@ import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { overwriteOption, PRIVATE, planOutput, updateFile } from '../shared/output-files.ts';
 import { chainDataMode, JSON_PROOF } from '../shared/proof-file.ts';
+import { decodeSavedTransaction, SAVED_TRANSACTION_BYTES_MAX } from '../shared/saved-transaction.ts';
 import { looksLikeHash, parseHash, parseOrThrow } from '../shared/values.ts';
 
 const define = () =>
@@ -56,7 +56,8 @@ const define = () =>
     )
     .option(
       '--transaction <hash|file>',
-      'refuse a proof that is not about this transaction; give its SHA-256 in hex, or a file with its bytes',
+      'refuse a proof that is not about this transaction; give its SHA-256 in hex, a file with its bytes, or ' +
+        'the file from `synod ledger send --save`',
     )
     .option('--extract <file>', "verify only the proof inside a node's answer, and save that proof to this new file")
     .addOption(overwriteOption(JSON_PROOF))
@@ -148,11 +149,15 @@ function latestEpochOf(facts: ProvenFacts): number {
   return 'epoch' in facts ? facts.epoch : 0;
 }
 
-/** Returns the SHA-256 in hex, or the bytes of the file. */
-const readExpectedTransaction = (text: string): string | Bytes =>
-  looksLikeHash(text)
-    ? toHex(parseOrThrow('--transaction', text, parseHash))
-    : readBoundedFile(text, storedParameters.transactionBytesMax);
+/**
+ * Returns the SHA-256 in hex, or the transaction in the file. A saved payment never stands for its own hex digits,
+ * because anybody could have those ordered, and show that receipt for the payment.
+ */
+function readExpectedTransaction(text: string): string | Bytes {
+  if (looksLikeHash(text)) return toHex(parseOrThrow('--transaction', text, parseHash));
+  const content = readBoundedFile(text, SAVED_TRANSACTION_BYTES_MAX);
+  return decodeSavedTransaction(content) ?? content;
+}
 
 /** Returns a binary proof as a stream, and any other proof as text. Reads a pipe only once. @throws InputError */
 async function readProof(file: string): Promise<ProofContent> {

@@ -11,18 +11,23 @@ import * as z from 'zod';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
 import { parseUserEnvelope } from '../../client/ledger/user-transaction.ts';
 import { describeOutcome, describeUnusedId } from '../../client/proofs/describe-outcome.ts';
-import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { isWellFormed } from '../../crypto/utf8.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { EXIT, explainError, usageError } from '../shared/errors.ts';
-import { InputError, parseJsonText, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
+import { InputError, parseJsonText, readBoundedFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { commandLine, printError, printNotice, ReaderGone, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, PRIVATE, planOutput } from '../shared/output-files.ts';
 import { fetchStatus, resolveNodeAddress } from '../shared/replica-http.ts';
+import {
+  decodeSavedTransaction,
+  decodeTransactionHex,
+  SAVED_TRANSACTION_BYTES_MAX,
+} from '../shared/saved-transaction.ts';
 import { integerParser, looksLikeHash, parseZonedTime } from '../shared/values.ts';
 
 const EXITS = {
@@ -35,7 +40,7 @@ const EXITS = {
 };
 /** The time that a node has to show that it runs. */
 const PROBE_MS = 5_000;
-/** More than the largest transaction needs as hex in UTF-16, and than any proof of an answer. */
+/** More than any proof of an answer needs. */
 const FILE_BYTES_MAX = 32 << 20;
 
 const answerProofSchema = z.object({ path: z.string(), data: z.string(), statements: z.array(z.unknown()) });
@@ -49,7 +54,7 @@ const SIGNED_TRANSACTION: OutputKind = {
   name: 'a signed transaction',
   matches(path) {
     try {
-      return parseUserEnvelope(readSavedTransaction(path)) !== null;
+      return decodeSavedTransaction(readBoundedFile(path, SAVED_TRANSACTION_BYTES_MAX)) !== undefined;
     } catch {
       return false;
     }
@@ -213,10 +218,11 @@ async function queryFate(given: string, options: Options): Promise<void> {
   await printFate(await ledger.fate(bytes), saveProof, options);
 }
 
-const readSavedTransaction = (file: string): Bytes => parseTransactionHex(readTextFile(file, FILE_BYTES_MAX), file);
+const readSavedTransaction = (file: string): Bytes =>
+  parseTransactionHex(readTextFile(file, SAVED_TRANSACTION_BYTES_MAX), file);
 
 function parseTransactionHex(text: string, source: string): Bytes {
-  const bytes = fromHex(text.trim().replace(/^0x/i, ''));
+  const bytes = decodeTransactionHex(text);
   if (bytes !== undefined && bytes.length > 32) return bytes;
   throw usageError(
     bytes?.length === 32
