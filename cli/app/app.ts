@@ -36,9 +36,10 @@ import { probeAppCode, readAppSettings } from '../genesis/app-option.ts';
 import { checkBackupData } from '../node/backup-check.ts';
 import { openBackupData } from '../node/backup-folder.ts';
 import { readChainFile } from '../shared/chain-file.ts';
+import { loadKnownEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
-import { findGenesis, offlineCommand } from '../shared/network.ts';
+import { findGenesis, locateNetworkFiles, type NetworkSelection, offlineCommand } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { integerParser } from '../shared/values.ts';
@@ -119,6 +120,8 @@ async function checkApplication(file: string, local: string[], options: OptionsO
   const genesis = (replay ?? backup ?? options.network) === undefined ? null : findGenesis(options).genesis;
   if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
   if (options.patch && options.certified === undefined) throw usageError('--patch needs --certified');
+
+  if (replay !== undefined && genesis !== null) await verifyAgainstFolder(replay, genesis, options);
 
   const certified = options.certified === undefined ? null : readCertifiedStateFile(options.certified);
   const given = options.settings === undefined ? {} : { settings: readAppSettings(options.settings) };
@@ -202,6 +205,12 @@ const readCertifiedStateFile = (file: string): Certified =>
       `Give the file ${CERTIFIED_FILE} of a node that has seen a certified state.`,
     ),
   ).certified;
+
+/** Throws if the folder's epochs disprove the file. The replay itself uses only the epochs that the file reaches. */
+async function verifyAgainstFolder(file: string, genesis: Genesis, where: NetworkSelection): Promise<void> {
+  const { epochs } = loadKnownEpochs(genesis, locateNetworkFiles(where), undefined);
+  if (epochs.last.epoch > 0) for await (const _ of readVerifiedBlocks(file, genesis, epochs));
+}
 
 /** A patch also applies to earlier blocks, so a first pass reads all epochs. */
 async function* readRecordedBlocks(

@@ -64,7 +64,13 @@ import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { RECOVERY_FILE, readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
 import { dropRootToNodeUser } from '../shared/drop-root.ts';
-import { addEpochProofsOrThrow, fileNotProvedError, loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
+import {
+  addEpochProofsOrThrow,
+  fileNotProvedError,
+  loadEpochs,
+  loadKnownEpochs,
+  ownEpochsFile,
+} from '../shared/epochs-file.ts';
 import { CommandError, EXIT, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readMagicBytes, readTextFile } from '../shared/input-files.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
@@ -183,7 +189,7 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   const output = planOutput('--out', out, { kind: RECOVERY_FILE, overwrite });
 
   const { genesis } = findGenesis(options);
-  const epochs = loadEpochs(genesis, undefined);
+  const { epochs } = loadKnownEpochs(genesis, locateNetworkFiles(options), undefined);
   const evidence: FileCertificates[] = [];
   for (const file of files) evidence.push(await readFileCertificates(file, genesis, epochs));
 
