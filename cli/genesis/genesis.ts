@@ -116,7 +116,7 @@ import {
 } from './app-option.ts';
 import { describeGenesis } from './describe-genesis.ts';
 import { parseParameters } from './init.ts';
-import { openOption, requireIssuerOrOpen } from './open-option.ts';
+import { openOption, requireIssuerOrOpen, requireOpenToExpose } from './open-option.ts';
 import {
   checkNameAndAddress,
   readParty,
@@ -227,7 +227,7 @@ async function assembleGenesis(files: readonly string[], options: OptionsOf<type
 
   requireIssuerForDriver(options, issuer);
   requireIssuerOrOpen(
-    members.map(({ address }) => hostOf(new URL(address))),
+    members.map(({ address }) => hostOf(new URL(address!))), // checked above
     options,
   );
   const issuers = issuer?.map((key) => toHex(resolvePublicKey(key)));
@@ -313,6 +313,7 @@ const defineAccept = () =>
     .summary('install a reviewed genesis file, and write your config')
     .description("Copy a reviewed genesis file into your party's directory, and write your replica's config there.")
     .requiredOption('--party <dir>', 'the directory that `synod keys generate --party` made for you')
+    .option('--open', 'listen beyond loopback, although the network has no issuer and only loopback addresses')
     .addOption(driverArgumentOption());
 
 /**
@@ -329,7 +330,12 @@ async function acceptGenesis(file: string, options: OptionsOf<typeof defineAccep
   if (altered) throw usageError(`${altered.name} has no usable address`, 'Have the document assembled again.');
 
   dropRootToOwnerOf([join(directory, REPLICA_KEY_FILE)]);
-  const config = encodePartyConfig(genesis, party, options);
+  const config = buildPartyConfig(genesis, party, options);
+  if (!hasIssuers(genesis.initial) && !options.open)
+    requireOpenToExpose(
+      genesis.initial.members.map(({ address }) => hostOf(new URL(address!))), // checked above
+      validateConfigDocument(CONFIG_FILE, config),
+    );
   await testGenesisDriverSettings(genesis.initial.app, options.appOption);
 
   const configFile = join(directory, CONFIG_FILE);
@@ -370,7 +376,7 @@ const defineJoin = () =>
 async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>): Promise<void> {
   const { genesis, document } = loadGenesisWithChainId(file, options.chain);
   checkNameAndAddress(options.name, options.address);
-  const config = encodePartyConfig(genesis, options, options);
+  const config = buildPartyConfig(genesis, options, options);
   await requireEmptyDirectory(options.to);
 
   const passphrase = await readNewKeyPassphrase(options);
@@ -389,10 +395,10 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
   await printStartAdvice(genesis, options.to, ['--observe']);
 }
 
-async function writeGenesisAndConfig(directory: string, genesis: Bytes, config: Bytes): Promise<void> {
+async function writeGenesisAndConfig(directory: string, genesis: Bytes, config: NodeConfigDocument): Promise<void> {
   await updateFile(join(directory, GENESIS_FILE), genesis);
   await updateFile(join(directory, SCHEMA_FILE), encodePrettyJson(configJsonSchema()));
-  await updateFile(join(directory, CONFIG_FILE), config);
+  await updateFile(join(directory, CONFIG_FILE), encodePrettyJson(config));
 }
 
 async function printStartAdvice({ initial: { app } }: Genesis, directory: string, flags: string[]): Promise<void> {
@@ -403,7 +409,11 @@ async function printStartAdvice({ initial: { app } }: Genesis, directory: string
 }
 
 /** Returns the content of a node's config file. @throws CommandError if the config is invalid */
-function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, options: ConfigOptions): Bytes {
+function buildPartyConfig(
+  { initial }: Genesis,
+  own: Pick<Party, 'name' | 'address'>,
+  options: ConfigOptions,
+): NodeConfigDocument {
   const { members, app } = initial;
   const url = new URL(own.address);
   const behindProxy = url.protocol === 'wss:';
@@ -442,5 +452,5 @@ function encodePartyConfig({ initial }: Genesis, own: Pick<Party, 'name' | 'addr
     isPermissioned: hasIssuers(initial),
     allowHttp: options.allowHttp,
   });
-  return encodePrettyJson(config);
+  return config;
 }
