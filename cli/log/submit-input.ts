@@ -183,6 +183,12 @@ async function* readLines(chunks: Chunks, input: InputPlace, isHex: boolean): As
     if (text === undefined)
       throw encodingError(origin, 'is not UTF-8; it may have a legacy encoding, such as Windows-1252');
 
+    if (!isHex && /^\s+$/.test(text))
+      throw usageError(
+        `${describeOrigin(origin)} has only white space, so it may be an empty line or a transaction`,
+        `Delete that line. ${USE_HEX}`,
+      );
+
     const transaction = isHex ? decodeHex(text.trim(), origin) : bytes;
     if (transaction.length > 0) yield { bytes: transaction, origin };
   }

@@ -42,6 +42,7 @@ t.test('[EXACT-1] an ambiguous file is refused before its first line is sent', a
     ['a\nb\r\r\n', /^line 2 .* carriage return/],
     ['\ufeffa\n\ufeffb\n', /^line 2 .* byte order mark/],
     ['a\nb\ufeffc\n', /^line 2 .* byte order mark/],
+    ['a\n \t\r\nb\n', /^line 2 .* only white space/],
     ['a\r\n\x1a', /^line 2 .* Ctrl-Z/],
     [Buffer.from('a\n\nM\xfcller\n', 'latin1'), /^line 3 .* not UTF-8/],
     [`a\n${'x'.repeat(BYTES_MAX + 1)}\n`, /^line 2 .* transactionBytesMax/],
