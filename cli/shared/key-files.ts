@@ -17,7 +17,7 @@ import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
 import { announceSecretAccess } from '../../keys/secret-access.ts';
 import { usageError } from './errors.ts';
-import { fromCheckedHex, parseJsonText, readTextFile } from './input-files.ts';
+import { fromCheckedHex, InputError, parseJsonText, readTextFile } from './input-files.ts';
 import { quoteWord } from './output.ts';
 import { planOutput } from './output-files.ts';
 import { asksKeyboard, readOrPromptPassphrase } from './passphrase.ts';
@@ -43,7 +43,9 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
   } catch (error) {
     const errno = errnoOf(error);
     if (errno === 'EACCES' || errno === 'EIO') throw new KeyError('key-file-io', { path, errno });
-    // Hide the parsers' messages, because they may quote the file's content.
+    // Show only a position. The parsers' other messages may quote the file's content.
+    if (error instanceof InputError && /^not (JSON|UTF)/.test(error.problem))
+      throw new KeyError('key-file-invalid', { path, problem: error.problem });
     throw new KeyError(errno === 'ENOENT' ? 'key-file-missing' : 'key-file-invalid', { path });
   }
 }

@@ -5,10 +5,10 @@
 // measured as a share of the bound, so a value above 1 means that the bound is broken. A search depends on the timing
 // of its workers, but each attack is deterministic, and is printed with the command that replays it.
 
-import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
-import { printNotice, writeLine } from '../../../cli/shared/output.ts';
+import { parseJsonText, readTextFile } from '../../../cli/shared/input-files.ts';
+import { commandLine, printNotice, writeLine } from '../../../cli/shared/output.ts';
 import { moduleUrl } from '../../../daemon/process/project-files.ts';
 import { attackIn } from '../search/attack.ts';
 import { playTask, type SafetyResult, type SearchTask } from '../search/safety.ts';
@@ -19,9 +19,10 @@ import { replayOf as replayOfRun } from './run.ts';
 import { askAll } from './workers.ts';
 
 const PROGRESS_MS = 60_000;
+const SCRIPT_BYTES_MAX = 16 << 20;
 
 const replayOf = (attack: SearchTask): string =>
-  'run' in attack ? replayOfRun(attack.run) : `npm run sim -- --attack '${JSON.stringify(attack)}'`;
+  'run' in attack ? replayOfRun(attack.run) : commandLine`npm run sim -- --attack ${JSON.stringify(attack)}`;
 
 function sentenceOn(bound: ProgressBound, { harm }: AttackResult): string {
   const { share, sentence } = harm[bound];
@@ -104,11 +105,15 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
   return unsafe.length > 0 || worst.some(({ bound, harm }) => harm[bound].share > 1) ? EXIT.failure : EXIT.ok;
 }
 
+const readScript = async (script: string): Promise<unknown> =>
+  script.startsWith('{')
+    ? parseJsonText(script, 'the script')
+    : parseJsonText(readTextFile(script, SCRIPT_BYTES_MAX), script);
+
 /** Replays the attack in `script`, which is JSON or the name of a file. Returns the exit code. */
 export async function runAttack(script: string, { json, trace }: SimOptions): Promise<number> {
   if (trace === true && json === true) throw usageError('--trace and --json exclude each other');
-  const text = script.startsWith('{') ? Promise.resolve(script) : readFile(script, 'utf8');
-  const attack = await text.then(JSON.parse).then(attackIn, (error: Error) => error.message);
+  const attack = await readScript(script).then(attackIn, (error: Error) => error.message);
   if (typeof attack === 'string') throw usageError(`--attack: ${attack}`, 'Give a script that --search has printed.');
   const outcome = playTask(attack, trace ? { onLine: (line) => void process.stdout.write(`${line}\n`) } : {});
   if ('failure' in outcome) {
