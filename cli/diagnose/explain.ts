@@ -34,7 +34,7 @@ type Options = ReaderOptions & { readonly timeout: number; readonly json?: boole
 
 export function parseSubject(text: string): string {
   if (looksLikeHash(text)) return toHex(parseHash(text));
-  if (/^\d+$/.test(text)) return String(integerParser(1)(text));
+  if (/^0*[1-9]\d*$/.test(text)) return String(integerParser(1)(text));
   throw new InvalidArgumentError('a height from 1, or 64 characters of hex.');
 }
 
