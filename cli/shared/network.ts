@@ -24,6 +24,7 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Argument, Command, InvalidArgumentError, Option } from 'commander';
+import { ClientError } from '../../client/errors.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { readOwnToken } from '../../daemon/access/local-credentials.ts';
@@ -34,7 +35,7 @@ import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/addre
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { dropRootToNodeUser } from './drop-root.ts';
 import { loadKnownEpochs } from './epochs-file.ts';
-import { unwrapOrThrow, usageError } from './errors.ts';
+import { CommandError, unwrapOrThrow, usageError } from './errors.ts';
 import { parseJsonText, readBoundedFile, readTextFile } from './input-files.ts';
 import { LocalNode, registerIfLocal } from './local-apis.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
@@ -299,7 +300,15 @@ export interface Network extends LoadedGenesis {
 
 /** Like `readNetwork`, but throws if no replica has an address. */
 export function findNetwork(where: NetworkSelection): Network {
-  const network = readNetwork(where);
+  let network: Network;
+  try {
+    network = readNetwork(where);
+  } catch (error) {
+    // The nodes would give the same answer as their files. So the command fails as it does when it asks them.
+    const isFromNodes = where.epochs === undefined && error instanceof CommandError;
+    throw isFromNodes && error.code === 'recovery-unknown' ? new ClientError('recovery-unknown') : error;
+  }
+
   if (network.replicas.length > 0) return network;
   throw usageError('no replica of this network is known', 'Give --replica NAME=URL for each replica.');
 }
