@@ -27,6 +27,6 @@ t.test(`dev --protocol ${protocol}: healthy, and a line is ordered`, async (t) =
   t.match(stdout, /^(healthy|idle): 3 of 3 answer; 1 more may fail; (idle|ordering) at height \d/);
   t.equal(JSON.parse(readFileSync(join(cwd, 'net', 'genesis.json'), 'utf8')).protocol, protocol);
   const typed = await synod(['submit', '--network', 'net', '--lines'], { cwd, input: 'a line\n' });
-  t.match(typed, { code: 0, stdout: /^height \d+ {2}index 0 {2}[0-9a-f]{64}\n$/ });
+  t.match(typed, { code: 0, stdout: /^height \d+ {2}index 0 {2}[0-9a-f]{64} {2}line 1 of standard input\n$/ });
   t.equal((await dev.end('SIGINT')).code, 0, 'Ctrl-C stops all of them');
 });

@@ -305,9 +305,10 @@ t.test('a network with an application', async (t) => {
     peers: Object.fromEntries(replicas.map(({ name, url }) => [name, url])),
   });
   await net.stop('node-4');
-  const config = { ...unwrapOrThrow(loadConfig(file('node-4/config.json'))), app: undefined, retainBlocks: 1 };
-  t.ok(keepsBlocksForApp(config), '[APP-2] a start without the application keeps its blocks');
-  rmSync(file('node-4/data/app-durable'));
+  const withoutApp = (name: string) => ({ ...unwrapOrThrow(loadConfig(file(`${name}/config.json`))), app: undefined });
+  t.ok(keepsBlocksForApp(withoutApp('node-0')), '[APP-2] a start without the application keeps its blocks');
+  const config = { ...withoutApp('node-4'), retainBlocks: 1 };
+  rmSync(file('node-4/data/app-durable'), { force: true });
   const ending = new AbortController();
   const skipping = runObserver({
     config,

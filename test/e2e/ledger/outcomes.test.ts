@@ -45,7 +45,7 @@ t.test('outcomes', async (t) => {
   }
   const created = await net.synod('node', 'token', 'create', 'shop', 'net/node-1', '--role', 'submit,read');
   const token = /synod_\S+/.exec(created.stdout)![0];
-  writeFileSync(at('net/tokens'), `${net.api('node-1')} ${token}\n`);
+  writeFileSync(at('net/tokens'), `${net.api('node-1')} ${token}\n`, { mode: 0o600 });
   for (const name of names) net.start(name, '--app', app);
   const url = net.api('node-1');
   const genesis = readFileSync(at('net/genesis.json'));
