@@ -9,7 +9,6 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
 import { TOKEN_NAME, TOKENS_MAX, type TokenSet, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
-import { classifySecretMode } from '../../keys/secret-mode.ts';
 import { allowHttpConfigOption } from '../shared/config-edits.ts';
 import { usageError } from '../shared/errors.ts';
 import { decodeTextStrictly, parseJsonText, readStandardInput, STANDARD_INPUT } from '../shared/input-files.ts';
@@ -126,7 +125,9 @@ function makeRedirectedOutputPrivate(): void {
   const stats = fstatSync(process.stdout.fd);
   const self = process.geteuid?.();
   const mayChange = self === 0 || self === stats.uid;
-  if (stats.isFile() && mayChange && classifySecretMode(stats) !== 'private') fchmodSync(process.stdout.fd, PRIVATE);
+  // Under a umask such as 027, the caller has chosen to share the file with one group, such as a ledger's.
+  const isPublic = (stats.mode & 0o007) !== 0;
+  if (stats.isFile() && mayChange && isPublic) fchmodSync(process.stdout.fd, PRIVATE);
 }
 
 async function exportTokens(node: string | undefined): Promise<void> {

@@ -89,6 +89,13 @@ t.test('[AUTH-17] [KEY-3] a command needs a private file, and an option for plai
   t.same(received, Array(3).fill(`Bearer ${TOKEN}`));
 });
 
+t.test('a redirected token stays readable for the group that the umask admits', async (t) => {
+  const through = ['sh', '-c', 'umask 027; exec "$@" >ledger.token', 'sh'];
+  await synod(['node', 'token', 'create', 'ledger', 'net/node-2', '--role', 'read'], { cwd: net.dir, through });
+  t.match(readFileSync(at('ledger.token'), 'utf8'), /synod_ledger_/);
+  t.equal(statSync(at('ledger.token')).mode & 0o777, 0o640);
+});
+
 t.test('[AUTH-17] the SDK needs `allowHttp` for plain HTTP beyond loopback, and follows no redirect', async (t) => {
   const port = await freePort();
   const received = await startRecorder(t, port);

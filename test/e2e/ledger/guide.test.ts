@@ -52,7 +52,7 @@ t.test('the ledger of the guide', async (t) => {
       .split('\n')
       .map((line) => line.split(' '));
 
-  await net.init({ parameters: { viewTimeoutMs: 5_000 } });
+  await net.init({ app: 'ledger.js', parameters: { viewTimeoutMs: 5_000 } });
   const genesis = readFileSync(join(cwd, 'net/genesis.json'));
   const { replicas } = findNetwork({ network: join(cwd, 'net') });
   const urls = replicas.map(({ http }) => http!);
