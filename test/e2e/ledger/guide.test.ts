@@ -32,10 +32,10 @@ import Points from './ledger.js';
 export default class extends Points {
   note(position) {
     const line = [this.name, position.height, Buffer.from(position.hash).toString('hex'), process.pid].join(' ');
-    appendFileSync(new URL('hashes', import.meta.url), line + '\\n');
+    if (this.name) appendFileSync(new URL('hashes', import.meta.url), line + '\\n');
     return position;
   }
-  open(chain) { this.name = /node-\\d/.exec(chain.directory)[0]; return this.note(super.open(chain)); }
+  open(chain) { this.name = /node-\\d/.exec(chain.directory)?.[0]; return this.note(super.open(chain)); }
   execute(block) { return this.note(super.execute(block)); }
   async query(path, data) { return { ...(await super.query(path, data)), ...(this.name === 'node-0' && { value: Buffer.from('999') }) }; }
 }`;
@@ -52,7 +52,7 @@ t.test('the ledger of the guide', async (t) => {
       .split('\n')
       .map((line) => line.split(' '));
 
-  await net.init({ app: 'ledger.js', parameters: { viewTimeoutMs: 5_000 } });
+  await net.init({ app: 'watched.js', parameters: { viewTimeoutMs: 5_000 } });
   const genesis = readFileSync(join(cwd, 'net/genesis.json'));
   const { replicas } = findNetwork({ network: join(cwd, 'net') });
   const urls = replicas.map(({ http }) => http!);
