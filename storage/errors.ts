@@ -10,7 +10,7 @@ export const storageSentences = {
   'storage-wrong-chain': 'the data directory belongs to another chain',
   'storage-format-newer': 'the log was written by a later version',
   'storage-format-older': 'the log was written by an earlier version, which used another format',
-  'storage-locked': 'another process has the log open',
+  'storage-locked': "another process uses the node's data directory, or has its log open",
   'storage-not-writable': 'the data directory cannot be written',
   'storage-backend-unavailable': 'this installation cannot load the storage engine RocksDB',
   'storage-conversion-failed': 'the log was not converted, because its files do not give every block and promise',

@@ -123,6 +123,7 @@ export const commandErrors = {
     'a file of the backup is missing, changed or added; copy the backup again, or take an older one',
   ],
   'backup-without-state': [failure, 'the log is pruned, and the application gives no state; see `synod why`'],
+  'backup-conflict': [failure, 'another backup of the node still runs, or a repair has replaced its key; try again'],
   'backup-no-room': [failure, "the copy would fill the node's volume; give another `--out`"],
   'backup-unproven': [notProved, 'the backup would not restore; the message says why'],
   'blocks-lost': [
@@ -316,8 +317,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-memory-lost':
     'Run `synod node repair CONFIG --new-key`, which gives the member a new key, and prints the further steps.',
   'guard-poisoned': 'Check the disk and its free space, then start again.',
-  'guard-locked':
-    'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
+  'guard-locked': 'Is the replica running already? One key must never run twice.',
   'guard-lock-unavailable': 'On Linux, install the flock command (util-linux).',
 };
 
@@ -330,7 +330,9 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-wrong-chain': `Is dataDir right? ${sameGenesis}`,
   'storage-format-newer': 'Install the version of synod that wrote the log, or a later one.',
   'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
-  'storage-locked': 'Is the replica running already?',
+  'storage-locked':
+    'Is the node running already? Stop it, or wait for the end of the command that uses its files, such as a repair ' +
+    'or a backup. The lock ends with its process, so there is no file to delete.',
   'storage-backend-unavailable':
     'RocksDB works on Linux x64 with glibc: install synod again there, or run `node tools/setup.mjs` in a clone. On other platforms, use LevelDB.',
   'storage-conversion-failed':
