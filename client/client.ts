@@ -34,7 +34,12 @@ import type { Hash, Height, View } from '../protocol/base/types.ts';
 import { decodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { chooseDialAddress, type GivenAddress } from '../protocol/epoch/address.ts';
-import { type EpochChain, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
+import {
+  type EpochChain,
+  type EpochDocument,
+  mainMembers,
+  type TransactionReceipt,
+} from '../protocol/verify/verify.ts';
 import { receiptBase, verifyTransactionReceipt } from '../protocol/verify/verify-receipt.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
@@ -111,6 +116,8 @@ export interface ClientParts {
   readonly key: SecretKey | Bytes | undefined;
   readonly replicas: readonly ReplicaAddress[];
   readonly sources: readonly SourceAddress[];
+  /** The epoch that the caller knew when it chose the addresses in `replicas`. Default: the last one. */
+  readonly addressedIn?: EpochDocument | undefined;
 }
 
 /**
@@ -164,7 +171,7 @@ export class Client {
   #knownView: View;
 
   /** @internal Only `connect` creates a client. */
-  constructor({ genesis, epochs, settings, crypto, key, replicas, sources }: ClientParts) {
+  constructor({ genesis, epochs, settings, crypto, key, replicas, sources, addressedIn }: ClientParts) {
     this.genesis = genesis;
     this.epochs = epochs;
     this.#settings = settings;
@@ -194,7 +201,8 @@ export class Client {
     });
 
     this.#chain = new ChainView(epochs);
-    const addressInEpoch = (name: string) => epochs.last.members.find((member) => member.name === name)?.address;
+    const listed = [...(addressedIn?.members ?? []), ...epochs.last.members];
+    const addressInEpoch = (name: string) => listed.find((member) => member.name === name)?.address;
     for (const { name, url } of replicas)
       this.#givenAddresses.set(name, { url, documentAddress: addressInEpoch(name) });
     this.#updateMemberConnections();
@@ -698,6 +706,9 @@ export class Client {
   // ---- what happens on the connections ------------------------------------------------------------------------------
 
   #onConnected(connection: ReplicaConnection): void {
+    // [REC-49] A head names its epoch only by number, and the history that a recovery has ended may reach that number.
+    // The node answers these queries before it reports a head, and another proof of such an epoch ends the connection.
+    for (const from of this.epochs.recoveredEpochs) connection.send({ kind: 'query-epochs', from });
     this.#emitter.emit('connected', { replica: connection.name });
   }
 

@@ -3,6 +3,7 @@
 //
 // The given members may be out of date. In that case `connect` first learns the later epochs from them. Keys of an
 // ended epoch could sign a second history, so all given nodes are then asked, and two different histories are an error.
+// If the caller names recoveries, `connect` first fetches their proofs (net/named-recoveries.ts).
 // If `connect` rejects, it leaves no client open.
 
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
@@ -29,6 +30,7 @@ import {
   learnEpochsWithDeadline,
   newEpochQueryDeadline,
 } from './net/epochs.ts';
+import { explainMissingRecovery, learnNamedRecoveries } from './net/named-recoveries.ts';
 import { type ClientOptions, resolveClientSettings, type Settings } from './options.ts';
 
 const verifiedSignatures = new SeenSignatures(1_024);
@@ -40,7 +42,7 @@ export interface ConnectRequest {
   readonly genesis: Genesis | Bytes;
   /**
    * [REC-23] Hashes, in hex, of the recoveries that the caller accepts. They must come from the operators, never from a
-   * replica. Default: those of `genesis`, or none.
+   * replica. [REC-49] The client then uses only a chain that has them all. Default: those of `genesis`, or none.
    */
   readonly recoveries?: readonly string[];
   /** The known epochs. The client adds those that it learns (docs/reference/sdk.md). Default: only the first. */
@@ -79,6 +81,7 @@ export interface ConnectRequest {
  * @throws {@link ClientError} `genesis-mismatch` or `not-a-node` at once, if too many addresses serve something else.
  * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the client cannot follow the
  *   network's epochs.
+ * @throws {@link ClientError} `recovery-missing` if no node that answers shows all of `recoveries`.
  *
  * @example Connect without a key, only to read
  * ```ts
@@ -116,20 +119,23 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     isParsedGenesis(request.genesis) ? request.genesis : readGenesis(crypto, request.genesis),
     request.recoveries,
   );
-  const epochs = request.epochs ?? new EpochChain({ genesis, crypto });
+  const epochs = request.epochs?.accepting(genesis.recoveries) ?? new EpochChain({ genesis, crypto });
   const settings = resolveClientSettings(options, epochs.last.parameters);
 
   const given = epochs.last.epoch;
+  const known = { epochs, replicas: [...replicas, ...sources], settings, crypto };
+  // The recovery may move members, and its addresses then replace the given ones.
+  const addressedIn = epochs.missingRecoveries.length > 0 ? epochs.last : undefined;
+  if (known.replicas.length > 0) await fetchNamedRecoveries(known, request.signal);
   if (replicas.length > 0 || sources.length === 0) await checkGivenReplicas({ epochs, replicas, settings, crypto });
   request.signal?.throwIfAborted();
 
-  const client = new Client({ genesis, epochs, settings, crypto, key, replicas, sources });
+  const client = new Client({ genesis, epochs, settings, crypto, key, replicas, sources, addressedIn });
   request.signal?.addEventListener('abort', () => void client.close());
   try {
     const connectError = await client.ready().catch((error: unknown) => error);
     request.signal?.throwIfAborted();
 
-    const known = { epochs, replicas: [...replicas, ...sources], settings, crypto };
     if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.
     if (epochs.last.epoch > given) await checkForEpochFork(known, given);
@@ -169,6 +175,21 @@ interface DiscoveryContext {
   readonly replicas: readonly ReplicaAddress[];
   readonly settings: Settings;
   readonly crypto: Crypto;
+}
+
+/** [REC-49] Adds the proofs of the named recoveries to `epochs`, or throws. */
+async function fetchNamedRecoveries(
+  { epochs, replicas, settings, crypto }: DiscoveryContext,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const { openSocket, connectTimeoutMs: timeoutMs } = settings;
+  const urls = replicas.map(({ url }) => url);
+  const codes = await learnNamedRecoveries(urls, { epochs, crypto, openSocket, timeoutMs, signal, retries: true });
+  signal?.throwIfAborted();
+  if (epochs.missingRecoveries.length === 0) return;
+
+  const failures = replicas.map(({ name }, at) => `${name} (${codes[at]})`);
+  throw explainMissingRecovery(epochs, codes) ?? new ClientError('connect-timeout', { needed: 1, replicas: failures });
 }
 
 /**

@@ -58,7 +58,8 @@ export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, gen
  * refusal.
  *
  * @param text the receipt as JSON, from `JSON.stringify(receipt)` or from the HTTP API
- * @param options.recoveries hashes, in hex, of the recoveries that the verifier accepts
+ * @param options.recoveries hashes, in hex, of the recoveries that the verifier accepts. If it lacks the proof of
+ *   one, the result has `missingRecoveries`.
  * @param options.epochs the epochs that the verifier knows: `client.epochs`, or its `proofs`, which are verified at
  *   each call
  * @throws {@link ClientError} `receipt-invalid`, with the cause in `details.reason`.
@@ -75,7 +76,8 @@ export function verifyReceipt(
   const genesis = withAcceptedRecoveries(readGenesis(native, genesisBytes), options.recoveries);
 
   const { epochs: known = [] } = options;
-  const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto: native });
+  const epochs =
+    known instanceof EpochChain ? known.accepting(genesis.recoveries) : new EpochChain({ genesis, crypto: native });
   if (
     !equalBytes(epochs.last.chainId, genesis.chainId) ||
     addEpochProofsInOrder(epochs, known instanceof EpochChain ? [] : known)

@@ -28,6 +28,7 @@ import { QueryConnection, type QueryConnectionOptions } from '../net/conversatio
 import { DOWNLOAD_MS_MAX } from '../net/deadline.ts';
 import { addNewEpochProofs, learnEpochs } from '../net/epochs.ts';
 import { fetchBounded, UnfinishedAnswer } from '../net/fetch-bounded.ts';
+import { explainMissingRecovery, missingRecoveryError } from '../net/named-recoveries.ts';
 import { isPlainBeyondLoopback } from '../net/plain-http.ts';
 import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
@@ -119,6 +120,7 @@ export async function fetchCertifiedAnswer(
   const held = seen === undefined ? '' : `&seen=${seen}`;
   const wanted = challenge ? `challenge=${toHex(challenge)}` : 'consistency=stale';
   checkAddress(node);
+  await fetchNamedRecoveries(node, epochs, signal);
 
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
   const queryOverHttp = () => callHttp(node, `${route}&${wanted}${held}&epoch=${epochs.last.epoch}`, signal);
@@ -144,8 +146,35 @@ export async function fetchCertifiedAnswer(
 
 /** Adds the epochs that this node can prove. @throws NodeUnavailable, ClientError */
 export async function fetchEpochProofs(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
-  if (isWebSocketAddress(node))
-    return throwIfEpochsRefused((await tryEachExpectedKey(node, epochs, signal, learnEpochs)).code);
+  if (epochs.missingRecoveries.length > 0) return await fetchNamedRecoveries(node, epochs, signal);
+  if (!isWebSocketAddress(node)) return await fetchEpochsOverHttp(node, epochs, signal);
+  throwIfEpochsRefused((await tryEachExpectedKey(node, epochs, signal, learnEpochs)).code);
+}
+
+/**
+ * [REC-49] Returns when `epochs` has every named recovery, and asks this node for the missing ones. Call this before
+ * any other request to a node.
+ * @throws NodeUnavailable, or ClientError `recovery-missing` if the node does not show them
+ */
+export async function fetchNamedRecoveries(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
+  if (epochs.missingRecoveries.length === 0) return;
+
+  if (isWebSocketAddress(node)) {
+    const { code } = await tryEachExpectedKey(node, epochs, signal, learnEpochs);
+    if (epochs.missingRecoveries.length === 0) return;
+    throw explainMissingRecovery(epochs, [code]) ?? new NodeUnavailable(sanitizeText(`${code}`), 'node-unreachable');
+  }
+
+  // The first request explains a wrong setup best. The file also has the epochs in which the node has no statement yet.
+  const trial = epochs.copy();
+  await fetchEpochsOverHttp(node, trial, signal);
+  if (trial.missingRecoveries.length > 0) await fetchEpochsFile(node, trial, signal);
+  const refused = epochs.adopt(trial);
+  if (epochs.missingRecoveries.length > 0) throw missingRecoveryError(epochs);
+  throwIfEpochsRefused(refused);
+}
+
+async function fetchEpochsOverHttp(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
   const text = await callHttp(node, '/v1/statements/latest', signal);
   if (text === TOO_LARGE) return await fetchEpochsFile(node, epochs, signal);
   addEpochProofsOrThrow(

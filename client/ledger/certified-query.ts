@@ -86,7 +86,7 @@ export const isFatalEpochError = (error: unknown): boolean =>
  *   `query-refused`, and a failed `check` is `value-unproven`.
  * @throws {@link ClientError} `genesis-invalid` or `genesis-older` for the genesis document.
  * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the epoch proofs cannot be
- *   followed.
+ *   followed, and `recovery-missing` if no node shows all of `recoveries`.
  *
  * @example
  * ```ts

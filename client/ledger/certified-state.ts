@@ -23,7 +23,7 @@
 // 123, with the statements of three of four members. Anybody with the genesis document can check that answer offline.
 
 import type * as z from 'zod/mini';
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asHash } from '../../protocol/base/types.ts';
@@ -45,6 +45,11 @@ export interface CertifiedState {
   /** The epoch whose members have signed. */
   readonly epoch: number;
   readonly trust: Trust;
+  /**
+   * [REC-50] The accepted recoveries whose proofs an offline verifier lacks, in hex. Each may have dropped this state.
+   * Absent if there is none.
+   */
+  readonly missingRecoveries?: readonly string[];
   /** One node's claim. Check `proof` against `hash` before you believe `value`. */
   readonly unverified: { readonly value: Bytes | null; readonly proof: Bytes | null };
 }
@@ -55,7 +60,7 @@ export interface KnownHistory {
    * Keys of the epochs that they end certify nothing.
    */
   readonly epochs?: readonly Bytes[];
-  /** Hashes of the accepted recoveries. */
+  /** Hashes of the accepted recoveries. [REC-49] A client takes answers only from a chain that has them all. */
   readonly recoveries?: readonly Bytes[];
 }
 
@@ -95,7 +100,17 @@ export function verifySavedAnswer<File extends CertifiedAnswer>(
     throw new ClientError('state-uncertified', { because: 'a field is unknown, missing or malformed' });
 
   throwIfEpochsRefused(addEpochProofsInOrder(chain, file.epochs.map(hexToBytes)));
-  return { file, state: verifyCertifiedState(file, chain, chain.documents[file.statements[0]?.epoch ?? 0]) };
+  const state = verifyCertifiedState(file, chain, chain.documents[file.statements[0]?.epoch ?? 0]);
+  return { file, state: { ...state, ...missingRecoveriesField(chain) } };
+}
+
+/** [REC-50] Returns the field of a result that names the recoveries which may have dropped the proved fact. */
+export const missingRecoveriesField = ({ missingRecoveries }: EpochChain): Pick<CertifiedState, 'missingRecoveries'> =>
+  missingRecoveries.length === 0 ? {} : { missingRecoveries: missingRecoveries.map(toHex) };
+
+/** Returns the facts that say when and by whom a state was proved. */
+export function provedAtOf({ height, time, epoch, trust, missingRecoveries }: CertifiedState) {
+  return { height, time, epoch, trust, ...(missingRecoveries && { missingRecoveries }) };
 }
 
 /** By epoch: the last statements that were checked, and their true signers. All outcomes of a block share them. */
@@ -155,6 +170,7 @@ export function readStateUnchecked(answer: CertifiedAnswer, chain: EpochChain): 
 
 /** Throws the error for the code with which an epoch proof was refused. Does nothing for null. */
 export function throwIfEpochsRefused(code: string | null): void {
-  if (code === 'epoch-fork' || code === 'rules-unknown' || code === 'recovery-unknown') throw new ClientError(code);
+  if (code === 'epoch-fork' || code === 'rules-unknown') throw new ClientError(code);
+  if (code === 'recovery-unknown' || code === 'recovery-missing') throw new ClientError(code);
   if (code !== null) throw new ClientError('state-uncertified', { because: code });
 }

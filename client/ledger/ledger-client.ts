@@ -170,8 +170,8 @@ export class LedgerClient<L = unknown> {
    *   get one later.
    * @throws {@link ClientError} `outcome-unproven` or `state-uncertified` if the node's answer proves nothing.
    * @throws {@link ClientError} `option-invalid` for a malformed hash.
-   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
-   *   cannot read the chain.
+   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown`, `recovery-missing` or
+   *   `rules-unknown` if this client cannot read the chain.
    */
   async outcome(
     transaction: Bytes | string,
@@ -234,8 +234,8 @@ export class LedgerClient<L = unknown> {
    * @throws {@link ClientError} `state-not-fresh` if the node's answer may be older than the call.
    * @throws {@link ClientError} `value-unproven` or `state-uncertified` if the node's answer proves nothing. The second
    *   code also means that the node stays unavailable.
-   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
-   *   cannot read the chain.
+   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown`, `recovery-missing` or
+   *   `rules-unknown` if this client cannot read the chain.
    */
   async value<Value = never, Key extends string = string>(
     key: Key,

@@ -8,7 +8,7 @@ import { answerForms } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
 import { chainIdOf } from '../genesis.ts';
 import { hexToBytes } from '../json.ts';
-import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
+import { type CertifiedState, type KnownHistory, provedAtOf, verifySavedAnswer } from './certified-state.ts';
 import {
   deriveFate,
   type Fate,
@@ -27,16 +27,13 @@ import type { TransactionReader } from './user-transaction.ts';
  * @throws ClientError `outcome-unproven`
  */
 export function extractProvenFate(sent: ParsedTransaction, state: CertifiedState, file: object): Fate {
-  const { height, time, epoch, trust, unverified } = state;
   // An outcome is a JSON object, and a bucket is a string.
   const evidence =
-    unverified.value?.[0] === 0x7b
+    state.unverified.value?.[0] === 0x7b
       ? extractProvenOutcomes(state).proven[0]!
       : extractProvenBucket(hashSignerAndId(sent), state);
   if (evidence === null) throw new ClientError('outcome-unproven', { transaction: sent.transaction });
-  return deriveFate(sent, evidence, { height, time, epoch, trust }, (fate) =>
-    JSON.stringify({ fate, ...file, kind: 'fate' }),
-  );
+  return deriveFate(sent, evidence, provedAtOf(state), (fate) => JSON.stringify({ fate, ...file, kind: 'fate' }));
 }
 
 /** Returns the bucket of the id with this name, or null if the certified answer proves no such bucket. */

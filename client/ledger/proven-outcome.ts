@@ -7,7 +7,7 @@ import { sortedJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
 import { answerForms, OWN_PATHS } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
-import { type CertifiedState, type KnownHistory, verifySavedAnswer } from './certified-state.ts';
+import { type CertifiedState, type KnownHistory, provedAtOf, verifySavedAnswer } from './certified-state.ts';
 import { type ProvenOutcome, toProvenOutcome, verifyOutcomes } from './outcome-log.ts';
 
 /** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
@@ -18,19 +18,11 @@ export function hashOfTransaction(transaction: Bytes | string): Bytes {
 }
 
 /** [OUT-2] Returns the outcomes in an answer, and the number of the first. @throws ClientError outcome-unproven */
-export function extractProvenOutcomes({
-  hash,
-  height,
-  time,
-  epoch,
-  trust,
-  unverified: { value, proof },
-}: CertifiedState) {
-  const found = value && proof && verifyOutcomes(hash, value, proof);
+export function extractProvenOutcomes(state: CertifiedState) {
+  const { value, proof } = state.unverified;
+  const found = value && proof && verifyOutcomes(state.hash, value, proof);
   if (!found) throw new ClientError('outcome-unproven');
-  const proven = found.outcomes.map((each, offset) =>
-    toProvenOutcome(each, found.first + offset, { height, time, epoch, trust }),
-  );
+  const proven = found.outcomes.map((each, offset) => toProvenOutcome(each, found.first + offset, provedAtOf(state)));
   return { ...found, proven };
 }
 

@@ -17,7 +17,7 @@ import {
 } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
 import { hexSchema, hexToBytes, tryParseJsonAs } from '../json.ts';
-import { addEpochProofsOrThrow, callHttp, type NodeAddress } from './ask-node.ts';
+import { addEpochProofsOrThrow, callHttp, fetchNamedRecoveries, type NodeAddress } from './ask-node.ts';
 import { verifyAnswer } from './certified-query.ts';
 import { deriveFate, type Fate, fateQuestion, type ParsedTransaction } from './fate.ts';
 import { type PageAnswer, ProofPage } from './outcome-page.ts';
@@ -96,9 +96,11 @@ export class SubmissionBatcher {
   }
 
   async #postTransactions(node: NodeAddress, all: readonly Bytes[], ms: number): Promise<Reply> {
+    const signal = AbortSignal.timeout(ms);
+    await fetchNamedRecoveries(node, this.#epochs, signal);
+
     const query = `wait=outcome&receipts=none&epoch=${this.#epochs.last.epoch}&timeout=${Math.ceil(0.8 * ms) + 1}`;
     const body = all.length === 1 ? all[0] : JSON.stringify({ encoding: 'hex', transactions: all.map(toHex) });
-    const signal = AbortSignal.timeout(ms);
     const postWithQuery = (more: string) => callHttp(node, `/v1/transactions?${query}${more}`, signal, body);
 
     const asksShared = all.length > 1 && performance.now() >= (this.#noSharedProofsUntil.get(node) ?? 0);

@@ -2,6 +2,7 @@
 // before it (EPO-11). So the client may ask any node with any key, and trusts only the proofs.
 // A node can still hide an epoch, so callers ask several nodes. If a node proves a different epoch under a known
 // number, old keys have signed two histories, and that is reported as a fork.
+// A recovery chooses between two histories. So a node without a named recovery only gets the code `recovery-missing`.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -31,9 +32,21 @@ export interface EpochSyncResult {
 
 /**
  * [EPO-18] Asks one node for epoch proofs until it has no more. Never rejects.
- * [EPO-31] The first query is for the last proof already known, to detect a node with a different history.
+ * [REC-49] Learns nothing from a node whose proofs lack a named recovery, because they may be of the ended history.
  */
 export async function learnEpochs(request: LearnRequest): Promise<EpochSyncResult> {
+  const { epochs } = request;
+  if (epochs.missingRecoveries.length === 0) return addEpochsOfNode(request);
+
+  const before = epochs.last.epoch;
+  const trial = epochs.copy();
+  const { code, fork } = await addEpochsOfNode({ ...request, epochs: trial });
+  const refused = epochs.adopt(trial);
+  return { epochs: epochs.last.epoch - before, code: code ?? refused, fork };
+}
+
+/** [EPO-31] The first query is for the last proof already known, to detect a node with a different history. */
+async function addEpochsOfNode(request: LearnRequest): Promise<EpochSyncResult> {
   const { epochs } = request;
   const before = epochs.last.epoch;
   const connection = new QueryConnection(request);
@@ -119,7 +132,12 @@ export function addNewEpochProofs(epochs: EpochChain, proofs: readonly Bytes[]):
 
     const proof = decodeEpochProof(native.sha256, bytes);
     const ended = 'refused' in proof ? undefined : epochEndedBy(native.sha256, proof);
-    return { code: known.refused, epoch: ended === undefined ? null : asEpoch(ended + 1) };
+    if (ended === undefined) return { code: known.refused, epoch: null };
+
+    // [REC-49] Old members that never saw the recovery may have ended the epoch in their own way.
+    const isRecoveredEnd = epochs.endBlockOf(ended)?.recovery !== undefined && epochs.missingRecoveries.length === 0;
+    const isAbandoned = known.refused === 'epoch-fork' && isRecoveredEnd;
+    return { code: isAbandoned ? 'recovery-missing' : known.refused, epoch: asEpoch(ended + 1) };
   }
   return null;
 }

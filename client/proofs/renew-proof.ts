@@ -120,7 +120,8 @@ function formatRenewedFile(
 }
 
 /** The fields that say when, how and by whom a fact was proved. */
-const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber blockHash timestamp'.split(' ');
+const CIRCUMSTANCES =
+  'text epoch trust recoveries missingRecoveries height time hash blockNumber blockHash timestamp'.split(' ');
 
 /** Returns the facts of a proof in a form that stays equal when the proof is renewed. */
 async function verifiedClaimsOf(file: CertifiedAnswer, genesis: Bytes, known: KnownHistory): Promise<string[]> {

@@ -30,7 +30,7 @@ import { epochsFileLimit, isEpochsFile } from '../epochs-reader.ts';
 import { ClientError, refuseUnknownOptions } from '../errors.ts';
 import { addEpochProofsInOrder, readGenesis } from '../genesis.ts';
 import { hexToBytes } from '../json.ts';
-import { chainOf, type KnownHistory, throwIfEpochsRefused } from '../ledger/certified-state.ts';
+import { chainOf, type KnownHistory, missingRecoveriesField, throwIfEpochsRefused } from '../ledger/certified-state.ts';
 import { hashOfTransaction } from '../ledger/proven-outcome.ts';
 import { readAllUpTo, type SizeLimit } from '../read-whole.ts';
 import { answerVerifiers } from './answer-kinds.ts';
@@ -50,7 +50,14 @@ import { invalidProofError } from './not-proved.ts';
 import { blockSchema } from './served-block.ts';
 
 /** What a proof shows. Look at `kind` first: the other fields depend on it. `text` says the same in sentences. */
-export type ProvenFacts = Awaited<ReturnType<typeof verifyByKind>>['fields'] & { readonly text: string };
+export type ProvenFacts = Awaited<ReturnType<typeof verifyByKind>>['fields'] & {
+  readonly text: string;
+  /**
+   * [REC-50] The accepted recoveries whose proofs the verifier lacks, in hex. Each may have dropped the proved fact.
+   * Absent if there is none.
+   */
+  readonly missingRecoveries?: readonly string[];
+};
 
 type Fields = Awaited<ReturnType<typeof verifyByKind>>['fields'];
 
@@ -80,6 +87,7 @@ type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: 
  * @param file the proof as text, as bytes, or as a stream of bytes. Only a chain file is never held in memory whole.
  * @param genesis the genesis document, from a source that you trust
  * @param known later epochs, and the recoveries that you accept. Without epochs, the proof's signers may be retired.
+ *   If neither these epochs nor the file prove an accepted recovery, the result has `missingRecoveries`.
  * @param known.transaction the transaction that you expect, as bytes or as their SHA-256 in hex. A proof of anything
  *   else is refused, and the result leaves out other receipts and outcomes. The transaction may still be `refused`.
  * @throws {@link ClientError} `proof-invalid`, with a stable code in `details.reason` and advice in `details.remedy`.
@@ -119,7 +127,18 @@ export async function verifyProof(
   );
 
   if (!concernsTransaction(fields, verifier.expected)) throw invalidProofError('transaction-other');
-  return { ...fields, text };
+
+  // [REC-50] No recovery takes a signature back, so evidence holds in every history.
+  const missing = fields.kind === 'witness' ? {} : missingRecoveriesField(verifier.epochs);
+  return { ...fields, ...missing, text: [text, ...describeMissingRecoveries(missing)].join('\n') };
+}
+
+function describeMissingRecoveries({ missingRecoveries = [] }: Pick<ProvenFacts, 'missingRecoveries'>): string[] {
+  if (missingRecoveries.length === 0) return [];
+  return [
+    ...missingRecoveries.map((hash) => `cannot tell whether the recovery ${hash} has dropped this`),
+    '  old members can still make such a proof; to rule that out, give the epochs of a recovered node (--epochs)',
+  ];
 }
 
 /** True if no transaction is expected, or if these facts are about it. */
@@ -176,8 +195,16 @@ function parseProofJson(text: string) {
 
 /** Verifies every part. Beside receipts, an outcome must belong to one of them, since a reader would assume that. */
 async function verifySubmission({ receipts, outcomes }: z.output<typeof submissionSchema>, verifier: FileVerifier) {
-  const proven: Awaited<ReturnType<typeof verifyReceiptOrAnswer>>[] = [];
-  for (const part of [...receipts, ...outcomes]) proven.push(await verifyReceiptOrAnswer(part, verifier));
+  const verifyParts = async () => {
+    const results: Awaited<ReturnType<typeof verifyReceiptOrAnswer>>[] = [];
+    for (const part of [...receipts, ...outcomes]) results.push(await verifyReceiptOrAnswer(part, verifier));
+    return results;
+  };
+
+  // [REC-50] A later part may prove a recovery that has dropped an earlier part.
+  const { lastRecovered } = verifier.epochs;
+  let proven = await verifyParts();
+  if (verifier.epochs.lastRecovered > lastRecovered) proven = await verifyParts();
   if (proven.length === 0) throw invalidProofError('proof-malformed', 'it holds no proof');
 
   const ordered = new Set(proven.map(({ fields }) => fields.kind === 'receipt' && fields.transactionSha256));

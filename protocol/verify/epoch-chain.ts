@@ -16,6 +16,8 @@
 //   - Once an end is known, the epoch's keys count for no block above it, also in signer sets that were handed out
 //     before.
 //   - A recovery, in which operators end an epoch outside the log, counts only if the caller has named its hash.
+//   - While a named recovery is missing, the known epochs may be those of the history that the recovery has ended.
+//     The chain cannot take an end back. So a client tries a node's proofs on a `copy`, and then calls `adopt`.
 //
 // Example: a client knows only epoch 0, and gets a receipt from epoch 2 with two proofs. The members of epoch 0 have
 // certified the first proof, which yields epoch 1. Those of epoch 1 have certified the second, which yields the keys
@@ -35,6 +37,7 @@ import type { Genesis } from '../chain/genesis.ts';
 import { type Control, controlFlaw, decodeControl, isControl, recoveryIn } from '../epoch/control.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { encodeHandover } from '../epoch/handover.ts';
+import { replacesRecovery } from '../epoch/replaced-recovery.ts';
 import { knowsRules } from '../epoch/rules.ts';
 import { judgeRecovery, nextEpoch, verifyControl } from '../epoch/successor.ts';
 import type { WireRefusal } from '../wire/refusal.ts';
@@ -93,17 +96,21 @@ export interface UnacceptedRecovery {
  * Untrusted bytes never make a method throw. `add` returns a refusal instead, and lists the codes.
  */
 export class EpochChain {
+  readonly #genesis: Genesis;
   readonly #crypto: Crypto;
   readonly #seen: SignatureCache | undefined;
   /** [REC-23] Hashes of the recoveries that are accepted. */
   readonly #acceptedRecoveries: readonly Hash[];
   readonly #documents: EpochDocument[];
   readonly #proofs: Bytes[] = [];
+  /** The recoveries among the proofs. */
+  readonly #recoveries: Control[] = [];
   readonly #spans: GrowingSpan[] = [];
   #beyond: EpochDocument | null = null;
   #unacceptedRecovery: UnacceptedRecovery | null = null;
 
   constructor({ genesis, crypto, seen }: { genesis: Genesis; crypto: Crypto; seen?: SignatureCache | undefined }) {
+    this.#genesis = genesis;
     this.#crypto = crypto;
     this.#seen = seen;
     this.#acceptedRecoveries = genesis.recoveries ?? [];
@@ -125,6 +132,16 @@ export class EpochChain {
   /** [REC-35] A recovery of `last` that this chain has refused with `recovery-unknown`. Null if there is none. */
   get unacceptedRecovery(): UnacceptedRecovery | null {
     return this.#unacceptedRecovery;
+  }
+
+  /**
+   * [REC-49] The hashes of the accepted recoveries that this chain neither has nor replaces. Unless the list is empty,
+   * nothing shows that a block of the last epoch belongs to the recovered history.
+   */
+  get missingRecoveries(): readonly Hash[] {
+    const isSettled = (hash: Hash) =>
+      this.#recoveries.some((recovery) => equalBytes(recovery.digest, hash) || replacesRecovery(recovery, hash));
+    return withoutRepeats(this.#acceptedRecoveries.filter((hash) => !isSettled(hash)));
   }
 
   /** The encoded epoch proofs, in order. The genesis document is enough to verify them. */
@@ -159,9 +176,17 @@ export class EpochChain {
     return this.#spans.slice(0, epoch).flatMap(({ end }) => end?.recovery ?? []);
   }
 
+  /**
+   * The epochs that recoveries have started, in order.
+   * @internal
+   */
+  get recoveredEpochs(): readonly Epoch[] {
+    return this.#recoveries.map(({ body }) => asEpoch(body.epoch + 1));
+  }
+
   /** The last epoch that a recovery started, or 0 if there is none. No block proves such an epoch. */
   get lastRecovered(): Epoch {
-    return asEpoch(this.#spans.findLastIndex(({ end }) => end?.recovery !== undefined) + 1);
+    return this.recoveredEpochs.at(-1) ?? asEpoch(0);
   }
 
   /** [REC-24] Returns the next epoch if a recovery ended this one at this block. Otherwise null. */
@@ -230,7 +255,7 @@ export class EpochChain {
     const next = this.#verifyEpochProof(epoch, header, proof);
     if ('refused' in next) return next;
 
-    const recovery = decodeRecovery(this.#crypto.sha256, proof.control)?.control.digest;
+    const recovery = decodeRecovery(this.#crypto.sha256, proof.control)?.control;
     const handover = encodeHandoverTo(next, epoch, recovery !== undefined);
     if (!equalBytes(proof.handover ?? handover, handover))
       return verificationRefusal('epoch-control', 'epoch-link', 'handover');
@@ -261,7 +286,54 @@ export class EpochChain {
     return next !== undefined && equalBytes(next.start.hash, blockHash(this.#crypto.sha256, proof.headerBytes));
   }
 
-  #appendEpoch(next: EpochDocument, proof: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
+  /**
+   * Returns this chain if it accepts all these recoveries, and otherwise a copy that does.
+   * @internal
+   */
+  accepting(recoveries: readonly Hash[] = []): EpochChain {
+    const added = recoveries.filter((hash) => !this.#acceptedRecoveries.some((each) => equalBytes(each, hash)));
+    return added.length === 0 ? this : this.copy([...this.#acceptedRecoveries, ...added]);
+  }
+
+  /**
+   * Returns a chain with the same epochs, which grows independently of this one.
+   * @internal
+   */
+  copy(recoveries = this.#acceptedRecoveries): EpochChain {
+    const copy = new EpochChain({ genesis: { ...this.#genesis, recoveries }, crypto: this.#crypto, seen: this.#seen });
+    copy.#documents.length = 0;
+    copy.#spans.length = 0;
+    for (const document of this.#documents) copy.#documents.push(document);
+    for (const span of this.#spans) copy.#spans.push({ ...span });
+    for (const proof of this.#proofs) copy.#proofs.push(proof);
+    copy.#recoveries.push(...this.#recoveries);
+    copy.#beyond = this.#beyond;
+    return copy;
+  }
+
+  /**
+   * [REC-49] Adds the epochs that a copy of this chain has learned, unless the copy still lacks a named recovery.
+   * Returns null, or else `recovery-missing`, or `epoch-fork` if this chain has meanwhile learned other epochs.
+   * @internal
+   */
+  adopt(trial: EpochChain): VerifyRefusal['refused'] | 'recovery-missing' | null {
+    const isRecovered = trial.missingRecoveries.length === 0;
+    for (const proof of isRecovered ? trial.#proofs : []) {
+      const added = this.hasProof(proof) ? this.last : this.add(proof);
+      if ('refused' in added) return added.refused;
+    }
+
+    if (equalBytes(trial.last.hash, this.last.hash)) {
+      // A member must stop at an unaccepted recovery, whichever others it has named (REC-35).
+      this.#unacceptedRecovery ??= trial.#unacceptedRecovery;
+      if (isRecovered) this.#beyond ??= trial.#beyond;
+    }
+    return isRecovered ? null : 'recovery-missing';
+  }
+
+  #appendEpoch(next: EpochDocument, proof: Bytes, { logRoot }: BlockHeader, control: Control | undefined): void {
+    const recovery = control?.digest;
+    if (control !== undefined) this.#recoveries.push(control);
     this.#documents.push(next);
     this.#unacceptedRecovery = null;
     this.#proofs.push(proof);
@@ -311,6 +383,9 @@ export function isForgedEnd(sha256: Sha256, { control }: EpochProof, { refused, 
     refused === 'epoch-control' && field?.startsWith('control.') === true && decodeRecovery(sha256, control) === null
   );
 }
+
+const withoutRepeats = (hashes: readonly Hash[]): Hash[] =>
+  hashes.filter((hash, at) => hashes.findIndex((each) => equalBytes(each, hash)) === at);
 
 const encodeHandoverTo = (next: EpochDocument, epoch: EpochDocument, isRecovery: boolean): Bytes =>
   encodeHandover(epoch, { next, height: next.start.height, isRecovery });

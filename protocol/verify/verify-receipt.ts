@@ -455,6 +455,11 @@ export interface ProvenTransaction {
   readonly trust: Trust;
   /** [REC-23] The hashes of the recoveries that the proof rests on. */
   readonly recoveries: readonly Hash[];
+  /**
+   * [REC-50] The accepted recoveries whose proofs the verifier lacks. Each may have dropped this transaction.
+   * Absent if there is none.
+   */
+  readonly missingRecoveries?: readonly Hash[];
 }
 
 /**
@@ -513,6 +518,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
   const flaw = verifyControlPlacement([transaction], header, receipt.links);
   if (flaw !== null) return flaw;
 
+  const missingRecoveries = context.epochs?.missingRecoveries ?? [];
   return {
     height: header.height,
     time: header.time,
@@ -521,6 +527,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     blockHash: decided.hash,
     trust: requiredTrust(context, decided.restsOn),
     recoveries,
+    ...(missingRecoveries.length === 0 ? {} : { missingRecoveries }),
   };
 }
 

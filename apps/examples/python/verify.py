@@ -2,19 +2,18 @@
 """Verifies synod's proofs offline. docs/reference/proofs.md says which kinds.
 
 Only the genesis document and the hashes of accepted recoveries are trusted. Needs PyNaCl, and nothing of synod.
-Prints the proved facts as JSON. The exit code is 3 if the file proves nothing.
-"""
+Prints the proved facts as JSON. The exit code is 3 if the file proves nothing."""
 import argparse, base64, hashlib, json, re, struct, sys
 from collections import namedtuple
 from decimal import Decimal
 from pathlib import Path
-
 from nacl.bindings import crypto_core_ed25519_is_valid_point
 from nacl.exceptions import CryptoError
 from nacl.signing import VerifyKey
 
 RULES = 6  # The highest rules that this file knows. Later ones may change what a proof means.
 PREPARE, COMMIT, DECIDED = 1, 2, 3
+REPLACES = b'\xcf\0\x10'  # In a recovery, this precedes the first 6 bytes of the hash that it replaces.
 MALFORMED = ValueError, LookupError, TypeError, AttributeError, ArithmeticError, RecursionError, struct.error
 # The fields of each kind. `bytes` stands for hex, and `object` for one that is compared later. `_` means optional.
 STATE = dict(height=int, time=int, blockHash=bytes, hash=bytes)
@@ -29,8 +28,7 @@ RECEIPT = dict(DECIDED_BY, kind='receipt', chainId=bytes, header=bytes, index=in
                _trust='crash-fault', _epochs=[bytes], _recoveries=[bytes])
 OUTCOMES = dict(ANSWER, kind='outcomes', _outcomes=object)
 FORMS = {form['kind']: form for form in [
-    RECEIPT,
-    OUTCOMES,
+    RECEIPT, OUTCOMES,
     dict(kind='submission', receipts=[RECEIPT], outcomes=[OUTCOMES]),
     dict(DECIDED_BY, kind='block', header=object, headerBytes=bytes, encoding=str, bundles=[BUNDLE]),
     dict(ANSWER, kind='value', path='state'),
@@ -155,9 +153,9 @@ class Chain:
 
     def __init__(self, genesis, recoveries=()):
         self.id, self.recoveries, document = sha256(tag('genesis'), genesis), recoveries, json.loads(genesis)
+        self.missing = list(recoveries)  # The accepted recoveries without a proof. Each may have dropped any fact.
         need(document['rules'] <= RULES, 'the rules are unknown')
-        keys = [unhex(member['publicKey']) for member in document['members']]
-        is_byzantine = document['protocol'] == 'pbft'
+        keys, is_byzantine = [unhex(each['publicKey']) for each in document['members']], document['protocol'] == 'pbft'
         liars = (len(keys) - 1) // 3 if is_byzantine else 0
         self.epochs = [Epoch(keys, (len(keys) + liars) // 2 + 1, is_byzantine, None, 0, None)]
 
@@ -181,10 +179,9 @@ class Chain:
         number, rules, revoked_from, is_recovery, is_byzantine, quorum = struct.unpack('>16xQQQ??Bx', handover[:44])
         need(number <= len(self.epochs), 'an earlier epoch proof is missing')
         phase, view, count = struct.unpack_from('>BQB', proof, votes_at)
-        control_at, recovery = votes_at + 10 + 65 * count, None
+        control_at, payload, recovery = votes_at + 10 + 65 * count, b'', None
         if is_recovery:  # The accepted hash covers the header and the handover.
-            size = int.from_bytes(proof[control_at + 18:control_at + 20], 'big')
-            payload = proof[control_at + 20:][:size]
+            payload = proof[control_at + 20:][:int.from_bytes(proof[control_at + 18:control_at + 20], 'big')]
             need(sha256(payload) in self.recoveries, 'the recovery is not accepted')
             named, recovery = packed(proof[:288]) + packed(sha256(handover)), sha256(payload).hex()
             need(payload.partition(b'\xa7recover')[2].startswith(named), 'the recovery names other members')
@@ -199,6 +196,7 @@ class Chain:
         if number == len(self.epochs):
             self.epochs.append(epoch)
         need(epoch == self.epochs[number], 'two histories: the epoch differs from the known one')
+        self.missing = [each for each in self.missing if each.hex() != recovery and REPLACES + each[:6] not in payload]
         return number
 
     def add_epochs(self, file):
@@ -300,12 +298,12 @@ class Chain:
         return dict(epoch=number, trust=trust(self.epochs), **answer(self.id, file))
 
     def submission(self, file):
-        receipts = [self.receipt(each) for each in file['receipts']]
+        missing, receipts = self.missing, [self.receipt(each) for each in file['receipts']]
         parts = receipts + [self.certified(each) for each in file['outcomes']]
         ordered = {each['transactionSha256'] for each in receipts}
         need(parts, 'the file holds no proof')
         need(not receipts or all(each['data'] in ordered for each in file['outcomes']), 'an outcome has no receipt')
-        return dict(kind='submission', parts=parts)
+        return dict(kind='submission', parts=parts) if missing == self.missing else self.submission(file)  # Knows more.
 
     def verify(self, data):
         """Returns what a file's bytes prove, or raises NotProved. Check that the result is about what you expect."""
@@ -443,14 +441,16 @@ if __name__ == '__main__':
     parser.add_argument('genesis', type=Path, help='the genesis document, from a source that you trust')
     parser.add_argument('proof', type=Path)
     parser.add_argument('--epochs', type=Path, help='the answer of GET /v1/epochs; without it, retired keys count')
-    parser.add_argument('--recovery', type=bytes.fromhex, action='append', default=[],
-                        help="an accepted recovery's hash")
+    parser.add_argument('--recovery', type=bytes.fromhex, action='append', default=[], help='an accepted hash')
     options = parser.parse_args()
     try:
         chain = Chain(options.genesis.read_bytes(), options.recovery)
         if options.epochs:
             chain.add_epochs_file(options.epochs.read_bytes())
-        print(json.dumps(chain.verify(options.proof.read_bytes())))
+        facts, missing = chain.verify(options.proof.read_bytes()), [each.hex() for each in chain.missing]
+        print(json.dumps(dict(facts, missingRecoveries=missing) if missing else facts))
+        for each in missing:
+            print(f'cannot tell whether the recovery {each} has dropped this; give --epochs', file=sys.stderr)
         if len(chain.epochs) > 1:
             print("warning: no operator's authority for a change was checked; `synod verify` does that", file=sys.stderr)
     except (NotProved, OSError, *MALFORMED) as error:
