@@ -36,6 +36,7 @@ export interface FrameDecoderParts extends Pick<InboxParts<Bytes>, 'onRefused'> 
 export function createFrameDecoder({ verify, onRefused, runVerification }: FrameDecoderParts): FrameDecoder<Bytes> {
   return {
     epoch: verify.epoch,
+    epochHash: verify.document.hash,
     sizeOf: (frame) => frame.length,
     kindOf: kindInFrame,
 

@@ -11,7 +11,7 @@
 //      frame becomes an input.
 //
 // Invariants:
-//   - The core receives only verified messages.
+//   - The core receives only verified messages, and none from another history (protocol/epoch/history.ts).
 //   - An unverified vote can cause a turn, but only verified votes can make the inbox drop another vote (LOOP-2). So
 //     forged votes cannot displace the real ones.
 //   - Each peer has its own queues and limits, so no peer can take the room of another.
@@ -24,6 +24,7 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
+import { countsInHistory, type EpochId } from '../../protocol/epoch/history.ts';
 import { countsInEpoch, epochOfMessage } from '../../protocol/verify/verify.ts';
 import type {
   CompactBlock,
@@ -44,6 +45,8 @@ export interface ReceivedFrame<Frame> {
   readonly frame: Frame;
   /** The key that the peer authenticated with. Undefined if that is its key in the current epoch. */
   readonly key?: Uint8Array | undefined;
+  /** [REC-42] The peer's epoch when it sent the frame. Undefined if the peer names no hash. */
+  readonly sentIn?: EpochId | undefined;
 }
 
 /** Why a frame yields no message: it is invalid, or belongs to another epoch (null if that epoch is unknown). */
@@ -52,6 +55,7 @@ export type UndecodedFrame = { readonly refused: string; readonly kind: string }
 /** How frames become messages. In the daemon they are bytes, in the simulator messages that go by value. */
 export interface FrameDecoder<Frame> {
   readonly epoch: Epoch;
+  readonly epochHash: Hash;
   sizeOf(frame: Frame): number;
   /** Returns undefined for an unknown kind. */
   kindOf(frame: Frame): string | undefined;
@@ -188,7 +192,7 @@ export class PeerInbox<Frame> {
    */
   push(arrived: ReceivedFrame<Frame>): boolean {
     const { decoder, now, onDropped, shares } = this.#parts;
-    const { from, frame, key } = arrived;
+    const { from, frame, key, sentIn } = arrived;
     const kind = decoder.kindOf(frame);
     const queue = this.#queueFor(from, queueNameOf(kind));
     const readCostMs = shares?.meterFrame(from, decoder.sizeOf(frame));
@@ -204,7 +208,7 @@ export class PeerInbox<Frame> {
     const signed = preview === 'undecoded' ? null : preview;
     const costMs = readCostMs?.() ?? 0;
     const at = now() - (shares?.imposedWorkMs ?? 0);
-    queue.frames.push({ from, frame, key, at, number: this.#pushed++, signed, costMs });
+    queue.frames.push({ from, frame, key, sentIn, at, number: this.#pushed++, signed, costMs });
     queue.bytes += decoder.sizeOf(frame);
     this.#nonEmptyQueues.add(queue);
 
@@ -295,12 +299,12 @@ export class PeerInbox<Frame> {
   /** Removes the queue's oldest frame, and adds its message to `inputs` if that is wanted and valid. */
   #processNextFrame(queue: FrameQueue<Frame>, inputs: Input[], bill: TurnBill | undefined): void {
     const { decoder, shares } = this.#parts;
-    const { from, frame, key, signed, costMs } = queue.frames.shift()!; // a ranked queue is not empty
+    const { from, frame, key, sentIn, signed, costMs } = queue.frames.shift()!; // a ranked queue is not empty
     queue.bytes -= decoder.sizeOf(frame);
     queue.servedAt = ++this.#taken;
     if (queue.frames.length === 0) this.#nonEmptyQueues.delete(queue);
 
-    const arrived = { from, frame, key };
+    const arrived = { from, frame, key, sentIn };
     const readCostMs = shares?.meterWork(from);
     const verified = signed === null ? this.#decodeAndVerify(arrived) : this.#verifyIfWanted(arrived, signed);
     const ms = costMs + (readCostMs?.() ?? 0);
@@ -382,8 +386,10 @@ export class PeerInbox<Frame> {
     signed: SignedMessage<ReplicaMessage>,
   ): Verified<ReplicaMessage> | null {
     const { core, decoder } = this.#parts;
-    const { from } = arrived;
+    const { from, sentIn } = arrived;
     const { message, sender } = signed;
+    if (!countsInHistory({ epoch: decoder.epoch, hash: decoder.epochHash }, sentIn, message)) return null;
+
     const equalVoters = isVote(message) ? this.#verifiedVotes.votersFor(message) : undefined;
     if (!core.isWorthVerifying(message, sender, equalVoters)) return null;
 

@@ -61,10 +61,10 @@ export function readdressFrames<Frame>(
   frames: readonly ReceivedFrame<Frame>[],
 ): ReceivedFrame<Frame>[] {
   const memberByKey = new Map(next.members.map((member) => [toHex(member.publicKey), member]));
-  return frames.flatMap(({ from, frame, key }) => {
+  return frames.flatMap(({ from, frame, key, sentIn }) => {
     const sender = ended.members[from]!; // only members have queues
     const member = memberByKey.get(toHex(key ?? sender.publicKey));
     const isSameMember = member !== undefined && (key === undefined || member.name === sender.name);
-    return isSameMember ? [{ from: member.id, frame }] : [];
+    return isSameMember ? [{ from: member.id, frame, sentIn }] : [];
   });
 }

@@ -16,7 +16,7 @@ import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/cer
 import { isByzantine, proofKindOf } from '../base/modes.ts';
 import { verifyCached } from '../base/signature-cache.ts';
 import type { Epoch, Hash, Member, ReplicaId } from '../base/types.ts';
-import { blockHash, decodeHeader } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../chain/bundle.ts';
 import { storedParameters } from '../chain/genesis.ts';
 import { isGrantValid } from '../chain/grant.ts';
@@ -214,13 +214,13 @@ function verifyContent(message: ReplicaMessage, context: VerifyContext): VerifyR
     case 'accept':
     case 'fast-accept': {
       const { header } = message.value;
-      const isOwn = equalBytes(header.chainId, context.chainId) && header.epoch === context.epoch;
+      const isOwn = isOfOwnHistory(header, context) && header.epoch === context.epoch;
       return isOwn ? null : verificationRefusal('chain-mismatch', message.kind, 'value.header.chainId');
     }
     case 'append-entries': {
       if (message.entry === null) return null;
       const { header } = message.entry.value;
-      const isOwn = equalBytes(header.chainId, context.chainId) && header.epoch === message.epoch;
+      const isOwn = isOfOwnHistory(header, context) && header.epoch === message.epoch;
       return isOwn ? null : verificationRefusal('chain-mismatch', message.kind, 'entry.value.header');
     }
     case 'blocks':
@@ -239,6 +239,10 @@ function verifyContent(message: ReplicaMessage, context: VerifyContext): VerifyR
       return null;
   }
 }
+
+/** [REC-42] True if a value names this chain and this epoch's hash. That also holds off an older release's values. */
+const isOfOwnHistory = ({ chainId, memberSetHash }: BlockHeader, context: VerifyContext): boolean =>
+  equalBytes(chainId, context.chainId) && equalBytes(memberSetHash, context.document.hash);
 
 /**
  * [WIRE-20] [CFT-W-2] Checks the clients' signatures.
