@@ -3,6 +3,8 @@
 // A StorageError means that the disk, the directory or the engine is at fault, or that the log is closed. Records that
 // contradict the log are a bug in the caller, and throw InvariantViolation instead.
 
+import { describeSystemError, isSystemErrorOf } from '../protocol/base/system-error.ts';
+
 export const storageSentences = {
   'storage-damaged': 'the log on disk is not what was written',
   'storage-lost-writes': 'the log is older than what this replica has signed for',
@@ -16,6 +18,7 @@ export const storageSentences = {
   'storage-conversion-failed': 'the log was not converted, because its files do not give every block and promise',
   'storage-open-failed': 'the log could not be opened',
   'storage-write-failed': 'a write to the log failed, and nobody knows what is durable now',
+  'storage-gone': 'the node has stopped, because data that it had open is no longer at its path',
   'storage-no-room': 'the volume of the log has too little free space',
   'storage-read-failed': 'the log could not be read',
   'storage-closed': 'the log is closed',
@@ -48,16 +51,15 @@ export const noSpaceError = (task: string, needed: number, free: number): Storag
 
 /** The text of whatever was thrown, for a field of an error. */
 export function errorMessageOf(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : String(thrown);
+  return thrown instanceof Error ? describeSystemError(thrown) : String(thrown);
 }
 
 /** True if the error says that the log on disk is unreadable, or is not what was written. */
 export const isDamage = (error: unknown): error is StorageError =>
   error instanceof StorageError && (error.code === 'storage-damaged' || error.code === 'storage-lost-writes');
 
-/** True if the error says that the system has refused a write for lack of space. */
-export const isVolumeFull = (error: unknown): boolean =>
-  error instanceof StorageError && /no space left|quota exceeded/i.test(String(error.fields.reason));
+/** True if the error says that the system has refused a write for lack of space, or of quota. */
+export const isVolumeFull = (error: unknown): boolean => isSystemErrorOf(error, 'full');
 
 /** Returns the data that such an error affects, such as "body 7: checksum". */
 export function describeStorageDamage({ code, fields }: StorageError): string {

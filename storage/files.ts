@@ -22,6 +22,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { lchown, mkdir, open, readdir, rename, rm, rmdir, stat, unlink, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { classifySystemError, isSystemErrorOf, withoutFolders } from '../protocol/base/system-error.ts';
 import { errorMessageOf, StorageError } from './errors.ts';
 
 /** Creates the directory and its parents, with mode 0700. Throws `storage-not-writable`. */
@@ -249,40 +250,39 @@ export async function directoryBytes(directory: string, skipped?: string): Promi
 }
 
 /** The words of an engine for a damaged file. LevelDB's mapped files report a truncated table with the last pattern. */
-const corruptionPattern = /corruption|no such file|truncated|checksum|input\/output error|\.ldb: invalid argument/i;
+const corruptionPattern = /corruption|truncated|checksum|\.(ldb|sst): invalid argument/i;
+
+/** True if the error of a read shows that stored data is wrong or lost. */
+const isDataDamaged = (error: unknown): boolean =>
+  isSystemErrorOf(error, 'missing', 'unreadable') || corruptionPattern.test(withoutFolders(errorMessageOf(error)));
 
 /** Translates the error of an engine that did not open. `lock` is true if the engine failed at its lock file. */
 export function toOpenError(directory: string, error: unknown, lock: boolean): StorageError {
-  const reason = errorMessageOf(error);
-  const fields = { directory, reason };
-  if (lock) {
-    const denied = /permission denied|read-only/i.test(reason);
-    return new StorageError(denied ? 'storage-not-writable' : 'storage-locked', fields, error);
-  }
-
-  if (/permission denied|read-only file system|no space left/i.test(reason)) {
+  const fields = { directory, reason: errorMessageOf(error) };
+  if (isSystemErrorOf(error, 'denied', 'read-only', 'full'))
     return new StorageError('storage-not-writable', fields, error);
-  }
 
-  if (corruptionPattern.test(reason)) {
-    return new StorageError('storage-damaged', { kind: 'engine', ...fields }, error);
-  }
+  // If the system names no other cause, another process has the lock.
+  if (lock && classifySystemError(error) === undefined) return new StorageError('storage-locked', fields, error);
+  if (!lock && isDataDamaged(error)) return new StorageError('storage-damaged', { kind: 'engine', ...fields }, error);
   return new StorageError('storage-open-failed', fields, error);
 }
 
 export function toReadError(error: unknown): StorageError {
   const reason = errorMessageOf(error);
-  if (corruptionPattern.test(reason)) {
-    return new StorageError('storage-damaged', { kind: 'engine', why: reason }, error);
-  }
+  if (isDataDamaged(error)) return new StorageError('storage-damaged', { kind: 'engine', why: reason }, error);
   return new StorageError('storage-read-failed', { reason }, error);
 }
 
 export function toWriteError(error: unknown): StorageError {
   if (error instanceof StorageError) return error;
-  // After a compaction has met a damaged table, the engine refuses all writes.
-  if (/corruption|\.(ldb|sst): (no such file|invalid argument)/i.test(errorMessageOf(error))) return toReadError(error);
-  return new StorageError('storage-write-failed', { reason: errorMessageOf(error) }, error);
+
+  // After a compaction has met a damaged table, the engine refuses all writes. A failed write or sync is not damage.
+  const reason = errorMessageOf(error);
+  const cause = withoutFolders(reason);
+  const isOfStoredTable = /\.(ldb|sst)\b/.test(cause) && !/\b(appending|f?(data)?sync|closing)\b/i.test(cause);
+  if (/corruption/i.test(cause) || (isOfStoredTable && isDataDamaged(error))) return toReadError(error);
+  return new StorageError('storage-write-failed', { reason }, error);
 }
 
 /** The pending calls into an engine. The engine must stay open until they return. */

@@ -30,6 +30,7 @@ import {
 } from '../../keys/errors.ts';
 import { InputError } from '../../keys/text-file.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
+import { classifySystemError, describeSystemError, type SystemErrorKind } from '../../protocol/base/system-error.ts';
 import { isVolumeFull, StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
 
 /** The exit codes of all commands. docs/reference/errors.md says what each one means. */
@@ -338,15 +339,18 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-conversion-failed':
     'The log was not changed. Run `synod node repair CONFIG`, which records any damage. At its next start, the node then keeps the sound records, and fetches the rest.',
   'storage-not-writable': 'Check owner, mode and free space of dataDir.',
+  'storage-gone':
+    'If it was renamed, or its volume was unmounted, put the original back, and start the node. If a later start has ' +
+    `made a new folder there, rename that first. If the original is lost: ${askRepair}`,
   'storage-no-room':
     'Nothing was changed. Enlarge the volume until `neededMiB` are free, or set `retainMiB`, and start again.',
   'storage-write-failed': 'Check the disk and its free space, then start again.',
 };
 
 const fullVolumeAdvice = [
-  'The volume is full. Set `retainMiB` well below its size, and start again: the node then deletes its oldest segments.',
+  "The volume is full, or the user's quota on it. Set `retainMiB` well below its size, and start again: the node then deletes its oldest segments.",
   'If `retainMiB` is set already, the log has no segment that may go: it is of release 0.4, or the chain or the application needs its blocks.',
-  'Then add 512 MiB to the volume, or move the folder data/log to a larger volume and leave a symbolic link.',
+  'Then add 512 MiB to the volume or the quota, or move the folder data/log to a larger volume and leave a symbolic link.',
 ];
 
 const inputAdvice: Record<InputError['code'], string> = {
@@ -355,27 +359,25 @@ const inputAdvice: Record<InputError['code'], string> = {
   'input-not-json': 'Correct that place, or take the file as synod wrote it.',
 };
 
-/** By the system's code or words. The engines give only the words. */
-const fileAdvice: readonly (readonly [RegExp, string])[] = [
-  [
-    /\b(EROFS|EBUSY)\b|read-only file system|resource busy/i,
-    'Mount the volume for writing, and let no single file of a node be a mount point. If the system has made the volume read-only, check the disk first.',
-  ],
-  [
-    /\b(EACCES|EPERM)\b|permission denied|operation not permitted/i,
+const mountAdvice =
+  'Mount the volume for writing, and let no single file of a node be a mount point. If the system has made the volume read-only, check the disk first.';
+
+const fileAdvice: Partial<Record<SystemErrorKind, string>> = {
+  'read-only': mountAdvice,
+  busy: mountAdvice,
+  denied:
     "Check owner and mode of the file and of its folders. A node's user must be able to write all of the node's data.",
-  ],
-  [
-    /\b(EISDIR|ENOTDIR|ELOOP)\b|(is|not) a directory/i,
+  'wrong-type':
     'The path leads to a folder where a file belongs, or the reverse. Correct the path, or rename what is in the way.',
-  ],
-  [/\b(ENOSPC|EDQUOT)\b/, 'Free some space on the volume, or enlarge it.'],
-  [/\bEIO\b|input\/output error/i, 'Check the disk. If it fails, move the node (docs/how-to/recover.md).'],
-];
+  full: "Free some space on the volume, or enlarge it or the user's quota.",
+  unreadable: 'Check the disk. If it fails, move the node (docs/how-to/recover.md).',
+  detached: 'The device or the server of the volume is gone. Mount the volume again.',
+};
 
 /** Returns the remedy if this reason shows that the system has refused a file. It precedes the remedy of any code. */
 function findFileAdvice(reason: unknown): string | undefined {
-  const advice = fileAdvice.find(([pattern]) => pattern.test(String(reason)))?.[1];
+  const kind = classifySystemError(reason);
+  const advice = kind && fileAdvice[kind];
   return advice && `${advice} Then run this command again.`;
 }
 
@@ -470,10 +472,11 @@ export function explainError(error: unknown): { readonly text: string; readonly 
   }
 
   if (isSystemError(error)) {
-    const advice = 'address' in error ? undefined : findFileAdvice(error.code);
-    if (advice !== undefined) return formatError(error.message, 'file-unusable', failure, advice);
+    const isOfNetwork = 'address' in error || 'hostname' in error;
+    const advice = isOfNetwork ? undefined : findFileAdvice(error);
+    if (advice !== undefined) return formatError(describeSystemError(error), 'file-unusable', failure, advice);
     const remedy = otherSystemAdvice[error.code] ?? 'Remove the cause that the system names, and try again.';
-    return formatError(error.message, error.code.toLowerCase(), failure, remedy);
+    return formatError(error.message, /^\w+$/.test(error.code) ? error.code.toLowerCase() : 'unknown', failure, remedy);
   }
 
   const frames = error instanceof Error ? (error.stack?.match(/^ {4}at .*/gm) ?? []) : [];

@@ -16,7 +16,6 @@
 // Example: another program fills the volume. At 256 MiB free, the recordings go. At 128 MiB, `synod why` reports
 // `disk-low` for this member, which still votes. The report ends at 192 MiB.
 
-import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import { directoryBytes } from '../../storage/files.ts';
@@ -24,6 +23,7 @@ import type { LogStore } from '../../storage/log-store.ts';
 import { MEMORY_BUDGET } from '../../storage/memory-budget.ts';
 import { SEGMENTS_FOLDER, segmentFolderOf } from '../../storage/segments/folder.ts';
 import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
+import { measureVolume } from '../../storage/volume.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger, Meter } from '../ports.ts';
 import type { Recorder } from '../replica/recorder.ts';
@@ -50,9 +50,8 @@ const SEGMENTS_PER_RETENTION = 8;
 type DiskConfig = Pick<NodeConfig, 'dataDir' | 'logDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
 
 export async function readDiskSpace({ dataDir, diskReserveMiB }: DiskConfig) {
-  const { bavail, blocks, bsize } = await statfs(dataDir);
-  const reserve = diskReserveMiB === undefined ? Math.min(RESERVE_BYTES, (blocks * bsize) / 10) : diskReserveMiB * MIB;
-  const free = bavail * bsize;
+  const { total, free } = await measureVolume(dataDir);
+  const reserve = diskReserveMiB === undefined ? Math.min(RESERVE_BYTES, total / 10) : diskReserveMiB * MIB;
   return { free, reserve, isShort: free < SHORT_RESERVES * reserve };
 }
 
@@ -118,7 +117,10 @@ export class DiskWatch {
   isLow = false;
   /** True while less than twice the reserve is free. */
   isShort = false;
-  /** For the console. `daysToFull` is null if the disk does not fill, or if the trend is too short. */
+  /**
+   * For the console. Null if the volume does not report its size.
+   * `daysToFull` is null if the disk does not fill, or if the trend is too short.
+   */
   outlook: { freeBytes: number; daysToFull: number | null } | null = null;
   /** [LOG-8] Gives the value for `LogStore.setCatchingUp`. The node's role sets this. */
   isCatchingUp = (): boolean => false;
@@ -228,13 +230,14 @@ export class DiskWatch {
 
     meter.gauge('synod_disk_free_bytes', free);
     meter.gauge('synod_disk_low', Number(this.isLow));
-    this.outlook = { freeBytes: free, daysToFull: this.outlook?.daysToFull ?? null };
+    const outlook = { freeBytes: free, daysToFull: this.outlook?.daysToFull ?? null };
+    this.outlook = Number.isFinite(free) ? outlook : null;
 
     if (this.#polls++ % POLLS_PER_MINUTE !== 0) return;
     const perMinute = ((this.#trend[0] ?? free) - free) / Math.max(1, this.#trend.length);
     this.#trend = [...this.#trend, free].slice(-TREND_MINUTES);
     const days = perMinute > 0 ? free / perMinute / (24 * 60) : Number.POSITIVE_INFINITY;
-    this.outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES_MIN ? Math.ceil(days) : null;
+    outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES_MIN ? Math.ceil(days) : null;
 
     meter.gauge('synod_disk_days_to_full', days);
 
