@@ -33,7 +33,7 @@ import { openBackupData, STATE_FOLDER } from '../node/backup-folder.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { nodeArgument } from '../shared/network.ts';
-import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
+import { type NodeFiles, withNodeLog, withStoppedNode } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { loadNodeEpochs } from '../shared/quorum-check.ts';
@@ -69,11 +69,11 @@ const define = () =>
 
 type Options = OptionsOf<typeof define>;
 
-export const setAsideCommand = () => define().action(setAppStateAside);
+export const setAsideCommand = () =>
+  define().action((node, options) => withStoppedNode(node, (files) => setAppStateAside(files, options)));
 
 /** Moves the state aside, after `prepareStateSource` has found a source for a new one. */
-async function setAppStateAside(node: string | undefined, options: Options): Promise<void> {
-  const files = await loadNodeFiles(node);
+async function setAppStateAside(files: NodeFiles, options: Options): Promise<void> {
   const config = withLastStartedApp(files.config);
   const host = createAppHost(config);
   if (host === null)
@@ -86,7 +86,6 @@ async function setAppStateAside(node: string | undefined, options: Options): Pro
   };
 
   if (!hasNodeEverRun(config)) return moveStateAside(await prepareStateSource(files, null, options));
-  // The lock of the log excludes a running node.
   const findSourceAndMove = async ({ log }: { log: LogStore }) => {
     // [DMG-13] A log with a lost block cannot rebuild the state, so the known damage must show as gaps.
     if (log.hasDamagedSegments) for await (const _ of log.scrubEngine());

@@ -13,6 +13,8 @@ import { epochProofsUpTo } from '../../client/proofs/file-proofs.ts';
 import { type Bytes, concatAll } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
+import { withFolderLock } from '../../daemon/node/folder-lock.ts';
+import type { OwnLog } from '../../daemon/node/own-log.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { describeMissingBlock, isBlockMissing } from '../../protocol/chain/gaps.ts';
@@ -98,7 +100,7 @@ async function exportLog(options: Options): Promise<void> {
     throw new CommandError({ code: 'chain-empty', sentence: `${member} has no log at ${logDir}` });
 
   // An export does not vote, so it needs no sign-state.
-  await withNodeLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log }) => {
+  const exportBlocks = async ({ log }: OwnLog) => {
     const reader = new LogReader({ log, sha256: native.sha256, epochs });
     const to = chooseLastHeight(options, log.head);
     const from = options.from ?? Math.min(log.lowest, to);
@@ -109,7 +111,10 @@ async function exportLog(options: Options): Promise<void> {
     if (to > log.head) throw blocksMissingError(`${member} has blocks up to ${log.head} only`);
 
     await writeChain(file, { genesis, epochs: () => epochs, to, blocks: readCertifiedBlocks(reader, from) });
-  });
+  };
+  await withFolderLock(config, () =>
+    withNodeLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, exportBlocks),
+  );
 }
 
 /** Yields the blocks from a height up to the head or a gap. The last one has a certificate (LOG-22). */

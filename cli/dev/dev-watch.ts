@@ -10,6 +10,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { DURABLE_FILE, loadConfig, type NodeConfig } from '../../daemon/config.ts';
+import { withFolderLock } from '../../daemon/node/folder-lock.ts';
 import { CERTIFIED_FILE, WITNESS_FILE } from '../../hosting/execution/certified.ts';
 import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
@@ -17,7 +18,6 @@ import { isLoopback } from '../shared/addresses.ts';
 import type { ClusterMember, LocalCluster } from '../shared/cluster.ts';
 import { unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { printNotice } from '../shared/output.ts';
-import { arePortsFree } from '../shared/ports.ts';
 
 const POLL_MS = 300;
 
@@ -35,14 +35,17 @@ export function requireReplayable(members: readonly ClusterMember[]): NodeConfig
   return configs;
 }
 
-/** Throws if a replica of another command has one of these folders. */
-async function requireStopped(configs: readonly NodeConfig[]): Promise<void> {
-  for (const { member, listen } of configs)
-    if (!(await arePortsFree(listen.host, listen.port, 1)))
-      throw usageError(
-        `--watch: port ${listen.port} is in use, so ${member} may run outside this command`,
-        'No state was deleted. Stop that process, and run this command again.',
-      );
+/** Deletes no state unless it has locked all folders, because a replica of another command may have one of them. */
+async function deleteStates(configs: readonly NodeConfig[]): Promise<void> {
+  const [config, ...others] = configs;
+  if (config === undefined) return;
+
+  await withFolderLock(config, async () => {
+    await deleteStates(others);
+    // Without that record the replicas sign other hashes for old heights, which is fine only in development.
+    for (const name of [WITNESS_FILE, CERTIFIED_FILE, DURABLE_FILE, 'app'])
+      rmSync(join(config.dataDir, name), { recursive: true, force: true });
+  });
 }
 
 /**
@@ -68,13 +71,7 @@ export async function replayOnEdits(
     if (problem !== null) continue;
 
     await cluster.stopAll();
-    const configs = requireReplayable(cluster.members);
-    await requireStopped(configs);
-    for (const { dataDir } of configs) {
-      // Without that record the replicas sign other hashes for old heights, which is fine only in development.
-      for (const name of [WITNESS_FILE, CERTIFIED_FILE, DURABLE_FILE, 'app'])
-        rmSync(join(dataDir, name), { recursive: true, force: true });
-    }
+    await deleteStates(requireReplayable(cluster.members));
     if (!signal.aborted) cluster.startAll();
   }
 }

@@ -4,10 +4,12 @@
 // the file of its double-sign protection. `generate` creates that file only together with a new key. No command makes
 // an empty sign-state for an existing key, because that key may already have voted.
 
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
+import { loadConfig } from '../../daemon/config.ts';
+import { withFolderLock } from '../../daemon/node/folder-lock.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { dropRootToOwnerOf } from '../shared/drop-root.ts';
@@ -21,7 +23,13 @@ import {
   writeKeyFile,
 } from '../shared/key-files.ts';
 import { announceDefaultTarget, findGenesis, offlineCommand } from '../shared/network.ts';
-import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE, requireEmptyDirectory } from '../shared/network-files.ts';
+import {
+  CONFIG_FILE,
+  createSignState,
+  DATA_DIRECTORY,
+  REPLICA_KEY_FILE,
+  requireEmptyDirectory,
+} from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { passphraseFileOption } from '../shared/options.ts';
 import { writeJson, writeLine } from '../shared/output.ts';
@@ -205,14 +213,27 @@ async function encryptKeyFile(file: string, { passphraseFile }: { passphraseFile
     );
 
   const passphrase = await requirePassphrase({ file: passphraseFile, purpose: file, isNew: true });
-  dropRootToOwnerOf([file]);
-  await rewriteKeyFile(file, await openKeyFile(file, undefined), passphrase);
+  await changePassphrase(file, { oldFile: undefined, passphrase });
   await writeLine(`${file} is encrypted now; a copy of the old file elsewhere is not`);
 }
 
 async function decryptKeyFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
   if (!inspectKeyFile(file).encrypted) throw usageError(`${file} is not encrypted`, 'There is nothing to do.');
-  dropRootToOwnerOf([file]);
-  await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
+  await changePassphrase(file, { oldFile: passphraseFile, passphrase: null });
   await writeLine(`${file} is not encrypted any more: anyone who reads it can sign with it`);
+}
+
+/** [REC-51] If the config beside the key names that key, holds the node's lock. A repair could replace the key. */
+async function changePassphrase(
+  file: string,
+  { oldFile, passphrase }: { readonly oldFile: string | undefined; readonly passphrase: string | null },
+): Promise<void> {
+  dropRootToOwnerOf([file]);
+  const rewrite = async () => rewriteKeyFile(file, await openKeyFile(file, oldFile), passphrase);
+
+  const config = loadConfig(join(dirname(file), CONFIG_FILE));
+  const isThisKey = (path: string | null) =>
+    path !== null && existsSync(path) && realpathSync(path) === realpathSync(file);
+  const isKeyOfNode = !('refused' in config) && [config.key, config.nextKey].some(isThisKey);
+  await (isKeyOfNode ? withFolderLock(config, rewrite) : rewrite());
 }

@@ -312,7 +312,7 @@ export async function openBackup(from: string, loadNodeConfig = loadNodeConfigAs
     if (!(await hasListedHash(data, manifest, path))) assertNotResaved(data, manifest, path);
   }
 
-  const files = await loadNodeFiles(join(from, CONFIG_FILE), loadNodeConfig, inspectUnusedSignState);
+  const files = await loadNodeFiles(join(from, CONFIG_FILE), loadNodeConfig);
   const { config, keys } = files;
   const named = [config.genesis, config.key, config.nextKey ?? config.key];
   for (const path of [...named, config.dataDir])

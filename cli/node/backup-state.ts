@@ -1,7 +1,7 @@
 // Gets a snapshot of the application's state for `synod backup --with-log`.
 //
 // If the node runs, the snapshot is downloaded from it, as a peer would do in state sync. If the node is stopped, this
-// file starts the application on the node's state, and holds the lock of the log so that the node cannot start
+// file starts the application on the node's state, and holds the folder's lock so that the node cannot start
 // meanwhile. The node may be starting or stopping, so both ways are tried in turn for some seconds. In that time, a
 // running node's snapshot is accepted only if a quorum has signed its hash.
 //
@@ -14,6 +14,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
+import { isLockedByOther, withFolderLock } from '../../daemon/node/folder-lock.ts';
 import { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { DIVERGED_MARK } from '../../hosting/execution/agreement.ts';
@@ -33,7 +34,7 @@ import { downloadSnapshot, streamChunks } from '../../hosting/execution/snapshot
 import type { AppProcess } from '../../hosting/process/app-process.ts';
 import { type AppHost, chainFactsOf, type StartOptions } from '../../hosting/process/host.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import { errorMessageOf, StorageError } from '../../storage/errors.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { localUrl } from '../shared/network.ts';
 import { type NodeFiles, withNodeLog } from '../shared/node-files.ts';
@@ -94,7 +95,7 @@ async function trySnapshotRunningNode<Result>(
   });
 }
 
-/** Returns null if the node runs. The lock of the log keeps it from starting meanwhile. */
+/** Returns null if the node runs. The lock of its folder keeps it from starting meanwhile. */
 async function trySnapshotStoppedNode<Result>(
   files: NodeFiles,
   host: AppHost,
@@ -129,10 +130,10 @@ async function trySnapshotStoppedNode<Result>(
   };
 
   // The check of the copied log finds every lost block again, and reports it.
-  return withNodeLog(files, null, takeSnapshot, { onDamage: () => {} }).catch((error) => {
-    if (error instanceof StorageError && error.code === 'storage-locked') return null;
-    throw error;
-  });
+  const openLogAndTakeSnapshot = () => withNodeLog(files, null, takeSnapshot, { onDamage: () => {} });
+  return withFolderLock(files.config, openLogAndTakeSnapshot).catch((error) =>
+    isLockedByOther(error) ? null : Promise.reject(error),
+  );
 }
 
 async function takeSnapshotOffer(app: AppProcess, files: NodeFiles, host: AppHost, log: LogStore): Promise<OwnOffer> {

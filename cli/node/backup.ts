@@ -22,7 +22,7 @@
 //
 // backup-log.ts and backup-segments.ts copy the live log, backup-state.ts gets the snapshot, backup-check.ts tests a
 // backup with the code that backup-app.ts chooses, backup-rotation.ts deletes old ones, backup-folder.ts and
-// backup-files.ts read one, and restore.ts restores it.
+// backup-files.ts read one, backup-lock.ts keeps two backups apart, and restore.ts restores one.
 
 import { chmodSync, copyFileSync, cpSync, existsSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -58,6 +58,7 @@ import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { parseJsonText, readTextFile } from '../shared/input-files.ts';
+import { inspectKeyFile } from '../shared/key-files.ts';
 import { nodeArgument, readNodeConfig } from '../shared/network.ts';
 import {
   CLIENT_KEY_FILE,
@@ -100,6 +101,7 @@ import {
   STATE_FOLDER,
   writeManifest,
 } from './backup-folder.ts';
+import { withBackupLock } from './backup-lock.ts';
 import { pinLog } from './backup-log.ts';
 import { deleteOldBackups, listOwnBackups, withNextBackupFolder } from './backup-rotation.ts';
 import { copySegments, type PreviousBackup, removeUnusedSegments } from './backup-segments.ts';
@@ -188,14 +190,20 @@ export const backupCommand = () => define().action(runBackup);
  */
 async function runBackup(node: string | undefined, options: Options): Promise<void> {
   const { out, keep, check } = options;
-  const withLog = (options.withLog ?? keep ?? check) !== undefined;
   const application = parseAppFlags(options);
 
   if (typeof check === 'string' && (out ?? keep) === undefined) return checkExistingBackup(check, node, application);
   if (out === undefined || typeof check === 'string' || application !== null)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
 
-  dropRootToNodeUser(readNodeConfig(node), resolve(out));
+  const config = readNodeConfig(node);
+  dropRootToNodeUser(config, resolve(out));
+  await withBackupLock(config, () => writeBackup(node, out, options));
+}
+
+async function writeBackup(node: string | undefined, out: string, options: Options): Promise<void> {
+  const { keep, check } = options;
+  const withLog = (options.withLog ?? keep ?? check) !== undefined;
   const own = await loadNodeFiles(node);
   const files = { ...own, config: withLastStartedApp(own.config) };
   const { config } = files;
@@ -302,6 +310,13 @@ async function copyNodeFiles(
   for (const { path, signState, owner } of keys) {
     const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
     copyKeyFile(path, copy);
+    // A backup does not hold the lock of the data folder, so `node repair --new-key` may have run meanwhile.
+    if (inspectKeyFile(copy).publicKey !== toHex(owner.publicKey))
+      throw new CommandError({
+        code: 'backup-conflict',
+        sentence: `no backup, because ${path} was replaced meanwhile`,
+        remedy: 'Run this command again.',
+      });
     await createQuarantinedSignState(
       signState === config.signState ? data.signState : `${copy}.sign-state`,
       owner,

@@ -1,7 +1,5 @@
 // `synod node convert-log`: moves the log of a stopped node between RocksDB and LevelDB.
 // daemon/node/log-conversion.ts does the work.
-//
-// The command holds the locks of the node's sign-state files, so the replica cannot start during the conversion.
 
 import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
@@ -12,7 +10,7 @@ import { StorageError } from '../../storage/errors.ts';
 import { assertBackendAvailable, findEngine } from '../../storage/open.ts';
 import { CommandError } from '../shared/errors.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
-import { loadNodeFiles, withSignStateLocks } from '../shared/node-files.ts';
+import { type NodeFiles, withSignStateLocks, withStoppedNode } from '../shared/node-files.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 
 const PROGRESS_MS = 5_000;
@@ -45,11 +43,14 @@ Examples:
   $ synod node convert-log net/node-3
   $ synod node convert-log net/node-3 --to rocksdb`,
     )
-    .action(convertNodeLog);
+    .action((node, { to }) => withStoppedNode(node, (files) => convertNodeLog(files, node, to)));
 }
 
-async function convertNodeLog(node: string | undefined, { to }: { readonly to: Backend }): Promise<void> {
-  const { config, genesis, keys } = await loadNodeFiles(node);
+async function convertNodeLog(
+  { config, genesis, keys }: NodeFiles,
+  node: string | undefined,
+  to: Backend,
+): Promise<void> {
   announceDefaultTarget({ network: node });
 
   // An observer may have no sign-state.

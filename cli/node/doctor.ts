@@ -17,7 +17,7 @@ import { loadNodeConfigAsOwner, nodeArgument, sendsOverHttpOption } from '../sha
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, writeJson, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
-import { checkRunningEpoch, checkStoredEpoch, findForgedProof } from './doctor/epochs.ts';
+import { checkEpoch, findForgedProof } from './doctor/epochs.ts';
 import { type DoctorFinding, runCheck } from './doctor/finding.ts';
 import {
   checkAddressFamily,
@@ -27,7 +27,6 @@ import {
   checkOpenFiles,
   checkPorts,
   checkRetention,
-  isPortTaken,
   measureFsyncTimes,
 } from './doctor/host.ts';
 import { checkAccess, checkCertificate } from './doctor/http.ts';
@@ -110,9 +109,7 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
   if (tried) checks.push({ check: 'worst-block', result: tried.remedy === null ? 'ok' : 'warn', ...tried });
 
   // This check comes last, because it may give up root's rights.
-  const mayRun = isRunning || (await isPortTaken(config));
-  const checkEpoch = () => (mayRun ? checkRunningEpoch(config, genesis, timeout) : checkStoredEpoch(config, genesis));
-  checks.push(await runCheck('epoch', checkEpoch));
+  checks.push(await runCheck('epoch', () => checkEpoch(config, genesis, { isRunning, timeoutMs: timeout })));
   return printReport({ member, running: isRunning, checks }, json);
 }
 

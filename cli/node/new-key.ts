@@ -9,7 +9,7 @@
 // sign-state. Otherwise the old key could come back from a backup, and vote with a sign-state that was rolled back.
 
 import { existsSync, readdirSync } from 'node:fs';
-import { mkdir, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -25,7 +25,7 @@ import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { inspectKeyFile, tryInspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { createSignState } from '../shared/network-files.ts';
-import { assertNodeStopped, type NodeFiles } from '../shared/node-files.ts';
+import type { NodeFiles } from '../shared/node-files.ts';
 import { commandLine, writeLine } from '../shared/output.ts';
 import { requirePassphrase } from '../shared/passphrase.ts';
 import { loadNodeEpochs } from '../shared/quorum-check.ts';
@@ -34,7 +34,10 @@ import { moveAside } from './aside-files.ts';
 import { isMember } from './restore-advice.ts';
 import { replaceSignedStatesIfLost } from './signed-states.ts';
 
-/** Renames the node's keys and sign-states, and writes new ones. The key is encrypted, unless the old one was not. */
+/**
+ * Renames the node's keys and sign-states, and writes new ones. The key is encrypted, unless the old one was not.
+ * The caller holds the lock of the data folder.
+ */
 export async function replaceKey(config: NodeConfig, passphraseFile: string | undefined): Promise<void> {
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
   assertNoMemberKeyRemains(config, genesis);
@@ -49,8 +52,6 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
   const isPlain = file === undefined && tryInspectKeyFile(path)?.encrypted === false;
   const passphrase = isPlain ? null : await requirePassphrase({ file, purpose: 'the new key', isNew: true });
 
-  // The question for the passphrase may have taken long.
-  await assertNodeStopped(config);
   for (const each of oldSignStates.filter(existsSync)) await moveAside(each, identityNotePathOf);
 
   // [SIGN-5] Only the old keys can have signed a state that a lost record has held.
@@ -64,7 +65,6 @@ export async function replaceKey(config: NodeConfig, passphraseFile: string | un
   for (const part of ['rollback', 'promises', 'signed-states'] as const) await damage.recordHealed(part);
 
   const secret = SecretKey.generate();
-  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
   await writeKeyFile(path, secret, passphrase);
   await createSignState(signState, secret, genesis);
   await writeLine(`${path}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);

@@ -20,7 +20,7 @@ export interface StateFinding {
   readonly words: string;
 }
 
-/** Returns null if the node has no application. The caller must keep the node from starting meanwhile. */
+/** Returns null if the node has no application. The caller holds the lock of the data folder. */
 export async function checkStoppedState(
   files: Pick<NodeFiles, 'config' | 'genesis'>,
   damage: Pick<DamageRecord, 'recordDamage'>,

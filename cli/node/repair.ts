@@ -35,6 +35,7 @@ import { basename, dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { describeDamage } from '../../daemon/inspect/why/damage.ts';
+import { withFolderLock } from '../../daemon/node/folder-lock.ts';
 import { recordForkOrRollback } from '../../daemon/node/history-error.ts';
 import { deleteLastWriteFile, readLastWrite } from '../../daemon/node/last-write.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
@@ -63,7 +64,6 @@ import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
 import { announceDefaultTarget, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import {
-  assertNodeStopped,
   assertSignStateNotRolledBack,
   loadNodeFiles,
   type NodeFiles,
@@ -170,15 +170,15 @@ type Options = OptionsOf<typeof define>;
 export const repairCommand = () => define().action(repairNode);
 
 async function repairNode(node: string | undefined, options: Options): Promise<void> {
-  if (options.newKey === true) {
-    const config = loadNodeConfigAsOwner(node);
-    announceDefaultTarget({ network: node });
-    await replaceKey(config, options.passphraseFile);
-  }
+  const config = loadNodeConfigAsOwner(node);
+  announceDefaultTarget({ network: node });
+  await withFolderLock(config, async () => {
+    if (options.newKey === true) await replaceKey(config, options.passphraseFile);
+    await repairAndDiagnose(await loadNodeFiles(node), node, options);
+  });
+}
 
-  const files = await loadNodeFiles(node);
-  if (options.newKey !== true) announceDefaultTarget({ network: node });
-  await assertNodeStopped(files.config);
+async function repairAndDiagnose(files: NodeFiles, node: string | undefined, options: Options): Promise<void> {
   const damage = new DamageRecord(files.config.dataDir);
   await applyRepairs(files, damage, options);
 
@@ -449,9 +449,6 @@ async function acceptSignStateLocation({ signState, owner }: NodeKeyFiles): Prom
  */
 async function quarantineKeys(files: NodeFiles, damage: DamageRecord, isForced: boolean): Promise<void> {
   const { config, keys } = files;
-  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
-
-  // Change no file if a process holds any of them.
   const summaries = new Map<NodeKeyFiles, SignStateSummary | null>();
   for (const key of keys) summaries.set(key, await readValidSignState(key));
 

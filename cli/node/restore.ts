@@ -33,7 +33,6 @@ import { dataPaths, fileBytesMax, hasApp, type NodeConfig, recoveriesFile } from
 import { driverNameOf } from '../../daemon/process/project-files.ts';
 import { HighWaterMarks, isCertified, readCertifiedState } from '../../hosting/execution/certified.ts';
 import { pendingSnapshotFolder, readSavedState } from '../../hosting/execution/saved-state.ts';
-import { inspectUnusedSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import type { Gap } from '../../protocol/chain/gaps.ts';
@@ -325,7 +324,7 @@ function describeTokens(config: NodeConfig, to: string, isPermissioned: boolean)
 async function printStepsForNewKey(files: NodeFiles, to: string, secret: SecretKey): Promise<void> {
   const { member } = files.config;
   await writeLine(`${to}: ${member}, with a new key: ${toHex(secret.publicKey)}`);
-  const restored = await loadNodeFiles(to, readNodeConfig, inspectUnusedSignState);
+  const restored = await loadNodeFiles(to, readNodeConfig);
   await writeLine(describeStepsToStart(restored, loadNodeEpochs(files).last, to));
   await writeLine(describeRecoveryNeeds(files));
 }

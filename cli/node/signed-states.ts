@@ -8,7 +8,6 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { DamageRecord } from '../../daemon/shared/damage-record.ts';
 import { findSigningRecordProblem, readDoubtedKeys, writeSigningRecord } from '../../hosting/execution/certified.ts';
-import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
 import { mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -56,8 +55,6 @@ export async function repairSignedStates(
   { config: { dataDir }, keys }: NodeFiles,
   damage: DamageRecord,
 ): Promise<void> {
-  // Make sure that the member is stopped: a running member locks its sign-states, and this call then throws.
-  for (const { signState, owner } of keys) await inspectSignState(signState, owner);
   if (!(await replaceSignedStatesIfLost(dataDir, publicKeysOf(keys)))) return;
   await damage.recordHealed('signed-states');
   await writeLine('signed states: replaced; the member signs again when the others have certified a new state');

@@ -1,9 +1,9 @@
 // `synod start`: runs one node in the foreground, until a signal or a fatal error ends it.
 //
-// This file merges the options into the config, sets up logging and signals, and chooses the exit code.
-// daemon/node/lifecycle.ts runs the node. The first SIGTERM or SIGINT lets the node finish its work, and a second one
-// ends the process at once. An uncaught error also ends the process, because a replica in an unknown state must not
-// vote.
+// This file merges the options into the config, locks the data folder, sets up logging and signals, and chooses the
+// exit code. daemon/node/lifecycle.ts runs the node. The first SIGTERM or SIGINT lets the node finish its work, and a
+// second one ends the process at once. An uncaught error also ends the process, because a replica in an unknown state
+// must not vote.
 //
 // The exit code tells a service manager whether to try again: 1 if a later start may work, and 2 if the configuration
 // is wrong. A missing config, key or sign-state gives 1, because its volume may be mounted late.
@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, hasApp, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { isLockedByOther, lockDataFolder } from '../../daemon/node/folder-lock.ts';
 import type { NodeLifecycle } from '../../daemon/node/lifecycle.ts';
 import { exitNow } from '../../daemon/process/exit.ts';
 import { resolveAppModule } from '../../daemon/process/project-files.ts';
@@ -144,9 +145,14 @@ export async function runNode(
   const recordLastError = (error: unknown) => {
     // Do not record the error of a second process, which says nothing about the running node. Also do not write into
     // the folder of an earlier release.
-    if (!['guard-locked', 'genesis-older'].includes(errnoOf(error) ?? '')) saveLastError(config.file, error);
+    if (!isLockedByOther(error) && errnoOf(error) !== 'genesis-older') saveLastError(config.file, error);
     return error;
   };
+
+  // [REC-51]
+  const lock = await lockDataFolder(config).catch((error) => Promise.reject(recordLastError(error)));
+  process.once('exit', () => lock.release());
+
   const genesis = await checkSetupAndLoadGenesis(config, asObserver === true).catch((error) =>
     Promise.reject(recordLastError(error)),
   );
@@ -205,7 +211,7 @@ export async function runNode(
     const hosting = hasApp(config) ? await import('../../hosting/open-hosting.ts') : undefined;
     lifecycle = new NodeLifecycle(config, logger, hosting?.openHosting);
     lifecycle.onRoleStarted = () => saveLastError(config.file, null);
-    const outcome = await lifecycle.run(genesis, asObserver === true);
+    const outcome = await lifecycle.run(genesis, asObserver === true, lock);
     if (outcome === 'fatal') {
       printStartError(recordLastError(lifecycle.fatal));
       flushAndExit(EXIT.failure);

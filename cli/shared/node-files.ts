@@ -11,14 +11,14 @@ import { basename, relative } from 'node:path';
 import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
-import { hasNodeEverRun, type OpenSignState, signStatePathOf } from '../../daemon/node/node-keys.ts';
-import { errnoOf, GuardError } from '../../keys/errors.ts';
+import { withFolderLock } from '../../daemon/node/folder-lock.ts';
+import { hasNodeEverRun, type OpenSignState } from '../../daemon/node/node-keys.ts';
+import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
-import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
-import { SlotFile } from '../../keys/guard/slot-file.ts';
+import { inspectSignState, inspectUnusedSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { assertLogNotOpen, withLogCopy } from '../../storage/convert.ts';
+import { withLogCopy } from '../../storage/convert.ts';
 import { assertTablesIntact, checkAndHardLinkFiles, removeHardLinks } from '../../storage/damage/preserve-files.ts';
 import type { StorageError } from '../../storage/errors.ts';
 import { requiredPositions } from '../../storage/journal.ts';
@@ -49,13 +49,13 @@ export interface NodeFiles {
 }
 
 /**
- * Returns a node's config, its genesis document, and the paths of its keys and sign-states. Opens no secret.
+ * Returns a node's config, its genesis document, and the paths of its keys and sign-states. Opens no secret, and
+ * takes no lock, so the node may run.
  * @throws CommandError, KeyError
  */
 export async function loadNodeFiles(
   node: string | undefined,
   loadNodeConfig = loadNodeConfigAsOwner,
-  inspect = inspectSignState,
 ): Promise<NodeFiles> {
   const config = loadNodeConfig(node);
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
@@ -78,24 +78,22 @@ export async function loadNodeFiles(
 
     const owner = { publicKey, chainId: genesis.chainId };
     const isFirst = genesisKey !== undefined && equalBytes(publicKey, genesisKey);
-    const signState = await findSignStatePath(config, path, { owner, isFirst, inspect });
+    const signState = await findSignStatePath(config, path, { owner, isFirst });
     keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
   }
   return { config, genesis, keys };
 }
 
 /**
- * [DMG-15] Refuses a running node. A member locks its sign-state, but an observer only locks its log.
- * @throws GuardError guard-locked, StorageError storage-locked
+ * [REC-51] Locks the node's data folder, and then runs `use` with the node's files. Refuses a node that runs.
+ * @throws StorageError storage-locked, GuardError guard-locked
  */
-export async function assertNodeStopped(config: NodeConfig): Promise<void> {
-  for (const key of [config.key, config.nextKey ?? config.key])
-    try {
-      await (await SlotFile.open(signStatePathOf(config, key)))?.file.close();
-    } catch (error) {
-      if (errnoOf(error) !== 'guard-damaged') throw error;
-    }
-  await assertLogNotOpen(config.logDir);
+export async function withStoppedNode<Result>(
+  node: string | undefined,
+  use: (files: NodeFiles) => Promise<Result>,
+): Promise<Result> {
+  const config = loadNodeConfigAsOwner(node);
+  return withFolderLock(config, async () => use(await loadNodeFiles(node, () => config)));
 }
 
 /**
@@ -110,9 +108,7 @@ export async function assertSignStateNotRolledBack(
     throw new GuardError('guard-copied', { path: signState });
 }
 
-/**
- * Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError
- */
+/** Keeps the sign-states open and locked while `use` runs. @throws GuardError */
 export async function withSignStateLocks<Result>(
   keys: readonly NodeKeyFiles[],
   use: (signStates: readonly OpenSignState[]) => Result | Promise<Result>,
@@ -146,6 +142,7 @@ interface LogFiles {
 
 /**
  * Opens the log of a stopped node with all startup checks, runs `use`, and closes the log.
+ * Unless the log is a private copy, the caller holds the lock of the data folder.
  * [DMG-12] If the log's engine is not available, `use` gets a temporary copy. @throws StorageError
  */
 export async function withNodeLog<Result>(
@@ -237,21 +234,18 @@ function readPublicKeyIfPresent(path: string): Bytes | undefined {
 async function findSignStatePath(
   config: NodeConfig,
   keyPath: string,
-  { owner, isFirst, inspect }: { owner: SignStateOwner; isFirst: boolean; inspect: typeof inspectSignState },
+  { owner, isFirst }: { owner: SignStateOwner; isFirst: boolean },
 ): Promise<string> {
   const beside = `${keyPath}.sign-state`;
   if (existsSync(beside)) return beside;
-  if (isFirst || (await isOwnSignState(inspect(config.signState, owner), keyPath === config.key)))
-    return config.signState;
-  return beside;
+  return isFirst || (await isSignStateOf(owner, config.signState)) ? config.signState : beside;
 }
 
-/** True if the inspection accepts the key. A file that a running node has locked belongs to its current key. */
-async function isOwnSignState(inspection: Promise<unknown>, isCurrent: boolean): Promise<boolean> {
+/** Every generation of the file names the same owner, so a running node may write it meanwhile. */
+async function isSignStateOf(owner: SignStateOwner, path: string): Promise<boolean> {
   try {
-    return (await inspection) !== undefined;
+    return (await inspectUnusedSignState(path, owner)) !== undefined;
   } catch (error) {
-    if (error instanceof GuardError && error.code === 'guard-locked') return isCurrent;
     // The file belongs to another key, or its owner is unknown.
     if (error instanceof GuardError && (error.code === 'guard-wrong-owner' || error.code === 'guard-damaged'))
       return false;

@@ -10,7 +10,7 @@
 //
 // Invariants:
 //   - One role runs at a time. Each role opens the log and the ports itself, and closes them before the next role
-//     starts. In that gap a command such as `synod backup` may open the log. The node then waits for it.
+//     starts. The lock of the data folder (folder-lock.ts) keeps other processes out, also in that gap.
 //   - A damaged log ends the role, but not the process. log-healer.ts builds a new log before the next role starts.
 //   - The keys are loaded once, because the passphrase may be gone later.
 //   - Before it first starts as a member, the process asks all known addresses for later epochs (epoch-scout.ts).
@@ -22,7 +22,7 @@
 //
 // The other files:
 //   both roles  services.ts (APIs, metrics), own-log.ts, node-keys.ts, epoch-files.ts, disk.ts, backfill.ts,
-//               node-context.ts, socket-limits.ts, hosting.ts, backup-note.ts, history-error.ts
+//               node-context.ts, socket-limits.ts, hosting.ts, backup-note.ts, history-error.ts, folder-lock.ts
 //   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts, departure.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, state-repair.ts, log-conversion.ts, scrubber.ts, check-setup.ts, last-write.ts
@@ -30,11 +30,9 @@
 
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { setTimeout as pause } from 'node:timers/promises';
 import { GuardError, type KeyError } from '../../keys/errors.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { UnacceptedRecovery } from '../../protocol/verify/epoch-chain.ts';
-import { assertLogNotOpen } from '../../storage/convert.ts';
 import { isDamage, StorageError } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import { forcedObserverGoal, type ObserverGoal, type RoleHistory } from '../loop/role.ts';
@@ -42,6 +40,7 @@ import type { Logger } from '../ports.ts';
 import { awaitLastBlockTaken, isLastBlockNeeded } from './departure.ts';
 import { readEpochs } from './epoch-files.ts';
 import { fetchEpochsBeforeStart } from './epoch-scout.ts';
+import type { FolderLock } from './folder-lock.ts';
 import { recordForkOrRollback, withHistoryCode } from './history-error.ts';
 import type { OpenHosting } from './hosting.ts';
 import { maybeConvertLog } from './log-conversion.ts';
@@ -55,10 +54,6 @@ export type LifecycleEnd = 'stopped' | 'fatal' | { readonly refused: KeyError };
 
 /** After `none`, the node chooses its role as at a start. */
 type RoleEnd = RoleHistory['last'] | Exclude<LifecycleEnd, 'stopped'>;
-
-const LOCK_RETRY_MS = 1_000;
-
-const isLogLocked = (error: unknown): boolean => error instanceof StorageError && error.code === 'storage-locked';
 
 export class NodeLifecycle {
   /** The error behind the end `fatal`. */
@@ -84,7 +79,7 @@ export class NodeLifecycle {
   }
 
   /** @throws KeyError, GuardError, StorageError, HistoryError or a system error, if the files or ports are unusable */
-  async run(genesis: Genesis, mayObserve: boolean): Promise<LifecycleEnd> {
+  async run(genesis: Genesis, mayObserve: boolean, lock: FolderLock): Promise<LifecycleEnd> {
     const config = this.#config;
     const logger = this.#logger;
     const keys = await loadKeys(config, logger);
@@ -102,15 +97,19 @@ export class NodeLifecycle {
     );
 
     let last: RoleHistory['last'] = 'none';
-    for (let isFirstRole = true; !this.#stopping.signal.aborted; isFirstRole = false) {
-      try {
-        const end = await this.#repairAndRunRole(genesis, keys, { mayObserve, last });
-        if (end === 'fatal' || typeof end === 'object') return end;
-        last = end;
-      } catch (error) {
-        if (isFirstRole || !isLogLocked(error)) return this.#recordAndRethrow(error);
-        await this.#awaitLogClosed();
-      }
+    while (!this.#stopping.signal.aborted) {
+      // A role would begin a new folder, which nobody has locked.
+      if (!lock.isInPlace)
+        throw new StorageError('storage-not-writable', {
+          directory: config.dataDir,
+          reason: 'it was moved or deleted',
+        });
+
+      const end: RoleEnd = await this.#repairAndRunRole(genesis, keys, { mayObserve, last }).catch((error) =>
+        this.#recordAndRethrow(error),
+      );
+      if (end === 'fatal' || typeof end === 'object') return end;
+      last = end;
     }
     return 'stopped';
   }
@@ -122,15 +121,6 @@ export class NodeLifecycle {
       this.#healer.onFatalDamage(error);
       return 'none';
     });
-  }
-
-  /** [EPO-35] Resolves when no other process has the log open, or when the node stops. */
-  async #awaitLogClosed(): Promise<void> {
-    const { logDir } = this.#config;
-    const isOpen = () => assertLogNotOpen(logDir).then(() => false, isLogLocked);
-    this.#logger.warn({ directory: logDir }, 'the node waits until another process closes its log');
-    do await pause(LOCK_RETRY_MS);
-    while (!this.#stopping.signal.aborted && (await isOpen()));
   }
 
   async #recordAndRethrow(error: unknown): Promise<never> {

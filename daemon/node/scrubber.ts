@@ -54,7 +54,7 @@ export class Scrubber {
   #dueAt: number;
   /** True if the log is recorded as damaged, and only a pass is missing. */
   #isUrgent = false;
-  #releasedAt = this.#startedAt;
+  #hasHardLinks = true;
   /** The height at which the check of the segments goes on. Undefined before the file is read. */
   #position: number | undefined;
 
@@ -97,10 +97,9 @@ export class Scrubber {
     metrics.gauge('synod_scrub_age_ms', this.ages.scrubAgeMs);
 
     this.#isUrgent = (await healer.advanceRepair(log, () => gapsToFill(this.#parts))) && damage.has('log');
-    if (performance.now() - this.#releasedAt < STABLE_MS) return;
-    // This is repeated, because a command that has found the log locked leaves second names too.
+    if (!this.#hasHardLinks || performance.now() - this.#startedAt < STABLE_MS) return;
     await removeHardLinks(config.logDir, true);
-    this.#releasedAt = performance.now();
+    this.#hasHardLinks = false;
   }
 
   async #runScrubPassIfDue(): Promise<void> {

@@ -2,25 +2,16 @@
 // slots.ts has the format, and explains why a torn write is harmless.
 //
 // Every vote waits for `write`, so a write is one synced overwrite of blocks that are already allocated. It needs no
-// rename and no sync of a directory. The lock belongs to the open descriptor, so it ends with the process, however the
-// process ends.
+// rename and no sync of a directory. The lock (../file-lock.ts) lasts until the file is closed.
 
-import { spawn } from 'node:child_process';
-import { close, constants, fdatasync, fsync, open, read, write } from 'node:fs';
+import { close, constants, fdatasync, fsync, read, write } from 'node:fs';
 import { promisify } from 'node:util';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { errnoOf, GuardError } from '../errors.ts';
 import { createFileExclusively } from '../exclusive-file.ts';
+import { tryOpenLocked } from '../file-lock.ts';
 import { decodeSlotFile, encodeSlot, FILE_BYTES, slotOffsetOf } from './slots.ts';
 
-/** O_EXLOCK, which Node has no name for; O_NONBLOCK makes a lock that is held fail instead of wait. */
-const openLocked = 0x20 | constants.O_NONBLOCK;
-const hasOpenLocked = ['darwin', 'freebsd', 'openbsd'].includes(process.platform);
-
-/** Add these to the flags of open. If another process holds the lock, open then fails with EAGAIN. */
-const lockFlags = hasOpenLocked ? openLocked : 0;
-
-const openAsync = promisify(open);
 const closeAsync = promisify(close);
 const fsyncAsync = promisify(fsync);
 
@@ -29,7 +20,7 @@ const fsyncAsync = promisify(fsync);
  * time than two calls. Elsewhere (macOS) the flag guarantees less than Node's fdatasync, so two calls are used.
  */
 const isSyncedByFlag = process.platform === 'linux';
-const openFlags = constants.O_RDWR | lockFlags | (isSyncedByFlag ? constants.O_DSYNC : 0);
+const openFlags = constants.O_RDWR | (isSyncedByFlag ? constants.O_DSYNC : 0);
 
 export class SlotFile {
   readonly #fd: number;
@@ -44,12 +35,13 @@ export class SlotFile {
    * Returns undefined if there is no such file. @throws GuardError guard-locked, guard-lock-unavailable, guard-damaged
    */
   static async open(path: string): Promise<{ readonly file: SlotFile; readonly content: Bytes } | undefined> {
-    const fd = await openForWriting(path);
+    const fd = await tryOpenLocked(path, openFlags).catch((error) =>
+      errnoOf(error) === 'ENOENT' ? undefined : Promise.reject(error),
+    );
     if (fd === undefined) return undefined;
+    if (fd === 'held') throw new GuardError('guard-locked', { path });
 
     try {
-      await lockDescriptor(fd, path);
-
       // Read only under the lock, since another process may have been writing until now. Sync first: a killed process
       // may have left a generation only in memory, and the next write overwrites the one before it.
       await fsyncAsync(fd);
@@ -90,16 +82,6 @@ export class SlotFile {
   }
 }
 
-async function openForWriting(path: string): Promise<number | undefined> {
-  try {
-    return await openAsync(path, openFlags);
-  } catch (error) {
-    if (errnoOf(error) === 'ENOENT') return undefined;
-    if (errnoOf(error) === 'EAGAIN') throw new GuardError('guard-locked', { path });
-    throw error;
-  }
-}
-
 /** Reads one byte more than the file should have, to detect a longer file. */
 async function readAll(fd: number, path: string): Promise<Bytes> {
   const buffer = Buffer.alloc(FILE_BYTES + 1);
@@ -128,30 +110,4 @@ function writeDurably(fd: number, bytes: Bytes, at: number): Promise<void> {
       else fdatasync(fd, (failed) => (failed === null ? resolve() : reject(failed)));
     });
   });
-}
-
-const lockCommand = 'flock';
-/** The exit code of flock -n if, and only if, the lock is held. */
-const EXIT_HELD = 1;
-
-/**
- * [GRD-16] Takes a lock of the operating system for as long as the descriptor is open. Such a lock ends with its owner.
- * A file with a process id could be stale, and a container sees foreign ids as dead.
- *
- * Node has no call for the lock. On Linux, flock(2) belongs to the open file description, not to a process. So the
- * flock command locks an inherited descriptor and exits, and our descriptor keeps the lock.
- * @throws GuardError guard-locked, guard-lock-unavailable
- */
-async function lockDescriptor(fd: number, path: string): Promise<void> {
-  if (hasOpenLocked) return;
-
-  const outcome = await new Promise<number | string>((resolve) => {
-    // The descriptor is the child's number 3.
-    const child = spawn(lockCommand, ['-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
-    child.once('error', (error) => resolve(error.message));
-    child.once('close', (code, signal) => resolve(code ?? signal ?? 'unknown'));
-  });
-
-  if (outcome === EXIT_HELD) throw new GuardError('guard-locked', { path });
-  if (outcome !== 0) throw new GuardError('guard-lock-unavailable', { path, outcome });
 }

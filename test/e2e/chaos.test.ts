@@ -148,7 +148,7 @@ part('memory')?.test(
       writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), ...ports }));
       const second = await synod(['start', file]);
       t.match(second, { code: 2, stderr: /\[guard-copied\]/ }, 'a copy does not start');
-      t.match(await synod(['node', 'repair', join(home, 'config.json')]), { code: 1, stderr: /\[guard-locked\]/ });
+      t.match(await synod(['node', 'repair', join(home, 'config.json')]), { code: 1, stderr: /\[storage-locked\]/ });
 
       // A2, A19: the whole directory is lost; the key and the config come from a backup.
       const backup = join(stage.directory, 'backup');

@@ -273,7 +273,7 @@ tap.test('start: alone, with an encrypted key', async (t) => {
   const alone = start('right');
   await alone.printed(/"msg":"started"/);
   const twice = await start('right').ended;
-  t.match(twice, { code: 1, stderr: /\[guard-locked\]/ }, 'one key never runs twice');
+  t.match(twice, { code: 1, stderr: /\[storage-locked\]/ }, 'one key never runs twice');
   const { code, stdout, stderr } = await alone.end('SIGTERM');
   t.equal(code, 0, 'SIGTERM drains and ends well');
   t.match(stdout, /"msg":"stopped"/, 'the last lines of the log are written');

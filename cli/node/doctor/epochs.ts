@@ -12,6 +12,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { addEpochsFromLog, readEpochs } from '../../../daemon/node/epoch-files.ts';
+import { isLockedByOther, withFolderLock } from '../../../daemon/node/folder-lock.ts';
 import { HistoryError, historyForkError } from '../../../daemon/node/history-error.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -33,8 +34,23 @@ export function findForgedProof({ epochsFile }: NodeConfig, genesis: Genesis): P
   return readEpochs(epochsFile, genesis, { warn() {} }).then(() => null, historyErrorToFinding);
 }
 
+/** Reads the log of a stopped node, and asks any other node. If this process is root, it may become the node's user. */
+export async function checkEpoch(
+  config: NodeConfig,
+  genesis: Genesis,
+  { isRunning, timeoutMs }: { readonly isRunning: boolean; readonly timeoutMs: number },
+): Promise<DoctorFinding> {
+  if (isRunning) return checkRunningEpoch(config, genesis, timeoutMs);
+  if (!existsSync(config.logDir)) return okFinding('the node has no log yet');
+
+  dropRootToNodeUser(config);
+  return withFolderLock(config, () => checkStoredEpoch(config, genesis)).catch((error) =>
+    isLockedByOther(error) ? checkRunningEpoch(config, genesis, timeoutMs) : Promise.reject(error),
+  );
+}
+
 /** [EPO-38] Compares a running node's epoch with its own proofs. Needs the node's HTTP API. */
-export async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, timeoutMs: number) {
+async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, timeoutMs: number) {
   const http = httpUrlOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
   if (http === null || status === null)
@@ -68,13 +84,11 @@ async function checkHeadInEpoch(
   return block.success ? block.data.header.memberSetHash === toHex(hash) : null;
 }
 
-/** [EPO-38] Verifies the epoch of a stopped node's log. If this process is root, it becomes the node's user. */
-export async function checkStoredEpoch(config: NodeConfig, genesis: Genesis): Promise<DoctorFinding> {
-  if (!existsSync(config.logDir)) return okFinding('the node has no log yet');
+/** [EPO-38] Verifies the epoch of a stopped node's log. */
+async function checkStoredEpoch(config: NodeConfig, genesis: Genesis): Promise<DoctorFinding> {
   const proved = loadEpochs(genesis, ownEpochsFile(config));
   const remedy = `take GET /v1/epochs from another node, and put it at ${config.epochsFile}; if no node proves the epoch, see "Advisories" in SECURITY.md`;
 
-  dropRootToNodeUser(config);
   return withNodeLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log, recovered }) => {
     const own = epochOfLog(native.sha256, genesis, recovered);
     await addEpochsFromLog(proved, log, own);

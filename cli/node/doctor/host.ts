@@ -127,10 +127,6 @@ export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolea
   return okFinding(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
 }
 
-/** True if some process listens on the node's port. It may be the node itself, which does not answer. */
-export const isPortTaken = async ({ listen }: NodeConfig): Promise<boolean> =>
-  (await probeListenError(listen)) === 'EADDRINUSE';
-
 /** Fails if the replica listens only on IPv4, and the others dial it on IPv6. Otherwise returns null. */
 export async function checkAddressFamily(
   { listen }: NodeConfig,

@@ -4,6 +4,7 @@
 import { unwrapOrThrow } from '../../../cli/shared/errors.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../../daemon/config.ts';
+import { lockDataFolder } from '../../../daemon/node/folder-lock.ts';
 import { NodeLifecycle } from '../../../daemon/node/lifecycle.ts';
 import { exitNow } from '../../../daemon/process/exit.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
@@ -17,4 +18,8 @@ const config = {
 };
 const life = new NodeLifecycle(config, createLogger({ ...config.log, member: config.member }).logger, openHosting);
 process.on('SIGTERM', () => life.stop().then(() => exitNow(0)));
-await life.run(unwrapOrThrow(loadGenesis(native, config.genesis)).genesis, process.argv[3] === '--observe');
+await life.run(
+  unwrapOrThrow(loadGenesis(native, config.genesis)).genesis,
+  process.argv[3] === '--observe',
+  await lockDataFolder(config),
+);
