@@ -94,10 +94,24 @@ export const FROZEN_VIEW = asView(Number.MAX_SAFE_INTEGER);
 /**
  * [REC-20] Returns a state that signs nothing binding in this epoch.
  * The marks stay, and a later epoch begins without the freeze.
+ *
+ * [REC-46] If the key is not in this epoch, it has no view there. The view then records the last epoch that the key has
+ * entered, as the distance to `FROZEN_VIEW`. Older releases read such a state as an ordinary frozen one.
  */
 export function withFrozenEpoch(state: SignState, epoch: Epoch): SignState {
-  const { marks, ...rest } = epoch > state.marks.epoch ? stateForNewEpoch(state, epoch) : state;
-  return { ...rest, marks: { ...marks, abstainedView: FROZEN_VIEW } };
+  if (epoch === state.marks.epoch) return { ...state, marks: { ...state.marks, abstainedView: FROZEN_VIEW } };
+
+  const entered = lastEnteredEpoch(state);
+  assert(entered <= epoch, 'a key never returns below an epoch in which it may have voted');
+  const { marks, ...rest } = stateForNewEpoch(state, epoch);
+  return { ...rest, marks: { ...marks, view: asView(FROZEN_VIEW - entered), abstainedView: FROZEN_VIEW } };
+}
+
+/** [REC-46] Returns the last epoch in which the key can have voted. A freeze alone does not enter an epoch. */
+export function lastEnteredEpoch({ marks }: SignState): Epoch {
+  const { epoch, view, abstainedView, led, viewChange, newView, votes } = marks;
+  const hasMark = votes.size > 0 || [led, viewChange, newView].some((mark) => mark !== null);
+  return abstainedView === FROZEN_VIEW && !hasMark ? asEpoch(Math.min(epoch, FROZEN_VIEW - view)) : epoch;
 }
 
 export const isFrozen = ({ abstained }: { readonly abstained: { readonly view: View | null } }): boolean =>
