@@ -45,6 +45,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Decided } from '../../protocol/core.ts';
 import { type FetchedState, Observer, type OwnState } from '../../protocol/engine/observer.ts';
+import { mustSkipTo, verifyRecoveryState } from '../../protocol/engine/recovery-state.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -69,7 +70,7 @@ import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { ObserverWriter } from './observer-writer.ts';
 import { assertSegmentsInChain, openNodeLog } from './own-log.ts';
 import { stopIfEpochRecovered } from './recovered-epoch.ts';
-import { readRecoveryState, verifyRecoveryState } from './recovery-state.ts';
+import { readRecoveryState } from './recovery-state.ts';
 import { openServices } from './services.ts';
 import { repairState } from './state-repair.ts';
 
@@ -174,6 +175,10 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
     };
 
     if (healer?.awaited?.lacksState) await repairLostState(following, healer, awaitedHeight);
+
+    // No node has this log's next blocks, and none may ever say so [REC-44].
+    const state = await readStateOfRecovery(following);
+    if (state !== null && mustSkipTo(state, observer.height)) await installState(following, state);
 
     while (!signal.aborted && !hasReachedGoal()) {
       const { height } = observer;
@@ -654,15 +659,21 @@ async function applyAndStoreBlocks(following: ObserverContext, client: Client): 
  * False if there is none.
  */
 async function tryInstallCheckpoint(following: ObserverContext, answerMs?: number): Promise<boolean> {
-  const { observer, nodes, config, epochs, logger } = following;
+  const { observer, nodes, config, logger } = following;
   const folder = checkpointDownloadDir(config);
   let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger, ...(answerMs && { answerMs }) });
-  if (isRecovering(following))
-    state ??= verifyRecoveryState(await readRecoveryState(config), epochs, epochs.last.epoch - 1);
+  state ??= await readStateOfRecovery(following);
   if (state === null || state.certificate.height <= observer.height) return false;
 
   await installState(following, state);
   return true;
+}
+
+/** [REC-33] Returns the checkpoint that came with the latest recovery, if this log is still behind that recovery. */
+async function readStateOfRecovery(following: ObserverContext) {
+  const { config, epochs } = following;
+  if (!isRecovering(following)) return null;
+  return verifyRecoveryState(await readRecoveryState(config), epochs, epochs.last.epoch - 1, native);
 }
 
 /** Makes a checkpoint the log's head. */

@@ -33,6 +33,7 @@ import {
   initialSignState,
   isBoundToChain,
   isFrozen,
+  lastEnteredEpoch,
   NO_CHAIN,
   type SignState,
   type SignStateOwner,
@@ -127,6 +128,8 @@ export interface SignStateSummary {
   readonly hasSigned: boolean;
   readonly view: number;
   readonly epoch: number;
+  /** [REC-46] The last epoch in which the key can have voted. Below `epoch` if only a freeze has led there. */
+  readonly enteredEpoch: number;
   /** The position that the log must have reached. Sequence 0 accepts any log. */
   readonly floor: LogPosition;
   /** The digest of the whole content. */
@@ -165,6 +168,7 @@ function summarize(state: SignState): SignStateSummary {
     hasSigned: hasSigned(state),
     view: marks.view,
     epoch: marks.epoch,
+    enteredEpoch: lastEnteredEpoch(state),
     floor,
     digest,
   };
@@ -278,6 +282,25 @@ export async function freezeEpoch(
     const frozenState = withFrozenEpoch(state, epoch);
     await file.write(encodeSignState(frozenState));
     return frozenState.lock;
+  } finally {
+    await file.close();
+  }
+}
+
+/**
+ * [REC-46] If only a freeze has moved the key beyond this epoch, freezes the key in this epoch instead. The key can then
+ * vote in another history of the later epochs. Otherwise changes nothing.
+ * @throws GuardError as `inspectSignState`; guard-copied
+ */
+export async function moveFreezeBack({ path, owner }: SignStateLocation, epoch: Epoch): Promise<void> {
+  const opened = await openSignState(path, owner);
+  if (opened === undefined) return;
+
+  const { file, state } = opened;
+  try {
+    if (state.marks.epoch <= epoch || lastEnteredEpoch(state) > epoch) return;
+    await pinOrCheckFileIdentity(path);
+    await file.write(encodeSignState(withFrozenEpoch(state, epoch)));
   } finally {
     await file.close();
   }
