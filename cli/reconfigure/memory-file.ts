@@ -2,19 +2,18 @@
 // freeze` writes the file, and `synod recover draft` reads it.
 //
 // The file has the member's latest certificates, with the headers of their blocks, and its epoch proofs. The reader
-// verifies all of these. The reader cannot verify that the member is really frozen, or that it has left out no later
-// certificate. The member's operator answers for those two claims.
+// verifies all of these. The reader cannot verify that the member is really frozen, which blocks its log holds, or that
+// it has left out no later certificate. The member's operator answers for those claims.
 
 import { z } from 'zod';
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { acceptedBlocksUpTo } from '../../daemon/node/accepted-chain.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { withHeaders } from '../../daemon/loop/latest-certificates.ts';
 import { decodeStoredCertificate } from '../../keys/guard/recovery.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { blockHash } from '../../protocol/chain/block.ts';
+import { gapAt } from '../../protocol/chain/gaps.ts';
 import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
-import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import type { CertificateWithHeader, NodeMemory } from '../../protocol/engine/recovery-plan.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -23,34 +22,17 @@ import { CommandError } from '../shared/errors.ts';
 import { fromCheckedHex, InputError, parseJsonText, tryReadJsonFile } from '../shared/input-files.ts';
 import { type OutputFile, type OutputKind, PRIVATE, PUBLIC } from '../shared/output-files.ts';
 
-/** A certificate and its block's header, which is null if no available log leads to the block. */
-export interface CertificateWithHeader {
-  readonly certificate: Certificate;
-  readonly header: Bytes | null;
-}
-
-export interface Memory {
+export interface Memory extends Omit<NodeMemory, 'epoch'> {
   readonly chainId: string;
   /** The encoded epoch proofs up to the latest epoch that the member knows. */
   readonly proofs: readonly Bytes[];
-  readonly member: string;
-  /**
-   * True if the member knows its votes in this epoch, and signs no more.
-   * False for an observer, or after a lost sign-state.
-   */
-  readonly isFrozen: boolean;
   readonly found: readonly CertificateWithHeader[];
-  /** [REC-33] The log has these blocks without a gap. */
-  readonly log: { readonly from: number; readonly to: number };
-  readonly hasApp: boolean;
-  /** The newest stable checkpoint of a pruned log. */
-  readonly state: Bytes | null;
 }
 
-/** The part of a log that this file reads. The simulator has its own implementation. */
+/** The part of a log that this file reads. */
 export interface LocalLog {
-  readonly log: Pick<LogStore, 'head' | 'lowest' | 'readDecided'>;
-  readonly recovered: Pick<RecoveredLog, 'accepted'> & Partial<Pick<RecoveredLog, 'checkpoint'>>;
+  readonly log: Pick<LogStore, 'head' | 'lowest' | 'gaps' | 'readDecided'>;
+  readonly recovered: Parameters<typeof withHeaders>[2];
 }
 
 /**
@@ -58,47 +40,44 @@ export interface LocalLog {
  * and that of the epoch's `start`.
  */
 export async function collectLatestCertificates(
-  own: LocalLog,
+  { log, recovered }: LocalLog,
   lock: Bytes | null,
   start?: Certificate,
 ): Promise<CertificateWithHeader[]> {
-  const { log } = own;
   const certificates = lock === null ? [] : [decodeStoredCertificate(lock)];
   if (start !== undefined) certificates.push(start);
 
   // If the head is a checkpoint from peers, the log lacks the last blocks.
-  for (let { head } = log; head >= log.lowest && head > 0; head = asHeight(head - 1)) {
-    const bytes = (await log.readDecided(head))?.certificate ?? null;
+  const below = (height: number) => asHeight((gapAt(log.gaps, height)?.from ?? height) - 1);
+  for (let height = log.head; height >= log.lowest && height > 0; height = below(height)) {
+    const bytes = (await log.readDecided(height))?.certificate ?? null;
     if (bytes === null) continue;
     certificates.push(decodeStoredCertificate(bytes));
     break;
   }
 
-  const certified: CertificateWithHeader[] = [];
-  for (const certificate of certificates)
-    certified.push({ certificate, header: await findCertifiedHeader(own, certificate) });
-  return certified;
+  const headers = new Map<number, Bytes | undefined>();
+  for (const { height } of certificates)
+    if (height <= log.head) headers.set(height, (await log.readDecided(height))?.bytes.header);
+  return withHeaders(certificates, { head: log.head, headerAt: (height) => headers.get(height) }, recovered);
 }
 
-/** Null: the log does not lead to this block. */
-async function findCertifiedHeader(own: LocalLog, { height, hash }: Certificate): Promise<Bytes | null> {
-  const { log, recovered } = own;
-  if (height > log.head) return acceptedBlocksUpTo({ height, hash }, own)?.at(-1)?.headerBytes ?? null;
-  // A log that begins at a checkpoint has only the header of that block.
-  const header = (await log.readDecided(height))?.bytes.header ?? recovered.checkpoint?.header;
-  return header !== undefined && equalBytes(blockHash(native.sha256, header), hash) ? header : null;
-}
+const height = z.int().min(0);
+const range = z.strictObject({ from: height, to: height });
 
+/** A file has the optional fields only if it needs them, because older releases refuse a file that has one. */
 const schema = z.strictObject({
   synod: z.literal('memory'),
   version: z.literal(1),
   chainId: hex,
   member: z.string().regex(NAME_PATTERN),
   isFrozen: z.boolean(),
+  enteredEpoch: z.int().min(0).optional(),
   found: z.array(z.strictObject({ certificate: hex, header: hex.nullable() })).max(8),
   links: z.array(hex),
-  log: z.strictObject({ from: z.int(), to: z.int() }),
+  log: range.extend({ lowest: height.optional(), gaps: z.array(range).readonly().optional() }),
   hasApp: z.boolean(),
+  appHeight: height.optional(),
   state: hex.nullable(),
 });
 

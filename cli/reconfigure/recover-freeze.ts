@@ -15,11 +15,15 @@ import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { hasApp } from '../../daemon/config.ts';
 import { loadAndUpdateEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
-import { packRecoveryState, readRecoveryState, verifyRecoveryState } from '../../daemon/node/recovery-state.ts';
+import { packRecoveryState, readRecoveryState } from '../../daemon/node/recovery-state.ts';
+import { readCertifiedState } from '../../hosting/execution/certified.ts';
+import { pendingSnapshotFolder, readSavedState } from '../../hosting/execution/saved-state.ts';
+import { lastEnteredEpoch } from '../../keys/guard/sign-state.ts';
 import { bindSignState, freezeEpoch, openSignState } from '../../keys/guard/sign-state-file.ts';
 import { isByzantine, mainMembers } from '../../protocol/base/modes.ts';
-import { lowestContiguousHeight } from '../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
+import { extentOfLog, startBlockOfEpoch } from '../../protocol/engine/recovery-plan.ts';
+import { verifyRecoveryState } from '../../protocol/engine/recovery-state.ts';
 import type { EpochDocument } from '../../protocol/verify/verify.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
@@ -30,7 +34,6 @@ import { overwriteOption, planOutput } from '../shared/output-files.ts';
 import { describeRecoverySigners, findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { findSignOfProgress } from '../shared/read-point-check.ts';
 import { collectLatestCertificates, MEMORY_FILE, writeMemoryFile } from './memory-file.ts';
-import { startBlockOfEpoch } from './recovery-plan.ts';
 
 export const defineFreeze = () =>
   new Command('freeze')
@@ -108,12 +111,13 @@ export async function freezeMember(
     const found = await collectLatestCertificates(
       own,
       isFrozen ? lock : null,
-      startBlockOfEpoch(epochs, last.epoch)?.certificate,
+      startBlockOfEpoch(epochs, last.epoch, native)?.certificate,
     );
-    const blocks = { from: lowestContiguousHeight(log), to: log.head };
-    // An earlier recovery may have overwritten the log's checkpoint, at the same height.
-    const states = blocks.from > 1 ? [await packRecoveryState(log), await readRecoveryState(config)] : [];
-    const state = states.find((each) => verifyRecoveryState(each, epochs, last.epoch) !== null) ?? null;
+    const blocks = extentOfLog(log);
+    // An earlier recovery may have brought a checkpoint that the log has overwritten, or has not installed yet.
+    const states = [blocks.from > 1 ? await packRecoveryState(log) : null, await readRecoveryState(config)];
+    const state = states.find((each) => verifyRecoveryState(each, epochs, last.epoch, native) !== null) ?? null;
+    const entered = Math.max(key?.entered ?? last.epoch, document.epoch);
 
     const { member } = config;
     const chainId = toHex(genesis.chainId);
@@ -122,9 +126,11 @@ export async function freezeMember(
       member,
       proofs: epochs.proofs,
       isFrozen,
+      enteredEpoch: entered < last.epoch ? entered : undefined,
       found,
       log: blocks,
       hasApp: hasApp(withLastStartedApp(config)),
+      appHeight: blocks.gaps && readAppHeight(config.dataDir),
       state,
     });
     await writeLine(
@@ -154,6 +160,10 @@ async function refuseIfNetworkGoesOn(files: NodeFiles): Promise<void> {
     );
 }
 
+/** Returns a height that the node's application has reached, or reaches at its next start. */
+const readAppHeight = (dataDir: string): number =>
+  Math.max(readCertifiedState(dataDir)?.height ?? 0, readSavedState(pendingSnapshotFolder(dataDir))?.height ?? 0);
+
 /** Returns in words who must sign a recovery of this epoch. Throws if too few can. */
 function describeSignersOrThrow(epoch: EpochDocument): string {
   const { words, areEnough } = describeRecoverySigners(epoch);
@@ -168,7 +178,12 @@ async function findVotingKey({ config, keys }: NodeFiles, { members }: EpochDocu
   const opened = key && (await openSignState(key.signState, key.owner));
   await opened?.file.close();
   if (key === undefined || opened === undefined || opened.state.quarantined) return null;
-  return { path: key.signState, owner: key.owner, hasLock: opened.state.lock !== null };
+  return {
+    path: key.signState,
+    owner: key.owner,
+    hasLock: opened.state.lock !== null,
+    entered: lastEnteredEpoch(opened.state),
+  };
 }
 
 const recoveryUnneededError = (reason: string, remedy: string) =>

@@ -5,8 +5,8 @@
 // gives it a new key. If more than f members have forgotten, no such quorum exists, and the network cannot order
 // anything. So the operators end the epoch by hand:
 //   1. Freeze: each surviving member stops voting in this epoch for ever, and writes its latest certificates to a file.
-//   2. Draft: from these files, one operator chooses the last block of the epoch, the base (recovery-plan.ts). The
-//      draft also gives new keys to the members that have forgotten.
+//   2. Draft: from these files, one operator chooses the last block of the epoch, the base
+//      (protocol/engine/recovery-plan.ts). The draft also gives new keys to the members that have forgotten.
 //   3. Sign: a quorum of the operators and each new key sign the draft, like any other epoch change (control.ts).
 //   4. Accept: each node, client and verifier records the recovery's hash. The recovery then counts as an epoch proof
 //      there. It is never ordered in a block.
@@ -34,7 +34,7 @@ import { describeChange } from '../../daemon/inspect/change.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
 import { GIVE_UP_BLOCKS } from '../../daemon/node/history-error.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
-import { recoveryStatePath, verifyRecoveryState } from '../../daemon/node/recovery-state.ts';
+import { recoveryStatePath } from '../../daemon/node/recovery-state.ts';
 import { stateConfirmersNeeded } from '../../hosting/execution/peers.ts';
 import { GuardError } from '../../keys/errors.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
@@ -42,8 +42,10 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine, mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
+import type { Gap } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import { planRecovery, type RecoveryEvidence, type RecoveryPlan } from '../../protocol/engine/recovery-plan.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import {
   type Change,
@@ -92,13 +94,6 @@ import { describePlan, planEpochChange } from './epoch-plan.ts';
 import { parseMemberAddress, parseName } from './member.ts';
 import { parseMemory } from './memory-file.ts';
 import { defineFreeze, freezeMember } from './recover-freeze.ts';
-import {
-  type FileCertificates,
-  hasBlock,
-  planLatestRecovery,
-  type RecoveryBase,
-  type RecoveryPlan,
-} from './recovery-plan.ts';
 
 export function recoverCommand() {
   const recover = new Command('recover')
@@ -190,12 +185,12 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
 
   const { genesis } = findGenesis(options);
   const { epochs } = loadKnownEpochs(genesis, locateNetworkFiles(options), undefined);
-  const evidence: FileCertificates[] = [];
+  const evidence: RecoveryEvidence[] = [];
   for (const file of files) evidence.push(await readFileCertificates(file, genesis, epochs));
 
-  const plan = planLatestRecovery(epochs, evidence);
+  const plan = planRecovery(epochs, evidence, native);
   for (const { file, height, hash } of plan.lost)
-    await writeLine(`LOST: block ${height}, ${hash}, certified in ${file}, and in no log`);
+    await writeLine(`LOST: block ${height}, ${hash}, certified in ${file}`);
   if (plan.base === null)
     throw new CommandError({
       code: 'recovery-without-base',
@@ -204,9 +199,8 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
         'Give the file of `synod recover freeze` from a node or a restored backup that has a log. If the chain has no block, create a new network.',
     });
 
-  const { epoch, base, frozen, frozenMin, lost } = plan;
-  const supply = planCatchUpToBase(base, epoch, epochs, evidence);
-  for (const line of [...describeRecovery(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
+  const { epoch, base, frozen, frozenMin, state } = plan;
+  await writeLine([...describeRecovery(plan, evidence), ...describeCatchUp(plan)]);
 
   const at = { header: base.header, certificate: encodeCertificate(base.certificate) };
   const changes = recoveryChanges(native.sha256, epoch, at, [
@@ -221,7 +215,10 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   const { chainId, hash: epochHash } = epoch;
   const validUntil = base.certificate.height;
   const payload = encodeControlBody({ chainId, epoch: epoch.epoch, epochHash, validUntil, changes });
-  const annex = { links: epochs.proofs.slice(0, epoch.epoch).map(toHex), state: supply.state && toHex(supply.state) };
+  const annex = {
+    links: epochs.proofs.slice(0, epoch.epoch).map(toHex),
+    state: state === null ? undefined : toHex(state),
+  };
   const recovery = toWireOrder({ payload, signatures: [], joins: [], annex });
 
   const change = planEpochChange(epoch, recovery, validUntil, null);
@@ -240,7 +237,7 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
       exit: EXIT.notProved,
     });
 
-  const isSafe = lost.length === 0 && frozen.length >= frozenMin;
+  const isSafe = !losesBlocks(plan) && frozen.length >= frozenMin;
   if (!isSafe) process.exitCode = EXIT.notProved;
   if (output === undefined) return;
   if (!isSafe && force !== true)
@@ -269,79 +266,68 @@ function parseNameValuePairs(flag: string, texts: readonly string[] = []): [stri
   });
 }
 
-/**
- * [REC-33] Returns the checkpoint with which a member without a log reaches the base,
- * and the steps that remain for operators.
- */
-function planCatchUpToBase(
-  base: RecoveryBase,
-  epoch: EpochDocument,
-  epochs: EpochChain,
-  evidence: readonly FileCertificates[],
-) {
-  const holders = evidence.flatMap((file) => (hasBlock(file, base.certificate.hash) && file.memory) || []);
-  const members = holders.filter(({ member }) => epoch.members.some(({ name }) => name === member));
-  const suppliers = members.length > 0 ? members : holders;
-  const name = suppliers[0]?.member;
-  const state =
-    suppliers.find((each) => verifyRecoveryState(each.state, epochs, epoch.epoch) !== null)?.state ?? undefined;
-
-  const lines = [];
-  if (members.length === 0)
-    lines.push(`first: name ${name} in \`sources\` of each member: only it has the last blocks`);
+/** [REC-33] Returns the steps that remain for operators, so that all members get to the base. */
+function describeCatchUp({ epoch, sources, supplier, cutOff, state, hasApp, lacksAppState }: RecoveryPlan): string[] {
+  const lines = sources.map(
+    (name) => `first: name ${name} in \`sources\` of each member: no member has all its blocks`,
+  );
+  if (cutOff.length === 0 || supplier === null || lacksAppState) return lines;
 
   // The other members need a checkpoint, and several members must confirm the snapshot of an application (APP-8).
-  const from = Math.min(...suppliers.map(({ log }) => log.from));
-  const near = evidence.flatMap(({ memory }) => (memory && memory.log.to + 1 >= from ? memory.member : []));
-  const mains = mainMembers(epoch);
-  const far = mains.flatMap((member) => (near.includes(member.name) ? [] : member.name));
-  const lacksSnapshotConfirmers =
-    suppliers.some(({ hasApp }) => hasApp) && mains.length - far.length < stateConfirmersNeeded(epoch);
-  const needsRestore = from > 1 && far.length > 0 && (state === undefined || lacksSnapshotConfirmers);
+  const lacksSnapshotConfirmers = hasApp && mainMembers(epoch).length - cutOff.length < stateConfirmersNeeded(epoch);
+  if (state !== null && !lacksSnapshotConfirmers) return lines;
+
   // In crash-fault mode one backup is enough, so the far members may have none of their own to restore.
-  if (needsRestore && state !== undefined && !isByzantine(epoch.protocol))
-    lines.push(
-      `before the start: ${far.join(', ')} cannot fetch the application's state: after \`recover accept\`, run \`synod app set-aside --from BACKUP\` there, with a \`backup --with-log\` of ${name}; add --force if no quorum has signed that state`,
-    );
-  else if (needsRestore)
-    lines.push(
-      `first: ${far.join(', ')} cannot fetch what ${name} has pruned: restore them again with --history, from a \`backup --with-log\` of ${name}, and draft again`,
-    );
-  return { state, lines };
+  const far = cutOff.join(', ');
+  const step =
+    state !== null && !isByzantine(epoch.protocol)
+      ? `before the start: ${far} cannot fetch the application's state: after \`recover accept\`, run \`synod app set-aside --from BACKUP\` there, with a \`backup --with-log\` of ${supplier}; add --force if no quorum has signed that state`
+      : `first: ${far} cannot fetch what ${supplier} has pruned or skipped: restore them again with --history, from a \`backup --with-log\` of ${supplier}, and draft again`;
+  return [...lines, step];
 }
 
-function describeRecovery(
-  { base, refused, frozen, frozenMin, lost }: RecoveryPlan & { readonly base: RecoveryBase },
-  { epoch, members, protocol }: EpochDocument,
-  evidence: readonly FileCertificates[],
-): string[] {
+const losesBlocks = ({ lost, lostBlocks, lacksAppState }: RecoveryPlan): boolean =>
+  lost.length + lostBlocks.length > 0 || lacksAppState;
+
+/** [REC-45] Returns the lines about the base, and about every block that the recovered chain lacks. */
+function describeRecovery(plan: RecoveryPlan, evidence: readonly RecoveryEvidence[]): string[] {
+  const { base, refused, frozen, frozenMin, lostBlocks, prunedBlocks } = plan;
+  const { epoch, members, protocol } = plan.epoch;
   const forgotten = members.filter(({ name }) => !frozen.includes(name)).map(({ name }) => name);
   const { height, hash } = base.certificate;
   const time = new Date(decodeHeader(base.header)?.time ?? 0).toJSON();
-  const ahead = evidence.find(({ memory }) => memory?.proofs.length === epoch)?.memory?.member;
-  const behind = evidence.flatMap(({ frozen: at }) =>
-    at && at.epoch < epoch && forgotten.includes(at.member) ? at : [],
-  );
+  const memories = evidence.flatMap(({ memory }) => memory ?? []);
+  const ahead = memories.find((memory) => memory.epoch === epoch)?.member;
+  const behind = memories.filter((each) => each.isFrozen && each.epoch < epoch && forgotten.includes(each.member));
+
+  const describeLoss = ({ from, to }: Gap) =>
+    to > height
+      ? `LOST: the decided blocks ${from} to ${to}, which no member could reach`
+      : `LOST: the decided blocks ${from} to ${to}, which no log holds; the chain goes on without their transactions`;
 
   // In crash-fault mode a member gives a receipt before its log has the decision (CFT-PR-1).
   const condition = isByzantine(protocol)
     ? 'the frozen members have told the truth'
     : 'each log is whole, and no member has crashed just after it acknowledged a block';
-  const losses: string[] = [];
+  const warnings: string[] = [];
+  if (plan.lacksAppState)
+    warnings.push(`beware: no application can reach block ${height}: look for a backup that has its state`);
   if (frozen.length < frozenMin)
-    losses.push(
+    warnings.push(
       `beware: with fewer than ${frozenMin} members frozen, any blocks above ${height} are lost, and the members that know them might go on without you`,
     );
-  else if (lost.length === 0) losses.push(`no decided block is lost, if ${condition}`);
+  else if (!losesBlocks(plan)) warnings.push(`no decided block is lost, if ${condition}`);
 
   return [
+    ...lostBlocks.map(describeLoss),
+    ...prunedBlocks.map(({ from, to }) => `pruned: blocks ${from} to ${to} are in no log`),
     ...refused.map(({ file, code }) => `ignored: a certificate in ${file} is invalid [${code}]`),
     `frozen in epoch ${epoch}: ${frozen.join(', ') || 'nobody'}; not frozen: ${forgotten.join(', ') || 'nobody'}`,
     ...behind.map(
       (at) => `${at.member} knew only epoch ${at.epoch}: copy data/epochs of ${ahead} there, and freeze it again`,
     ),
     `the history goes on from block ${height} of ${time}, ${toHex(hash)}`,
-    ...losses,
+    ...warnings,
     'whatever was not decided is gone: clients submit it again',
   ];
 }
@@ -350,7 +336,7 @@ function describeRecovery(
  * Returns the certificates in a chain file, a receipt or a member's memory file. Adds the epochs that the file proves
  * to `epochs`.
  */
-async function readFileCertificates(file: string, genesis: Genesis, epochs: EpochChain): Promise<FileCertificates> {
+async function readFileCertificates(file: string, genesis: Genesis, epochs: EpochChain): Promise<RecoveryEvidence> {
   // A pipe can be read only once.
   if (statSync(file).isFile() && isChainFile(readMagicBytes(file))) {
     let last: Certificate | null = null;
@@ -358,7 +344,7 @@ async function readFileCertificates(file: string, genesis: Genesis, epochs: Epoc
       if ('refused' in block) throw fileNotProvedError(file, block.refused);
       last = block.certificate ?? last;
     }
-    return { file, frozen: null, found: last === null ? [] : [{ certificate: last, header: null }] };
+    return { file, found: last === null ? [] : [{ certificate: last, header: null }] };
   }
 
   const text = readTextFile(file, JSON_CHARS_MAX);
@@ -366,18 +352,13 @@ async function readFileCertificates(file: string, genesis: Genesis, epochs: Epoc
   if (!('refused' in receipt)) {
     addEpochProofsOrThrow(file, (receipt.epochs ?? []).map(fromCheckedHex), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.
-    return { file, frozen: null, found: [{ certificate: certificateFromJson(receipt, epochs.last), header: null }] };
+    return { file, found: [{ certificate: certificateFromJson(receipt, epochs.last), header: null }] };
   }
 
   const memory = parseMemory(text, file);
   if (memory.chainId !== toHex(genesis.chainId)) throw fileNotProvedError(file, 'chain-mismatch');
   addEpochProofsOrThrow(file, memory.proofs, epochs);
-  return {
-    file,
-    frozen: memory.isFrozen ? { member: memory.member, epoch: memory.proofs.length } : null,
-    found: memory.found,
-    memory,
-  };
+  return { file, found: memory.found, memory: { ...memory, epoch: memory.proofs.length } };
 }
 
 /**

@@ -2,7 +2,6 @@
 
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { planRecovery } from '../../../cli/reconfigure/recovery-plan.ts';
 import { createSignState } from '../../../cli/shared/network-files.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -101,14 +100,4 @@ t.test('[REC-35] nothing else stops a member', async (t) => {
   await shows(t, 'an epoch whose end comes with a later answer', untouched, world, [recovery, ...world.links]);
   await shows(t, 'an epoch that the log has left', untouched, world, [recovery], { logEpoch: 1 });
   await shows(t, 'an epoch that the sign-state has left', untouched, world, [recovery], { guardEpoch: 1 });
-});
-
-t.test('[REC-37] the base is the highest decided block, and only all members rule out a loss', async (t) => {
-  const { blocks, epoch } = worldOf('raft');
-  const evidence = blocks.map(({ block, certificate }, i) => ({
-    file: `${i}`,
-    frozen: { member: abc[i]!, epoch: 0 },
-    found: [{ certificate, header: block.headerBytes }],
-  }));
-  t.match(planRecovery(epoch, evidence), { base: { certificate: { height: 2 } }, frozenMin: 4 });
 });

@@ -9,7 +9,7 @@ import { loadEpochs } from '../../../cli/shared/epochs-file.ts';
 import { readGenesis } from '../../../client/genesis.ts';
 import { connect } from '../../../client/index.ts';
 import { native } from '../../../crypto/native.ts';
-import { verifyRecoveryState } from '../../../daemon/node/recovery-state.ts';
+import { verifyRecoveryState } from '../../../protocol/engine/recovery-state.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { FEW_BLOCKS } from '../../support/program.ts';
@@ -91,10 +91,10 @@ t.test(
 
     const state = Buffer.from(JSON.parse(read('recovery.json').toString()).annex.state, 'hex');
     const epochs = loadEpochs(readGenesis(native, read('net/genesis.json')), join(net.dir, 'net/node-0/data/epochs'));
-    t.not(verifyRecoveryState(state, epochs, 1), null);
-    t.equal(verifyRecoveryState(state, epochs, 3), null, 'old keys vouch for no state');
+    t.not(verifyRecoveryState(state, epochs, 1, native), null);
+    t.equal(verifyRecoveryState(state, epochs, 3, native), null, 'old keys vouch for no state');
     for (const at of [150, state.indexOf('pbft')])
-      t.equal(verifyRecoveryState(state.with(at, state[at]! ^ 1), epochs, 1), null);
+      t.equal(verifyRecoveryState(state.with(at, state[at]! ^ 1), epochs, 1, native), null);
 
     step(t, 'the operators sign and accept the recovery');
     const accept = (name: string) => synod('recover', 'accept', 'recovery.json', '--network', config(name));

@@ -5,7 +5,6 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { collectLatestCertificates } from '../../../cli/reconfigure/memory-file.ts';
-import { planLatestRecovery, planRecovery } from '../../../cli/reconfigure/recovery-plan.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { ReceiptMaker } from '../../../daemon/gateway/receipt-maker.ts';
@@ -13,7 +12,7 @@ import { transactionReceipts } from '../../../daemon/http/committed.ts';
 import { loadAndUpdateEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
 import { openOwnLog } from '../../../daemon/node/own-log.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
-import { freezeEpoch } from '../../../keys/guard/sign-state-file.ts';
+import { freezeEpoch, inspectSignState, moveFreezeBack, recordLogLoss } from '../../../keys/guard/sign-state-file.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { standInCrypto } from '../../../lab/sim/world/signatures.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
@@ -21,11 +20,11 @@ import { asEpoch, asHeight, asView, type Hash, type Height } from '../../../prot
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
+import { planRecovery, type RecoveryEvidence } from '../../../protocol/engine/recovery-plan.ts';
 import {
   buildTransactionReceipt,
   controlVerdict,
   EpochChain,
-  genesisEpoch,
   judgeRecovery,
   verifyDecided,
   verifyTransactionReceipt,
@@ -44,6 +43,7 @@ import {
   rekey,
   sha256,
 } from '../../support/core/epoch-world.ts';
+import { memoryOfLog } from '../../support/core/memories.ts';
 import { load, torment } from '../../support/core/torment.ts';
 import { A, B, commit, freshGuard, newPath, optionsFor, prepare, secret, start } from '../../support/guard-kit.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -251,14 +251,14 @@ t.test('[REC-31] the block that began an epoch is a base, also twice in a row', 
 
   const file = ({ block, certificate }: Entry) => ({
     file: 'a',
-    frozen: null,
+    memory: memoryOfLog('a', block.header.height),
     found: [{ certificate, header: block.headerBytes }],
   });
   const atStart = { epoch: { epoch: 3 }, base: { certificate: { height: 4 } } };
-  t.match(planLatestRecovery(all.epochs, [file(last)]), { ...atStart, lost: { length: 0 } });
+  t.match(planRecovery(all.epochs, [file(last)], native), { ...atStart, lost: { length: 0 } });
   const older = { epoch: { epoch: 0 }, base: { certificate: { height: 3 } }, lost: { length: 3 } };
-  t.match(planLatestRecovery(all.epochs, [file(world.blocks[2]!)]), older, 'no log reaches the later epochs');
-  t.equal(planLatestRecovery(all.epochs, []).base, null);
+  t.match(planRecovery(all.epochs, [file(world.blocks[2]!)], native), older, 'no log reaches the later epochs');
+  t.equal(planRecovery(all.epochs, [], native).base, null);
 });
 
 t.test('[REC-20] a frozen key signs nothing more in its epoch, and anything in the next', async (t) => {
@@ -284,6 +284,30 @@ t.test('[REC-20] a frozen key signs nothing more in its epoch, and anything in t
   await guard.close();
   await t.rejects(freezeEpoch({ path, owner }, asEpoch(0)), { code: 'guard-epoch-passed' });
 });
+
+t.test('[REC-46] a freeze moves back only over epochs that the key has never entered', async (t) => {
+  const path = newPath();
+  const guard = await freshGuard(path);
+  guard.beginEpoch(asEpoch(1));
+  await guard.flushToDisk();
+  await guard.close();
+  const after = async (change: typeof moveFreezeBack | typeof freezeEpoch, epoch: number) => {
+    await change({ path, owner }, asEpoch(epoch));
+    return inspectSignState(path, owner);
+  };
+
+  t.match(await after(freezeEpoch, 2), { frozen: true, epoch: 2, enteredEpoch: 1 });
+  t.match(await after(freezeEpoch, 4), { frozen: true, epoch: 4, enteredEpoch: 1 });
+  await recordLogLoss([{ path, owner }], async () => {});
+  t.match(await after(moveFreezeBack, 0), { frozen: true, epoch: 4 }, 'the key may have voted in epoch 1');
+  t.match(await after(moveFreezeBack, 2), { frozen: true, epoch: 2, enteredEpoch: 1 });
+  t.match(await after(moveFreezeBack, 1), { frozen: true, epoch: 1, enteredEpoch: 1 });
+
+  const again = await openGuard({ ...optionsFor(path), epoch: asEpoch(2) });
+  await again.close();
+  t.match(await after(freezeEpoch, 2), { frozen: true, epoch: 2, enteredEpoch: 2 });
+  t.match(await after(moveFreezeBack, 1), { frozen: true, epoch: 2 });
+});
 const owner = { publicKey: secret.publicKey, chainId: optionsFor('').chainId };
 
 t.test(
@@ -297,10 +321,10 @@ t.test(
     };
     const file = (name: string, ...all: ReturnType<typeof found>[]) => ({
       file: name,
-      frozen: { member: name, epoch: 0 },
+      memory: memoryOfLog(name, 3),
       found: all,
     });
-    const plan = (...files: ReturnType<typeof file>[]) => planRecovery(world.epoch, files);
+    const plan = (...files: RecoveryEvidence[]) => planRecovery(chainOf(world.genesis).epochs, files, native);
     t.match(plan(file('a', found(5, 1)), file('b', found(4, 2), found(3, 0))), {
       base: { certificate: { height: 4, view: 2 } },
       frozen: ['a', 'b'],
@@ -308,7 +332,7 @@ t.test(
       lost: [],
     });
     const decided = { certificate: world.blocks[5]!.certificate, header: null };
-    t.match(plan(file('a', found(4, 1)), { ...file('c', decided), frozen: { member: 'c', epoch: 1 } }), {
+    t.match(plan(file('a', found(4, 1)), { file: 'c', found: [decided] }), {
       base: { certificate: { height: 4 } },
       frozen: ['a'],
       lost: [{ file: 'c', height: 6 }],
@@ -383,7 +407,7 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
   for (const seed of SEEDS) {
     const cluster = new Cluster({ parameters, seed });
     const { genesis } = cluster;
-    const epoch = genesisEpoch(sha256, genesis);
+    const epochs = new EpochChain({ genesis, crypto: standInCrypto });
     load(cluster, { clients: 4, everyMs: 60, untilMs: 20_000 });
     torment(cluster, { untilMs: 20_000, blackouts: true });
     /** Returns what `recover freeze` would write if everything stopped now. */
@@ -394,13 +418,13 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
         const decided = disk.decided.get(height);
         return decided && { height, ...decided, bytes: disk.block(height, decided.hash)! };
       };
-      const log = { head: asHeight(disk.head), lowest: asHeight(disk.lowest), readDecided };
+      const log = { head: asHeight(disk.head), lowest: asHeight(disk.lowest), gaps: [], readDecided };
       const found = await collectLatestCertificates({ log, recovered }, guard.durable.lock);
       const hashAt = (height: number) => {
         const hash = disk.decided.get(height)?.hash ?? recovered.accepted.find((each) => each.height === height)?.hash;
         return hash && toHex(hash);
       };
-      return { file: `${id}`, frozen: { member: `${id}`, epoch: 0 }, found, hashAt };
+      return { file: `${id}`, memory: memoryOfLog(genesis.initial.members[id]!.name, disk.head), found, hashAt };
     };
     while (cluster.now - cluster.start < 20_000) {
       cluster.run(cluster.between([5, 400]));
@@ -409,7 +433,7 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
       const memories = await Promise.all(cluster.nodes.map(({ id }) => memoryOf(id)));
       for (const [i, a] of memories.entries())
         for (const b of memories.slice(i + 1)) {
-          const { base, lost } = planRecovery(epoch, [a, b], standInCrypto);
+          const { base, lost } = planRecovery(epochs, [a, b], standInCrypto);
           const height = base?.certificate.height ?? 0;
           const holder = [a, b].find(({ hashAt }) => base !== null && hashAt(height) === toHex(base.certificate.hash));
           looks += 1;
