@@ -71,7 +71,7 @@ const define = () =>
       '--recovery <hash>',
       "for this call, trust the disaster recovery with this hash, which the network's operators publish; a proof " +
         'from after a recovery is refused unless you give this option or have run `synod recover accept`; repeat ' +
-        'for several',
+        'for several; only --epochs with that recovery rules out an earlier proof that the recovery has dropped',
       (text: string, before: readonly string[] = []): readonly string[] => [...before, toHex(parseHash(text))],
     )
     .option('--json', 'print JSON')

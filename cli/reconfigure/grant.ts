@@ -27,7 +27,13 @@ import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networ
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, overwriteOption, PUBLIC, planOutput } from '../shared/output-files.ts';
-import { fetchEpochsFromAll, fetchGrants, fetchJsonOrProblem, type GrantLists } from '../shared/replica-http.ts';
+import {
+  dropUnrecoveredEndpoints,
+  fetchEpochsFromAll,
+  fetchGrants,
+  fetchJsonOrProblem,
+  type GrantLists,
+} from '../shared/replica-http.ts';
 import { integerParser, parseFutureTime } from '../shared/values.ts';
 import { surveyCurrentEpoch } from './control.ts';
 import { describeRemainingRights } from './leavers.ts';
@@ -272,7 +278,7 @@ function throwIfExpired({ share, end }: Omit<Grant, 'issuer'>, time: number, out
 
 async function listGrants(options: SubmitOptions & { readonly json?: true }): Promise<void> {
   const { endpoints, genesis } = findEndpoints(options);
-  const newest = await fetchGrants(endpoints, options.timeout);
+  const newest = await fetchGrants(await dropUnrecoveredEndpoints(endpoints, genesis), options.timeout);
   if (newest === undefined)
     throw new CommandError({
       code: 'no-replica-answers',

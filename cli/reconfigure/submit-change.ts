@@ -13,6 +13,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError } from '../../client/index.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
+import { missingRecoveryError } from '../../client/net/named-recoveries.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
@@ -34,7 +35,7 @@ import { openClient } from '../shared/clients.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import type { Network } from '../shared/network.ts';
 import { printNotice } from '../shared/output.ts';
-import { accessProblemTexts, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
+import { accessProblemTexts, fetchEpochs, lacksRecovery, postTransaction } from '../shared/replica-http.ts';
 import { describeLoneLimit } from './epoch-plan.ts';
 
 const POLL_MS = 20;
@@ -235,6 +236,8 @@ async function postChange(
   onPost: () => void,
 ): Promise<HttpAnswer> {
   const before = await fetchEpochs(url, genesis, FIRST_ANSWER_MS, signal);
+  // [REC-49] The history that a recovery has ended must neither get the change, nor report it as decided.
+  if (before !== null && lacksRecovery(before)) return { kind: 'open', message: missingRecoveryError(before).message };
   const began = before === null ? undefined : findEpochBegunBy(before, control);
   if (began !== undefined) return { kind: 'decided', message: '', began };
 

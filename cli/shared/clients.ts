@@ -7,6 +7,9 @@
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
+import { explainMissingRecovery, learnNamedRecoveries } from '../../client/net/named-recoveries.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { native } from '../../crypto/native.ts';
 import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { passphraseSource } from '../../daemon/config.ts';
@@ -24,7 +27,7 @@ import { networkCommand } from './network.ts';
 import type { OptionsOf } from './options.ts';
 import { passphraseFileOption } from './options.ts';
 import { printNotice } from './output.ts';
-import { fetchEpochsFromAll, longestEpochChain } from './replica-http.ts';
+import { fetchEpochsFromAll, lacksRecovery, preferredEpochChain } from './replica-http.ts';
 
 type ReachableNetwork = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
 
@@ -40,7 +43,8 @@ export interface ClientSetup {
 }
 
 export async function openClient({ network, key, options, observers, signal }: ClientSetup): Promise<Client> {
-  const epochs = await fetchLatestEpochs(network);
+  // `connect` asks for a recovery that the HTTP APIs do not show.
+  const epochs = preferredEpochChain(network.epochs, await fetchEpochsOverHttp(network));
   const members = observers ? [] : epochs.last.members;
   return connect({
     genesis: network.genesis,
@@ -71,14 +75,26 @@ export function resolveMemberUrl(
   return chooseDialAddress(epochs.last.epoch > 0 ? address : undefined, given);
 }
 
-/** Returns the longest verified chain of epochs, from the local files and from the replicas' HTTP APIs. */
-export async function fetchLatestEpochs({
-  genesis,
-  epochs,
-  replicas,
-  endpoints = replicas,
-}: ReachableNetwork): Promise<EpochChain> {
-  return longestEpochChain(epochs, await fetchEpochsFromAll(endpoints, genesis, FIRST_ANSWER_MS));
+const fetchEpochsOverHttp = ({ genesis, replicas, endpoints = replicas }: ReachableNetwork) =>
+  fetchEpochsFromAll(endpoints, genesis, FIRST_ANSWER_MS);
+
+/**
+ * Returns the longest verified chain of epochs, from the local files and from the replicas' HTTP APIs.
+ * [REC-49] If that chain lacks an accepted recovery, also asks the replicas at their own ports.
+ * @throws ClientError if replicas answer, and none shows all accepted recoveries
+ */
+export async function fetchLatestEpochs(network: ReachableNetwork): Promise<EpochChain> {
+  const fetched = await fetchEpochsOverHttp(network);
+  const epochs = preferredEpochChain(network.epochs, fetched);
+
+  const query = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: FIRST_ANSWER_MS, retries: false };
+  const urls = network.replicas.map(({ url }) => url);
+  const codes = await learnNamedRecoveries(urls, query);
+  if (fetched.some(lacksRecovery)) codes.push('recovery-missing');
+
+  const error = lacksRecovery(epochs) ? explainMissingRecovery(epochs, codes) : null;
+  if (error !== null) throw error;
+  return epochs;
 }
 
 /** Runs `work` with a connected client, and closes the client afterwards. SIGINT and SIGTERM give exit code 130. */

@@ -14,6 +14,7 @@ import { AdaptiveDeadline, ANSWER_MS_MAX, LATE_MESSAGE, queryAllWithRetry } from
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type BoundedAnswer, fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
 import { type NodeRequest, OTHER_CERTIFICATE } from '../../client/net/http.ts';
+import { missingRecoveryError } from '../../client/net/named-recoveries.ts';
 import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { EVIDENCE_FILE_BYTES_MAX, proofRecordsBytes } from '../../client/proofs/evidence-file.ts';
 import { native } from '../../crypto/native.ts';
@@ -139,9 +140,43 @@ export async function fetchEpochsFromAll(
   });
 }
 
-/** Returns the longest epoch chain. Every proof is verified, so the source does not matter. */
-export const longestEpochChain = (known: EpochChain, fetched: readonly (EpochChain | null)[]): EpochChain =>
-  fetched.reduce<EpochChain>((a, b) => (b !== null && b.last.epoch > a.last.epoch ? b : a), known);
+/** [REC-49] True if a replica has answered with epochs that lack a recovery which this host has accepted. */
+export const lacksRecovery = (fetched: EpochChain | null | undefined): boolean =>
+  (fetched?.missingRecoveries.length ?? 0) > 0;
+
+/**
+ * Returns the longest epoch chain that has all accepted recoveries, or else `known`.
+ * Every proof is verified, so the source does not matter.
+ */
+export function preferredEpochChain(known: EpochChain, fetched: readonly (EpochChain | null)[]): EpochChain {
+  const candidates = [known, ...fetched].flatMap((each) => (each === null || lacksRecovery(each) ? [] : each));
+  return candidates.reduce((a, b) => (b.last.epoch > a.last.epoch ? b : a), candidates[0] ?? known);
+}
+
+/**
+ * Like `preferredEpochChain`, for a caller that has no other nodes to ask.
+ * @throws ClientError recovery-missing if replicas have answered, and no chain has all accepted recoveries
+ */
+export function longestEpochChain(known: EpochChain, fetched: readonly (EpochChain | null)[]): EpochChain {
+  const epochs = preferredEpochChain(known, fetched);
+  if (lacksRecovery(epochs) && fetched.some(lacksRecovery)) throw missingRecoveryError(epochs);
+  return epochs;
+}
+
+/**
+ * [REC-49] Returns the endpoints without those that lack an accepted recovery, for answers that carry no proof.
+ * @throws ClientError recovery-missing if no replica that answers shows them all
+ */
+export async function dropUnrecoveredEndpoints<Endpoint extends { readonly http: string | null }>(
+  endpoints: readonly Endpoint[],
+  genesis: Genesis | null,
+): Promise<readonly Endpoint[]> {
+  if (!genesis?.recoveries?.length) return endpoints;
+  const fetched = await fetchEpochsFromAll(endpoints, genesis);
+  const answers = fetched.filter((each) => each !== null);
+  if (answers[0] !== undefined && answers.every(lacksRecovery)) throw missingRecoveryError(answers[0]);
+  return endpoints.filter((_, at) => !lacksRecovery(fetched[at]));
+}
 
 const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
 

@@ -43,6 +43,9 @@ export interface CheckpointRequest extends Pick<TransferOptions, 'logger' | 'tur
 /** [EPO-20] [WIRE-36] Returns the state of a stable checkpoint. Null if a round over all nodes has brought nothing. */
 export async function fetchCheckpoint(request: CheckpointRequest): Promise<FetchedState | null> {
   const { nodes, above } = request;
+  // [REC-49] The checkpoint could be of the history that an accepted recovery has ended.
+  if (nodes.epochs.missingRecoveries.length > 0) return null;
+
   let download: CheckpointDownload | undefined;
   const progress = () => ({
     height: download?.proof.checkpoint.height,

@@ -342,6 +342,9 @@ const takesAnyNode = (following: ObserverContext): boolean =>
  * question for their epochs, both attempts run at once, and the first client wins. Returns null if both fail.
  */
 async function connectToNodes(following: ObserverContext, { hasEnoughMembers }: EpochRound): Promise<Client | null> {
+  // [REC-49] The question for the epochs has just failed to find an accepted recovery.
+  if (following.epochs.missingRecoveries.length > 0) return null;
+
   const { sources } = following.config;
   if (takesAnyNode(following)) {
     const all = following.nodes.all.map(({ name, url, expected }) => ({
@@ -418,6 +421,12 @@ const warnOfFork = (logger: Logger, source: string): void =>
     'two ends of one epoch are signed: more than f of its members are faulty',
   );
 
+const warnOfMissingRecovery = (logger: Logger, { missingRecoveries }: EpochChain): void =>
+  logger.warn(
+    { code: 'recovery-missing', recoveries: missingRecoveries.map(toHex) },
+    'no node shows this accepted recovery, so none is followed; if the operators have abandoned the recovery, delete its line in the file `recoveries`, and restart',
+  );
+
 /** The result of asking all nodes for their epochs. */
 interface EpochRound {
   /** True if f+1 members have answered, which a client of the members needs. */
@@ -447,6 +456,7 @@ async function fetchAndCompareEpochs(following: ObserverContext): Promise<EpochR
 
   if (epochs.last.epoch > before) await saveEpochs();
   for (const [url, answer] of answers) maybeLogUnknownRecovery(url, answer, logger);
+  if (epochs.missingRecoveries.length > 0) warnOfMissingRecovery(logger, epochs);
   await stopIfRecovered(following);
 
   const answered = new Set(answers.flatMap(([url, { code }]) => (code === null ? [url] : [])));

@@ -102,6 +102,7 @@ export class ExploredChain {
   async learnEpochs(): Promise<void> {
     const known = decodeEpochsFile(await fetchBytes('v1/epochs'), this.genesis, this.epochs);
     if (!(known instanceof EpochChain)) throw new NotProved(known.refused);
+    if (known.missingRecoveries.length > 0) throw new NotProved('recovery-missing'); // REC-49
   }
 
   /** Returns the headers below a height, or the newest ones. The highest comes first. */

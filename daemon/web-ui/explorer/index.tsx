@@ -90,6 +90,12 @@ async function loadCurrentPage() {
   return page(chain, decodeURIComponent(name));
 }
 
+/** Returns the visitor's hashes without the mistyped ones, which no chain would ever show. */
+function provedRecoveries(): string[] {
+  const missing = openedChain?.epochs.missingRecoveries.map(toHex) ?? [];
+  return trusted.recoveries.filter((hash) => !missing.includes(hash));
+}
+
 const FALSE_ANSWER_CODES = ['value-unproven', 'list-unproven', 'outcome-unproven', 'epoch-fork'];
 
 function failureTitle(wantsToken: boolean, isFalse: boolean): string {
@@ -134,7 +140,7 @@ function Visit({ isFirst, updateTrust }: { isFirst: boolean; updateTrust(more: P
           <input
             class="digest mono"
             onInput={({ currentTarget: { value: hash } }) =>
-              /^[0-9a-f]{64}$/.test(hash) && updateTrust({ recoveries: [...trusted.recoveries, hash] })
+              /^[0-9a-f]{64}$/.test(hash) && updateTrust({ recoveries: [...provedRecoveries(), hash] })
             }
           />
         </label>
