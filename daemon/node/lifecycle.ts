@@ -99,11 +99,7 @@ export class NodeLifecycle {
     let last: RoleHistory['last'] = 'none';
     while (!this.#stopping.signal.aborted) {
       // A role would begin a new folder, which nobody has locked.
-      if (!lock.isInPlace)
-        throw new StorageError('storage-not-writable', {
-          directory: config.dataDir,
-          reason: 'it was moved or deleted',
-        });
+      if (!lock.isInPlace) throw new StorageError('storage-gone', { path: config.dataDir });
 
       const end: RoleEnd = await this.#repairAndRunRole(genesis, keys, { mayObserve, last }).catch((error) =>
         this.#recordAndRethrow(error),

@@ -5,7 +5,6 @@ import { execFileSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { constants, type FileHandle, open } from 'node:fs/promises';
 import t from 'tap';
-import { openStore } from '../../../storage/open.ts';
 import { DamageNet } from '../../support/chaos/damage-net.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Program } from '../../support/program.ts';
@@ -23,7 +22,7 @@ function holdReaderOf(pipe: string): Promise<FileHandle> {
   return eventually(`a process reads ${pipe}`, tryOpen);
 }
 
-t.test('[EPO-35] a node waits for its log, if a command has opened it between two roles', async (t) => {
+t.test('[REC-51] no command gets the files of a node before its first role, or between two roles', async (t) => {
   const net = new DamageNet(t);
   await net.found('raft', false, []);
   await net.stop('node-0');
@@ -33,15 +32,22 @@ t.test('[EPO-35] a node waits for its log, if a command has opened it between tw
   replaceByPipe(lastWrite);
   const node = new Program(['start', net.path('node-0'), '--observe']);
   net.nodes.set('node-0', node);
+  const assertRefused = async (when: string) =>
+    t.match(
+      await net.synod('node', 'repair', net.path('node-0'), '--new-key'),
+      { code: 1, stdout: /^$/, stderr: /\[storage-locked\]/ },
+      when,
+    );
+
   const observer = await holdReaderOf(lastWrite);
+  await assertRefused('before the first role');
   replaceByPipe(lastWrite);
   await observer.close();
 
   const member = await holdReaderOf(lastWrite);
-  const store = await openStore(net.path('node-0', 'data/log'));
+  await assertRefused('between two roles');
   rmSync(lastWrite);
   await member.close();
-  await node.printed('the node waits until another process closes its log').finally(() => store.close());
 
   await net.whole(['node-0']);
   await net.stop('node-1');
