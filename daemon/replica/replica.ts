@@ -83,6 +83,8 @@ export interface ReplicaParts {
   readonly clock: Clock;
   /** [DMG-7] Called when a batch is durable in the log. */
   readonly written?: (() => void) | undefined;
+  /** [DISK-5] Called before each write. Throws if the files have gone. */
+  readonly assertFilesInPlace?: () => void;
   readonly isDiskLow?: () => boolean;
   readonly meter: Meter;
   readonly logger: Logger;
