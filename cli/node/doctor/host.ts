@@ -22,7 +22,7 @@ import { httpListenersOf } from '../../../daemon/access/roles.ts';
 import type { Address, NodeConfig } from '../../../daemon/config.ts';
 import { readDiskSpace } from '../../../daemon/node/disk.ts';
 import { computeSocketLimits } from '../../../daemon/node/socket-limits.ts';
-import { errnoOf } from '../../../keys/errors.ts';
+import { isSystemErrorOf } from '../../../protocol/base/system-error.ts';
 import { listFolderContent } from '../../../storage/files.ts';
 import { openFilesMax } from '../../../storage/open-files.ts';
 import { formatUrlHost } from '../../shared/options.ts';
@@ -75,6 +75,9 @@ export function checkFsyncTimes(times: readonly number[], viewTimeoutMs: number)
 
 export async function checkDiskSpace(config: NodeConfig): Promise<DoctorFinding> {
   const { free, reserve } = await readDiskSpace({ ...config, dataDir: nearestExistingPath(config.dataDir) });
+  if (!Number.isFinite(free))
+    return warningFinding('the file system does not report its free space', 'watch the volume in another way');
+
   const found = `${Math.floor(free / 2 ** 20)} MiB are free, and the reserve is ${Math.floor(reserve / 2 ** 20)} MiB`;
   const remedy =
     'enlarge the volume, delete other files, or lower retainMiB, unless `synod why` says that an application holds the log';
@@ -151,7 +154,7 @@ function findInaccessiblePaths(path: string, depth: number): string[] {
       : listFolderContent(path).flatMap((name) => findInaccessiblePaths(join(path, name), depth - 1));
   } catch (error) {
     // Other errors: it is a file, or a running replica has just deleted it.
-    return errnoOf(error) === 'EACCES' ? [path] : [];
+    return isSystemErrorOf(error, 'denied') ? [path] : [];
   }
 }
 
