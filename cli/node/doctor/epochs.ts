@@ -22,7 +22,13 @@ import { dropRootToNodeUser } from '../../shared/drop-root.ts';
 import { loadEpochs, ownEpochsFile } from '../../shared/epochs-file.ts';
 import { httpUrlOf } from '../../shared/network.ts';
 import { withNodeLog } from '../../shared/node-files.ts';
-import { fetchEpochs, fetchJson, fetchStatus, longestEpochChain, type NodeStatus } from '../../shared/replica-http.ts';
+import {
+  fetchEpochs,
+  fetchJson,
+  fetchStatus,
+  type NodeStatus,
+  preferredEpochChain,
+} from '../../shared/replica-http.ts';
 import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
 const STOP_AND_ASK_AGAIN = 'stop the node, and run `synod doctor` again, which then reads its log';
@@ -58,7 +64,7 @@ async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, timeoutMs
 
   // The node serves a new proof before it has written that proof to the file.
   const served = await fetchEpochs(http, genesis, timeoutMs);
-  const proved = longestEpochChain(loadEpochs(genesis, ownEpochsFile(config)), [served]);
+  const proved = preferredEpochChain(loadEpochs(genesis, ownEpochsFile(config)), [served]);
   const document = proved.at(asEpoch(status.epoch));
   if (document === undefined) return epochUnprovedFinding(status.epoch, proved, STOP_AND_ASK_AGAIN);
 
