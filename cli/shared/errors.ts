@@ -340,8 +340,8 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
     'The log was not changed. Run `synod node repair CONFIG`, which records any damage. At its next start, the node then keeps the sound records, and fetches the rest.',
   'storage-not-writable': 'Check owner, mode and free space of dataDir.',
   'storage-gone':
-    'If it was renamed, or its volume was unmounted, put the original back, and start the node. If a later start has ' +
-    `made a new folder there, rename that first. If the original is lost: ${askRepair}`,
+    'If it was renamed, or its volume was unmounted, put the original back, and start the node. ' +
+    'If the original is lost, or the node has run without it since, run `synod node repair CONFIG`, which names the repair.',
   'storage-no-room':
     'Nothing was changed. Enlarge the volume until `neededMiB` are free, or set `retainMiB`, and start again.',
   'storage-write-failed': 'Check the disk and its free space, then start again.',

@@ -34,6 +34,7 @@ import { Recorder } from '../replica/recorder.ts';
 import { Replica } from '../replica/replica.ts';
 import { recordingFolderAt } from '../replica/segment-files.ts';
 import { hostTime } from '../shared/quorum-clock.ts';
+import type { FileWatch } from './file-watch.ts';
 import type { LastWriteFile } from './last-write.ts';
 import type { NodeContext } from './node-context.ts';
 
@@ -54,6 +55,7 @@ export interface LastingParts extends NodeContext {
   readonly log: LogStore;
   readonly clock: Clock;
   readonly lastWrite: LastWriteFile;
+  readonly files: Pick<FileWatch, 'assertInPlace'>;
   readonly disk: { readonly isLow: boolean };
   readonly evidence: EvidenceStore;
   /** Null if recording is off. */
@@ -126,6 +128,7 @@ export function beginEpochRun(
     guard,
     clock,
     written: isByzantine(own.protocol) ? undefined : () => parts.lastWrite.recordPosition(log.position),
+    assertFilesInPlace: () => parts.files.assertInPlace(),
     isDiskLow: () => disk.isLow,
     meter: metrics,
     logger,

@@ -61,6 +61,7 @@ import {
   type TestHooks,
 } from './epoch-run.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
+import { FileWatch } from './file-watch.ts';
 import { historyForkError, recordForkOrRollback, unknownRulesError } from './history-error.ts';
 import { LastWriteFile } from './last-write.ts';
 import { type NodeContext, openNodeContext } from './node-context.ts';
@@ -112,6 +113,7 @@ interface Parts extends MemberContext, LastingParts {
   readonly guards: Guards;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
+  readonly files: FileWatch;
 }
 
 /** An epoch run that is ready but has not begun. */
@@ -214,11 +216,14 @@ export class MemberNode {
     resources.onExit(() => evidence.flush());
     const recorder = createRecorder(context, own, membership.self);
     const disk = resources.closeOnExit(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
+    const files = resources.closeOnExit(
+      await FileWatch.open({ ...context, currentKey: () => guards.current.publicKey }),
+    );
     const lastWrite = resources.closeOnExit(new LastWriteFile(config.dataDir));
     const headCertificate = await readHeadCertificate(log);
 
     return new MemberNode(
-      { ...context, guards, lastWrite, epochs, log, clock: new Clock(), disk, evidence, recorder },
+      { ...context, guards, lastWrite, epochs, log, clock: new Clock(), disk, files, evidence, recorder },
       { own, from: { log: recovered }, guard, marks: guard.state, self: membership.self, headCertificate },
     );
   }
@@ -276,6 +281,7 @@ export class MemberNode {
     const { config, genesis, guards, logger, resources } = this.#parts;
     resources.onExit(() => this.#scout?.close());
     this.#replica.subscribe({ onFatalError: (error) => this.#endFatally(error) });
+    this.#watchForGoneFiles();
     this.#watchForEpochEnd();
 
     if (guards.current.state.quarantined)
@@ -296,6 +302,17 @@ export class MemberNode {
       height: this.#replica.head().height,
     };
     logger.info({ ...this.#services.addresses, ...position }, 'started');
+  }
+
+  /** [DISK-5] Ends the node at once if its files go. @throws StorageError if they have gone already */
+  #watchForGoneFiles(): void {
+    const { files, resources } = this.#parts;
+    files.assertInPlace();
+    resources.onExit(() => files.assertNotGoneAtEnd());
+    files.gone.addEventListener('abort', () => {
+      this.#epochRun.replica.stop();
+      this.#endFatally(files.gone.reason);
+    });
   }
 
   /** Watches for the end of the current epoch, in this replica and among the other members. */

@@ -42,6 +42,8 @@ export interface ReplicaOutputParts {
   readonly returnToCore: (inputs: readonly Input[]) => void;
   /** Called when a batch is durable in the log. */
   readonly written?: (() => void) | undefined;
+  /** [DISK-5] Called before each write. Throws if the files have gone. */
+  readonly assertFilesInPlace?: () => void;
   /** A write failed: nothing is signed or sent from here on. */
   readonly onWriteFailed: (error: unknown) => void;
 }
@@ -141,6 +143,7 @@ export class ReplicaOutput implements MessageSender {
 
   async #writeLogAndGuard(): Promise<void> {
     const { log, guard, meter } = this.#parts;
+    this.#parts.assertFilesInPlace?.();
     const write = this.#persister.beginWrite();
 
     const writes: Promise<void>[] = [];
