@@ -5,6 +5,8 @@
 //
 // Errors are printed and logged, so no field ever holds a secret, a passphrase or the content of a key file.
 
+import { systemErrorNameOf } from '../protocol/base/system-error.ts';
+
 type Fields = Readonly<Record<string, string | number>>;
 
 class CodedError<Code extends KeyErrorCode | GuardErrorCode | GuardRefusalCode> extends Error {
@@ -116,5 +118,5 @@ function formatErrorMessage(code: KeyErrorCode | GuardErrorCode | GuardRefusalCo
 /** The code of a system error (`ENOENT`), or undefined. */
 export function errnoOf(error: unknown): string | undefined {
   if (!(error instanceof Error) || !('code' in error)) return undefined;
-  return typeof error.code === 'string' ? error.code : undefined;
+  return systemErrorNameOf(error) ?? (typeof error.code === 'string' ? error.code : undefined);
 }

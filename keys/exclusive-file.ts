@@ -7,10 +7,7 @@
 import { randomUUID } from 'node:crypto';
 import { link, open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { errnoOf } from './errors.ts';
-
-/** The errors of file systems without hard links: FAT, many network mounts, some container volumes. */
-const noLinks = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EMLINK'];
+import { isSystemErrorOf } from '../protocol/base/system-error.ts';
 
 /**
  * Gives the finished draft its name. The draft may be gone afterwards. Without hard links, an empty file reserves the
@@ -22,7 +19,8 @@ export async function publishFileExclusively(draft: string, path: string, linkFi
     // If the name exists, a link fails, but a rename would replace the file.
     await linkFile(draft, path);
   } catch (error) {
-    if (!noLinks.includes(errnoOf(error) ?? '')) throw error;
+    // FAT, many network mounts and some container volumes have no hard links, and report one of these.
+    if (!isSystemErrorOf(error, 'unsupported', 'denied')) throw error;
     await (await open(path, 'wx', 0o600)).close();
     await rename(draft, path);
   }

@@ -1,4 +1,4 @@
-// The one function that measures a volume (test/project/one-way.test.ts).
+// The one function that measures a volume (test/project/system-errors.test.ts).
 //
 // The system counts a volume in fragments of `frsize` bytes. `bsize` is the best size of a transfer. The two are equal
 // on most file systems, but virtiofs has 4 KiB and 1 MiB. Older versions of Node give only `bsize`.

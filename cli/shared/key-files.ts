@@ -16,6 +16,7 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
 import { announceSecretAccess } from '../../keys/secret-access.ts';
+import { isSystemErrorOf } from '../../protocol/base/system-error.ts';
 import { usageError } from './errors.ts';
 import { fromCheckedHex, InputError, parseJsonText, readTextFile } from './input-files.ts';
 import { quoteWord } from './output.ts';
@@ -42,7 +43,8 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
     return { publicKey, encrypted: encrypted !== undefined };
   } catch (error) {
     const errno = errnoOf(error);
-    if (errno === 'EACCES' || errno === 'EIO') throw new KeyError('key-file-io', { path, errno });
+    if (errno !== undefined && isSystemErrorOf(error, 'denied', 'unreadable', 'detached'))
+      throw new KeyError('key-file-io', { path, errno });
     // Show only a position. The parsers' other messages may quote the file's content.
     if (error instanceof InputError && /^not (JSON|UTF)/.test(error.problem))
       throw new KeyError('key-file-invalid', { path, problem: error.problem });

@@ -16,10 +16,10 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/json.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { errnoOf } from '../../keys/errors.ts';
 import { SEED_BYTES, SecretKey } from '../../keys/keypair.ts';
 import { attachReaderPasses, type ReaderKey } from '../../keys/reader-pass.ts';
 import { announceSecretAccess } from '../../keys/secret-access.ts';
+import { isSystemErrorOf } from '../../protocol/base/system-error.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
@@ -73,7 +73,7 @@ function readReaderFile(config: NodeConfig) {
     return tryParseJsonAs(schema, readFileSync(path, 'utf8'));
   } catch (error) {
     // The node has never run, or belongs to another user.
-    if (['ENOENT', 'ENOTDIR', 'EACCES'].includes(errnoOf(error) ?? '')) return null;
+    if (isSystemErrorOf(error, 'missing', 'wrong-type', 'denied')) return null;
     throw error;
   }
 }

@@ -10,7 +10,6 @@
 
 import { rm } from 'node:fs/promises';
 import { native } from '../../crypto/native.ts';
-import { errnoOf } from '../../keys/errors.ts';
 import { encodeSignState } from '../../keys/guard/sign-state.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { replaceLogWithCopy, withLogCopy } from '../../storage/convert.ts';
@@ -63,7 +62,7 @@ export async function convertLog(parts: ConversionParts, signStates: readonly Op
     await rm(aside, { recursive: true });
   }).catch(async (error) => {
     // On a full volume, even the lock fails.
-    if (errnoOf(error) === 'ENOSPC' || isVolumeFull(error)) await requireRoom();
+    if (isVolumeFull(error)) await requireRoom();
     if (!isDamage(error)) throw error;
     throw new StorageError('storage-conversion-failed', { reason: describeStorageDamage(error) }, error);
   });

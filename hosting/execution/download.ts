@@ -4,12 +4,13 @@
 // The files have no checksums, because the restore compares their content with the confirmed hash.
 
 import { existsSync } from 'node:fs';
-import { readFile, rm, statfs, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hexToBytes } from '../../client/json.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { HighWaterMark } from '../../protocol/app/signing.ts';
 import { listFolderContent, makeDirectory, writeFileAtomically } from '../../storage/files.ts';
+import { measureVolume } from '../../storage/volume.ts';
 import type { Snapshot } from '../contract/application.ts';
 import type { AppProcess } from '../process/app-process.ts';
 
@@ -63,8 +64,8 @@ export class SnapshotDownload {
     if (verdict === 'wrong') throw new Error(`chunk ${this.count} is not the next one of the confirmed state`);
 
     await makeDirectory(this.#folder);
-    const { bavail, bsize } = await statfs(this.#folder);
-    if (bavail * bsize < ROOM_FACTOR * (this.count + 1) * chunk.length)
+    const { free } = await measureVolume(this.#folder);
+    if (free < ROOM_FACTOR * (this.count + 1) * chunk.length)
       throw new Error('the snapshot takes more than a quarter of the free disk space');
 
     await writeFile(this.#filePath(`from-${source}`), '');

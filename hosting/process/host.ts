@@ -7,7 +7,7 @@
 // for the transaction that makes a block fail (culprit.ts).
 // A note is a small file that synod keeps in a slot's folder, so that the note is copied or replaced with the state.
 
-import { constants, cp, readFile, rm, stat, statfs } from 'node:fs/promises';
+import { constants, cp, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
@@ -24,6 +24,7 @@ import {
   setContentAsideOnce,
   writeFileAtomically,
 } from '../../storage/files.ts';
+import { measureVolume } from '../../storage/volume.ts';
 import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
 import type { OpenFacts } from './calls.ts';
 import { pinCodeHash } from './code-hash.ts';
@@ -123,8 +124,7 @@ export class ChildHost implements AppHost {
     return this.withSlotsLocked(['state', 'probe'], async (directory) => {
       await rm(this.#slotPath('probe'), { recursive: true, force: true });
 
-      const { bavail, bsize } = await statfs(directory);
-      let room = (bavail * bsize) / 2;
+      let room = (await measureVolume(directory)).free / 2;
       const filter = async (path: string) => {
         const stats = await stat(path);
         room -= stats.size;

@@ -1,5 +1,5 @@
 // The one classifier of the errors of a file system. Callers ask for a kind, such as `full`, and list no codes
-// (test/project/one-way.test.ts). This file does no I/O. It is here because keys/ and storage/ both need it.
+// (test/project/system-errors.test.ts). This file does no I/O. It is here because keys/ and storage/ both need it.
 //
 // The same error arrives in three forms:
 //   - Node has a name for it: the code is `ENOSPC`.
