@@ -62,6 +62,7 @@ import { fetchCheckpoint, fetchCheckpointProof } from './checkpoint-fetch.ts';
 import { DiskWatch } from './disk.ts';
 import { loadAndUpdateEpochs, writeEpochs } from './epoch-files.ts';
 import { maybeLogUnknownRecovery } from './epoch-scout.ts';
+import { FileWatch } from './file-watch.ts';
 import { epochForkError, historyForkError, unknownRulesError } from './history-error.ts';
 import type { LogHealer } from './log-healer.ts';
 import { type NodeContext, openNodeContext } from './node-context.ts';
@@ -107,7 +108,7 @@ export interface ObserveOptions extends Partial<Pick<NodeContext, 'openHosting'>
  * is catching up, and no reachable node has the next blocks.
  */
 export async function runObserver(options: ObserveOptions): Promise<boolean> {
-  const { config, keys, until, logger, signal, healer } = options;
+  const { config, keys, until, logger, healer } = options;
   const context = await openNodeContext(config, logger, healer, options.openHosting);
   const { genesis, resources } = context;
   try {
@@ -148,12 +149,18 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
       meter: context.metrics,
       now: monotonicNow,
     });
+    const currentKey = () => chooseReadingKey(keys, epochs.last).publicKey;
+    const files = resources.closeOnExit(await FileWatch.open({ ...context, keys, currentKey }));
+    const signal = AbortSignal.any([options.signal, files.gone]);
     await openObserverServices(context, port, epochs, keys, key.secret);
+    resources.onExit(() => files.assertNotGoneAtEnd());
 
     const closing = new AbortController();
     resources.onExit(() => closing.abort());
     const following: ObserverContext = {
       ...options,
+      signal,
+      files,
       observer,
       port,
       nodes: RemoteNodes.withFormerMembers(
@@ -250,6 +257,7 @@ async function openObserverServices(
 interface ObserverContext extends ObserveOptions {
   readonly observer: Observer;
   readonly port: ObserverPort;
+  readonly files: FileWatch;
   readonly nodes: RemoteNodes;
   readonly writeRecords: (records: readonly LogRecord[]) => Promise<unknown>;
   /** Called when more epochs are known. */
@@ -629,6 +637,8 @@ async function applyAndStoreBlocks(following: ObserverContext, client: Client): 
       records.push(...observer.applyRecoveries(epochs));
 
       port.recordSeenHeight(client.head().height);
+      // Clients get their receipts from this report. An observer that is behind takes no submissions [DISK-5].
+      if (!isBehind()) following.files.assertInPlace();
       port.onBlocksApplied(certifiedRun);
       const payloadBytes = certifiedRun.reduce((sum, { block }) => sum + block.header.payloadBytes, 0);
       await writer.add(records, payloadBytes);
