@@ -30,6 +30,7 @@ import type { CoreEvent, EpochEnd, ReadRefusal } from '../protocol/core.ts';
 import type { Proven } from '../protocol/engine/crash-proof.ts';
 import type { Grants } from '../protocol/engine/grants.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
+import type { EpochId } from '../protocol/epoch/history.ts';
 import type {
   BundleExplanation,
   Explanation,
@@ -69,8 +70,9 @@ export interface PeerEvents {
    * Called with a whole frame from an authenticated peer, within FRAME_BYTES_MAX and not yet decoded.
    * [EPO-23] `key` is set if the peer used a key that it proved for a later epoch. That epoch's document must
    * confirm the key.
+   * [REC-42] `sentIn` is the peer's epoch when it sent the frame, unless the peer runs an older release.
    */
-  onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes): void;
+  onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes, sentIn?: EpochId): void;
   /** [CFT-S-5] Called once in SLOW_FRAME_MS while bytes of one frame keep arriving. */
   onSlowFrame?(from: ReplicaId): void;
   onConnected(peer: ReplicaId): void;

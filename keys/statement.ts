@@ -93,6 +93,7 @@ const SIGNED_AS: SigningPaths = {
   hello: 'statement',
   auth: 'statement',
   rekey: 'statement',
+  'new-epoch': 'statement',
 };
 
 const voteTag = domainTag('synod-v1:vote');

@@ -14,6 +14,7 @@ import type { Grant } from '../../protocol/chain/grant.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import { activeGrantAt, type Grants } from '../../protocol/engine/grants.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { EpochId } from '../../protocol/epoch/history.ts';
 import type {
   BundleExplanation,
   Explanation,
@@ -72,7 +73,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
 
     const destination = { to: next.document, crypto: this.crypto, submit: next.submit.bind(next) };
     this.#carryOver.begin([...waiting, ...bundles], ended.protocol, destination);
-    for (const { from, frame } of readdressFrames({ ended, next: next.document }, frames)) next.onFrame(from, frame);
+    for (const { from, frame, sentIn } of readdressFrames({ ended, next: next.document }, frames))
+      next.onFrame(from, frame, undefined, sentIn);
   }
 
   #forwardEventsOf(replica: Replica): void {
@@ -100,8 +102,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
 
   // ---- from the transport -------------------------------------------------------------------------------------------
 
-  onFrame(from: ReplicaId, bytes: Uint8Array, key?: Uint8Array): void {
-    this.#replica.onFrame(from, bytes, key);
+  onFrame(from: ReplicaId, bytes: Uint8Array, key?: Uint8Array, sentIn?: EpochId): void {
+    this.#replica.onFrame(from, bytes, key, sentIn);
   }
   onSlowFrame(from: ReplicaId): void {
     this.#replica.onSlowFrame(from);

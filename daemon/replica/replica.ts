@@ -46,6 +46,7 @@ import type {
 } from '../../protocol/core.ts';
 import type { BlockSigner, Proven } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { EpochId } from '../../protocol/epoch/history.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { StorageError } from '../../storage/errors.ts';
@@ -208,8 +209,8 @@ export class Replica implements PeerEvents {
 
   // ---- what comes in ----------------------------------------------------------------------------------------------
 
-  onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes): void {
-    if (!this.#stopped) this.#loop.enqueueFrame({ from, frame: bytes, key });
+  onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes, sentIn?: EpochId): void {
+    if (!this.#stopped) this.#loop.enqueueFrame({ from, frame: bytes, key, sentIn });
   }
 
   onSlowFrame(peer: ReplicaId): void {

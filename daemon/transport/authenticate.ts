@@ -8,6 +8,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Epoch, Hash, Member } from '../../protocol/base/types.ts';
+import { ConnectionEpochs } from '../../protocol/wire/announce.ts';
 import { decodeFrame, encodeFrame, type Frame } from '../../protocol/wire/frame.ts';
 import {
   decodeHandshakePayload,
@@ -27,6 +28,11 @@ export interface Credentials {
   readonly chainId: Hash;
   /** Called for every handshake. */
   readonly epoch: () => Epoch;
+  /**
+   * [REC-42] Returns the hash of the current epoch, or of an earlier one if its proof is known.
+   * It is never called for a later epoch. Absent in a node that has no peers.
+   */
+  readonly epochHashOf?: (epoch: Epoch) => Hash | undefined;
   /** Returns the members of the current epoch. Called for every handshake. */
   readonly members: () => readonly Member[];
   /** True if the key belonged to a member in an earlier epoch. Default: false. */
@@ -39,6 +45,12 @@ export interface Credentials {
   readonly onPeerIdentified?: (peer: RemoteEnd) => void;
   /** 32 bytes that nobody can predict. */
   readonly newNonce: () => Bytes;
+}
+
+/** What the ends of a connection have proved to each other. Both parts follow later changes. */
+export interface Session {
+  readonly keys: ConnectionKeys;
+  readonly epochs: ConnectionEpochs;
 }
 
 export interface AuthenticateOptions {
@@ -57,7 +69,7 @@ export interface AuthenticateOptions {
    */
   readonly whenAdmitted?: (key: Bytes, proceed: () => void) => void;
   /** Called once on success. The callee then owns the connection's handlers. */
-  readonly onAuthenticated: (peer: RemoteEnd, session: ConnectionKeys) => void;
+  readonly onAuthenticated: (peer: RemoteEnd, session: Session) => void;
   /** Called once on failure, after the connection is closed. */
   readonly onRefused: (code: string) => void;
 }
@@ -78,6 +90,7 @@ export function runHandshake({
   const handshake = new Handshake({
     binding,
     ...own,
+    epochHash: credentials.epochHashOf?.(own.epoch),
     members: members(),
     ...(isRetired === undefined ? {} : { isRetired }),
     role: 'replica',
@@ -127,7 +140,10 @@ export function runHandshake({
     connection.markAuthenticated();
     connection.onFrame = () => {};
     connection.onClose = () => {};
-    onAuthenticated(step.peer, new ConnectionKeys(own, step.peer));
+    onAuthenticated(step.peer, {
+      keys: new ConnectionKeys(own, step.peer),
+      epochs: new ConnectionEpochs(own, step.peer),
+    });
   };
 
   for (const message of handshake.start()) connection.send(signHandshakeFrame(message, credentials));
@@ -137,8 +153,16 @@ export function runHandshake({
  * [EPO-23] Returns the frame that must precede any use of the current key.
  * Null if the other end already knows this key.
  */
-export function takeRekeyFrame(session: ConnectionKeys, credentials: Credentials): Bytes | null {
-  const message = session.changeOwnKey({ key: credentials.key, epoch: credentials.epoch() });
+export function takeRekeyFrame({ keys }: Session, credentials: Credentials): Bytes | null {
+  const message = keys.changeOwnKey({ key: credentials.key, epoch: credentials.epoch() });
+  return message === null ? null : signHandshakeFrame(message, credentials);
+}
+
+/** [REC-42] Returns the frame that must precede any frame of the current epoch. Null if the other end needs none. */
+export function takeNewEpochFrame({ epochs }: Session, credentials: Credentials): Bytes | null {
+  const epoch = credentials.epoch();
+  const hash = credentials.epochHashOf?.(epoch);
+  const message = hash === undefined ? null : epochs.changeOwnEpoch({ epoch, hash });
   return message === null ? null : signHandshakeFrame(message, credentials);
 }
 

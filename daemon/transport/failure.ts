@@ -1,9 +1,9 @@
 // Finds out why the connection to one peer fails, for the log and for `synod why`. It changes nothing about the
 // connection.
 //
-// Several signs may exist at once, and the first of these wins: the peer's version is incompatible; the owner knows a
-// reason, such as a missing address; the path loses large packets; the error of the last dial. A reason is logged when
-// it changes, not at each dial.
+// Several signs may exist at once, and the first of these wins: the peer's version is incompatible; the peer is in
+// another history; the owner knows a reason, such as a missing address; the path loses large packets; the error of the
+// last dial. A reason is logged when it changes, not at each dial.
 
 import { printable } from '../../protocol/base/printable.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
@@ -26,6 +26,7 @@ export class FailureDiagnoser {
   readonly #name: string;
   readonly #probeLargePacketLoss: () => Promise<boolean>;
   #versionMismatch: { readonly builds: string[]; readonly at: number } | null = null;
+  #otherHistoryAt = Number.NEGATIVE_INFINITY;
   #lastDialError: string | null = null;
   #loggedReason: string | null = null;
   #losses = 0;
@@ -40,6 +41,12 @@ export class FailureDiagnoser {
   /** Records the error or close code of a dial. Null: a channel has connected. */
   recordDialResult(problem: string | null): void {
     this.#lastDialError = problem;
+    if (problem === null) this.#otherHistoryAt = Number.NEGATIVE_INFINITY;
+  }
+
+  /** [REC-43] Records that the peer has named an epoch of another history, whichever side dialled. */
+  recordOtherHistory(): void {
+    this.#otherHistoryAt = this.#context.now();
   }
 
   /** [VER-3] Records the build that the peer has proved, whichever side dialled. */
@@ -59,8 +66,9 @@ export class FailureDiagnoser {
       this.#versionMismatch !== null && now - this.#versionMismatch.at < REMEMBER_MS
         ? this.#versionMismatch.builds
         : undefined;
+    const otherHistory = now - this.#otherHistoryAt < REMEMBER_MS ? 'other-history' : null;
     const small = this.#losses >= LOSSES_MIN ? 'small-frames' : null;
-    const problem = builds ? 'handshake-version' : (knownProblem ?? small ?? this.#lastDialError);
+    const problem = builds ? 'handshake-version' : (otherHistory ?? knownProblem ?? small ?? this.#lastDialError);
     const code = problem === null ? null : classifyConnectionError(problem);
     this.reason = code && { code, ...(builds && { builds }) };
 

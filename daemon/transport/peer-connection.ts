@@ -18,16 +18,19 @@
 // [EPO-23] A connection survives a change of either key. After its own epoch change, this side first
 // announces its new key. If the peer must prove a new key, incoming frames are ignored and outgoing frames wait until
 // the peer has done so.
+//
+// [REC-42] [REC-43] Each side also announces every epoch that it enters, and each incoming frame is passed on with the
+// peer's epoch. A connection to another history is closed. The dials go on, so a peer that has rejoined connects again.
 
 import { backoffMs, withJitter } from '../../client/net/backoff.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
+import { type EpochId, isOfOtherHistory } from '../../protocol/epoch/history.ts';
 import { decodeFrame, kindInFrame } from '../../protocol/wire/frame.ts';
-import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { Channel } from '../ports.ts';
-import { type Credentials, runHandshake, takeRekeyFrame } from './authenticate.ts';
+import { type Credentials, runHandshake, type Session, takeNewEpochFrame, takeRekeyFrame } from './authenticate.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { TransportContext } from './context.ts';
 import { type DialledSocket, type DialTls, dial, probeLargePacketLoss } from './dial.ts';
@@ -62,14 +65,16 @@ export interface PeerConnectionParts {
   readonly banRemainingMs: () => number;
   /** True if frames should be queued, not dropped, while there is no connection. */
   readonly shouldQueueWhileDown: () => boolean;
-  /** `key` is set if the peer uses its key of a later epoch. */
-  readonly onFrame: (bytes: Bytes, key?: Bytes) => void;
+  /** `key` is set if the peer uses its key of a later epoch. `sentIn` is the epoch that the peer has named last. */
+  readonly onFrame: (bytes: Bytes, key: Bytes | undefined, sentIn: EpochId | undefined) => void;
   readonly onSlowFrame: () => void;
   readonly isOverloaded: (channel: Channel) => boolean;
   /** Called for each connection that proves the peer's current key, and for the live one at each sweep. */
   readonly recordPeerProcess: (connection: Connection) => void;
   readonly onConnected: () => void;
   readonly onDisconnected: (code: string) => void;
+  /** [REC-43] Called whenever a connection is closed because the peer is in another history, whichever side dialled. */
+  readonly onOtherHistory: () => void;
   /** Called with the error or close code of each dial that leaves the channel without a connection. */
   readonly onDialFailed: (problem: string) => void;
 }
@@ -82,7 +87,7 @@ type ProvenKeys = 'current' | 'ahead' | 'none';
 
 interface LiveConnection {
   readonly connection: Connection;
-  readonly session: ConnectionKeys;
+  readonly session: Session;
   readonly dialledBySelf: boolean;
   readonly since: number;
   provenKeys: ProvenKeys;
@@ -90,10 +95,16 @@ interface LiveConnection {
   unprovenSince: number;
   /** The peer's key changes since the current epoch began here. */
   rekeys: number;
+  /** The epochs that the peer has announced since the current epoch began here. */
+  newEpochs: number;
 }
 
 /** A peer that is ahead by more key changes than this must repeat the handshake. */
 const REKEYS_MAX = 8;
+/** So must a peer that announces more epochs than this, because each one costs a signature check. */
+const NEW_EPOCHS_MAX = 64;
+
+const OTHER_HISTORY = 'other-history';
 
 const isDuplicate = (code: string): boolean => /^(peer: )?duplicate$/.test(code);
 
@@ -186,7 +197,8 @@ export class PeerConnection {
     }
 
     live.rekeys = 0;
-    const { peer } = live.session;
+    live.newEpochs = 0;
+    const { peer } = live.session.keys;
     const isAhead = isSameKey && live.provenKeys === 'ahead' && peer.epoch > this.#parts.credentials().epoch();
     if (equalBytes(peer.key, key)) live.provenKeys = 'current';
     else if (!isAhead && live.provenKeys !== 'none') {
@@ -194,7 +206,7 @@ export class PeerConnection {
       live.unprovenSince = this.#context.now();
     }
 
-    this.#maybeAnnounceNewKey(live);
+    this.#maybeAnnounceChanges(live);
     // Send the frames that waited for the peer's proof.
     this.#sendQueuedFrames();
   }
@@ -212,10 +224,11 @@ export class PeerConnection {
   }
 
   /** Takes a connection that the peer dialled and authenticated with its current key. */
-  onInboundConnection(connection: Connection, session: ConnectionKeys): void {
+  onInboundConnection(connection: Connection, session: Session): void {
     this.#parts.recordPeerProcess(connection);
     if (this.#closed) return connection.close(closeCode.goingAway, 'going-away');
     if (this.#parts.banRemainingMs() > 0) return connection.close(closeCode.punished, 'peer-punished');
+    if (this.#checkOtherHistory(session)) return connection.close(closeCode.handshake, OTHER_HISTORY);
 
     // If both sides have dialled, the lower id's connection stays. The probe finds out whether that one is dead.
     const { self, peer } = this.#ends;
@@ -262,6 +275,9 @@ export class PeerConnection {
     const awaitsKeyProof = live?.provenKeys === 'none' && !this.#paused;
     if (awaitsKeyProof && now - live.unprovenSince > this.#context.options.rekeyMsMax)
       this.#refuseConnection(live, 'rekey-missing');
+
+    // This replica may have entered an epoch since the peer announced its own.
+    if (this.#live !== undefined) this.#maybeRefuseOtherHistory(this.#live);
 
     if (this.#live?.dialledBySelf === true) this.#live.connection.checkLiveness(now);
     this.#attempt?.connection?.checkLiveness(now);
@@ -361,14 +377,15 @@ export class PeerConnection {
     });
   }
 
-  #awaitWelcome(attempt: DialAttempt, connection: Connection, session: ConnectionKeys): void {
+  #awaitWelcome(attempt: DialAttempt, connection: Connection, session: Session): void {
     connection.onClose = (code) => this.#onDialRefused(attempt, code);
     connection.onFrame = (frame) => {
       const isWelcome = frame.length === 1 && frame[0] === WELCOME[0];
       if (!isWelcome) return connection.close(closeCode.handshake, 'no-welcome');
 
       // A new epoch may have changed the peer's key since the handshake began.
-      if (!equalBytes(session.peer.key, this.#key)) return connection.close(closeCode.handshake, 'not-a-peer');
+      if (!equalBytes(session.keys.peer.key, this.#key)) return connection.close(closeCode.handshake, 'not-a-peer');
+      if (this.#checkOtherHistory(session)) return connection.close(closeCode.handshake, OTHER_HISTORY);
 
       this.#clearDialAttempt(attempt);
       this.#onOutboundAccepted(connection, session);
@@ -397,7 +414,7 @@ export class PeerConnection {
   }
 
   /** Takes a connection that this side has dialled, and that the peer has accepted. */
-  #onOutboundAccepted(connection: Connection, session: ConnectionKeys): void {
+  #onOutboundAccepted(connection: Connection, session: Session): void {
     this.#parts.recordPeerProcess(connection);
     if (this.#closed || this.#parts.banRemainingMs() > 0) return connection.close(closeCode.goingAway, 'going-away');
 
@@ -409,7 +426,7 @@ export class PeerConnection {
     this.#adoptConnection(connection, session, true);
   }
 
-  #adoptConnection(connection: Connection, session: ConnectionKeys, dialledBySelf: boolean): void {
+  #adoptConnection(connection: Connection, session: Session, dialledBySelf: boolean): void {
     const old = this.#live?.connection;
     // Frames on the old connection may be lost. Report a disconnect, so that the core retransmits.
     if (old !== undefined) {
@@ -428,6 +445,7 @@ export class PeerConnection {
       provenKeys: 'current',
       unprovenSince: since,
       rekeys: 0,
+      newEpochs: 0,
     };
     this.#live = live;
 
@@ -439,41 +457,69 @@ export class PeerConnection {
     connection.onSlowFrame = this.#parts.onSlowFrame;
     if (this.#paused) connection.pauseReading('owner');
 
-    // This replica's key may have changed since the handshake began.
-    this.#maybeAnnounceNewKey(live);
+    // This replica's key and epoch may have changed since the handshake began.
+    this.#maybeAnnounceChanges(live);
     this.#parts.onConnected();
     this.#sendQueuedFrames();
   }
 
-  // ---- incoming frames and key changes ------------------------------------------------------------------------------
+  // ---- incoming frames, and changes of keys and epochs --------------------------------------------------------------
 
   /** Passes a frame to the replica. Ignores the frame while the peer has not proved its current key. */
   #onFrame(live: LiveConnection, bytes: Bytes): void {
-    if (kindInFrame(bytes) === 'rekey') this.#onRekeyFrame(live, bytes);
-    else if (live.provenKeys === 'current') this.#parts.onFrame(bytes);
-    else if (live.provenKeys === 'ahead') this.#parts.onFrame(bytes, live.session.peer.key);
+    const { keys, epochs } = live.session;
+    const kind = kindInFrame(bytes);
+    if (kind === 'rekey') this.#onRekeyFrame(live, bytes);
+    else if (kind === 'new-epoch') this.#onNewEpochFrame(live, bytes);
+    else if (live.provenKeys === 'current') this.#parts.onFrame(bytes, undefined, epochs.peer);
+    else if (live.provenKeys === 'ahead') this.#parts.onFrame(bytes, keys.peer.key, epochs.peer);
 
     if (!this.#paused) this.#updateBackpressure();
   }
 
-  /** [EPO-23] Announces this replica's new key. Queued frames go first, because the old key signed them. */
-  #maybeAnnounceNewKey({ connection, session, provenKeys }: LiveConnection): void {
-    const frame = takeRekeyFrame(session, this.#parts.credentials());
-    if (frame === null) return;
+  /** [EPO-23] [REC-42] Announces this replica's new key and epoch. Queued frames go first: they belong to the old ones. */
+  #maybeAnnounceChanges({ connection, session, provenKeys }: LiveConnection): void {
+    const credentials = this.#parts.credentials();
+    const frames = [takeRekeyFrame(session, credentials), takeNewEpochFrame(session, credentials)];
+    if (frames.every((frame) => frame === null)) return;
 
     if (provenKeys === 'none') this.dropQueuedFrames();
     for (let old = this.#queue.shift(); old !== undefined; old = this.#queue.shift()) connection.send(old);
-    connection.send(frame);
+    for (const frame of frames) if (frame !== null) connection.send(frame);
+  }
+
+  /** [REC-42] Notes the epoch of the peer's later frames. */
+  #onNewEpochFrame(live: LiveConnection, bytes: Bytes): void {
+    const { keys, epochs } = live.session;
+    const frame = decodeFrame(bytes);
+    const refusal = 'refused' in frame ? frame : epochs.receive(frame, keys.peer.key);
+    if (refusal !== null) return this.#refuseConnection(live, refusal.refused);
+
+    live.newEpochs += 1;
+    if (live.newEpochs > NEW_EPOCHS_MAX) return this.#refuseConnection(live, 'new-epochs-max');
+    this.#maybeRefuseOtherHistory(live);
+  }
+
+  #maybeRefuseOtherHistory(live: LiveConnection): void {
+    if (this.#checkOtherHistory(live.session)) this.#refuseConnection(live, OTHER_HISTORY);
+  }
+
+  /** [REC-43] Returns true if the peer's epoch is not in this replica's history, and then reports that. */
+  #checkOtherHistory({ epochs }: Session): boolean {
+    const { epoch: current, epochHashOf } = this.#parts.credentials();
+    const isOther = isOfOtherHistory(epochs.peer, (epoch) => (epoch <= current() ? epochHashOf?.(epoch) : undefined));
+    if (isOther) this.#parts.onOtherHistory();
+    return isOther;
   }
 
   /** [EPO-23] Handles the peer's new key. Errors are not punished, because somebody else may hold the replaced key. */
   #onRekeyFrame(live: LiveConnection, bytes: Bytes): void {
     const wasUp = this.isUp;
     const frame = decodeFrame(bytes);
-    const refusal = 'refused' in frame ? frame : live.session.receive(frame);
+    const refusal = 'refused' in frame ? frame : live.session.keys.receive(frame);
     if (refusal !== null) return this.#refuseConnection(live, refusal.refused);
 
-    const { key, epoch } = live.session.peer;
+    const { key, epoch } = live.session.keys.peer;
     live.rekeys += 1;
     if (live.rekeys > REKEYS_MAX) return this.#refuseConnection(live, 'rekeys-max');
 

@@ -6,7 +6,8 @@
 // queues or in the kernel's. A peer counts as connected while its vote channel is up.
 //
 // The contract with the replica:
-//   - A frame is delivered only from a connection that has proved the member's key.
+//   - A frame is delivered only from a connection that has proved the member's key. It comes with the epoch in which
+//     it was sent, and a member of another history is not connected.
 //   - Delivery is at most once, and in order within a channel. `send` never blocks: without a connection or room,
 //     frames are dropped. The core is notified of every new vote channel, and then retransmits what matters.
 //   - If the replica cannot take a peer's frames, the channel is not read, and the frames wait at the sender.
@@ -36,6 +37,7 @@ import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';
+import type { EpochId } from '../../protocol/epoch/history.ts';
 import { TimeBudget } from '../access/budget.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
 import type { Report } from '../inspect/why/schema.ts';
@@ -349,7 +351,8 @@ export class Transport implements PeerTransport {
       tls,
       credentials: () => this.#credentials,
       banRemainingMs: () => peer.penalty.remainingMs(this.#context.now()),
-      onFrame: (bytes: Bytes, key?: Bytes) => events.onFrame(peer.id, bytes, key),
+      onFrame: (bytes: Bytes, key?: Bytes, sentIn?: EpochId) => events.onFrame(peer.id, bytes, key, sentIn),
+      onOtherHistory: () => failure.recordOtherHistory(),
       onSlowFrame: () => events.onSlowFrame?.(peer.id),
       isOverloaded: (channel: Channel) => isOverloaded(peer.id, channel),
     };
@@ -433,7 +436,7 @@ export class Transport implements PeerTransport {
   }
 
   #onInboundConnection({ channel, connection, session }: InboundPeerConnection): void {
-    const peer = this.#findPeerByKey(session.peer.key);
+    const peer = this.#findPeerByKey(session.keys.peer.key);
     if (peer === undefined) {
       connection.close(closeCode.handshake, 'not-a-peer');
       return;

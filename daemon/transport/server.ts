@@ -37,11 +37,10 @@ import { findVerifiedSponsor } from '../../keys/reader-pass.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
-import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { TimeAccount, TimeBudget } from '../access/budget.ts';
 import { toListenOptions } from '../config.ts';
 import type { Channel } from '../ports.ts';
-import { type Credentials, runHandshake, takeRekeyFrame } from './authenticate.ts';
+import { type Credentials, runHandshake, type Session, takeRekeyFrame } from './authenticate.ts';
 import { attachClientSocket, type ClientSocket, type ClientSocketEvents } from './client.ts';
 import { ClientSlots, type SlotClient } from './client-slots.ts';
 import { type Connection, closeCode } from './connection.ts';
@@ -64,7 +63,7 @@ export interface InboundPeerConnection {
   readonly channel: Channel;
   readonly connection: Connection;
   /** Has the member's key from the start of the handshake. That key may no longer belong to the member. */
-  readonly session: ConnectionKeys;
+  readonly session: Session;
 }
 
 export interface ServerParts {
@@ -327,7 +326,7 @@ export class SocketServer {
     });
   }
 
-  #onAuthenticated(connection: Connection, peer: RemoteEnd, session: ConnectionKeys, path: Channel | 'client'): void {
+  #onAuthenticated(connection: Connection, peer: RemoteEnd, session: Session, path: Channel | 'client'): void {
     const { role } = peer;
     if (role === 'replica' && path !== 'client') {
       this.#parts.onPeer({ channel: path, connection, session });
@@ -351,7 +350,7 @@ export class SocketServer {
     return findVerifiedSponsor(credentials(), key, passes, (each) => budget.isKnownKey(each)) ?? key;
   }
 
-  #admitClient(connection: Connection, peer: RemoteEnd, session: ConnectionKeys): void {
+  #admitClient(connection: Connection, peer: RemoteEnd, session: Session): void {
     const readsAs = this.#resolveReaderKey(peer, connection.host);
     const { onClient, context, credentials, budget } = this.#parts;
 

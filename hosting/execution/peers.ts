@@ -29,6 +29,7 @@ import type { NodeConnection } from '../../daemon/remote/node-connection.ts';
 import type { RemoteNodes } from '../../daemon/remote/remote-nodes.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
+import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { Pushes } from './pushes.ts';
 
@@ -44,6 +45,8 @@ export function stateConfirmersNeeded(document: EpochDocument): number {
 export class AppPeers {
   readonly nodes: RemoteNodes;
   readonly #pushes = new WeakMap<NodeConnection, Pushes>();
+  /** For each connection, the last epoch that its node has proved to share with this node. */
+  readonly #sharedEpochs = new WeakMap<NodeConnection, Epoch>();
 
   constructor(nodes: RemoteNodes) {
     this.nodes = nodes;
@@ -110,10 +113,29 @@ export class AppPeers {
     return isFromThatNode ? statement : null;
   }
 
-  /** Returns the confirmation of a root by the given node, unverified. May never resolve. */
+  /** Returns the confirmation of a root by the given node, unverified. Null for another history. May never resolve. */
   async challenge(nodeId: string, root: Bytes): Promise<SignedConfirmation | null> {
     const connection = this.nodes.connectionTo(nodeId);
-    return connection ? await this.#pushesOf(connection).sendChallenge(root) : null;
+    if (connection === undefined) return null;
+
+    const confirmation = await this.#pushesOf(connection).sendChallenge(root);
+    return (await this.#confirmSharedEpoch(connection, asEpoch(confirmation.epoch))) ? confirmation : null;
+  }
+
+  /**
+   * [REC-42] Returns true if the node proves the same epoch under this number as this node does. A statement names its
+   * epoch's hash, but a confirmation names only the number. After a success, the node is not asked about it again.
+   */
+  async #confirmSharedEpoch(connection: NodeConnection, epoch: Epoch): Promise<boolean> {
+    const { epochs } = this.nodes;
+    if (epoch === 0 || this.#sharedEpochs.get(connection) === epoch) return true;
+    if (epoch > epochs.last.epoch) return false;
+
+    const [proof] = (await connection.query({ kind: 'query-epochs', from: epoch }, 'epochs'))?.message.proofs ?? [];
+    const proved = proof && epochs.add(proof);
+    const isShared = proved !== undefined && !('refused' in proved) && proved.epoch === epoch;
+    if (isShared) this.#sharedEpochs.set(connection, epoch);
+    return isShared;
   }
 
   /** Returns the verified statement of the given member. */

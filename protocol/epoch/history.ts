@@ -5,7 +5,7 @@
 // A promise, a Raft vote or a read reply names no block, so it would count in both.
 //
 // An epoch's hash covers the block that the epoch starts from, and so its whole history. Each member therefore tells its
-// peers the number and the hash of its epoch: in the handshake, and again after each change (wire/rekey.ts). Every
+// peers the number and the hash of its epoch: in the handshake, and again after each change (wire/announce.ts). Every
 // frame keeps the epoch in which it was sent, also while it waits for the receiver's next epoch.
 //
 // Invariants:

@@ -18,7 +18,7 @@
 //
 // The files, from the outside in:
 //   frame.ts, kinds.ts, signed-part.ts        the envelope, the numbers of the kinds, and what a signature covers
-//   handshake.ts, rekey.ts                    how the ends of a connection prove their keys
+//   handshake.ts, rekey.ts, announce.ts       how the ends of a connection prove their keys, and name their epochs
 //   replica-messages.ts, client-messages.ts   the types of the messages, and their meaning
 //   payload.ts                                chooses the codec for a kind
 //   layouts.ts, certificate.ts                the flat messages, as tables (table.ts, fields.ts)

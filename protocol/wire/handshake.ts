@@ -47,6 +47,8 @@ export interface Hello {
   readonly chainId: Hash;
   /** The sender's epoch. A difference does not close the connection, because the lagging side must catch up. */
   readonly epoch: Epoch;
+  /** [WIRE-55] The hash of that epoch. Only in a member's hello, and absent in that of an older release. */
+  readonly epochHash?: Hash | undefined;
   readonly role: PeerRole;
   /** 32 random bytes, never used before. */
   readonly nonce: Bytes;
@@ -71,7 +73,16 @@ export interface Rekey {
   readonly transcript: Hash;
 }
 
-export type HandshakeMessage = Hello | Auth | Rekey;
+/** Announces after the handshake that this end's later frames belong to this epoch (announce.ts). */
+export interface NewEpoch {
+  readonly kind: 'new-epoch';
+  readonly epoch: Epoch;
+  readonly hash: Hash;
+  /** The connection's id. */
+  readonly session: Hash;
+}
+
+export type HandshakeMessage = Hello | Auth | Rekey | NewEpoch;
 
 export type HandshakeCode =
   | WireRefusal['refused']
@@ -94,7 +105,8 @@ export const sessionTag = domainTag('synod-v1:session');
 export function encodeHandshakePayload(message: HandshakeMessage): Bytes {
   if (message.kind === 'auth') return encodeMsgpack([message.transcript]);
   if (message.kind === 'rekey') return encodeMsgpack([message.epoch, message.transcript]);
-  const { build, chainId, epoch, role, nonce, boundTo, passes } = message;
+  if (message.kind === 'new-epoch') return encodeMsgpack([message.epoch, message.hash, message.session]);
+  const { build, chainId, epoch, epochHash, role, nonce, boundTo, passes } = message;
   return encodeMsgpack([
     build.wireMin,
     chainId,
@@ -104,6 +116,7 @@ export function encodeHandshakePayload(message: HandshakeMessage): Bytes {
     build.wireMax,
     build.rules,
     build.version,
+    ...(epochHash === undefined ? [] : [epochHash]),
     ...(boundTo === undefined ? [] : [numberOfBinding[boundTo], ...(passes ? [passes] : [])]),
   ]);
 }
@@ -116,7 +129,12 @@ export function decodeHandshakePayload(kind: HandshakeKind, payload: Bytes): Han
   return problem.first === undefined ? message : refuse(problem.first.code, kind, problem.first.field);
 }
 
-const readers = { hello: readHello, auth: readAuth, rekey: readRekey };
+const readers = { hello: readHello, auth: readAuth, rekey: readRekey, 'new-epoch': readNewEpoch };
+
+function readNewEpoch(value: Parameters<typeof Fields.of>[0], problem: FirstError): NewEpoch {
+  const f = Fields.of(value, 3, '', problem);
+  return { kind: 'new-epoch', epoch: f.epoch('epoch'), hash: f.hash('hash'), session: f.hash('session') };
+}
 
 function readRekey(value: Parameters<typeof Fields.of>[0], problem: FirstError): Rekey {
   const f = Fields.of(value, 2, '', problem);
@@ -130,8 +148,11 @@ function readAuth(value: Parameters<typeof Fields.of>[0], problem: FirstError): 
 function readHello(value: Parameters<typeof Fields.of>[0], problem: FirstError): Hello {
   const f = Fields.of(Array.isArray(value) ? value.slice(0, HELLO_FIELDS) : value, HELLO_FIELDS, '', problem);
   const wireMin = f.uint('wireMin');
-  const [number, passes] = Array.isArray(value) ? value.slice(HELLO_FIELDS) : [];
-  const boundTo = (['session', 'tls'] as const).find((each) => numberOfBinding[each] === number);
+
+  // The ninth field is a client's binding, or a member's epoch hash.
+  const [ninth, passes] = Array.isArray(value) ? value.slice(HELLO_FIELDS) : [];
+  const boundTo = (['session', 'tls'] as const).find((each) => numberOfBinding[each] === ninth);
+  const isEpochHash = ninth instanceof Uint8Array && ninth.length === 32;
 
   return {
     kind: 'hello',
@@ -140,6 +161,7 @@ function readHello(value: Parameters<typeof Fields.of>[0], problem: FirstError):
     role: f.uint('role', 2, 1) === 1 ? 'replica' : 'client',
     nonce: f.copiedBytes('nonce', 32),
     build: { wireMin, wireMax: f.uint('wireMax'), rules: f.uint('rules'), version: f.text('version', VERSION_PATTERN) },
+    ...(isEpochHash && { epochHash: asHash(new Uint8Array(ninth)) }),
     ...(boundTo && { boundTo }),
     ...(boundTo && passes instanceof Uint8Array && { passes: new Uint8Array(passes) }),
   };
@@ -174,7 +196,7 @@ export function transcript(sha256: Crypto['sha256'], direction: Direction, t: Tr
   );
 }
 
-export interface HandshakeOptions extends Pick<Hello, 'passes'> {
+export interface HandshakeOptions extends Pick<Hello, 'epochHash' | 'passes'> {
   readonly crypto: Crypto;
   readonly chainId: Hash;
   readonly epoch: Epoch;
@@ -204,7 +226,7 @@ export interface HandshakeOptions extends Pick<Hello, 'passes'> {
 }
 
 /** The other end of the connection. */
-export interface RemoteEnd extends Pick<Hello, 'passes'> {
+export interface RemoteEnd extends Pick<Hello, 'epochHash' | 'passes'> {
   readonly role: PeerRole;
   readonly key: Bytes;
   /** The index in the member list. Null for a client. */
@@ -239,9 +261,10 @@ export class Handshake {
 
   constructor(options: HandshakeOptions) {
     this.#options = options;
-    const { chainId, epoch, role, nonce, build = thisBuild, binding, bindsQueries, passes } = options;
+    const { chainId, epoch, epochHash, role, nonce, build = thisBuild, binding, bindsQueries, passes } = options;
     const boundTo = role === 'client' && (binding ? 'tls' : bindsQueries && 'session');
-    this.#hello = { kind: 'hello', build, chainId, epoch, role, nonce, ...(boundTo && { boundTo, passes }) };
+    const ofRole: Partial<Hello> | undefined = boundTo ? { boundTo, passes } : epochHash && { epochHash };
+    this.#hello = { kind: 'hello', build, chainId, epoch, role, nonce, ...ofRole };
   }
 
   /** Returns the initiator's hello. A responder sends nothing until it receives a hello. */
@@ -263,7 +286,7 @@ export class Handshake {
     if (kind !== this.#state || (kind !== 'hello' && kind !== 'auth')) return { refused: 'handshake-order' };
     const message = decodeHandshakePayload(kind, payload);
     if (isRefusal(message)) return { refused: message.refused };
-    if (message.kind === 'rekey') return { refused: 'handshake-order' };
+    if (message.kind !== 'hello' && message.kind !== 'auth') return { refused: 'handshake-order' };
 
     const refused = message.kind === 'hello' ? this.#checkHello(message, sender) : this.#checkAuth(message, sender);
     if (refused !== undefined) return { refused };
@@ -294,7 +317,7 @@ export class Handshake {
   }
 
   #onHello(hello: Hello, { payload, sender }: Frame): HandshakeStep {
-    const { role, epoch, build, passes } = hello;
+    const { role, epoch, epochHash, build, passes } = hello;
     const member = findMemberByKey(this.#options.members ?? [], sender);
     const replica = role === 'replica' && member !== undefined ? member.id : null;
     const wire = commonWireVersion(this.#hello.build, build);
@@ -302,9 +325,11 @@ export class Handshake {
     // [VER-3] Builds without a common format may bind differently, and must still finish the handshake.
     const boundTo = wire === null ? null : (client?.boundTo ?? null);
 
+    const optional = { ...(epochHash && { epochHash }), ...(passes && { passes }) };
+
     // Copy the bytes, because they outlive the frame.
     this.#peerHello = {
-      peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire, boundTo, ...(passes && { passes }) },
+      peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire, boundTo, ...optional },
       payload: new Uint8Array(payload),
     };
     this.#state = 'auth';

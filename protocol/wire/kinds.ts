@@ -82,11 +82,12 @@ export const kindNumbers = {
   hello: 128,
   auth: 129,
   rekey: 130,
+  'new-epoch': 131,
 } as const satisfies Record<ReplicaKind | GatewayKind | HandshakeKind, number>;
 
 export type ReplicaKind = ReplicaMessage['kind'];
 export type GatewayKind = ClientMessage['kind'] | GatewayMessage['kind'];
-export type HandshakeKind = 'hello' | 'auth' | 'rekey';
+export type HandshakeKind = 'hello' | 'auth' | 'rekey' | 'new-epoch';
 export type Kind = keyof typeof kindNumbers;
 
 // The cast: Object.entries forgets the type of the keys, which is Kind by construction.
@@ -129,6 +130,11 @@ export function isKindOfProtocol(protocol: Protocol | undefined, kind: ReplicaKi
 /** True for the kinds that a client sends to a replica. */
 export function isClientKind(kind: Kind): kind is ClientMessage['kind'] {
   return kindNumbers[kind] >= FIRST_FROM_CLIENT && kindNumbers[kind] < FIRST_TO_CLIENT;
+}
+
+/** True for the kinds that open a connection, or that change its keys or epochs. */
+export function isHandshakeKind(kind: Kind): kind is HandshakeKind {
+  return kindNumbers[kind] >= FIRST_HANDSHAKE;
 }
 
 /** True for the kinds that a replica sends to a client. */

@@ -10,7 +10,7 @@ import { decodeFollowBlocks, decodeSubmit, encodeFollowBlocks } from './client-p
 import type { WireContext } from './encode-bundle.ts';
 import type { Frame } from './frame.ts';
 import { decodeHandshakePayload, encodeHandshakePayload, type HandshakeMessage } from './handshake.ts';
-import { isReplicaKind, type Kind } from './kinds.ts';
+import { isHandshakeKind, isReplicaKind, type Kind } from './kinds.ts';
 import { decodeFlat, encodeFlat } from './layouts.ts';
 import type { WireRefusal } from './refusal.ts';
 import type { ReplicaMessage } from './replica-messages.ts';
@@ -25,6 +25,7 @@ export function encodePayload(message: Message): Bytes {
     case 'hello':
     case 'auth':
     case 'rekey':
+    case 'new-epoch':
       return encodeHandshakePayload(message);
     case 'submit':
       // The bundle as it was signed; the frame's sender and signature are the bundle's.
@@ -44,7 +45,7 @@ export function decodePayload(
   payload: Bytes,
   context: WireContext,
 ): Message | WireRefusal {
-  if (kind === 'hello' || kind === 'auth' || kind === 'rekey') return decodeHandshakePayload(kind, payload);
+  if (isHandshakeKind(kind)) return decodeHandshakePayload(kind, payload);
   if (kind === 'follow-blocks') return decodeFollowBlocks(payload, context);
   return isReplicaKind(kind) ? decodeReplicaPayload(kind, payload, context) : decodeFlat(kind, payload);
 }

@@ -15,6 +15,7 @@ const reasonPatterns = {
   'unknown-recovery': /^recovery-unknown$/,
   'wire-format': /^handshake-version$/,
   'other-chain': /^(peer: )?handshake-chain$/,
+  'other-history': /^(peer: )?other-history$/,
   'wrong-key': /^(peer: handshake-self|handshake-(unexpected-peer|signature))$/,
   'key-refused': /^peer: handshake-(not-a-member|key-retired)$/,
   'name-unknown': /^\w+ (ENOTFOUND|EAI_AGAIN) /,

@@ -168,6 +168,7 @@ function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatte
     'unknown-recovery': `a recovery that the operators signed is not accepted at ${reporters}`,
     'wire-format': `no wire format is shared with ${them}${versions ? `: ${versions.join(', ')}` : ''}`,
     'other-chain': `another chain answers at the address of ${them}`,
+    'other-history': `the history of ${them} differs from that of ${reporters}`,
     'wrong-key': `another key answers at the address of ${them}`,
     'key-refused': `the key of ${reporters} is not accepted by ${them}`,
     'name-unknown': `the host name of ${them} is not found`,
@@ -185,6 +186,8 @@ const connectionRemedies: Record<ReasonCode, string> = {
   'unknown-recovery': 'compare the recovery with the published hash, and run `synod recover accept` at {any}',
   'wire-format': 'give {any} and the others versions that share a wire format (docs/how-to/upgrade.md)',
   'other-chain': 'check the address of {any}, and compare the genesis documents',
+  'other-history':
+    'find out whether {any} or the others have missed a recovery, and stop those that have (docs/how-to/recover.md)',
   'wrong-key': 'check the address of {any}, and that both ends are in the same epoch',
   'key-refused': 'check that {any} and the others are in the same epoch',
   'name-unknown': 'correct the host name of {any}, or its DNS record',

@@ -459,6 +459,7 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     hello: 128,
     auth: 129,
     rekey: 130,
+    'new-epoch': 131,
   });
   t.equal(new Set(Object.values(kindNumbers)).size, Object.keys(kindNumbers).length);
   for (const [kind, number] of Object.entries(kindNumbers)) t.equal(kindOfNumber(number), kind);
@@ -822,6 +823,9 @@ const bounds: readonly Bound[] = [
   ['auth', 0, [bin(32)], [bin(31), bin(33)]],
   ['rekey', 0, [0, max], [null]],
   ['rekey', 1, [bin(32)], [bin(31), bin(33)]],
+  ['new-epoch', 0, [0, max], [null]],
+  ['new-epoch', 1, [bin(32)], [bin(31), bin(33)]],
+  ['new-epoch', 2, [bin(32)], [bin(31), bin(33)]],
 ];
 
 t.test('WIRE-8: every field at its limit passes, beyond it is refused', async (t) => {

@@ -6,10 +6,12 @@ import { WebSocket } from 'ws';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { TimeBudget } from '../../../daemon/access/budget.ts';
+import type { Credentials } from '../../../daemon/transport/authenticate.ts';
 import type { ClientSocket, ClientSocketEvents } from '../../../daemon/transport/client.ts';
 import type { TransportOptions } from '../../../daemon/transport/options.ts';
 import { Transport, type TransportEpoch } from '../../../daemon/transport/peers.ts';
 import { asEpoch, asHash, asReplicaId, type Hash, type Member, type ReplicaId } from '../../../protocol/base/types.ts';
+import type { EpochId } from '../../../protocol/epoch/history.ts';
 import { decodeFrame, encodeFrame, frameSigningBytes } from '../../../protocol/wire/frame.ts';
 import {
   encodeHandshakePayload,
@@ -56,7 +58,12 @@ export const signer =
 
 /** Records all that a node receives, and reports it if a wait fails. */
 export class Node {
-  readonly frames: { readonly from: ReplicaId; readonly bytes: Bytes; readonly key?: Bytes | undefined }[] = [];
+  readonly frames: {
+    readonly from: ReplicaId;
+    readonly bytes: Bytes;
+    readonly key?: Bytes | undefined;
+    readonly sentIn?: EpochId | undefined;
+  }[] = [];
   readonly events: string[] = [];
   readonly logs: string[] = [];
   readonly counts = new Map<string, number>();
@@ -79,6 +86,8 @@ export class Node {
       /** Default: true, so that a Stranger can play a member in plain text. */
       readonly behindProxy?: boolean;
       readonly epoch?: number;
+      /** Default: none, as in an older release. */
+      readonly epochHashOf?: Credentials['epochHashOf'];
       readonly chain?: Hash;
       readonly key?: Key;
       readonly tls?: { readonly key: string; readonly cert: string };
@@ -100,6 +109,7 @@ export class Node {
         crypto: native,
         chainId: chain,
         epoch: () => asEpoch(epoch),
+        ...(more.epochHashOf && { epochHashOf: more.epochHashOf }),
         members: () => members,
         key: key.publicKey,
         signStatement: signer(key, chain),
@@ -109,8 +119,8 @@ export class Node {
       peers: new Map(peers.map(([id, at]) => [id, `${ca === undefined ? 'ws' : 'wss'}://127.0.0.1:${at}`])),
       ...(ca === undefined || ca === '' ? {} : { tls: { ca } }),
       events: {
-        onFrame: (from, bytes, key) => {
-          node.frames.push({ from, bytes, key });
+        onFrame: (from, bytes, key, sentIn) => {
+          node.frames.push({ from, bytes, key, ...(sentIn && { sentIn }) });
           node.onFrame(from, bytes);
         },
         onConnected: (peer) => void node.events.push(`connected ${peer}`),

@@ -242,4 +242,5 @@ export const samples: readonly Message[] = [
   },
   { kind: 'auth', transcript: fx.hashOf(4) },
   { kind: 'rekey', epoch: asEpoch(7), transcript: fx.hashOf(5) },
+  { kind: 'new-epoch', epoch: asEpoch(7), hash: fx.hashOf(6), session: fx.hashOf(5) },
 ];
