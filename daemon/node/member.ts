@@ -536,6 +536,7 @@ function transportSettingsFor(
       crypto: native,
       chainId: genesis.chainId,
       epoch: () => own.epoch,
+      epochHashOf: (epoch) => (epoch < own.epoch ? epochs.at(epoch)?.hash : own.hash),
       members: () => own.members,
       isRetired: (other) => former.has(toHex(other)),
       key: guards.current.publicKey,
