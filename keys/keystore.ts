@@ -9,6 +9,7 @@ import { constants } from 'node:fs';
 import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { toHex } from '../crypto/bytes.ts';
 import { encrypt, type ScryptCost } from '../crypto/encrypt.ts';
+import { readStoredRange } from '../storage/stored-file.ts';
 import { errnoOf, KeyError } from './errors.ts';
 import { createFileExclusively } from './exclusive-file.ts';
 import { encryptionContextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
@@ -115,7 +116,9 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
     const hasTrustedOwner = self === undefined || uid === self || (secretMode === 'mounted' && uid === 0);
     if (!hasTrustedOwner) throw new KeyError('key-file-owner', { path, owner: uid, self });
 
-    return { text: decodeTextFile(await file.readFile()), wasShared };
+    const { bytes, unreadableSectors } = await readStoredRange(file, { at: 0, bytes: stats.size });
+    if (unreadableSectors > 0) throw new KeyError('key-file-invalid', { path, problem: 'the disk cannot read it' });
+    return { text: decodeTextFile(bytes), wasShared };
   } finally {
     await file.close();
   }

@@ -7,6 +7,7 @@
 
 import { constants, type FileHandle, open, rm } from 'node:fs/promises';
 import type { Bytes } from '../crypto/bytes.ts';
+import { openStoredFile } from './stored-file.ts';
 
 /** The alignment of offset, length and memory for direct I/O. No current disk needs more. */
 const blockBytes = 4096;
@@ -118,27 +119,21 @@ export interface FileSpan {
 
 /**
  * Returns the bodies at these locations, in order, or undefined if there is no such file. A truncated file gives short
- * bodies, which the caller detects by length and checksum. Throws system errors.
+ * bodies, and an unreadable sector gives zeros. The caller detects both by length and checksum. Throws system errors.
  */
 export async function readFileSpans(path: string, parts: readonly FileSpan[]): Promise<readonly Bytes[] | undefined> {
-  let handle: FileHandle;
-  try {
-    handle = await open(path, 'r');
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
-    throw error;
-  }
+  const file = await openStoredFile(path);
+  if (file === undefined) return undefined;
 
   try {
-    const { size } = await handle.stat();
     const out: Bytes[] = [];
-    for (const span of mergeAdjacentSpans(parts, size)) {
-      const bytes = await readSpan(handle, span);
+    for (const span of mergeAdjacentSpans(parts, file.bytes)) {
+      const bytes = await file.read(span.at, span.bytes);
       for (const part of span.parts) out.push(bytes.subarray(part.at - span.at, part.at - span.at + part.bytes));
     }
     return out;
   } finally {
-    await handle.close();
+    await file.close();
   }
 }
 
@@ -159,15 +154,4 @@ function mergeAdjacentSpans(parts: readonly FileSpan[], size: number): readonly 
     else out.push({ ...part, parts: [part] });
   }
   return out;
-}
-
-async function readSpan(handle: FileHandle, { at, bytes }: FileSpan): Promise<Bytes> {
-  const out = Buffer.allocUnsafeSlow(bytes);
-  let doneBytes = 0;
-  while (doneBytes < bytes) {
-    const { bytesRead } = await handle.read(out, doneBytes, bytes - doneBytes, at + doneBytes);
-    if (bytesRead === 0) break;
-    doneBytes += bytesRead;
-  }
-  return out.subarray(0, doneBytes);
 }

@@ -6,7 +6,7 @@
 // engine, and FORMAT the log's format. Both are durable before a new engine writes its first file.
 
 import { existsSync } from 'node:fs';
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { wrapWithBodyFiles } from './bulk.ts';
 import type { Backend, EngineLocation } from './engine-location.ts';
@@ -17,6 +17,7 @@ import { checkFormat, FORMAT_VERSION } from './layout.ts';
 import { openClassic } from './leveldb.ts';
 import { openRocks } from './rocks.ts';
 import { tryLoadRocks } from './rocks-binary.ts';
+import { readStoredFile } from './stored-file.ts';
 
 export interface StoreOptions {
   /** The engine for a new directory. If an existing directory has another engine, opening fails. */
@@ -99,7 +100,7 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
     return backend && { backend, folder: directory };
   }
 
-  const text = (await withStorageError(directory, () => readFile(join(directory, BACKEND_FILE), 'utf8'))).trim();
+  const text = (await readText(directory, BACKEND_FILE)).trim();
   const markDescription = `${BACKEND_FILE} says ${JSON.stringify(text.slice(0, 40))}`;
   const backend = text.replace(/\/$/, '');
   if (!isBackend(backend)) throw damageError(markDescription);
@@ -123,9 +124,7 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
  * meta record decides.
  */
 async function checkFormatFile(directory: string): Promise<void> {
-  const match = /^(\d+)( \1)?\n$/.exec(
-    await withStorageError(directory, () => readFile(join(directory, FORMAT), 'utf8')),
-  );
+  const match = /^(\d+)( \1)?\n$/.exec(await readText(directory, FORMAT));
   if (match !== null) checkFormat(Number(match[1]));
 }
 
@@ -147,6 +146,9 @@ export async function writeBackendFile(directory: string, { backend, folder }: E
 /** Names this version's format, atomically and durably. */
 export const writeFormatFile = (directory: string): Promise<void> =>
   writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
+
+const readText = (directory: string, name: string): Promise<string> =>
+  withStorageError(directory, async () => String((await readStoredFile(join(directory, name))).bytes));
 
 const writeLine = (directory: string, name: string, line: string): Promise<void> =>
   withStorageError(directory, () => writeFileAtomically(join(directory, name), Buffer.from(`${line}\n`)));

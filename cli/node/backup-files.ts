@@ -12,7 +12,7 @@ import { readdirSync } from 'node:fs';
 import { mkdir, stat, utimes } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { listFolderContent } from '../../storage/files.ts';
-import { openReadable } from '../../storage/segments/folder.ts';
+import { streamStoredFile } from '../../storage/stored-file.ts';
 import { CommandError } from '../shared/errors.ts';
 import { DATA_DIRECTORY } from '../shared/network-files.ts';
 import { PRIVATE, updateFile } from '../shared/output-files.ts';
@@ -32,8 +32,6 @@ const OWN_NAMES = [
   /^log\/((rocksdb|classic-level)\/)?(CURRENT|IDENTITY|LOCK|LOG(\.old(\.\d+)?)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|\d+\.(log|sst|ldb|dbtmp))$/,
   /^log\/segments(\/(draft|\d{16}-\d{16}\.(segment|damaged|prunable|pruned)))?$/,
 ];
-
-const COPY_BYTES = 1 << 20;
 
 export const isOwnName = (path: string): boolean => OWN_NAMES.some((pattern) => pattern.test(path));
 
@@ -90,17 +88,8 @@ export function classifyBackupEntries(data: string, { withKeys }: { readonly wit
  */
 export async function copyReadableBytes(source: string, target: string): Promise<void> {
   const { atime, mtime } = await stat(source);
-  const file = await openReadable(source);
-  async function* readChunks() {
-    for (let at = 0; at < file.bytes; at += COPY_BYTES) yield await file.read(at, COPY_BYTES);
-  }
-
-  try {
-    await mkdir(dirname(target), { recursive: true, mode: 0o700 });
-    await updateFile(target, readChunks(), PRIVATE);
-  } finally {
-    await file.close();
-  }
+  await mkdir(dirname(target), { recursive: true, mode: 0o700 });
+  await updateFile(target, streamStoredFile(source), PRIVATE);
   await utimes(target, atime, mtime);
 }
 

@@ -6,7 +6,8 @@
 //   1. List the names of the files, and the size of each manifest.
 //   2. Open every file and note its length. An open file stays readable, even if the engine deletes it.
 //   3. List again. If a name or a manifest's size has changed, close everything and go back to step 1.
-//   4. Copy each file up to the noted length. This step may take as long as it needs.
+//   4. Copy each file up to the noted length. This step may take as long as it needs. An unreadable sector
+//      becomes zeros, which the check of the copy finds.
 //
 // The copy is what a crash at one moment would have left, and the log recovers from any crash. The files with the
 // bodies of bundles are measured last. A body is durable before the database refers to it, so the copy has every body
@@ -19,7 +20,7 @@
 // Example: a compaction merges 7.ldb into 9.ldb during step 2. The manifest grows, and step 3 starts again. If the
 // compaction comes during step 4 instead, the copy still reads 7.ldb through its open descriptor.
 
-import { closeSync, createReadStream, createWriteStream, fstatSync, openSync, statSync } from 'node:fs';
+import { closeSync, createWriteStream, fstatSync, openSync, statSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -28,6 +29,7 @@ import { logFilesIn } from '../../storage/damage/preserve-files.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { parseFileNames } from '../../storage/segments/names.ts';
+import { readStoredChunks } from '../../storage/stored-file.ts';
 import { isOwnName } from './backup-files.ts';
 
 const TRIES_MAX = 200;
@@ -102,8 +104,7 @@ function tryPinFiles(directory: string): PinnedFile[] | null {
 async function copyPinnedFiles(files: readonly PinnedFile[], to: string): Promise<void> {
   for (const { name, fd, bytes } of files) {
     await mkdir(dirname(join(to, name)), { recursive: true, mode: 0o700 });
-    const content = bytes === 0 ? [] : createReadStream('', { fd, autoClose: false, start: 0, end: bytes - 1 });
-    await pipeline(content, createWriteStream(join(to, name), { mode: 0o600 }));
+    await pipeline(readStoredChunks(fd, bytes), createWriteStream(join(to, name), { mode: 0o600 }));
   }
 }
 

@@ -18,8 +18,10 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { dataPaths, loadConfig, type NodeConfig } from '../../daemon/config.ts';
 import { forgedEpochError, unknownRulesError } from '../../daemon/node/history-error.ts';
+import { isSystemErrorOf } from '../../protocol/base/system-error.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
+import { readStoredFileSync } from '../../storage/stored-file.ts';
 import { CommandError } from './errors.ts';
 import { readBoundedFile, readMagicBytes } from './input-files.ts';
 import { CONFIG_FILE } from './network-files.ts';
@@ -103,8 +105,14 @@ export const loadEpochs = (genesis: Genesis, file: string | undefined): EpochCha
 
 /** Returns no bytes for a file of another kind, which may be too large to read. */
 function readEpochsFile(file: string): Bytes {
-  const isOtherFile = statSync(file).isFile() && !isEpochsFile(readMagicBytes(file));
-  return isOtherFile ? new Uint8Array(0) : readBoundedFile(file, EPOCHS_FILE_BYTES_MAX);
+  try {
+    const isOtherFile = statSync(file).isFile() && !isEpochsFile(readMagicBytes(file));
+    return isOtherFile ? new Uint8Array(0) : readBoundedFile(file, EPOCHS_FILE_BYTES_MAX);
+  } catch (error) {
+    // [DMG-17] A file with an unreadable sector is a damaged file.
+    if (isSystemErrorOf(error, 'unreadable')) return readStoredFileSync(file).bytes;
+    throw error;
+  }
 }
 
 function epochsFileError(file: string, { refused, problem, beyond, forged }: EpochsFileProblem): Error {

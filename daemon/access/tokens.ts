@@ -20,7 +20,7 @@
 //     client keys are unchanged, so their grants still apply, and no issuer must sign.
 
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -30,6 +30,7 @@ import { errnoOf } from '../../keys/errors.ts';
 import { createFileExclusively } from '../../keys/exclusive-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { listFolderContent, makeDirectory, syncDirectory, writeFileAtomically } from '../../storage/files.ts';
+import { readStoredFileSync } from '../../storage/stored-file.ts';
 import { type AccessRole, roles } from './roles.ts';
 
 export const TOKENS_MAX = 256;
@@ -140,7 +141,7 @@ export class TokenStore {
   readRecord(name: string): TokenRecord | null {
     if (!TOKEN_NAME.test(name)) return null;
     try {
-      return tryParseJsonAs(recordSchema, readFileSync(join(this.#directory, name), 'utf8'));
+      return tryParseJsonAs(recordSchema, readText(join(this.#directory, name)));
     } catch (error) {
       if (errnoOf(error) === 'ENOENT') return null;
       throw error;
@@ -212,7 +213,7 @@ export class TokenStore {
   #readRestoreTime(): number {
     const path = this.#pathOf('restored');
     if (!existsSync(path)) return 0;
-    const noted = Date.parse(readFileSync(path, 'utf8'));
+    const noted = Date.parse(readText(path));
     const changed = Math.floor(statSync(path).mtimeMs);
     const pastTimes = [noted, changed].filter((time) => time <= Date.now());
     return pastTimes.length > 0 ? Math.max(...pastTimes) : changed;
@@ -273,7 +274,7 @@ export class TokenStore {
   /** Returns no records if the file is missing or damaged. */
   #readUnrevokedOfBackup(): Map<string, TokenRecord> {
     const path = this.#pathOf('held');
-    const set = existsSync(path) ? tryParseJsonAs(tokenSetSchema, readFileSync(path, 'utf8')) : null;
+    const set = existsSync(path) ? tryParseJsonAs(tokenSetSchema, readText(path)) : null;
     return new Map(Object.entries(set?.tokens ?? {}).filter(([, record]) => !this.#isRevoked(record)));
   }
 
@@ -308,3 +309,5 @@ export class TokenStore {
     await syncDirectory(dirname(this.#directory));
   }
 }
+
+const readText = (path: string): string => String(readStoredFileSync(path).bytes);

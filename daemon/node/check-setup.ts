@@ -11,11 +11,11 @@ import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-f
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { pinOrCheckFileIdentity } from '../../keys/guard/file-identity.ts';
-import { decodeSlotFile } from '../../keys/guard/slots.ts';
+import { decodeSlotFile, UNREADABLE_AS_INVALID } from '../../keys/guard/slots.ts';
 import { openKeyFile } from '../../keys/key-file.ts';
 import { decodeTextFile } from '../../keys/text-file.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { readOrEmpty } from '../../storage/damage/check-files.ts';
+import { readOrEmpty, readStoredFile } from '../../storage/stored-file.ts';
 import { TokenStore } from '../access/tokens.ts';
 import { loadConfig, loadGenesis } from '../config.ts';
 import { writeEpochs } from './epoch-files.ts';
@@ -58,7 +58,9 @@ export function createSetupCheck(context: NodeContext, epochs: EpochChain, signS
       'refused' in next
         ? await findDamagedFile([config.file], (path) => !('refused' in loadConfig(path)))
         : ((await findDamagedFile([next.genesis], isOwnGenesis)) ??
-          (await findDamagedFile(keyPathsOf(next), async (path) => isKeyFileSound(path, await keysAtStart.get(path)))));
+          (await findDamagedFile(keyPathsOf(next), async (path) =>
+            isKeyFileSound(path, (await keysAtStart.get(path))?.bytes),
+          )));
 
     await damage.recordCheckResult('setup', file ?? (token === undefined ? null : `the token ${token}`));
     await damage.recordCheckResult('sign-state', await findDamagedFile(signStatePaths(), isSignStateSound));
@@ -71,7 +73,7 @@ const keyPathsOf = ({ key, nextKey }: NodeContext['config']): string[] => (nextK
 
 /** The passphrase is gone, so an encrypted key can only be compared with the bytes that it had at the start. */
 async function isKeyFileSound(path: string, before: Buffer | undefined): Promise<boolean> {
-  const bytes = await readOrEmpty(path);
+  const { bytes } = await readOrEmpty(path);
   const changed = before?.length === bytes.length ? bytes.filter((byte, at) => byte !== before[at]).length : 0;
   if (changed > 0 && changed <= DECAYED_BYTES_MAX) return false;
   return openKeyFile(decodeTextFile(bytes), path).then(Boolean, (error) => error.code === 'key-passphrase-missing');
@@ -79,12 +81,12 @@ async function isKeyFileSound(path: string, before: Buffer | undefined): Promise
 
 async function isSignStateSound(path: string): Promise<boolean> {
   await pinOrCheckFileIdentity(path);
-  return decodeSlotFile(await readOrEmpty(path)) !== undefined;
+  return decodeSlotFile((await readStoredFile(path, UNREADABLE_AS_INVALID)).bytes) !== undefined;
 }
 
 /** A valid file that is behind is no damage, because the node writes it a moment after an epoch has begun. */
 async function checkAndRepairEpochsFile({ config, genesis, damage }: NodeContext, epochs: EpochChain): Promise<void> {
-  const bytes = await readOrEmpty(config.epochsFile);
+  const { bytes } = await readOrEmpty(config.epochsFile);
   const isCurrent =
     bytes.length === 0 ? epochs.last.epoch === 0 : equalBytes(bytes, encodeEpochsFile(genesis.chainId, epochs.proofs));
 

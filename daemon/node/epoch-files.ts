@@ -10,7 +10,6 @@
 // shows that an epoch began with an invalid change, the node refuses to start, and writes nothing over that evidence.
 // A proof that is only damaged or missing is a warning, because other nodes can supply it.
 
-import { readFile } from 'node:fs/promises';
 import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -27,6 +26,7 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { readStoredFile } from '../../storage/stored-file.ts';
 import type { Logger } from '../ports.ts';
 import { forgedEpochError, historyForkError, recoveryUnacceptedError, unknownRulesError } from './history-error.ts';
 
@@ -131,7 +131,7 @@ export async function readEpochs(
 ): Promise<EpochChain | null> {
   let bytes: Bytes;
   try {
-    bytes = await readFile(path);
+    ({ bytes } = await readStoredFile(path));
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
     throw error;

@@ -12,15 +12,15 @@ import { constants, type FileHandle, open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { LayoutReader } from '../../protocol/base/layout.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { readOrEmpty } from '../../storage/damage/check-files.ts';
 import { syncDirectory } from '../../storage/files.ts';
 import { addChecksum, checksum, encodeHeight, keys, storedCrcOf } from '../../storage/layout.ts';
+import { readOrEmpty } from '../../storage/stored-file.ts';
 
 const lastWritePath = (dataDir: string): string => join(dataDir, 'last-write');
 
 /** Returns null if the file is missing or damaged. */
 export async function readLastWrite(dataDir: string): Promise<LogPosition | null> {
-  const value = await readOrEmpty(lastWritePath(dataDir));
+  const { bytes: value } = await readOrEmpty(lastWritePath(dataDir));
   if (checksum(keys.meta, value.subarray(0, -4)) !== storedCrcOf(value)) return null;
   const reader = new LayoutReader(value);
   return { sequence: reader.u64(), hash: reader.bytes(32) };

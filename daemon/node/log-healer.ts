@@ -16,6 +16,9 @@
 //      the node comes back to step 2.
 //   5. When a pass of the scrubber finds the engine whole, the old files are deleted.
 //
+// A read error may be temporary. So the healer tries the unreadable sectors of the old files again, now and then and
+// before step 5. If the disk reads one of them, the node comes back to step 2.
+//
 // Invariants:
 //   - Until step 3 has succeeded, the guard's floor names a position in the old log. The new log cannot meet that
 //     floor, so no crash and no lost file lets a member start without its promises.
@@ -28,6 +31,7 @@
 import { existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Backoff } from '../../client/net/backoff.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeSignState, type SignState, stateAfterLogLoss } from '../../keys/guard/sign-state.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
@@ -71,6 +75,8 @@ import { type OpenSignState, type OwnKey, withSignStates } from './node-keys.ts'
 const ASIDES_MAX = 8;
 /** This file, among the old ones, says that step 3 has succeeded. A log that misses its floor later is damaged anew. */
 const SETTLED = 'settled';
+/** A read of a bad sector can block a disk for seconds. */
+const REREAD_PAUSES = { firstMs: 2_000, maxMs: 3_600_000 };
 
 /**
  * Returns the free bytes that the repair of an engine of this size needs. The index of the old records and the new log
@@ -109,6 +115,8 @@ export class LogHealer {
   #cause: StorageError | null = null;
   #hasFailed = false;
   #hasReportedRoom = false;
+  readonly #rereadBackoff = new Backoff(REREAD_PAUSES);
+  #rereadAt = 0;
   #interruption = new AbortController();
   /** The log's head after the last `rebuildLogIfDamaged`, and at the last `advanceRepair`. */
   readonly #heads = { prepared: 0, seen: 0 };
@@ -151,6 +159,8 @@ export class LogHealer {
     // Without room, a node that can still vote must not give up its log.
     if (this.#cause !== null) await this.#interruptRoleIfRepairFits();
 
+    if (performance.now() >= this.#rereadAt) await this.#interruptRoleIfMoreIsReadable();
+
     if (this.awaited?.lacksState) return false;
 
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
@@ -175,8 +185,9 @@ export class LogHealer {
       if (hasMoved) await restoreOldBlocks(log, salvage);
 
       const { lowest, gaps, head } = await salvage.readExtent();
-      const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(gapsWithout, wantedGaps());
-      isComplete &&= log.head >= head && owed.length === 0;
+      const unpruned = gapsWithout(wantedGaps(), { from: 0, to: lowest - 1 });
+      const owed = gaps.reduce(gapsWithout, unpruned);
+      isComplete &&= log.head >= head && owed.length === 0 && !(await salvage.hasBlockMissingIn(log, unpruned));
     }
     return isComplete;
   }
@@ -191,13 +202,19 @@ export class LogHealer {
     for (const salvage of this.#salvages.values()) await restoreOldBlocks(log, salvage);
   }
 
-  /** [DMG-4] Deletes the old files. Call this only when the log is complete, and all of it was checked. */
+  /**
+   * [DMG-4] Deletes the old files, unless the disk now reads more of them. Then the node goes back to step 2.
+   * Call this only when the log is complete, and all of it was checked.
+   */
   async finishRepair(): Promise<void> {
+    if (await this.#interruptRoleIfMoreIsReadable()) return;
+
     for (const [folder, salvage] of this.#salvages) {
       this.#salvages.delete(folder);
       await salvage.close();
       await rm(folder, { recursive: true, force: true });
     }
+    this.#rereadBackoff.reset();
     await this.damage.recordHealed('log');
   }
 
@@ -233,6 +250,19 @@ export class LogHealer {
         'the repair waits: enlarge or replace the volume',
       );
     this.#hasReportedRoom = obstacle !== null;
+  }
+
+  /** Tries the unreadable sectors of the old files again. Returns true if the disk now reads one of them. */
+  async #interruptRoleIfMoreIsReadable(): Promise<boolean> {
+    if (this.#salvages.size === 0) return false;
+    this.#rereadAt = performance.now() + this.#rereadBackoff.takePauseMs();
+
+    for (const salvage of this.#salvages.values()) {
+      if (!(await salvage.isIndexOutdated())) continue;
+      this.#interruption.abort();
+      return true;
+    }
+    return false;
   }
 
   async #setLogAsideOrThrow(): Promise<void> {
@@ -276,7 +306,10 @@ export class LogHealer {
       const results: RestoredLog[] = [];
       for (const folder of folders) {
         this.#logger.warn({ folder }, 'taking the sound records from a damaged log');
-        const salvage = this.#salvages.get(folder) ?? (await openSalvage(folder, chain));
+        const known = this.#salvages.get(folder);
+        const isOutdated = await known?.isIndexOutdated();
+        if (isOutdated) await known?.close();
+        const salvage = known === undefined || isOutdated ? await openSalvage(folder, chain) : known;
         this.#salvages.set(folder, salvage);
         results.push(await restoreDecided(log, salvage, { crypto: native, genesis, epochs }));
       }

@@ -18,7 +18,7 @@
 // store saves it under the piece's hash. A third prepare for that view and height is only counted. After a restart,
 // `synod why` still names node-2.
 
-import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
   decodeEvidenceFile,
@@ -41,6 +41,7 @@ import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { buildEvidence, type Conflict, encodeEvidence, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
+import { readStoredFile } from '../../storage/stored-file.ts';
 import { REPORTED_EVIDENCE_BYTES_MAX } from '../inspect/reports/self-report.ts';
 import type { Logger, Meter } from '../ports.ts';
 
@@ -221,8 +222,8 @@ export class EvidenceStore implements EvidenceSource {
     if (!isKnown) return null;
 
     await this.#writes;
-    const bytes = await readFile(this.#pathOf(id)).catch(() => null);
-    return bytes === null ? null : this.#withEpochProofs(bytes);
+    const file = await readStoredFile(this.#pathOf(id)).catch(() => null);
+    return file === null || file.unreadableSectors > 0 ? null : this.#withEpochProofs(file.bytes);
   }
 
   /**
@@ -352,7 +353,8 @@ async function readEvidenceFiles(directory: string): Promise<readonly StoredFile
     const path = join(directory, name);
     const { mtimeMs, size } = await stat(path);
     if (size > EVIDENCE_FILE_BYTES_MAX) continue;
-    files.push({ id: name.slice(0, -EVIDENCE_SUFFIX.length), bytes: await readFile(path), at: Math.round(mtimeMs) });
+    const { bytes } = await readStoredFile(path);
+    files.push({ id: name.slice(0, -EVIDENCE_SUFFIX.length), bytes, at: Math.round(mtimeMs) });
   }
   return files.sort((a, b) => a.at - b.at || (a.id < b.id ? -1 : 1));
 }

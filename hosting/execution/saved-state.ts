@@ -7,8 +7,8 @@
 // One restored state is confirmed by one member only, and another node's snapshot needs f+1 (APP-8). So after the loss
 // of all hosts, every member must restore the newest backup's history.
 
-import { existsSync, readFileSync } from 'node:fs';
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { z } from 'zod';
@@ -18,6 +18,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { isDroppedByRecovery } from '../../protocol/app/signing.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
+import { readStoredFile, readStoredFileSync } from '../../storage/stored-file.ts';
 import type { Answer, Refusal } from '../contract/application.ts';
 import { NOT_NOW } from '../contract/values.ts';
 import type { AppProcess } from '../process/app-process.ts';
@@ -46,7 +47,7 @@ export const deletePendingSnapshot = (dataDir: string) =>
 
 export function readSavedState(folder: string): SavedState | null {
   const file = join(folder, DESCRIPTION);
-  return existsSync(file) ? tryParseJsonAs(savedSchema, readFileSync(file, 'utf8')) : null;
+  return existsSync(file) ? tryParseJsonAs(savedSchema, String(readStoredFileSync(file).bytes)) : null;
 }
 
 /** A snapshot above the base of a recovery is of another history. Returns null for it. */
@@ -106,7 +107,7 @@ export async function writeSavedState(
 
 const checksumOf = (state: SavedState, files: number) =>
   crc32(JSON.stringify(savedSchema.parse({ ...state, sum: 0 })), files);
-const readPart = (folder: string, index: number) => readFile(join(folder, String(index))).catch(() => null);
+const readPart = async (folder: string, index: number) => (await readStoredFile(join(folder, String(index)))).bytes;
 
 /** Reads one file in each step. Returns true if the folder is as `writeSavedState` has written it. */
 export async function* checkSavedState(folder: string): AsyncGenerator<void, boolean> {
@@ -115,7 +116,7 @@ export async function* checkSavedState(folder: string): AsyncGenerator<void, boo
 
   let sum = 0;
   for (let index = 0; index < state.chunks + (state.outcomes?.batches ?? 0); index++) {
-    const bytes = await readPart(folder, index);
+    const bytes = await readPart(folder, index).catch(() => null);
     if (bytes === null) return false;
     sum = crc32(`${sum}`, crc32(bytes));
     yield;
@@ -131,12 +132,12 @@ export async function restoreSavedState(
   folder: string,
   state: SavedState,
 ) {
-  const chunks = streamChunks(state, (index) => readFile(join(folder, String(index))));
+  const chunks = streamChunks(state, (index) => readPart(folder, index));
   const { oldest = 0, batches = 0 } = state.outcomes ?? {};
   let reached = 0;
   await restoreSnapshotInto(host, slot, options, { ...state, hash: hexToBytes(state.hash) }, chunks, async (app) => {
     for (let index = 0; index < batches; index++)
-      reached = (await app.fillOutcomes(0, await readPart(folder, state.chunks + index)))?.end ?? 0;
+      reached = (await app.fillOutcomes(0, await readPart(folder, state.chunks + index).catch(() => null)))?.end ?? 0;
   });
 
   await writeChainBinding(host, options.chain.chainId, state, slot);

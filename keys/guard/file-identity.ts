@@ -5,8 +5,9 @@
 // note, but the copied file has a new identity, and is refused with `guard-copied`. This is a safety net, not a proof:
 // a disk that is cloned or rolled back as a whole keeps both numbers.
 
-import { chmod, readFile, rm, stat } from 'node:fs/promises';
+import { chmod, rm, stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { readStoredFile } from '../../storage/stored-file.ts';
 import { errnoOf, GuardError } from '../errors.ts';
 import { createFileExclusively } from '../exclusive-file.ts';
 
@@ -66,7 +67,7 @@ async function readFileIdentity(path: string): Promise<FileIdentity> {
 
 async function readIdentityNote(notePath: string): Promise<string | undefined> {
   try {
-    const text = await readFile(notePath, 'utf8');
+    const text = String((await readStoredFile(notePath)).bytes);
     return text.length > bytesMax ? '' : text;
   } catch (error) {
     if (errnoOf(error) === 'ENOENT') return undefined;

@@ -20,10 +20,11 @@
 // runs.
 
 import { hash } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import { readStoredFile } from '../../storage/stored-file.ts';
 import { GuardError } from '../errors.ts';
 import { identityNotePathOf, pinOrCheckFileIdentity } from './file-identity.ts';
 import {
@@ -41,7 +42,7 @@ import {
   withFrozenEpoch,
 } from './sign-state.ts';
 import { SlotFile } from './slot-file.ts';
-import { decodeSlotFile } from './slots.ts';
+import { decodeSlotFile, UNREADABLE_AS_INVALID } from './slots.ts';
 
 /** Returns undefined if there is no such file. The lock is held until `file` is closed. @throws GuardError */
 export async function openSignState(
@@ -154,7 +155,8 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
  */
 export async function inspectUnusedSignState(path: string, owner: SignStateOwner) {
   if (!existsSync(path)) return undefined;
-  return summarize(decodeOwnState(decodeSlotFile(readFileSync(path))?.content, { path, owner }));
+  const { bytes } = await readStoredFile(path, UNREADABLE_AS_INVALID);
+  return summarize(decodeOwnState(decodeSlotFile(bytes)?.content, { path, owner }));
 }
 
 function summarize(state: SignState): SignStateSummary {

@@ -73,6 +73,12 @@ export function encodeSlot({ number, content }: Generation): Bytes {
   return out;
 }
 
+/**
+ * [DMG-17] The option for every read of the file. Zeros in place of an unreadable sector would pass for a torn write,
+ * and the older generation would count. A sector of these bytes is invalid.
+ */
+export const UNREADABLE_AS_INVALID = { filler: 0xff };
+
 /** [GRD-15] Returns the newest generation that was certainly durable, or undefined if the file is damaged. */
 export function decodeSlotFile(file: Bytes): Generation | undefined {
   if (file.length !== FILE_BYTES) return undefined;

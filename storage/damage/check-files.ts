@@ -5,11 +5,12 @@
 //
 // The long checks yield after each short step, so that the scrubber can rest.
 
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Bytes, compareBytes } from '../../crypto/bytes.ts';
 import type { EngineLocation } from '../engine-location.ts';
 import { column } from '../layout.ts';
+import { readOrEmpty, type StoredBytes } from '../stored-file.ts';
 import {
   footerOf,
   isTable,
@@ -23,19 +24,22 @@ import {
 
 const STEP_BYTES = 1 << 20;
 
-/** Returns no bytes if the file is missing, or if the disk cannot read it. Throws other system errors. */
-export const readOrEmpty = (path: string): Promise<Buffer> =>
-  readFile(path).catch((error) => (['ENOENT', 'EIO'].includes(error.code) ? Buffer.alloc(0) : Promise.reject(error)));
-
 const listFolder = (folder: string): Promise<string[]> =>
   readdir(folder).catch((error) => (error.code === 'ENOENT' ? [] : Promise.reject(error)));
 
 const readManifestName = async (folder: string) =>
-  /^(MANIFEST-\d+)\n$/.exec(String(await readOrEmpty(join(folder, 'CURRENT'))))?.[1];
+  /^(MANIFEST-\d+)\n$/.exec(String((await readOrEmpty(join(folder, 'CURRENT'))).bytes))?.[1];
 
-function* checkUnits(units: Iterable<Unit>, onUnit = (_: Unit) => {}): Generator<void, boolean> {
+/** Returns true if the file is sound. The zeros of an unreadable sector could pass for an unfinished write. */
+function* checkUnits(
+  file: StoredBytes,
+  parseUnits: (file: Buffer) => Iterable<Unit>,
+  onUnit = (_: Unit) => {},
+): Generator<void, boolean> {
+  if (file.unreadableSectors > 0) return false;
+
   let bytes = STEP_BYTES;
-  for (const unit of units) {
+  for (const unit of parseUnits(file.bytes)) {
     if (!unit.isSound) return false;
     onUnit(unit);
     for (bytes += unit.bytes.length; bytes >= STEP_BYTES; bytes -= STEP_BYTES) yield;
@@ -53,7 +57,7 @@ export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefine
   const manifest = await readManifestName(folder);
   if (manifest === undefined) return damageResult('CURRENT');
   const edits = await readOrEmpty(join(folder, manifest));
-  if (edits.length === 0 || !(yield* checkUnits(parseLogUnits(edits)))) return damageResult(manifest);
+  if (edits.bytes.length === 0 || !(yield* checkUnits(edits, parseLogUnits))) return damageResult(manifest);
 
   const names = (await listFolder(folder)).filter(isWriteAhead).sort();
   if (names.length === 0) return damageResult('no write-ahead log');
@@ -68,7 +72,7 @@ export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefine
 
   for (const name of names) {
     batches = 0;
-    if (!(yield* checkUnits(parseLogUnits(await readOrEmpty(join(folder, name))), onUnit))) return damageResult(name);
+    if (!(yield* checkUnits(await readOrEmpty(join(folder, name)), parseLogUnits, onUnit))) return damageResult(name);
   }
 
   return batches > 0 && !isComplete ? damageResult(`${names.at(-1)} ends early`) : { damage: null, isComplete };
@@ -76,7 +80,7 @@ export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefine
 
 /**
  * Returns the name of a damaged table, or null. `inUse` gives the numbers of the tables that an open engine uses.
- * Without it, a table without a footer is skipped, because a crash may have interrupted its writing.
+ * Without it, a readable table without a footer is skipped, because a crash may have interrupted its writing.
  */
 export async function* checkTables(folder: string, inUse?: () => number[]): AsyncGenerator<void, string | null> {
   const wanted = inUse?.();
@@ -85,9 +89,9 @@ export async function* checkTables(folder: string, inUse?: () => number[]): Asyn
   for (const number of wanted ?? names.keys()) {
     const name = names.get(number) ?? `table ${number}`;
     const file = await readOrEmpty(join(folder, name));
-    if (yield* checkUnits(parseTableUnits(file))) continue;
+    if (yield* checkUnits(file, parseTableUnits)) continue;
     // A compaction may have replaced the table meanwhile.
-    if (inUse?.().includes(number) ?? footerOf(file)) return name;
+    if (inUse?.().includes(number) ?? (file.unreadableSectors > 0 || footerOf(file.bytes))) return name;
   }
   return null;
 }
@@ -99,16 +103,23 @@ export async function* checkTables(folder: string, inUse?: () => number[]): Asyn
 export async function checkBeforeOpening({ folder, backend }: EngineLocation): Promise<string | null> {
   const names = (await listFolder(folder)).filter(isWriteAhead);
   for (const name of names) {
+    const file = await readOrEmpty(join(folder, name));
+    if (file.unreadableSectors > 0) return name;
+
     let isBroken = false;
-    for (const { isSound, bytes } of parseLogUnits(await readOrEmpty(join(folder, name)))) {
+    for (const { isSound, bytes } of parseLogUnits(file.bytes)) {
       isBroken ||= !isSound;
       // A power cut can only destroy the last unit.
       if (isBroken && bytes.length > 0) return name;
     }
   }
 
-  const manifest = backend === 'classic-level' ? await readManifestName(folder) : undefined;
-  const last = manifest && [...parseLogUnits(await readOrEmpty(join(folder, manifest)))].at(-1);
+  const manifest = await readManifestName(folder);
+  if (manifest === undefined) return null;
+  const edits = await readOrEmpty(join(folder, manifest));
+  if (edits.unreadableSectors > 0) return manifest;
+
+  const last = backend === 'classic-level' && [...parseLogUnits(edits.bytes)].at(-1);
   const needed = last ? parseWriteAheadNumber(last) : 0;
   const isThere = needed === 0 || names.some((name) => Number.parseInt(name, 10) === needed);
   return isThere ? null : `${manifest} names a write-ahead log that is gone`;

@@ -16,6 +16,7 @@ import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
+import type { Gap } from '../../protocol/chain/gaps.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { BlockBytes, LogPosition, LogRecord, StoredBlock } from '../../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
@@ -40,8 +41,8 @@ import {
   storedCrcOf,
 } from '../layout.ts';
 import { openClassic } from '../leveldb.ts';
-import type { LogOptions } from '../port.ts';
-import { readOrEmpty } from './check-files.ts';
+import type { LogOptions, LogStore } from '../port.ts';
+import { readOrEmpty } from '../stored-file.ts';
 import {
   type EngineRecord,
   isTable,
@@ -71,8 +72,11 @@ export interface SalvagedBlock {
 export async function openSalvage(folder: string, chain: Chain): Promise<Salvage> {
   await rm(join(folder, 'index'), { recursive: true, force: true });
   const index = await openClassic(join(folder, 'index'));
+  const unreadable = new Map<string, number>();
   for (const name of (await readdir(folder)).filter((each) => isTable(each) || isWriteAhead(each))) {
-    const file = await readOrEmpty(join(folder, name));
+    const { bytes: file, unreadableSectors } = await readOrEmpty(join(folder, name));
+    if (unreadableSectors > 0) unreadable.set(name, unreadableSectors);
+
     const records = isTable(name)
       ? [...parseTableUnits(file)].flatMap((unit) => [...parseTableRecords(unit)])
       : [...parseLogUnits(file)].flatMap((unit) => [...parseBatchRecords(unit)]);
@@ -82,7 +86,7 @@ export async function openSalvage(folder: string, chain: Chain): Promise<Salvage
       length > INLINE_BYTES_MAX && buffer === file.buffer ? `${name} ${byteOffset - file.byteOffset} ${length}` : null;
     await index.write(records.flatMap((record) => toIndexOps(record, locate(record.value))));
   }
-  return new Salvage(index, chain, folder);
+  return new Salvage(index, chain, folder, unreadable);
 }
 
 /** Returns the write that adds a record to the index, if the record is sound and cannot be computed again. */
@@ -104,8 +108,11 @@ export class Salvage {
   readonly #index: KeyValueStore;
   readonly #chain: Chain;
   readonly #folder: string;
+  /** The files that could not be read whole for the index, each with the number of its unreadable sectors. */
+  readonly #unreadable: ReadonlyMap<string, number>;
 
-  constructor(index: KeyValueStore, chain: Chain, folder: string) {
+  constructor(index: KeyValueStore, chain: Chain, folder: string, unreadable: ReadonlyMap<string, number> = new Map()) {
+    this.#unreadable = unreadable;
     this.#index = index;
     this.#chain = chain;
     this.#folder = folder;
@@ -113,6 +120,29 @@ export class Salvage {
 
   close(): Promise<void> {
     return this.#index.close();
+  }
+
+  /** [DMG-4] True if the disk now reads more of the files than the index has. A read error may be temporary. */
+  async isIndexOutdated(): Promise<boolean> {
+    for (const [name, sectors] of this.#unreadable)
+      if ((await readOrEmpty(join(this.#folder, name))).unreadableSectors < sectors) return true;
+    return false;
+  }
+
+  /**
+   * [DMG-4] True if the files have a readable block that the log lacks, above its head or in one of these gaps.
+   * `readExtent` cannot tell that, because the records of the extent and of the last decisions may be lost.
+   */
+  async hasBlockMissingIn(log: Pick<LogStore, 'head' | 'readBlock'>, gaps: readonly Gap[]): Promise<boolean> {
+    for (const { key, number } of await this.readRecords(keys.at('header', log.head + 1), keys.end('header'))) {
+      const hash = asHash(key.subarray(-32));
+      if (!(await log.readBlock(asHeight(number), hash)) && (await this.readBlock(number, hash))) return true;
+    }
+
+    for (const { from, to } of gaps)
+      for (const { number } of await this.readRecords(keys.decided(from), keys.decided(to + 1)))
+        if (await this.readDecided(number)) return true;
+    return false;
   }
 
   /**
@@ -156,8 +186,8 @@ export class Salvage {
 
   async #readBodyAt(location: Bytes): Promise<Bytes> {
     const [name = '', at, bytes] = Buffer.from(location).toString().split(' ');
-    const parts = readFileSpans(join(this.#folder, name), [{ at: Number(at), bytes: Number(bytes) }]);
-    return (await parts.catch(() => undefined))?.[0] ?? new Uint8Array(0);
+    const parts = await readFileSpans(join(this.#folder, name), [{ at: Number(at), bytes: Number(bytes) }]);
+    return parts?.[0] ?? new Uint8Array(0);
   }
 
   async readDecided(height: number) {

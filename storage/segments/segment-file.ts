@@ -13,7 +13,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { StorageError } from '../errors.ts';
-import type { ReadableFile } from './folder.ts';
+import type { ReadableFile } from '../stored-file.ts';
 import {
   asBuffer,
   DIGEST_BYTES,

@@ -21,7 +21,6 @@ const rules: readonly Rule[] = [
     allowed: {
       'cli/shared/input-files.ts': 'it is the reader',
       'cli/app/watched.ts': "it runs in the application's process, and has only its own trace",
-      'cli/node/backup-log.ts': 'it copies the open files of a running log',
     },
   },
   {
@@ -51,7 +50,6 @@ const rules: readonly Rule[] = [
       'cli/shared/input-files.ts': 'it opens a file to read it',
       'cli/shared/output.ts': 'it writes to standard output',
       'cli/shared/cluster.ts': "it appends to a replica's log",
-      'cli/node/backup-log.ts': 'it copies the open files of a running log',
     },
   },
   {

@@ -13,7 +13,7 @@ const folders: Readonly<Record<string, string>> = {
   crypto: '',
   protocol: 'crypto',
   storage: 'crypto protocol',
-  keys: 'crypto protocol',
+  keys: 'crypto protocol storage',
   client: BASE,
   'daemon/inspect': 'crypto protocol',
   'daemon/loop': BASE,

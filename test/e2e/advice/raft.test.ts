@@ -5,6 +5,8 @@
 import t from 'tap';
 import * as days from '../../support/advice/cases.ts';
 import { lacksNamespaces, OBSERVER } from '../../support/advice/site.ts';
+import { backends } from '../../support/backends.ts';
+import { lacksMockDisk } from '../../support/chaos/mock-disk.ts';
 
 t.setTimeout(0);
 
@@ -16,6 +18,15 @@ cases.addForEachWay('the files of a restore', (way) => days.harmedAfterRestore(O
 cases.add('an observer is on a read-only volume', days.readOnlyMount(OBSERVER, '.'), lacksNamespaces);
 for (const names of [['config.json', 'genesis.json', 'replica.key', 'tokens/'], ['sign-state']])
   cases.add(`[DMG-8] damage while the node runs: ${names.join(' ')}`, days.damagedWhileRunning(member, names));
+const noMockDisk = lacksMockDisk();
+cases.add('[DMG-17] bad sectors in the group setup', days.unreadableFiles(member, 'setup'), noMockDisk);
+// The last engine is the default one, which the later cases keep.
+for (const backend of backends.toReversed())
+  cases.add(
+    `[DMG-17] bad sectors in the group log, ${backend}`,
+    days.unreadableFiles(member, 'log', backend),
+    noMockDisk,
+  );
 cases.add('a folder is moved', days.copiedFolder(member, { hasRunSince: false }));
 cases.add('a backup meets a destroyed engine', days.backupWithoutEngine(member));
 cases.add('[DMG-13] only the backups have a block', days.lostBlock('backup'));

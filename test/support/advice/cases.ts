@@ -5,7 +5,9 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
+import type { Backend } from '../../../storage/engine-location.ts';
 import { filesIn, harms } from '../chaos/damage-net.ts';
+import { mountMockDisk } from '../chaos/mock-disk.ts';
 import { casesOf, runsIn } from '../suite.ts';
 import { entryOf, type Group, harmFiles, nodeFiles, type Way, ways } from './files.ts';
 import { Operator, type OperatorOptions } from './operator.ts';
@@ -15,6 +17,7 @@ export interface Case {
   /** The nodes that must serve in the end. They are killed before the harm, unless the case `staysUp`. */
   readonly nodes: readonly string[];
   readonly staysUp?: true;
+  readonly needsMockDisk?: true;
   /** Runs before the operator looks at the sound files. */
   prepare?(site: Site): unknown;
   harm(site: Site): unknown;
@@ -62,6 +65,18 @@ export const harmedFiles = (node: string, group: Group, way: Way): Case => ({
   nodes: [node],
   prepare: (site) => group === 'setup' && site.seal(node),
   harm: (site) => harmGroup(site, node, group, way),
+});
+
+/** Each file of the group gets a bad sector. With `backend`, the node's log is first converted to that engine. */
+export const unreadableFiles = (node: string, group: Group, backend?: Backend): Case => ({
+  ...harmedFiles(node, group, 'unreadable'),
+  needsMockDisk: true,
+  async prepare(site) {
+    if (group === 'setup') await site.seal(node);
+    if (backend === undefined) return;
+    await site.kill([node]);
+    await site.useEngine(node, backend);
+  },
 });
 
 export const lostFile = (node: string, path: string): Case => ({
@@ -258,6 +273,7 @@ export class Cases {
     this.#t.test(`[DMG-15] ${title}`, { skip }, async (t) => {
       const site = await this.#openSiteUnlessSound();
       const each = typeof make === 'function' ? make(site) : make;
+      if (each.needsMockDisk) t.teardown(mountMockDisk());
       this.#isSound = false;
       t.comment(await runCase(site, each));
       this.#isSound = true;

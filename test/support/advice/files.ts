@@ -7,7 +7,8 @@ import { filesIn, harms } from '../chaos/damage-net.ts';
 import type { Site } from './site.ts';
 
 export const ways = ['lost', 'damaged', 'truncated', 'stale', 'read-only'] as const;
-export type Way = (typeof ways)[number];
+/** An unreadable sector is damage like any other, so only a few cases have that way. It needs the mock disk. */
+export type Way = (typeof ways)[number] | 'unreadable';
 
 /**
  * One restart tries all files of a group. A file that detects the loss of another one is in another group.
@@ -80,6 +81,8 @@ const harmsByWay: Record<Way, (path: string) => unknown> = {
   stale: (path) => rmSync(path),
   truncated: (path) => harms.truncate(path, 0.5),
   'read-only': () => {},
+  // The middle of a sign-state is in a part that no slot fills.
+  unreadable: (path) => harms.unreadable(path, path.endsWith('sign-state') ? 0 : 0.5),
   damaged(path) {
     const bytes = readFileSync(path);
     // This bit leaves a valid document of another chain.

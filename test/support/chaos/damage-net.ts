@@ -20,9 +20,12 @@ import { LedgerClient, UserKey } from '../../../client/index.ts';
 import type { Damage } from '../../../daemon/inspect/why/damage.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
 import { Random, seedOf } from '../../../lab/sim/random.ts';
+import type { Backend } from '../../../storage/engine-location.ts';
+import { findEngine } from '../../../storage/open.ts';
 import { eventually, reportOfWitnesses } from '../eventually.ts';
 import { EpochNet } from '../hosts/epoch-net.ts';
 import { testdir } from '../testdir.ts';
+import { badSectorMark, type ReadFault, SECTOR_BYTES } from './mock-disk.ts';
 
 const PATIENCE_MS = 180_000;
 export const app = modulePath('test/support/ledgers/registers.ts');
@@ -40,6 +43,11 @@ export const harms = {
     const { size } = statSync(path);
     const start = Math.floor((at * size) / 512) * 512;
     overwrite(path, start, new Uint8Array(Math.min(512, size - start)));
+  },
+  /** Only a process on the mock disk gets the error. */
+  unreadable(path: string, at: number, fault?: ReadFault) {
+    const start = Math.floor((at * statSync(path).size) / SECTOR_BYTES) * SECTOR_BYTES;
+    overwrite(path, start, badSectorMark(fault));
   },
 };
 
@@ -106,6 +114,12 @@ export class DamageNet extends EpochNet {
   async up(names = this.names): Promise<void> {
     for (const name of names) this.start(name);
     await this.whole(names);
+  }
+
+  /** Gives the log of a stopped node this engine. */
+  async useEngine(name: string, backend: Backend): Promise<void> {
+    const engine = await findEngine(this.path(name, 'data/log'));
+    if (engine?.backend !== backend) await this.ok('node', 'convert-log', this.path(name), '--to', backend);
   }
 
   /** The status is 0 without an answer. */
