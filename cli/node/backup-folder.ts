@@ -19,22 +19,17 @@ import type { SavedState } from '../../hosting/execution/saved-state.ts';
 import { inspectUnusedSignState } from '../../keys/guard/sign-state-file.ts';
 import { isAuxiliaryAt, isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
+import { isSystemErrorOf } from '../../protocol/base/system-error.ts';
 import { describeGaps, type Gap, gapsWithout, lowestContiguousHeight, withGap } from '../../protocol/chain/gaps.ts';
 import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { listFolderContent } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import { fileNameOf, overlaps, parseFileNames } from '../../storage/segments/names.ts';
+import { streamStoredFile } from '../../storage/stored-file.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import {
-  InputError,
-  parseJsonText,
-  readFileChunks,
-  readJsonFile,
-  readTextFile,
-  tryReadJsonFile,
-} from '../shared/input-files.ts';
+import { InputError, parseJsonText, readJsonFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { loadNodeConfigAsOwner } from '../shared/network.ts';
 import { CONFIG_FILE, DATA_DIRECTORY, GENESIS_FILE, REPLICA_KEY_FILE, SCHEMA_FILE } from '../shared/network-files.ts';
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
@@ -131,7 +126,7 @@ async function hashFileTree(data: string, root: string, isHashed = isOwnName): P
     hash.update(`${relative(root, path)}\n`);
     if (lstatSync(join(data, path)).isDirectory())
       for (const name of listFolderContent(join(data, path)).sort()) await addToHash(hash, join(path, name));
-    else for await (const chunk of readFileChunks(join(data, path))) hash.update(chunk);
+    else for await (const chunk of streamStoredFile(join(data, path))) hash.update(chunk);
     return hash;
   };
   return (await addToHash(createHash('sha256'), root)).digest('hex');
@@ -207,7 +202,7 @@ function hasListedText(data: string, { sha256 }: Manifest, path: string, restore
     const text = restoreLayout(readTextFile(file, fileBytesMax));
     return sha256[path] === createHash('sha256').update(`\n${text}`).digest('hex');
   } catch (error) {
-    if (error instanceof InputError) return false;
+    if (error instanceof InputError || isSystemErrorOf(error, 'unreadable')) return false;
     throw error;
   }
 }
@@ -227,8 +222,8 @@ function assertNotResaved(data: string, manifest: Manifest, path: string): void 
   });
 }
 
-const ignoreLostFile = (error: NodeJS.ErrnoException) =>
-  error.code === 'ENOENT' || error.code === 'EIO' ? null : Promise.reject(error);
+const ignoreLostFile = (error: unknown) =>
+  isSystemErrorOf(error, 'missing', 'unreadable') ? null : Promise.reject(error);
 
 /**
  * [DMG-13] Returns the blocks that were lost before the backup or since, and reports the changed files.

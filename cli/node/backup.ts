@@ -24,7 +24,7 @@
 // backup with the code that backup-app.ts chooses, backup-rotation.ts deletes old ones, backup-folder.ts and
 // backup-files.ts read one, backup-lock.ts keeps two backups apart, and restore.ts restores one.
 
-import { chmodSync, copyFileSync, cpSync, existsSync, mkdirSync, readdirSync, statSync } from 'node:fs';
+import { chmodSync, copyFileSync, existsSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
@@ -86,7 +86,7 @@ import {
   untestedStateError,
 } from './backup-app.ts';
 import { checkBackupFolder, checkSnapshot } from './backup-check.ts';
-import { HELD_TOKENS_FILE, listBackupEntries } from './backup-files.ts';
+import { copyReadableBytes, HELD_TOKENS_FILE, listBackupEntries } from './backup-files.ts';
 import {
   type BackedUpLog,
   chooseBackup,
@@ -305,7 +305,7 @@ async function copyNodeFiles(
   copyFileSync(config.genesis, join(draft, GENESIS_FILE));
   const recoveries = recoveriesFile(config.genesis);
   if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
-  if (history === null) copyProofFiles(config, folder);
+  if (history === null) await copyProofFiles(config, folder);
 
   for (const { path, signState, owner } of keys) {
     const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
@@ -330,7 +330,7 @@ async function copyNodeFiles(
 
   writeConfigSchema(draft);
   createFile(join(draft, CONFIG_FILE), encodeBackupConfig(config));
-  copyEvidence(config, data.evidenceDir);
+  await copyEvidence(config, data.evidenceDir);
   await copyTokens(config, draft);
 
   const { own } = listBackupEntries(folder, { withKeys: true });
@@ -357,8 +357,9 @@ function copyKeyFile(source: string, target: string): void {
  * Copies the epoch proofs and the record of certified states. Without the proofs, a member of a later epoch would not
  * know that it is a member.
  */
-function copyProofFiles({ dataDir }: NodeConfig, to: string, names = ['epochs', CERTIFIED_FILE]): void {
-  for (const name of names) if (existsSync(join(dataDir, name))) copyFileSync(join(dataDir, name), join(to, name));
+async function copyProofFiles({ dataDir }: NodeConfig, to: string, names = ['epochs', CERTIFIED_FILE]): Promise<void> {
+  for (const name of names)
+    if (existsSync(join(dataDir, name))) await copyReadableBytes(join(dataDir, name), join(to, name));
 }
 
 /** Copies the state, and the log of the moment after it. Refuses if the two cannot rebuild the ledger. */
@@ -366,7 +367,7 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
   const { config, genesis } = files;
   const { logDir, epochsFile } = dataPaths(folder);
   const copySnapshotAndLog = async (...[offer, chunks, readBatch]: Parameters<SnapshotConsumer<unknown>>) => {
-    copyProofFiles(config, folder);
+    await copyProofFiles(config, folder);
     const pinned = await pinLog(config.logDir);
     try {
       const requireRoomBesideLog = (bytes: number) => requireFreeSpace(config, folder, pinned.bytes + bytes);
@@ -409,7 +410,7 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
       throw new StorageError('storage-damaged', { kind: 'engine', why: 'it lacks its state until the repair ends' });
 
     const isEpochUnproved = epochs.last.epoch < epochOfLog(native.sha256, genesis, recovered).epoch;
-    if (isEpochUnproved) copyProofFiles(config, folder, ['epochs']);
+    if (isEpochUnproved) await copyProofFiles(config, folder, ['epochs']);
 
     const last = await log.readDecided(log.head);
     const time = (last && decodeHeader(last.bytes.header)?.time) ?? null;
@@ -509,14 +510,14 @@ async function copyTokens({ dataDir }: NodeConfig, draft: string): Promise<void>
 }
 
 /** Copies the complete evidence files. Each piece has its own file, so the replica may write more meanwhile. */
-function copyEvidence({ evidenceDir }: NodeConfig, to: string): void {
+async function copyEvidence({ evidenceDir }: NodeConfig, to: string): Promise<void> {
   if (!existsSync(evidenceDir)) return;
 
   mkdirSync(to, { mode: 0o700 });
   for (const name of readdirSync(evidenceDir).filter((each) => each.endsWith(EVIDENCE_SUFFIX))) {
     try {
       // The file's time records when the piece was stored.
-      cpSync(join(evidenceDir, name), join(to, name), { preserveTimestamps: true });
+      await copyReadableBytes(join(evidenceDir, name), join(to, name));
     } catch (error) {
       // The replica deletes an old new-view when it has enough newer ones.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;

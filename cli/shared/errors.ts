@@ -275,10 +275,12 @@ export function unwrapOrThrow<T extends object>(value: T | ConfigProblem): T {
   if (!isConfigProblem(value)) return value;
 
   const remedy = basename(value.file) === 'recoveries' ? recoveriesRemedy : remedies[value.refused];
+  // A file with an unreadable sector is a damaged file, for which the code has the remedy.
+  const isRefusedBySystem = value.field === '(file)' && classifySystemError(value.problem) !== 'unreadable';
   throw new CommandError({
     code: value.refused,
     sentence: `${value.file}: ${value.field}: ${value.problem}`,
-    remedy: findFileAdvice(value.field === '(file)' ? value.problem : '') ?? remedy,
+    remedy: findFileAdvice(isRefusedBySystem ? value.problem : '') ?? remedy,
   });
 }
 

@@ -43,7 +43,9 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
     return { publicKey, encrypted: encrypted !== undefined };
   } catch (error) {
     const errno = errnoOf(error);
-    if (errno !== undefined && isSystemErrorOf(error, 'denied', 'unreadable', 'detached'))
+    if (isSystemErrorOf(error, 'unreadable'))
+      throw new KeyError('key-file-invalid', { path, problem: 'the disk cannot read it' });
+    if (errno !== undefined && isSystemErrorOf(error, 'denied', 'detached'))
       throw new KeyError('key-file-io', { path, errno });
     // Show only a position. The parsers' other messages may quote the file's content.
     if (error instanceof InputError && /^not (JSON|UTF)/.test(error.problem))

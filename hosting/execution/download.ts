@@ -4,12 +4,13 @@
 // The files have no checksums, because the restore compares their content with the confirmed hash.
 
 import { existsSync } from 'node:fs';
-import { readFile, rm, writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hexToBytes } from '../../client/json.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { HighWaterMark } from '../../protocol/app/signing.ts';
 import { listFolderContent, makeDirectory, writeFileAtomically } from '../../storage/files.ts';
+import { readStoredFile } from '../../storage/stored-file.ts';
 import { measureVolume } from '../../storage/volume.ts';
 import type { Snapshot } from '../contract/application.ts';
 import type { AppProcess } from '../process/app-process.ts';
@@ -52,7 +53,7 @@ export class SnapshotDownload {
     return { height: this.state.height, hash: hexToBytes(this.state.hash), chunks: this.count };
   }
 
-  readonly readChunk = (index: number): Promise<Bytes> => readFile(this.#filePath(index));
+  readonly readChunk = async (index: number): Promise<Bytes> => (await readStoredFile(this.#filePath(index))).bytes;
 
   hasSource(name: string): boolean {
     return existsSync(this.#filePath(`from-${name}`));

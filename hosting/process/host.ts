@@ -7,7 +7,7 @@
 // for the transaction that makes a block fail (culprit.ts).
 // A note is a small file that synod keeps in a slot's folder, so that the note is copied or replaced with the state.
 
-import { constants, cp, readFile, rm, stat } from 'node:fs/promises';
+import { constants, cp, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
@@ -24,6 +24,7 @@ import {
   setContentAsideOnce,
   writeFileAtomically,
 } from '../../storage/files.ts';
+import { readStoredFile } from '../../storage/stored-file.ts';
 import { measureVolume } from '../../storage/volume.ts';
 import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
 import type { OpenFacts } from './calls.ts';
@@ -150,12 +151,13 @@ export class ChildHost implements AppHost {
   }
 
   async readNote(name: string, slot: Slot = 'state'): Promise<Bytes | null> {
-    const stored = await readFile(join(this.#slotPath(slot), name)).catch((error) => {
+    const file = await readStoredFile(join(this.#slotPath(slot), name)).catch((error) => {
       if (error.code === 'ENOENT') return null;
       throw error;
     });
-    if (stored === null) return null;
+    if (file === null) return null;
 
+    const stored = file.bytes;
     const note = stored.subarray(SUM_BYTES);
     if (!stored.equals(withChecksum(note))) throw new Error(`state-damaged: the file ${name}`);
     return note;

@@ -4,13 +4,15 @@
 // Every vote waits for `write`, so a write is one synced overwrite of blocks that are already allocated. It needs no
 // rename and no sync of a directory. The lock (../file-lock.ts) lasts until the file is closed.
 
-import { close, constants, fdatasync, fsync, read, write } from 'node:fs';
+import { close, constants, fdatasync, fsync, write } from 'node:fs';
 import { promisify } from 'node:util';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { isSystemErrorOf } from '../../protocol/base/system-error.ts';
+import { readStoredRange } from '../../storage/stored-file.ts';
 import { errnoOf, GuardError } from '../errors.ts';
 import { createFileExclusively } from '../exclusive-file.ts';
 import { tryOpenLocked } from '../file-lock.ts';
-import { decodeSlotFile, encodeSlot, FILE_BYTES, slotOffsetOf } from './slots.ts';
+import { decodeSlotFile, encodeSlot, FILE_BYTES, slotOffsetOf, UNREADABLE_AS_INVALID } from './slots.ts';
 
 const closeAsync = promisify(close);
 const fsyncAsync = promisify(fsync);
@@ -35,9 +37,10 @@ export class SlotFile {
    * Returns undefined if there is no such file. @throws GuardError guard-locked, guard-lock-unavailable, guard-damaged
    */
   static async open(path: string): Promise<{ readonly file: SlotFile; readonly content: Bytes } | undefined> {
-    const fd = await tryOpenLocked(path, openFlags).catch((error) =>
-      errnoOf(error) === 'ENOENT' ? undefined : Promise.reject(error),
-    );
+    const fd = await tryOpenLocked(path, openFlags).catch((error) => {
+      if (isSystemErrorOf(error, 'missing')) return undefined;
+      throw isSystemErrorOf(error, 'unreadable') ? new GuardError('guard-damaged', { path }, error) : error;
+    });
     if (fd === undefined) return undefined;
     if (fd === 'held') throw new GuardError('guard-locked', { path });
 
@@ -45,7 +48,10 @@ export class SlotFile {
       // Read only under the lock, since another process may have been writing until now. Sync first: a killed process
       // may have left a generation only in memory, and the next write overwrites the one before it.
       await fsyncAsync(fd);
-      const newest = decodeSlotFile(await readAll(fd, path));
+
+      // One byte more shows a longer file.
+      const { bytes } = await readStoredRange(fd, { at: 0, bytes: FILE_BYTES + 1 }, UNREADABLE_AS_INVALID);
+      const newest = decodeSlotFile(bytes);
       if (newest === undefined) throw new GuardError('guard-damaged', { path });
       return { file: new SlotFile(fd, newest.number), content: newest.content };
     } catch (error) {
@@ -79,24 +85,6 @@ export class SlotFile {
   /** Also releases the lock. */
   close(): Promise<void> {
     return closeAsync(this.#fd);
-  }
-}
-
-/** Reads one byte more than the file should have, to detect a longer file. */
-async function readAll(fd: number, path: string): Promise<Bytes> {
-  const buffer = Buffer.alloc(FILE_BYTES + 1);
-  let filled = 0;
-  for (;;) {
-    const count = await new Promise<number>((resolve, reject) => {
-      read(fd, buffer, filled, buffer.length - filled, filled, (error, bytesRead) => {
-        // An unreadable sector counts as damage, like one with wrong content.
-        if (error !== null) reject(new GuardError('guard-damaged', { path }, error));
-        else resolve(bytesRead);
-      });
-    });
-
-    filled += count;
-    if (count === 0 || filled === buffer.length) return buffer.subarray(0, filled);
   }
 }
 
