@@ -9,9 +9,10 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import { openStore } from '../../../storage/open.ts';
 import { backends } from '../../support/backends.ts';
 import { eventually } from '../../support/eventually.ts';
+import { testdir } from '../../support/testdir.ts';
 
 async function watchNode(t: Test, backend = backends[0]!) {
-  const folder = t.testdir({ data: { 'sign-state': '' }, 'next.key.sign-state': '' });
+  const folder = testdir(t, { data: { 'sign-state': '' }, 'next.key.sign-state': '' });
   const dataDir = join(folder, 'data');
   const config = { dataDir, ...dataPaths(dataDir) } as NodeConfig;
   const store = await openStore(config.logDir, { backend });
