@@ -61,27 +61,12 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   // The mark is written before the engine starts, so that not even a power cut leaves files of an unknown engine.
   if (!(await listDirectory(directory)).includes(BACKEND_FILE)) await writeBackendFile(directory, wanted);
 
-  const engine = await lockEngine(directory, wanted);
+  const engine = await openEngine(wanted);
   return Object.assign(await wrapWithBodyFiles({ engine, directory, bytesMin: options.bulkBytesMin }), { raiseFormat });
 }
 
 const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValueStore> =>
   backend === 'rocksdb' ? openRocks(folder) : openClassic(folder);
-
-/**
- * Opens the engine that `findEngine` has named.
- * Throws `storage-locked` if a conversion has replaced it meanwhile.
- */
-export async function lockEngine(directory: string, position: EngineLocation): Promise<KeyValueStore> {
-  const engine = await openEngine(position);
-  try {
-    if ((await findEngine(directory))?.folder === position.folder) return engine;
-    throw new StorageError('storage-locked', { directory, reason: 'the log was converted a moment ago' });
-  } catch (error) {
-    await engine.close();
-    throw error;
-  }
-}
 
 /**
  * Returns undefined if the directory has no engine yet.

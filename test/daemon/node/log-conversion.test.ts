@@ -11,7 +11,7 @@ import { asHash, asHeight } from '../../../protocol/base/types.ts';
 import { isWriteAhead } from '../../../storage/damage/engine-files.ts';
 import { setLogAside } from '../../../storage/damage/preserve-files.ts';
 import type { LogStore } from '../../../storage/log-store.ts';
-import { lockEngine, openStore } from '../../../storage/open.ts';
+import { openStore } from '../../../storage/open.ts';
 import { needsRocks } from '../../support/backends.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -65,9 +65,6 @@ t.test('a member of Raft keeps every block and promise, in both directions and a
   t.match(converted, { code: 0, stdout: /from rocksdb to classic-level/ });
   t.equal(await contentsOf(net), before);
   t.same(readdirSync(logOf(net)).sort(), ['BACKEND', 'FORMAT', 'classic-level']);
-  await t.rejects(lockEngine(logOf(net), { backend: 'classic-level', folder: join(net.dir, 'earlier') }), {
-    code: 'storage-locked',
-  });
 
   const refused = await synod(['node', 'convert-log', NODE, '--to', 'rocksdb'], withoutRocks(net));
   t.match(refused, { code: 1, stderr: /storage-backend-unavailable/ });
