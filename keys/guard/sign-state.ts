@@ -334,8 +334,15 @@ function readViewMark(input: LayoutReader): ViewMark | null {
   return view === null ? null : { view, digest };
 }
 
-/** [GRD-10] Views restart with each epoch. Checkpoints and the abstained height stay, since heights continue. */
+/**
+ * [GRD-10] Views restart with each epoch. Checkpoints and the abstained height stay, since heights continue.
+ *
+ * A recovery may begin the next epoch at a height at which the key has signed a checkpoint. The key must sign that
+ * epoch's first checkpoint, or an auxiliary could never enter it. So the checkpoints end with a frozen epoch. Each names
+ * its epoch, so two of different epochs are not evidence against the key.
+ */
 export function stateForNewEpoch(state: SignState, epoch: Epoch): SignState {
-  const { checkpoints, abstainedHeight } = state.marks;
+  const { abstainedView, abstainedHeight } = state.marks;
+  const checkpoints = abstainedView === FROZEN_VIEW ? [] : state.marks.checkpoints;
   return { ...state, marks: { ...emptyMarks(epoch, asView(0)), checkpoints, abstainedHeight }, lock: null };
 }
