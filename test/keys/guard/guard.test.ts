@@ -9,7 +9,7 @@ import { equalBytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { GuardError, GuardRefusal } from '../../../keys/errors.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
 import type { PledgePayload } from '../../../keys/guard/rules.ts';
-import { lockBytesMax } from '../../../keys/guard/sign-state.ts';
+import { FROZEN_VIEW, lockBytesMax } from '../../../keys/guard/sign-state.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
@@ -294,6 +294,22 @@ t.test('GRD-10: marks belong to one key, one chain and one epoch', async (t) => 
   await t.rejects(openGuard(optionsFor(path, { epoch: asEpoch(1) })), { code: 'guard-epoch-passed' });
   guard = await openGuard(optionsFor(path, { epoch: null }));
   t.equal(guard.state.epoch, 2, "the file's own, where the log is still to say which");
+  await guard.close();
+});
+
+t.test('GRD-10, REC-20: after a frozen epoch, the key signs the checkpoint at which a recovery begins', async (t) => {
+  const guard = await freshGuard(newPath());
+  await guard.recordPledges({ pledges: [checkpoint(64, A)], lock: null, log: start });
+  await guard.abstain({ view: FROZEN_VIEW, height: asHeight(0) });
+  guard.beginEpoch(asEpoch(1));
+
+  const inEpoch1 = (digest: typeof A) => ({
+    pledge: { ...checkpoint(64, digest).pledge, epoch: asEpoch(1) },
+    payload: none,
+  });
+  await t.resolves(promise(guard, inEpoch1(B)));
+  await t.rejects(promise(guard, inEpoch1(A)), { code: 'guard-conflict' }, 'but only one');
+  await t.rejects(promise(guard, checkpoint(64, B)), { code: 'guard-wrong-epoch' });
   await guard.close();
 });
 
