@@ -55,6 +55,9 @@ export const CHECKS = [
   'nobody-starves',
   'sick-member-is-survived',
   'quiet-node-serves',
+  'histories-stay-apart',
+  'losses-are-named',
+  'recovered-chain-orders',
 ] as const;
 export type CheckName = (typeof CHECKS)[number];
 

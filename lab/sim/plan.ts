@@ -89,7 +89,7 @@ export interface Plan {
   readonly watchesProgress: boolean;
   /**
    * Ordinary faults, then epoch changes, leadership transfers, wrong clocks, those around the core, insiders,
-   * sabotage, a change of the rules, and lossy lanes.
+   * sabotage, a change of the rules, lossy lanes, and a lost quorum.
    * A fault's number is its index here.
    */
   readonly faults: readonly Fault[];
@@ -126,6 +126,8 @@ const LONG_TROUBLE_ONE_IN = 20;
 const INSIDER_SHARE = 1 / 3;
 /** In this share of the PBFT seeds, the lanes lose at will in one trial. */
 const LOSSY_LANES_SHARE = 1 / 4;
+/** In this share of the seeds, a network loses its quorum in one trial. */
+const LOST_QUORUM_SHARE = 1 / 2;
 /** One seed in so many has real signatures. */
 const REAL_SIGNATURES_ONE_IN = 16;
 /** The longest validity of a bundle in a run with a small table, in blocks. A full table then soon has room again. */
@@ -150,6 +152,7 @@ export function drawPlan(options: PlanOptions): Plan {
   const hasNewRules = hasHostileOperator && new Random(seedOf(seed, STREAM.rules)).chance(0.5);
   const rulesChange = hasOperators ? drawRulesChange(new Random(seedOf(seed, STREAM.rulesChange)), ms) : [];
   const lossyLanes = hasOperators && isByzantine(protocol) ? drawLossyLanes(seed) : [];
+  const lostQuorum = hasOperators ? drawLostQuorum(seed) : [];
   return {
     ...plan,
     rules: hasNewRules ? thisBuild.rules : plan.rules,
@@ -159,7 +162,7 @@ export function drawPlan(options: PlanOptions): Plan {
     // [REQ-2] A primary owes no bundle that has expired, or that finds the table full (SES-5).
     // With a small table most bundles do.
     dawdling: isSmall ? null : plan.dawdling,
-    faults: [...plan.faults, ...faults, ...sabotage, ...rulesChange, ...lossyLanes],
+    faults: [...plan.faults, ...faults, ...sabotage, ...rulesChange, ...lossyLanes, ...lostQuorum],
   };
 }
 
@@ -167,6 +170,12 @@ function drawLossyLanes(seed: number): Fault[] {
   const random = new Random(seedOf(seed, STREAM.lossyLanes));
   if (!random.chance(LOSSY_LANES_SHARE)) return [];
   return [{ kind: 'lossy-lanes', at: 0, lasts: null, seed: random.between(0, 1_000_000) }];
+}
+
+function drawLostQuorum(seed: number): Fault[] {
+  const random = new Random(seedOf(seed, STREAM.lostQuorum));
+  if (!random.chance(LOST_QUORUM_SHARE)) return [];
+  return [{ kind: 'lost-quorum', at: 0, lasts: null, seed: random.between(0, 1_000_000_000) }];
 }
 
 /** Draws insiders among the broken members, or among the others while fewer than f are broken. */

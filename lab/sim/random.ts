@@ -36,6 +36,7 @@ export const STREAM = {
   damage: 171,
   rulesChange: 172,
   lossyLanes: 173,
+  lostQuorum: 174,
   // Clients and trials.
   clients: 200,
   trialClients: 201,

@@ -17,6 +17,7 @@
 //
 // In a sabotaged run (faults/sabotage.ts) only safety is judged, so a short calm time replaces phases 2 and 3.
 // Every run ends with an offline client, which verifies each honest log from its bytes.
+// In half of the seeds a second network follows, which loses its quorum and is recovered (trials/recovery/).
 //
 // Invariant: the options alone determine the run. Nothing reads a real clock or an unseeded random number. Each user of
 // randomness has its own stream (random.ts), and the faults are drawn before the run begins. So removing one fault
@@ -37,10 +38,8 @@
 //   search/   uses the same cluster to search for attacks on the bounds of progress
 //   play/     uses the same cluster to run the scripts of the playground
 
-import { toHex } from '../../crypto/bytes.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
-import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { BUCKET_SESSIONS_MAX, SessionTable } from '../../protocol/engine/client-sessions.ts';
 import { SETTLED_TIMEOUTS } from './checks/bounds-of-progress.ts';
 import { CheckFailure, type CheckName, fail } from './checks/checks.ts';
@@ -60,6 +59,7 @@ import { checkStoredLogs } from './trials/offline.ts';
 import { watchPasses } from './trials/passes.ts';
 import { checkProgress } from './trials/progress.ts';
 import { checkChange, checkRetention, checkReturn, eventually, LIVENESS_MS_MAX } from './trials/promises.ts';
+import { checkRecovery } from './trials/recovery/recovery.ts';
 import { checkRights } from './trials/rights.ts';
 import { checkServed, checkTruthfulLiar } from './trials/served.ts';
 import { checkRate } from './trials/slowed.ts';
@@ -68,6 +68,7 @@ import { watchWaits } from './trials/waits.ts';
 import { type Habits, PatientClient } from './users/clients.ts';
 import { Courier } from './users/courier.ts';
 import { Issuers } from './users/issuers.ts';
+import { serviceOf, startReader } from './users/load.ts';
 import { fillWhileQuiet } from './users/no-ops.ts';
 import { Cluster } from './world/cluster.ts';
 import type { SimReplica, Surroundings } from './world/replica.ts';
@@ -118,6 +119,8 @@ export interface RunResult {
   readonly epochs: number;
   /** Quarantines that ended. */
   readonly readmissions: number;
+  /** Networks that have lost their quorum, and were recovered. */
+  readonly recoveries: number;
   readonly faults: number;
 }
 
@@ -165,6 +168,7 @@ class Simulation {
   /** 0 until the safety phase is over. */
   #healedAt = 0;
   #recoveryMs = 0;
+  #recoveries = 0;
 
   constructor(options: SimulationOptions) {
     const { seed, only, onLine, Replica, protocol = 'pbft' } = options;
@@ -208,6 +212,8 @@ class Simulation {
       if (this.#isSabotaged) this.#checkExemptions();
       else this.#runTrials(injector);
       checkStoredLogs(this.#cluster);
+      restoreTables?.();
+      this.#tryRecovery();
     } catch (error) {
       failure = this.#failureOf(error);
     }
@@ -232,6 +238,7 @@ class Simulation {
       crashes: nodes.reduce((sum, { crashes }) => sum + crashes, 0),
       epochs: Math.max(...nodes.map(({ epoch }) => epoch.epoch)),
       readmissions,
+      recoveries: this.#recoveries,
       faults: this.#faults.length,
     };
   }
@@ -466,6 +473,17 @@ class Simulation {
     new LedgerTrial(this.#cluster.latestEpoch, random, (line) => this.#cluster.remark(line)).run();
   }
 
+  #tryRecovery(): void {
+    const { trace } = this.#cluster;
+    const { protocol = 'pbft', onLine } = this.#options;
+    for (const fault of this.#faults) {
+      if (fault.kind !== 'lost-quorum') continue;
+      const { digest } = checkRecovery({ protocol, plan: this.#plan, seed: fault.seed, onLine });
+      trace.addDigest(digest);
+      this.#recoveries += 1;
+    }
+  }
+
   #withFaulty(id: number, trial: () => void): void {
     this.#faulty.add(id);
     trial();
@@ -496,48 +514,12 @@ class Simulation {
   #readers(): { stop(): void }[] {
     const { readEveryMs } = this.#plan;
     if (readEveryMs === null) return [];
-    const cluster = this.#cluster;
-    return [0, 1].map((i) => {
-      const random = new Random(seedOf(this.#options.seed, STREAM.readers, i));
-      let isStopped = false;
-      const later = () => cluster.after(1 + random.exponential(readEveryMs), read);
-      const read = () => {
-        if (isStopped) return;
-        const live = cluster.live();
-        const nodes = live.map((id) => cluster.nodes[id]!);
-        // [FRESH-1] Under PBFT a read goes to all members. In crash-fault mode one member answers it.
-        if (nodes.some(({ epoch }) => isByzantine(epoch.protocol))) {
-          const ids = cluster.checks.history.beginAt(nodes.length);
-          for (const [index, node] of nodes.entries()) node.reads.push({ type: 'read', id: ids[index]! });
-        } else if (nodes.length > 0) random.pick(nodes).input({ type: 'read', id: cluster.checks.history.begin() });
-        later();
-      };
-      later();
-      return {
-        stop: () => {
-          isStopped = true;
-        },
-      };
-    });
+    const randomOf = (i: number) => new Random(seedOf(this.#options.seed, STREAM.readers, i));
+    return [0, 1].map((i) => startReader(this.#cluster, randomOf(i), readEveryMs));
   }
 
   #clients(prefix: string, habits: Habits): PatientClient[] {
-    const cluster = this.#cluster;
-    const service = {
-      genesis: cluster.genesis,
-      after: (delay: number, run: () => void) => cluster.after(delay, run),
-      live: () => cluster.live(),
-      submit: (to: number, bundle: SignedBundle) => {
-        cluster.checks.history.submitted(toHex(bundle.digest));
-        cluster.submit(to, this.#issuers?.watch(bundle) ?? bundle);
-      },
-      // A liar's height is not a receipt.
-      height: (id: number) => (cluster.byzantine.has(id) ? 0 : cluster.height(id)),
-      timeAt: (height: number) => cluster.checks.headers[height - 1]?.time ?? 0,
-      now: () => cluster.now,
-      positionOf: (digest: string) => cluster.positionOf(digest),
-      acknowledge: (digest: string, height: number) => cluster.checks.acknowledged(digest, height),
-    };
+    const service = serviceOf(this.#cluster, this.#issuers);
     return Array.from({ length: habits.clients }, (_, i) => {
       const name = `${prefix}-${i}`;
       const random = new Random(

@@ -18,6 +18,7 @@ const SUMS = {
   crashes: 0,
   epochs: 0,
   readmissions: 0,
+  recoveries: 0,
   faults: 0,
 };
 type Summed = keyof typeof SUMS;

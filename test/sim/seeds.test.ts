@@ -45,7 +45,7 @@ t.test(
     });
     for (const { seed, failure } of failed)
       t.fail(`npm run sim -- --seed ${seed} --ms ${SAFETY_MS}: ${failure?.check}, ${failure?.message}`);
-    const { seeds, crashes, viewChanges, realSignatures } = tally.totals;
+    const { seeds, crashes, viewChanges, realSignatures, recoveries } = tally.totals;
     const { simulatedMs } = tally.totals;
     const minutes = (performance.now() - began) / 60_000;
     t.comment(
@@ -55,6 +55,7 @@ t.test(
     t.equal(seeds, count, 'all of them lived');
     if (count < 8) return;
     t.ok(crashes > 2 * count && viewChanges > 2 * count, `${crashes} crashes, ${viewChanges} view changes`);
+    t.ok(recoveries > 0, `${recoveries} recoveries`);
     t.ok(realSignatures >= Math.floor(count / 16), `${realSignatures} with real signatures`);
   },
 );

@@ -134,6 +134,7 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
     'loss',
     'lossy-lanes',
     'lost-log',
+    'lost-quorum',
     'low-disks',
     'narrow-path',
     'one-way-partition',

@@ -25,6 +25,7 @@
 //   model-checks.ts        each PBFT message is a step of the proved model
 //   linearizability.ts     the order of the clients' reads and writes
 //   stored-logs.ts         after a run, each log convinces an offline client
+//   lost-blocks.ts         a recovery loses only the blocks that its plan names
 //   bounds-of-progress.ts  the numbers that trials/ and search/ measure against
 //   excuses.ts             the cases in which a check rests, or allows more than usual
 //   coverage.ts            for how long a run has checked each bound of progress
@@ -344,11 +345,24 @@ export class Checks {
     // [EPO-14] The sender signs with its current key, whatever key and number it had in that epoch.
     const key = this.#contextOf(own)?.members[signed.sender]?.publicKey;
     const result = verifyMessage({ ...signed, sender: context.members[0]!.id }, context, key);
-    if (isRefusal(result))
+    // [REC-22] Only a member that has missed the recovery asks for its base, and that member rightly refuses the proof.
+    const isExpected = isRefusal(result) && result.refused === 'certificate-phase' && this.#endsAtPreparedBase(message);
+    if (isRefusal(result) && !isExpected)
       fail(
         'certificates-verify',
         `node-${replica} sends a ${signed.message.kind} that does not verify: ${result.refused}`,
       );
+  }
+
+  /** True for blocks whose only prepared certificate is the one with which a recovery has ended their epoch. */
+  #endsAtPreparedBase(message: ReplicaMessage): boolean {
+    if (message.kind !== 'blocks') return false;
+    const certificates = [...message.blocks, ...(message.tail ? [message.tail] : [])].map(
+      ({ certificate }) => certificate,
+    );
+    const [prepared, ...others] = certificates.filter((certificate) => certificate?.phase === 'prepare');
+    const base = prepared && this.ends.get(prepared.epoch)?.certificate;
+    return !!prepared && !!base && others.length === 0 && isSame(base, prepared);
   }
 
   /** Checks that all certificates of one position name the same block. */

@@ -63,6 +63,8 @@ export const EXCUSES = {
   'better-placed': 'an honest primary may transfer leadership to a member that is really better placed',
   readmission: 'the faulty members may have one view change for a readmission in 64 T',
   'crashed-primary': 'a cell of the grid may have one view change after its primary has crashed',
+  // checks/lost-blocks.ts
+  'named-as-lost': 'a recovery may lose the decided blocks that its plan names',
   // checks/checks.ts
   'older-log': 'a replica that has lost state may start in an epoch that it had left',
   'older-disk': 'a replica that unknowingly runs on an older disk may contradict the signatures that it forgot',

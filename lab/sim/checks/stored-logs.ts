@@ -29,7 +29,7 @@ import {
   grantsForNextEpoch,
   withGrantChange,
 } from '../../../protocol/engine/grants.ts';
-import { isControl } from '../../../protocol/epoch/control.ts';
+import { decodeControl, isControl, recoveryIn } from '../../../protocol/epoch/control.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
 import type { EpochProof } from '../../../protocol/verify/epoch-proof.ts';
@@ -95,8 +95,11 @@ export class OfflineClient {
       const certificate = stored.certificate && decodeCertificate(stored.certificate);
       if (certificate !== null && isRefusal(certificate)) this.#fail(`block ${stored.height}: a malformed certificate`);
 
+      this.#maybeAddRecoveries(epochs, stored);
       const proven = verifier.feed({ block, certificate });
       if (isRefusal(proven)) this.#fail(`block ${stored.height}: ${proven.refused} ${proven.field}`);
+      // [REC-31] The base may also be the block that has just begun an epoch.
+      this.#maybeAddRecoveries(epochs, stored);
 
       if (grants !== null) grants = this.#replayGrants(grants, document, parent, block);
       if (grants !== null && epochs.last !== document)
@@ -104,6 +107,20 @@ export class OfflineClient {
       parent = block.header;
     }
     if (verifier.pending > 0) this.#fail(`no certificate covers block ${parent.height}`);
+  }
+
+  /** [REC-22] Adds each recovery whose base is this block. No block proves a recovery, so a client must have it. */
+  #maybeAddRecoveries(epochs: EpochChain, stored: StoredBlock): void {
+    const { crypto, proofOf } = this.#parts;
+    const { epoch } = epochs.last;
+    const proof = proofOf(epoch);
+    if (proof === undefined || !equalBytes(proof.certificate.hash, stored.hash)) return;
+    const control = decodeControl(crypto.sha256, proof.control);
+    if ('refused' in control || recoveryIn(control.body) === null) return;
+
+    const next = epochs.addEnd(proof);
+    if ('refused' in next) this.#fail(`the recovery of epoch ${epoch}: ${next.refused} ${next.field}`);
+    this.#maybeAddRecoveries(epochs, stored);
   }
 
   /** Returns a new chain of epochs that ends with this one, so that the epoch's blocks need no inclusion proofs. */

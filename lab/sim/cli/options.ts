@@ -45,7 +45,7 @@ export const defineSimCommand = () =>
         'every 16 runs)',
     )
     .option('--changes', 'include reconfigurations in every run (default: in 1 of every 3 runs)')
-    .option('--no-changes', 'include no reconfigurations')
+    .option('--no-changes', 'include no reconfigurations, and no recovery')
     .option(
       '--faults <list>',
       "with --seed: inject only these of the seed's faults, by the numbers that a failure report prints, such as " +
@@ -114,7 +114,7 @@ export const defineSimCommand = () =>
       `
 A seed determines the cluster's size, its clients, its faults and the delay of every message. First, faults of many
 kinds come and go. Then a quorum is healed, while up to f replicas stay broken, and that quorum must order
-everything that was submitted.
+everything that was submitted. Half of the seeds also lose the quorum of a second network, and recover it.
 For a seed that fails, the command prints the failed check, the command that repeats the run, and the few faults
 that cause the failure. docs/explain/simulator.md says what is checked, and what is not modelled.
 --search combines Byzantine behaviours, keeps the combinations that hurt honest users most, and varies them. It

@@ -225,7 +225,7 @@ async function report(options: SimOptions, { totals, wallMs, found, digest }: Re
     `      ${totals.events} events, ${totals.messages} messages, ${totals.blocks} blocks, ${totals.acknowledged} bundles acknowledged, ${totals.reads} reads answered`,
   );
   await writeLine(
-    `      ${totals.faults} faults, ${totals.crashes} crashes, ${totals.readmissions} readmissions, ${totals.viewChanges} view changes, ${totals.epochs} changes of the epoch`,
+    `      ${totals.faults} faults, ${totals.crashes} crashes, ${totals.readmissions} readmissions, ${totals.viewChanges} view changes, ${totals.epochs} changes of the epoch, ${totals.recoveries} recoveries`,
   );
   await writeLine(`      a healed quorum ordered everything within ${(totals.recoveryMsMax / 1000).toFixed(1)} s`);
   for (const line of describeCoverage(totals.coverage, totals.simulatedMs)) await writeLine(`      ${line}`);

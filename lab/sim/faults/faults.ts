@@ -104,6 +104,8 @@ export type Fault = Timed &
     | { readonly kind: 'small-table' }
     /** In one trial, the lanes of all honest members lose batches and reports (trials/lossy-lanes.ts). */
     | { readonly kind: 'lossy-lanes'; readonly seed: number }
+    /** In one trial, a second network loses its quorum, and its operators recover it (trials/recovery/). */
+    | { readonly kind: 'lost-quorum'; readonly seed: number }
     /** This node's operator ends every epoch as early as it may. The replica is honest. */
     | { readonly kind: 'hostile-operator'; readonly operator: number }
     /** On a permissioned chain, this client has no grant until the fault ends. */
@@ -172,6 +174,7 @@ type Special =
   | 'low-disks'
   | 'small-table'
   | 'lossy-lanes'
+  | 'lost-quorum'
   | 'hostile-operator'
   | 'revocation'
   | 'wrong-clocks'
@@ -596,6 +599,8 @@ function what(fault: Fault): string {
       return 'a small table of sessions';
     case 'lossy-lanes':
       return `in one trial the lanes lose batches and reports (${fault.seed}), drawn`;
+    case 'lost-quorum':
+      return `in one trial a network loses its quorum and is recovered (${fault.seed}), drawn`;
     case 'hostile-operator':
       return `the operator of node-${fault.operator} changes its address whenever it may`;
     case 'revocation':

@@ -121,6 +121,7 @@ export class Injector {
       case 'liar':
       case 'small-table':
       case 'lossy-lanes':
+      case 'lost-quorum':
         return; // from the start, or in a trial
       case 'falsifier':
         return falsifyIn(cluster, fault.node, fault.seed);

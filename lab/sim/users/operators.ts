@@ -53,7 +53,21 @@ export class Operators {
     joining: readonly SimulationKey[] = [],
     by: readonly number[] = this.members,
   ): SignedBundle {
-    const { epoch } = this;
+    const control = this.sign(this.epoch, changes, joining, by);
+    this.#made += 1;
+    const key = this.#keyOf('changer');
+    return new SimClient(this.#cluster.genesis, 'changer', this.#made, key).bundle([control], {
+      validUntil: this.#cluster.chain.size + validForIn(this.#cluster.genesis),
+    });
+  }
+
+  /** Returns the signed control transaction that ends this epoch. @param by the nodes whose operators sign */
+  sign(
+    epoch: EpochDocument,
+    changes: readonly Change[],
+    joining: readonly SimulationKey[],
+    by: readonly number[],
+  ): Bytes {
     const payload = encodeControlBody({
       chainId: epoch.chainId,
       epoch: epoch.epoch,
@@ -62,7 +76,7 @@ export class Operators {
       changes,
     });
     const digest = asHash(native.sha256(payload));
-    const control = encodeControl({
+    return encodeControl({
       payload,
       signatures: epoch.members.flatMap(({ name, operatorKey }) => {
         if (operatorKey === undefined || !by.includes(Number(name.replace('node-', '')))) return [];
@@ -78,11 +92,6 @@ export class Operators {
           signature: key.sign(joinSigningBytes(epoch.chainId, digest, height)),
         };
       }),
-    });
-    this.#made += 1;
-    const key = this.#keyOf('changer');
-    return new SimClient(this.#cluster.genesis, 'changer', this.#made, key).bundle([control], {
-      validUntil: this.#cluster.chain.size + validForIn(this.#cluster.genesis),
     });
   }
 

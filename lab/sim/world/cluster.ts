@@ -73,7 +73,7 @@ const SEEN_MAX = 32_768;
 /** The bounds of a replica are checked once in this many steps. */
 const STEPS_PER_LOOK = 32;
 
-export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
+export interface ClusterOptions extends Pick<Surroundings, 'diskOf'>, Pick<Genesis, 'recoveries'> {
   /** 4 to 128; 3 to 128 in crash-fault mode. Default: 4. */
   readonly n?: number;
   /** Additional nodes that start as observers. Default: none. */
@@ -102,6 +102,8 @@ export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
   readonly checksMessages?: boolean;
   /** The class of the replicas. A planted bug is a subclass. */
   readonly Replica?: typeof SimReplica;
+  /** The time of another cluster, beside which this one runs. */
+  readonly timeline?: EventQueue;
 }
 
 /** An event that a core has reported. */
@@ -143,7 +145,7 @@ export class Cluster {
   readonly nodes: readonly SimReplica[];
   /** The processes behind each name: `nodes`, and any second hosts with the same keys. */
   readonly hosts: Hosts;
-  readonly timeline = new EventQueue();
+  readonly timeline: EventQueue;
   readonly trace = new Trace();
   readonly checks: Checks;
   readonly network: SimNetwork;
@@ -211,6 +213,8 @@ export class Cluster {
     diskOf,
     issuers,
     rules,
+    recoveries,
+    timeline = new EventQueue(),
   }: ClusterOptions = {}) {
     const setting = settingOf(memberCount, parameters, {
       realSignatures,
@@ -219,12 +223,13 @@ export class Cluster {
       issuers,
       rules,
     });
-    const { genesis } = setting;
+    const genesis = recoveries === undefined ? setting.genesis : { ...setting.genesis, recoveries };
     const n = memberCount + spare;
     const more = (kind: string) =>
       Array.from({ length: spare }, (_, i) => (realSignatures ? keyPair : standInKey)(`${kind}-${memberCount + i}`));
     const keys = [...setting.keys, ...more('replica')];
     const operators = [...setting.operators, ...more('operator')];
+    this.timeline = timeline;
     this.genesis = genesis;
     this.operators = operators;
     this.keys = keys;

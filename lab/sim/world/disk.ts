@@ -196,10 +196,13 @@ export class SimDisk {
         this.chunks.set(record.chunk, versions);
         return;
       }
-      case 'checkpoint':
-        this.checkpoints.set(record.height, { ...record, header: this.headerAt(record.height) });
-        if (record.certificate !== null) this.#becameStable(record.height);
+      case 'checkpoint': {
+        // A stable checkpoint stays so, also when a recovery begins the next epoch at its height (REC-24).
+        const certificate = record.certificate ?? this.checkpoints.get(record.height)?.certificate ?? null;
+        this.checkpoints.set(record.height, { ...record, certificate, header: this.headerAt(record.height) });
+        if (certificate !== null) this.#becameStable(record.height);
         return;
+      }
       case 'reset-to-checkpoint':
         assert(record.height > this.#head, 'a checkpoint from peers lies above the head');
         this.#apply({ type: 'forget-accepted', height: record.height });

@@ -247,7 +247,7 @@ export class SimReplica {
     this.#isObserving = false;
     this.#ending = null;
     this.disk.pins = new RetentionPins(() => this.world.timeline.now);
-    const log = this.disk.recover();
+    const log = this.recoverLog();
     this.#openEpoch(log);
     const lack = this.member === null ? null : this.disk.lacks(this.guard.durable.floor);
     if (lack !== null) fail('durable-before-spoken', `the log of node-${this.id} ${lack}`);
@@ -276,6 +276,16 @@ export class SimReplica {
     if (this.isAuxiliary) this.#watchMains();
   }
 
+  /** Returns the log from which the next role starts. */
+  protected recoverLog(): RecoveredLog {
+    return this.disk.recover();
+  }
+
+  /** Returns null unless the epoch lists this node with a key that the node has. By default it has all its keys. */
+  protected memberNumberIn(document: EpochDocument): ReplicaId | null {
+    return memberIn(document, this.id);
+  }
+
   /** [EPO-35] Returns the goal if the next role is that of an observer, and null if the node is a member now. */
   #goalAfter(last: RoleHistory['last']): ObserverGoal | null {
     const own = this.#listingIn(this.epoch);
@@ -295,7 +305,7 @@ export class SimReplica {
   }
 
   #listingIn(document: EpochDocument): AuxiliaryMembership {
-    const member = memberIn(document, this.id);
+    const member = this.memberNumberIn(document);
     return {
       epoch: document.epoch,
       isMember: member !== null,
@@ -409,7 +419,7 @@ export class SimReplica {
   /** [EPO-12] Reads the current epoch from the log. A new key gets its own guard file. */
   #openEpoch(log: RecoveredLog): void {
     this.epoch = epochOfLog(native.sha256, this.world.genesis, log);
-    this.member = memberIn(this.epoch, this.id);
+    this.member = this.memberNumberIn(this.epoch);
     if (this.member === null) return;
     this.wasMember = true;
     const { publicKey } = this.epoch.members[this.member]!; // as just found
@@ -432,22 +442,39 @@ export class SimReplica {
       const latest = this.#listingIn(this.disk.latestEpoch ?? this.epoch);
       const skipsBlocks = needsOnlyCheckpoint(goal, own, latest); // CHP-10
       const needsState = !skipsBlocks || own.epoch < latest.epoch;
-      const blocks = skipsBlocks ? [] : this.world.blocksFor(this, observer.height + 1);
+      const blocks = skipsBlocks ? [] : this.fetchBlocks(observer);
       const state =
-        blocks.length === 0 && needsState
-          ? this.world.checkpointFor(this, observer.height, skipsBlocks ? latest.epoch : null)
-          : null;
+        blocks.length === 0 && needsState ? this.fetchState(observer, skipsBlocks ? latest.epoch : null) : null;
       if (state !== null) this.disk.write(observer.install(state)); // EPO-20
-      if (blocks.length > 0)
-        this.disk.write(blocks.flatMap(({ block, certificate }) => observer.take(block, certificate)));
+      const records = this.applyBlocks(observer, blocks);
+      if (records.length > 0) this.disk.write(records);
       for (const { block } of blocks) this.world.followed(this, block);
       if (blocks.length > 0 || state !== null) progressAt = now;
+      const givesUp = (skipsBlocks ? own.isMember : mayGiveUp(goal)) && this.mayReturnTo(observer.document.epoch);
       if (isObserverAtGoal(goal, this.#listingIn(observer.document), this.#learnEpochs())) this.#goOn('arrived');
-      else if ((skipsBlocks ? own.isMember : mayGiveUp(goal)) && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
+      else if (givesUp && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
       else return this.#soon(OBSERVE_MS, pull);
       this.world.began(this);
     };
     this.#soon(OBSERVE_MS, pull);
+  }
+
+  protected fetchBlocks({ height }: Observer): readonly CertifiedBlock[] {
+    return this.world.blocksFor(this, height + 1);
+  }
+
+  protected fetchState({ height }: Observer, skipsTo: Epoch | null): FetchedState | null {
+    return this.world.checkpointFor(this, height, skipsTo);
+  }
+
+  /** Applies the blocks that an observer has fetched, and returns the records to write. */
+  protected applyBlocks(observer: Observer, blocks: readonly CertifiedBlock[]): LogRecord[] {
+    return blocks.flatMap(({ block, certificate }) => observer.take(block, certificate));
+  }
+
+  /** [EPO-32] True if an observer that finds no blocks may vote in this ended epoch again. */
+  protected mayReturnTo(_epoch: Epoch): boolean {
+    return true;
   }
 
   /** [EPO-19] Ends the member's role if its epoch has provably ended, and no peer leads it to the end. */
@@ -527,7 +554,7 @@ export class SimReplica {
     const { message } = signed;
     if (!isRelayable(message.kind) && this.world.hasRetiredKey(this, signed)) {
       if (isFetchRequest(message)) this.#serve(from, message);
-    } else this.#enqueue(from, signed, this.world.newKeyOf(this, from, signed));
+    } else this.#enqueue(from, { frame: signed, key: this.world.newKeyOf(this, from, signed) });
   }
 
   /** [CFT-S-5] Tells a core in crash-fault mode that a slow frame of this node is still arriving. */
@@ -537,9 +564,9 @@ export class SimReplica {
   }
 
   /** Ignores a node that is a member only of another epoch. It retransmits in that epoch. */
-  #enqueue(node: ReplicaId, frame: SimFrame, key?: Bytes): void {
+  #enqueue(node: ReplicaId, arrived: Omit<ReceivedFrame<SimFrame>, 'from'>): void {
     const from = memberIn(this.epoch, node);
-    if (from !== null) this.#loop?.enqueueFrame({ from, frame, key });
+    if (from !== null) this.#loop?.enqueueFrame({ from, ...arrived });
   }
 
   /** Sends a node the answer to its request, and returns the bytes of the answer. */
@@ -558,9 +585,12 @@ export class SimReplica {
     return answer;
   }
 
-  /** Receives corrupted bytes, which wait for a turn like any other frame. */
-  arriveBytes(from: ReplicaId, bytes: Bytes): void {
-    this.#enqueue(from, bytes);
+  /**
+   * Receives bytes that are corrupted, or of another history. They wait for a turn like any other frame.
+   * @param sentIn [REC-42] the epoch that the sender had announced on its connection
+   */
+  arriveBytes(from: ReplicaId, bytes: Bytes, sentIn?: EpochDocument): void {
+    this.#enqueue(from, { frame: bytes, sentIn });
   }
 
   protected accepts(

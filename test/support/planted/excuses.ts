@@ -10,6 +10,7 @@
 import { native } from '../../../crypto/native.ts';
 import { boundsOf, type MemberService, slowingOf } from '../../../lab/sim/checks/bounds-of-progress.ts';
 import type { Excuse } from '../../../lab/sim/checks/excuses.ts';
+import { checkLostBlocks } from '../../../lab/sim/checks/lost-blocks.ts';
 import { fail } from '../../../lab/sim/failure.ts';
 import { Changes } from '../../../lab/sim/faults/changes.ts';
 import type { Fault } from '../../../lab/sim/faults/faults.ts';
@@ -762,6 +763,17 @@ function stageWithBlock(): Stage {
 }
 
 const SAFETY_SCENES = {
+  'named-as-lost': {
+    fault: 'a block below the base is in no log either',
+    caughtBy: /^losses-are-named: the decided block 1 is in no log/,
+    play(isPlanted) {
+      const stage = stageWithBlock();
+      const recovered = new Map(stage.chain);
+      stage.submitAt(0);
+      stage.pass(1);
+      checkLostBlocks({ decided: stage.chain, recovered, isStored: () => !isPlanted, named: [{ from: 2, to: 2 }] });
+    },
+  },
   'older-log': {
     fault: 'a replica that has lost nothing starts in an old epoch',
     caughtBy: /^views-never-run-back/,
