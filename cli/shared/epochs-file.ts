@@ -104,7 +104,7 @@ export const loadEpochs = (genesis: Genesis, file: string | undefined): EpochCha
   loadKnownEpochs(genesis, { directory: null, config: null }, file).epochs;
 
 /** Returns no bytes for a file of another kind, which may be too large to read. */
-function readEpochsFile(file: string): Bytes {
+export function readEpochsFile(file: string): Bytes {
   try {
     const isOtherFile = statSync(file).isFile() && !isEpochsFile(readMagicBytes(file));
     return isOtherFile ? new Uint8Array(0) : readBoundedFile(file, EPOCHS_FILE_BYTES_MAX);

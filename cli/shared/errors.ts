@@ -156,17 +156,20 @@ export const commandErrors = {
   ],
   'recovery-unneeded': [
     failure,
-    'the network can continue without a recovery; while it still orders, use `synod node repair` or `synod change member rotate`',
+    'the network still orders, so a step of a recovery needs --force; the error says how to abandon the recovery',
   ],
   'recovery-without-base': [
     notProved,
-    'none of the given files has a block that a quorum has signed; add the file of a node that has a log',
+    'the given files have no certified block that the members could reach; add the file of a node that has a log',
   ],
   'recovery-impossible': [
     failure,
     'nothing was frozen, because a recovery needs a quorum of operators, and at least one block',
   ],
-  'recovery-other-key': [failure, 'the config names a key that the recovery does not give to this member'],
+  'recovery-other-key': [
+    failure,
+    "the recovery gives this member another key than the config's, or one that has voted in another history",
+  ],
   'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
   'recording-missing': [
     usage,
@@ -315,7 +318,9 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-wrong-owner': `${sameGenesis} If the key file is an older one, ${FROM_BACKUP}. If both are right, rename the sign-state file, and run \`synod node repair CONFIG\`.`,
   'guard-unbound':
     'Check the document: `synod genesis show FILE --party DIR`. To join a running network, run `synod genesis join` with an empty folder.',
-  'guard-frozen': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
+  'guard-frozen':
+    'If the network has lost its quorum, run `synod recover accept FILE --network NODE`. If the other members order ' +
+    'without a recovery, run `synod node repair CONFIG --new-key` instead, and follow the steps that it prints.',
   'guard-behind': `Stop any second process with this key. ${askRepair}`,
   'guard-memory-lost':
     'Run `synod node repair CONFIG --new-key`, which gives the member a new key, and prints the further steps.',
