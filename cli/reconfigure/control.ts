@@ -32,11 +32,12 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { Authority } from '../../keys/authority.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { isValidAddress } from '../../protocol/epoch/address.ts';
-import { patchStartHeight } from '../../protocol/epoch/control.ts';
+import { patchStartHeight, recoveryIn } from '../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../protocol/epoch/successor.ts';
-import type { Change, Control, EpochDocument } from '../../protocol/verify/verify.ts';
+import type { Change, Control, EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
 import { checkNetworkHealth } from '../shared/check-health.ts';
 import { loadNodeReaderKey } from '../shared/clients.ts';
 import {
@@ -58,6 +59,7 @@ import {
   announceDefaultTarget,
   type Endpoint,
   findGenesis,
+  locateNetworkFiles,
   type Network,
   networkCommand,
   readNetwork,
@@ -72,6 +74,7 @@ import {
   type GrantLists,
   longestEpochChain,
 } from '../shared/replica-http.ts';
+import { hasRecovery, refuseIfHistoryGoesOn } from '../shared/running-histories.ts';
 import { integerParser } from '../shared/values.ts';
 import { findKeptIdsProblem, findPatchProblem } from './app-plan.ts';
 import { describePlan, nextHeight, planEpochChange, type ReportedHeight, type SecondSample } from './epoch-plan.ts';
@@ -113,9 +116,14 @@ async function surveyEpochForChange(
 ): Promise<EpochSurvey> {
   if (annex === undefined) return surveyCurrentEpoch(options, body.changes);
   const { genesis } = findGenesis(options);
-  const epochs = loadEpochs(genesis, undefined);
-  addEpochProofsOrThrow(file, annex.links.map(fromCheckedHex), epochs);
+  const epochs = loadEpochsOfRecovery(file, genesis, annex.links);
   return { genesis, epoch: epochs.last, documents: epochs.documents, reported: null, later: null };
+}
+
+function loadEpochsOfRecovery(file: string, genesis: Genesis, links: readonly string[]): EpochChain {
+  const epochs = loadEpochs(genesis, undefined);
+  addEpochProofsOrThrow(file, links.map(fromCheckedHex), epochs);
+  return epochs;
 }
 
 /** Returns the current epoch, from the files at hand and from the members. */
@@ -243,6 +251,7 @@ const defineSign = () =>
     .addOption(passphraseFileOption())
     .addOption(signWithOption())
     .option('--out <file>', 'write the signed change to this new file, and leave the original unchanged')
+    .option('--force', 'sign a recovery even if the network still orders, or has blocks that the recovery gives up')
     .addOption(overwriteOption(CHANGE_FILE));
 
 async function signChange(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
@@ -265,6 +274,7 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   // The change would be refused even with all signatures.
   if (plan.after === null) throw changeRefusedError(plan.refusals[0]);
   await checkAppSwitch(survey, control);
+  await checkRecoveryIsNeeded(file, control, options);
 
   const key = await openSigningKey(options);
   const { publicKey } = key;
@@ -288,6 +298,24 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   await writeLine(
     `signed for ${member.name}: ${signatures.length} of ${plan.soleSigner === member.name ? signatures.length : plan.signatures.need} signatures in ${options.out ?? file}`,
   );
+}
+
+/** [REC-47] A signature cannot be taken back, and a signed recovery can stop the network (REC-35). */
+async function checkRecoveryIsNeeded(file: string, control: ControlFile, options: OptionsOf<typeof defineSign>) {
+  const recovery = recoveryIn(control.body);
+  if (recovery === null) return;
+
+  const { genesis } = findGenesis(options);
+  const step = {
+    genesis,
+    epochs: loadEpochsOfRecovery(file, genesis, control.annex?.links ?? []),
+    config: locateNetworkFiles(options).config,
+    replicas:
+      options.replica?.flatMap(({ name, url }) => (name !== null && /^ws/i.test(url) ? { name, url } : [])) ?? [],
+    spares: (history: EpochChain) => hasRecovery(history, control.digest),
+    base: decodeHeader(recovery.header)?.height,
+  };
+  await refuseIfHistoryGoesOn(step, options.force === true, 'Nothing was signed.');
 }
 
 /** [EPO-40] Throws if the change gives a member an invalid address. The replicas would accept that change. */

@@ -3,7 +3,8 @@
 //
 // A frozen key never votes in this epoch again, and nothing can undo that. So the command first refuses every case in
 // which a recovery is needless or impossible: the network still orders, too few members have operators, or the chain has
-// no block.
+// no block. A member that has accepted a recovery can be frozen in that recovery's epoch, even before it has got there.
+// That is the first step to replace a recovery that cannot order (REC-46).
 //
 // The freeze is durable in the sign-state before the file is written (REC-20). In the other order, the member could
 // vote again after a crash, and the file would lack its latest certificate.
@@ -20,19 +21,19 @@ import { readCertifiedState } from '../../hosting/execution/certified.ts';
 import { pendingSnapshotFolder, readSavedState } from '../../hosting/execution/saved-state.ts';
 import { lastEnteredEpoch } from '../../keys/guard/sign-state.ts';
 import { bindSignState, freezeEpoch, openSignState } from '../../keys/guard/sign-state-file.ts';
-import { isByzantine, mainMembers } from '../../protocol/base/modes.ts';
+import { mainMembers } from '../../protocol/base/modes.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { extentOfLog, startBlockOfEpoch } from '../../protocol/engine/recovery-plan.ts';
 import { verifyRecoveryState } from '../../protocol/engine/recovery-state.ts';
-import type { EpochDocument } from '../../protocol/verify/verify.ts';
+import type { EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { announceDefaultTarget, nodeArgument } from '../shared/network.ts';
-import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
+import { type NodeFiles, withNodeLog, withStoppedNode } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { printNotice, writeLine } from '../shared/output.ts';
 import { overwriteOption, planOutput } from '../shared/output-files.ts';
-import { describeRecoverySigners, findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
-import { findSignOfProgress } from '../shared/read-point-check.ts';
+import { describeRecoverySigners, loadNodeEpochs } from '../shared/quorum-check.ts';
+import { hasOtherRecovery, refuseIfHistoryGoesOn } from '../shared/running-histories.ts';
 import { collectLatestCertificates, MEMORY_FILE, writeMemoryFile } from './memory-file.ts';
 
 export const defineFreeze = () =>
@@ -52,24 +53,28 @@ export const defineFreeze = () =>
       '--out <file>',
       'freeze the member, and write the proofs to this new file; either --out or --plan is required',
     )
-    .addOption(overwriteOption(MEMORY_FILE));
+    .addOption(overwriteOption(MEMORY_FILE))
+    .option('--force', 'freeze even if the other members still order');
+
+type Options = OptionsOf<typeof defineFreeze>;
 
 const silentLogger = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** [REC-20] Freezes before writing the file, so that no later vote can make the file outdated. */
-export async function freezeMember(
-  node: string | undefined,
-  { out, plan, overwrite }: OptionsOf<typeof defineFreeze>,
-): Promise<void> {
+export async function freezeMember(node: string | undefined, options: Options): Promise<void> {
+  const { out, plan } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
+  await withStoppedNode(node, (files) => freezeStoppedMember(node, files, options));
+}
 
-  const files = await loadNodeFiles(node);
+async function freezeStoppedMember(node: string | undefined, files: NodeFiles, options: Options): Promise<void> {
+  const { out, overwrite, force } = options;
   // A process of root has just become the node's user, and that user must be able to write the file.
   const output = planOutput('--out', out, { kind: MEMORY_FILE, overwrite });
   announceDefaultTarget({ network: node });
   const { config, genesis } = files;
 
-  await refuseIfNetworkGoesOn(files);
+  await refuseIfNetworkGoesOn(files, force === true);
 
   const hadLog = hasNodeEverRun(config);
   await withNodeLog(files, null, async (own) => {
@@ -88,9 +93,8 @@ export async function freezeMember(
     const signers = describeSignersOrThrow(last);
     const key = await findVotingKey(files, last);
     if (key !== null && document.epoch < epochs.lastRecovered)
-      throw recoveryUnneededError(
-        'this member has accepted a recovery, and has not begun its epoch',
-        'Start the node.',
+      printNotice(
+        'this member has accepted a recovery, and has not begun its epoch: after a freeze, it needs another recovery',
       );
     // An auxiliary of Cheap Paxos never has blocks of its own (CHP-1).
     const keepsLog = mainMembers(last).some(({ name }) => name === config.member);
@@ -117,7 +121,7 @@ export async function freezeMember(
     // An earlier recovery may have brought a checkpoint that the log has overwritten, or has not installed yet.
     const states = [blocks.from > 1 ? await packRecoveryState(log) : null, await readRecoveryState(config)];
     const state = states.find((each) => verifyRecoveryState(each, epochs, last.epoch, native) !== null) ?? null;
-    const entered = Math.max(key?.entered ?? last.epoch, document.epoch);
+    const entered = key?.entered ?? last.epoch;
 
     const { member } = config;
     const chainId = toHex(genesis.chainId);
@@ -140,24 +144,15 @@ export async function freezeMember(
 }
 
 /** [REC-36] Throws if the other members can go on without a recovery. An observer has nothing to freeze. */
-async function refuseIfNetworkGoesOn(files: NodeFiles): Promise<void> {
-  const { protocol, members } = loadNodeEpochs(files).last;
-  if (!members.some(({ name }) => name === files.config.member)) return;
+async function refuseIfNetworkGoesOn(files: NodeFiles, isForced: boolean): Promise<void> {
+  const epochs = loadNodeEpochs(files);
+  if (!epochs.last.members.some(({ name }) => name === files.config.member)) return;
 
-  if (isByzantine(protocol)) {
-    if ((await findQuorumLossError(files)) !== null) return;
-    throw recoveryUnneededError(
-      'a quorum of the other members vote',
-      '`synod node repair CONFIG` says what this member needs.',
-    );
-  }
-
-  const sign = await findSignOfProgress(files);
-  if (sign !== null)
-    throw recoveryUnneededError(
-      sign,
-      'Start this member. If it has lost its log or its sign-state, run `synod node repair CONFIG`. To recover all the same, stop the other members first.',
-    );
+  // If a recovery has ended this member's epoch, a freeze takes nothing from the recovered network.
+  const spares = (history: EpochChain) => hasOtherRecovery(history, epochs);
+  const advice =
+    'Nothing was frozen. If no recovery has begun, start this member; `synod node repair CONFIG` says what it needs.';
+  await refuseIfHistoryGoesOn({ ...files, epochs, spares }, isForced, advice);
 }
 
 /** Returns a height that the node's application has reached, or reaches at its next start. */
@@ -185,13 +180,6 @@ async function findVotingKey({ config, keys }: NodeFiles, { members }: EpochDocu
     entered: lastEnteredEpoch(opened.state),
   };
 }
-
-const recoveryUnneededError = (reason: string, remedy: string) =>
-  new CommandError({
-    code: 'recovery-unneeded',
-    sentence: `${reason}: this network goes on without a freeze`,
-    remedy: `A freeze cannot be undone. ${remedy}`,
-  });
 
 const recoveryImpossibleError = (reason: string, remedy: string) =>
   new CommandError({ code: 'recovery-impossible', sentence: `nothing was frozen: ${reason}`, remedy });

@@ -9,7 +9,8 @@
 //      (protocol/engine/recovery-plan.ts). The draft also gives new keys to the members that have forgotten.
 //   3. Sign: a quorum of the operators and each new key sign the draft, like any other epoch change (control.ts).
 //   4. Accept: each node, client and verifier records the recovery's hash. The recovery then counts as an epoch proof
-//      there. It is never ordered in a block.
+//      there. It is never ordered in a block (recover-accept.ts).
+// Each step first asks whether the old epoch goes on after all (shared/running-histories.ts).
 //
 // Under PBFT with n members and a quorum of q, `draft` demands n - q + 1 frozen members, unless it is forced. Then:
 //   - No decided block is lost, if the frozen members tell the truth. q members have voted to commit a decided block,
@@ -20,79 +21,51 @@
 // In crash-fault mode one member alone may know that a block is decided, so `draft` demands that all are frozen. Members
 // that were not frozen may return as a majority. They stop when they see the recovery (daemon/node/recovered-epoch.ts).
 //
+// A recovery that cannot order is replaced by the same four steps. If its base is still reachable, the second recovery
+// ends the first one's epoch at its start. Otherwise the second one ends the old epoch again, at a lower block.
+//
 // Example: of four members, node-2 and node-3 lose their disks. node-0 and node-1 are frozen, which is enough: 4 - 3 +
 // 1 = 2. node-0 has decided block 500, and node-1 also holds a prepared certificate for block 501. That block may have
 // been decided by the others, so it becomes the base, and the next epoch continues with block 502.
 
 import { statSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { recoveriesFile } from '../../daemon/config.ts';
-import { describeChange } from '../../daemon/inspect/change.ts';
-import { writeEpochs } from '../../daemon/node/epoch-files.ts';
-import { GIVE_UP_BLOCKS } from '../../daemon/node/history-error.ts';
-import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
-import { recoveryStatePath } from '../../daemon/node/recovery-state.ts';
 import { stateConfirmersNeeded } from '../../hosting/execution/peers.ts';
-import { GuardError } from '../../keys/errors.ts';
-import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine, mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
-import { asEpoch, type Hash } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Gap } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { Observer } from '../../protocol/engine/observer.ts';
 import { planRecovery, type RecoveryEvidence, type RecoveryPlan } from '../../protocol/engine/recovery-plan.ts';
+import { validUntilOfReplacement } from '../../protocol/epoch/replaced-recovery.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import {
   type Change,
-  type Control,
   certificateFromJson,
-  decodeControl,
-  decodeEpochProof,
   type EpochChain,
-  type EpochDocument,
-  type EpochProof,
-  encodeControl,
   encodeControlBody,
   parseReceipt,
   recoveryChanges,
-  recoveryIn,
 } from '../../protocol/verify/verify.ts';
-import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
+import { encodeCertificate } from '../../protocol/wire/codec.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
-import { RECOVERY_FILE, readControlFile, toWireOrder, writeControlFile } from '../shared/control-file.ts';
-import { dropRootToNodeUser } from '../shared/drop-root.ts';
-import {
-  addEpochProofsOrThrow,
-  fileNotProvedError,
-  loadEpochs,
-  loadKnownEpochs,
-  ownEpochsFile,
-} from '../shared/epochs-file.ts';
+import { RECOVERY_FILE, toWireOrder, writeControlFile } from '../shared/control-file.ts';
+import { addEpochProofsOrThrow, fileNotProvedError, loadKnownEpochs } from '../shared/epochs-file.ts';
 import { CommandError, EXIT, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readMagicBytes, readTextFile } from '../shared/input-files.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
-import {
-  announceDefaultTarget,
-  findGenesis,
-  locateNetworkFiles,
-  type NetworkSelection,
-  offlineCommand,
-} from '../shared/network.ts';
-import { loadNodeFiles, type NodeFiles, withNodeLog } from '../shared/node-files.ts';
+import { findGenesis, locateNetworkFiles, offlineCommand } from '../shared/network.ts';
 import { collectValues, type OptionsOf } from '../shared/options.ts';
 import { commandLine, writeLine } from '../shared/output.ts';
-import { overwriteOption, PRIVATE, planOutput, updateFile } from '../shared/output-files.ts';
-import { suggestStartCommand } from '../shared/systemd-advice.ts';
-import { looksLikeHash, parseHash, parseOrThrow } from '../shared/values.ts';
+import { overwriteOption, planOutput } from '../shared/output-files.ts';
+import { findObjection, objectionError } from '../shared/running-histories.ts';
 import { changeRefusedError } from './control.ts';
 import { describePlan, planEpochChange } from './epoch-plan.ts';
 import { parseMemberAddress, parseName } from './member.ts';
 import { parseMemory } from './memory-file.ts';
+import { acceptRecovery, defineAccept } from './recover-accept.ts';
 import { defineFreeze, freezeMember } from './recover-freeze.ts';
 
 export function recoverCommand() {
@@ -119,10 +92,12 @@ The steps, in which NODE is a node's directory, and NAME its name:
   2. At each node, also at observers: stop the node.
      At one member: \`synod recover freeze NODE --plan\`, which names the operators who must still have their keys.
      At each node: \`synod recover freeze NODE --out NAME.memory\`.
-     A frozen member never votes again until it has accepted a recovery.
+     A frozen member never votes in its epoch again.
   3. At one member: \`synod recover draft *.memory --key NAME=KEY --network NODE --out recovery.json\`.
      Give all files of step 2, and --key for each new key. With --plan in place of --out, nothing is written.
      The command prints the last steps: the operators and the new keys sign, and every node accepts the recovery.
+
+If the recovered network cannot order, repeat the steps from 2 on, with new files.
 
 Examples:
   $ synod recover freeze net/node-0 --out node-0.memory
@@ -132,19 +107,7 @@ Examples:
 
   recover.addCommand(defineFreeze().action(freezeMember));
   recover.addCommand(defineDraft().action(draftRecovery));
-  recover.addCommand(
-    offlineCommand('accept')
-      .summary('make a node or a client trust a signed recovery')
-      .description(
-        'Make a node or a client trust a signed recovery, so that it continues with the recovered chain. For a ' +
-          'node, which must not be running, give its directory as --network; a member votes again after its next ' +
-          'start. A member that has lost its directory first needs a new one, from `synod restore --new-key`. For a ' +
-          "client or verifier, give its genesis file as --network; the recovery's hash is then stored in a file " +
-          'beside it.',
-      )
-      .argument('<file>', "the signed recovery file; for a client or verifier, the recovery's hash in hex is enough")
-      .action(acceptRecovery),
-  );
+  recover.addCommand(defineAccept().action(acceptRecovery));
   return recover;
 }
 
@@ -152,10 +115,10 @@ const defineDraft = () =>
   offlineCommand('draft')
     .summary('draft the recovery from the files of the frozen members')
     .description(
-      'Draft the recovery: choose the latest block that the given files prove and contain, from which the chain ' +
-        'will continue, and give members new keys. A decided block could still be lost if too few members are ' +
-        'frozen, or if a receipt proves a block that no node has. In that case the exit code is 3, and no file is ' +
-        'written unless you give --force.',
+      'Draft the recovery: choose the latest block that the given files prove and that the members can reach, from ' +
+        'which the chain will continue, and give members new keys. The command names every decided block that no ' +
+        'log holds, and asks the members whether they still order or have later blocks. If a block may be lost, ' +
+        'the exit code is 3, and no file is written unless you give --force.',
     )
     .argument(
       '<files...>',
@@ -172,7 +135,7 @@ const defineDraft = () =>
     .option('--plan', 'dry run: write no file, but show which blocks would be lost, and the members afterwards')
     .option('--out <file>', 'write the unsigned recovery to this new file; either --out or --plan is required')
     .addOption(overwriteOption(RECOVERY_FILE))
-    .option('--force', 'write the recovery even if decided blocks may be lost');
+    .option('--force', 'write the recovery even if decided blocks may be lost, or the network still orders');
 
 /**
  * [REC-21] Chooses the base from the given files, prints the plan, and writes the unsigned recovery. Without
@@ -184,7 +147,8 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   const output = planOutput('--out', out, { kind: RECOVERY_FILE, overwrite });
 
   const { genesis } = findGenesis(options);
-  const { epochs } = loadKnownEpochs(genesis, locateNetworkFiles(options), undefined);
+  const location = locateNetworkFiles(options);
+  const { epochs } = loadKnownEpochs(genesis, location, undefined);
   const evidence: RecoveryEvidence[] = [];
   for (const file of files) evidence.push(await readFileCertificates(file, genesis, epochs));
 
@@ -194,12 +158,15 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   if (plan.base === null)
     throw new CommandError({
       code: 'recovery-without-base',
-      sentence: 'no block is certified in these files and stored in a log',
+      sentence: 'these files certify no block that the members could reach from their logs',
       remedy:
         'Give the file of `synod recover freeze` from a node or a restored backup that has a log. If the chain has no block, create a new network.',
     });
 
   const { epoch, base, frozen, frozenMin, state } = plan;
+  // [REC-46] This host may also have accepted a recovery that none of the files shows.
+  const leftOut = epochs.recoveriesUpTo(epochs.last.epoch).slice(epochs.recoveriesUpTo(epoch.epoch).length);
+  const replaced = [...leftOut, ...epochs.missingRecoveries];
   await writeLine([...describeRecovery(plan, evidence), ...describeCatchUp(plan)]);
 
   const at = { header: base.header, certificate: encodeCertificate(base.certificate) };
@@ -213,22 +180,27 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   ]);
 
   const { chainId, hash: epochHash } = epoch;
-  const validUntil = base.certificate.height;
+  const { height } = base.certificate;
+  const validUntil = replaced[0] === undefined ? height : validUntilOfReplacement(replaced[0]); // REC-49
   const payload = encodeControlBody({ chainId, epoch: epoch.epoch, epochHash, validUntil, changes });
   const annex = {
     links: epochs.proofs.slice(0, epoch.epoch).map(toHex),
     state: state === null ? undefined : toHex(state),
+    replaces: replaced.length === 0 ? undefined : replaced.map(toHex),
   };
   const recovery = toWireOrder({ payload, signatures: [], joins: [], annex });
 
-  const change = planEpochChange(epoch, recovery, validUntil, null);
+  const change = planEpochChange(epoch, recovery, height, null);
   for (const line of describePlan(change)) await writeLine(line);
   if (change.after === null) throw changeRefusedError(change.refusals[0]);
 
+  const keys = listNextKeys(plan, changes);
+  for (const line of describeLeftOutEpochs(plan, keys, epochs)) await writeLine(line);
+  for (const hash of replaced)
+    await writeLine(`this replaces the recovery ${toHex(hash)}: clients and verifiers should drop that hash`);
+
   const { quorum } = quorumsOf(epoch);
-  const voting = epoch.members.filter(
-    ({ name }) => frozen.includes(name) || changes.some((change) => 'publicKey' in change && change.name === name),
-  );
+  const voting = keys.filter(({ name, isNew, isSpent }) => !isSpent && (isNew || frozen.includes(name)));
   if (voting.length < quorum)
     throw new CommandError({
       code: 'too-few-votes',
@@ -237,9 +209,19 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
       exit: EXIT.notProved,
     });
 
-  const isSafe = !losesBlocks(plan) && frozen.length >= frozenMin;
+  const objection = await findObjection({
+    genesis,
+    epochs,
+    config: location.config,
+    spares: () => false,
+    base: height,
+  });
+  if (objection !== null) await writeLine(`beware: ${objection.sentence}`);
+
+  const isSafe = objection === null && !losesBlocks(plan) && frozen.length >= frozenMin;
   if (!isSafe) process.exitCode = EXIT.notProved;
   if (output === undefined) return;
+  if (objection !== null && force !== true) throw objectionError(objection, 'Nothing was written.');
   if (!isSafe && force !== true)
     throw new CommandError({
       code: 'recovery-loses',
@@ -264,6 +246,44 @@ function parseNameValuePairs(flag: string, texts: readonly string[] = []): [stri
     if (name === undefined || value === undefined) throw usageError(`--${flag} ${text}: name=${flag} is required`);
     return [parseName(name), value];
   });
+}
+
+interface NextKey {
+  readonly name: string;
+  readonly publicKey: Bytes;
+  readonly isNew: boolean;
+  /** [REC-46] True if the key may have voted under the number of the next epoch. */
+  readonly isSpent: boolean;
+}
+
+function listNextKeys({ epoch, spentKeys }: RecoveryPlan, changes: readonly Change[]): NextKey[] {
+  return epoch.members.map(({ name, publicKey: old }) => {
+    const [given] = changes.flatMap((change) =>
+      'publicKey' in change && change.name === name ? [change.publicKey] : [],
+    );
+    const publicKey = given ?? old;
+    const isSpent = spentKeys.some((spent) => equalBytes(spent.publicKey, publicKey));
+    return { name, publicKey, isNew: given !== undefined, isSpent };
+  });
+}
+
+/** [REC-46] Returns the steps for operators, if the recovery leaves out epochs that some node knows. */
+function describeLeftOutEpochs({ epoch }: RecoveryPlan, keys: readonly NextKey[], { last }: EpochChain): string[] {
+  if (last.epoch === epoch.epoch) return [];
+
+  const describeKey = ({ name, publicKey, isNew, isSpent }: NextKey) => {
+    const later = last.members.find((member) => member.name === name)?.publicKey ?? publicKey;
+    if (isSpent)
+      return `first: the key of ${name} may have voted in those epochs: run \`synod node repair --new-key\` there, and draft again with --key ${name}=KEY`;
+    return isNew || equalBytes(later, publicKey)
+      ? []
+      : `first: ${name} has another key by now: draft again with --key ${name}=KEY`;
+  };
+
+  return [
+    `all epochs after epoch ${epoch.epoch} are left out: a member that knows one must be frozen in it, before it accepts this recovery`,
+    ...keys.flatMap(describeKey),
+  ];
 }
 
 /** [REC-33] Returns the steps that remain for operators, so that all members get to the base. */
@@ -360,142 +380,3 @@ async function readFileCertificates(file: string, genesis: Genesis, epochs: Epoc
   addEpochProofsOrThrow(file, memory.proofs, epochs);
   return { file, found: memory.found, memory: { ...memory, epoch: memory.proofs.length } };
 }
-
-/**
- * [REC-23] Makes a replica or verifier on this host trust the recovery.
- * Writes nothing unless the node can start afterwards.
- */
-async function acceptRecovery(file: string, where: NetworkSelection): Promise<void> {
-  announceDefaultTarget(where);
-  const { config, genesisFile } = locateNetworkFiles(where);
-  const { genesis } = findGenesis(where);
-
-  const saveTrustedRecoveries = async (hashes: readonly Bytes[]) => {
-    if (config !== null) dropRootToNodeUser(config);
-    const all = new Set([...(genesis.recoveries ?? []), ...hashes.toReversed()].map(toHex));
-    await updateFile(recoveriesFile(genesisFile), [...all, ''].join('\n'));
-  };
-  const printAccepted = (hashes: readonly Bytes[]) =>
-    writeLine(hashes.toReversed().map((hash) => `accepted: recovery ${toHex(hash)}`));
-
-  if (looksLikeHash(file)) {
-    const hash = parseOrThrow('the hash of the recovery', file, parseHash);
-    await saveTrustedRecoveries([hash]);
-    return printAccepted([hash]);
-  }
-
-  const control = readControlFile(file);
-  const files = config && (await loadNodeFiles(config.file));
-  // A running replica would overwrite the files written below. It locks its sign-states, so this call then throws.
-  for (const { signState, owner } of files?.keys ?? []) await inspectSignState(signState, owner);
-
-  const links = control.annex?.links.map(fromCheckedHex) ?? [];
-  // The recovery names the hash of its epoch, so it vouches for the earlier recoveries that lead there (REC-32).
-  const recoveries = [...(genesis.recoveries ?? []), ...links.flatMap(recoveryHashIn), control.digest];
-  const epochs = loadEpochs({ ...genesis, recoveries }, config === null ? undefined : ownEpochsFile(config));
-  for (const proof of [...links, recoveryToEpochProof(file, control)]) {
-    const added = proof instanceof Uint8Array ? epochs.add(proof) : epochs.addEnd(proof);
-    if ('refused' in added)
-      throw files !== null && added.refused === 'epoch-fork'
-        ? historyLostError(file, files, epochs.at(control.body.epoch), 'epochs')
-        : invalidRecoveryError(file, added.refused, added.field);
-  }
-
-  let isMember = false;
-  if (files !== null) {
-    isMember = await checkNodeCanStart(file, files, epochs);
-    await mkdir(files.config.dataDir, { recursive: true, mode: 0o700 });
-    if (control.annex?.state !== undefined)
-      await updateFile(recoveryStatePath(files.config), fromCheckedHex(control.annex.state), PRIVATE);
-  }
-
-  const hashes = epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1));
-  await saveTrustedRecoveries(hashes);
-  if (config !== null) await writeEpochs(config.epochsFile, epochs, genesis);
-
-  // Print only now, because a closed output ends the command.
-  await printAccepted(hashes);
-  await writeLine(control.body.changes.map((change) => `  ${describeChange(change)}`));
-  const start = commandLine`synod start ${where.network ?? []} ${isMember ? [] : '--observe'}`;
-  if (config !== null) await writeLine(`next: ${suggestStartCommand(config.file, start)}`);
-}
-
-/**
- * Returns true if the node is a member after the recovery. Throws if its key or its log would keep it from starting.
- */
-async function checkNodeCanStart(file: string, files: NodeFiles, epochs: EpochChain): Promise<boolean> {
-  const { config, genesis, keys } = files;
-  const self = epochs.last.members.find(({ name }) => name === config.member);
-  const key = self && keys.find(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
-  if (self !== undefined && key === undefined)
-    throw new CommandError({
-      code: 'recovery-other-key',
-      sentence: `${file} gives ${self.name} the key ${toHex(self.publicKey)}, and ${config.file} names another`,
-      remedy: `Name that key's file as \`key\` there. If it is lost, accept only the hash of the recovery; \`synod change member rotate\` replaces the key once the others run.`,
-    });
-
-  // A restored key is in quarantine, which never ends in crash-fault mode (CFT-R-1).
-  const isQuarantined = key !== undefined && (await inspectSignState(key.signState, key.owner))?.quarantined === true;
-  if (isQuarantined && !isByzantine(epochs.last.protocol))
-    throw new GuardError('guard-memory-lost', { member: config.member });
-
-  if (hasNodeEverRun(config))
-    await withNodeLog(files, null, ({ recovered }) => {
-      const { document, height, hash } = new Observer({ crypto: native, genesis }, recovered);
-      const known = epochs.at(document.epoch) ?? document;
-      if (!equalBytes(known.hash, document.hash)) throw historyLostError(file, files, document, 'epochs');
-      if (epochs.rulesOutBlock({ epoch: document.epoch, height, hash }))
-        throw historyLostError(file, files, document, 'blocks');
-    });
-  return self !== undefined;
-}
-
-/** The error for a node that knows more than the recovery keeps. `epoch` is the one in which the node was last. */
-function historyLostError(
-  file: string,
-  { keys }: NodeFiles,
-  epoch: EpochDocument | undefined,
-  leftOut: 'blocks' | 'epochs',
-): CommandError {
-  // In crash-fault mode a member's promises are in its log, so the log must not simply be moved away (CFT-R-1).
-  const hasVoted = epoch?.members.some(({ publicKey }) =>
-    keys.some(({ owner }) => equalBytes(owner.publicKey, publicKey)),
-  );
-  const hasPromisesInLog = hasVoted && !isByzantine(epoch?.protocol);
-  const remedies = {
-    blocks: `run \`synod recover freeze --out FILE\` all the same. Then ${GIVE_UP_BLOCKS}, and run this again`,
-    // The key may have voted under the number of the recovered epoch.
-    epochs: 'replace this node by an empty one with a new key (`synod change member rotate`), once the others run',
-  };
-  const giveUp = hasPromisesInLog
-    ? remedies[leftOut]
-    : 'move data/epochs, data/log and the state of the application aside, and run this again';
-
-  return new CommandError({
-    code: 'recovery-loses',
-    sentence: `this node knows blocks or epochs that ${file} leaves out`,
-    remedy: `If no member has accepted it yet, run \`synod recover freeze\` here, and draft again with that file. To give them up, ${giveUp}.`,
-  });
-}
-
-function recoveryHashIn(link: Bytes): Hash[] {
-  const proof = decodeEpochProof(native.sha256, link);
-  const control = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
-  return 'refused' in control || recoveryIn(control.body) === null ? [] : [control.digest];
-}
-
-function recoveryToEpochProof(file: string, control: Control): EpochProof {
-  const recovery = recoveryIn(control.body);
-  const certificate = recovery === null ? null : decodeCertificate(recovery.certificate);
-  if (recovery === null || certificate === null || isRefusal(certificate))
-    throw invalidRecoveryError(file, 'control-recovery', 'changes.0');
-  return { headerBytes: recovery.header, certificate, control: encodeControl(control) };
-}
-
-const invalidRecoveryError = (file: string, code: string, field: string): CommandError =>
-  new CommandError({
-    refused: code,
-    sentence: `${file} is not an acceptable recovery: ${field}`,
-    remedy:
-      'A quorum of the operators must have signed it, and each new key: `synod change show` says what is missing.',
-  });

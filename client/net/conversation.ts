@@ -79,6 +79,7 @@ export class QueryConnection {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #allowanceBytes = ALLOWANCE_BYTES;
   #pingedAt = Number.NEGATIVE_INFINITY;
+  #hasAskedForHead = false;
 
   /** Dials the node. */
   constructor(request: QueryConnectionOptions) {
@@ -132,6 +133,7 @@ export class QueryConnection {
     if (!this.isOpen) return;
     this.#restartTimer();
     this.#allowanceBytes = ALLOWANCE_BYTES + Math.max(0, due - 1) * FRAME_BYTES_MAX;
+    this.#hasAskedForHead ||= question.kind === 'query-head';
     this.#authenticator?.send(question);
   }
 
@@ -196,8 +198,8 @@ export class QueryConnection {
     const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: storedParameters });
     if (isRefusal(message)) return this.#close(message.refused);
 
-    // Ignore heads: after a view change the node sends one to every client.
-    if (kind === 'head') return;
+    // After a view change the node sends its head to every client, also to one that waits for another answer.
+    if (kind === 'head' && !this.#hasAskedForHead) return;
     // The cast is safe: isGatewayKind was checked above.
     this.#inbox.push({ message: message as GatewayMessage, frame });
     this.#wakeReader();

@@ -47,7 +47,13 @@ for (const protocol of casesOf(withEqualLogs, ['multi-paxos']))
     for (const name of rekeyed) await net.replaceHost(name);
     await net.freeze('node-0');
     await net.signRecovery(['node-0'], rekeyed, recovered);
-    await Promise.all(recovered.map(net.accept));
+    t.match(
+      await net.tryAccept('node-0'),
+      { code: 3, stderr: /node-4 has the acknowledged blocks \d+ to \d+/ },
+      'REC-47',
+    );
+    for (const run of await Promise.all(recovered.map((name) => net.tryAccept(name, '--force'))))
+      t.match(run, { code: 0, stderr: /forced: node-4 has/ });
     for (const name of recovered) net.start(name);
     t.match(await net.exitOf(ahead), stopped);
 

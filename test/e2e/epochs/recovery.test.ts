@@ -108,7 +108,10 @@ t.test(
     await Promise.all(['node-1', ...lost].map(accept));
     const wrong = await synod('recover', 'accept', 'recovery.json', '--network', 'burnt-node-2/config.json');
     t.match(wrong, { stderr: /\[recovery-other-key\]/ });
-    t.match(await synod('recover', 'freeze', config('node-0'), '--out', 'x'), { stderr: /has accepted a recovery/ });
+    t.match(await synod('recover', 'freeze', config('node-0'), '--plan'), {
+      code: 0,
+      stderr: /has accepted a recovery/,
+    });
 
     step(t, 'the network runs again, for users who accept the recovery');
     for (const name of four) start(name);

@@ -1,6 +1,6 @@
-// A network of processes in crash-fault mode, with the steps of a recovery from docs/how-to/recover.md.
+// A network of processes, with the steps of a recovery from docs/how-to/recover.md.
 
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeKeyFile } from '../../../cli/shared/key-files.ts';
 import { createSignState } from '../../../cli/shared/network-files.ts';
@@ -17,6 +17,8 @@ export const namesOf = (count: number): string[] => Array.from({ length: count }
 
 export class RecoveryNet extends EpochNet {
   path = (...parts: string[]): string => join(this.dir, ...parts);
+
+  keyOf = (name: string): string => join('net', name, String(this.config(name).key));
 
   configure(name: string, more: object): void {
     writeFileSync(this.path('net', name, 'config.json'), JSON.stringify({ ...this.config(name), ...more }));
@@ -44,6 +46,7 @@ export class RecoveryNet extends EpochNet {
   async replaceHost(name: string): Promise<void> {
     const config = { ...this.config(name), key: 'new.key', genesis: 'genesis.json' };
     const document = readFileSync(this.path('net/genesis.json'));
+    rmSync(this.path('net', `old-${name}`), { recursive: true, force: true });
     renameSync(this.path('net', name), this.path('net', `old-${name}`));
     mkdirSync(this.path('net', name));
     writeFileSync(this.path('net', name, 'genesis.json'), document);
@@ -54,18 +57,25 @@ export class RecoveryNet extends EpochNet {
     await createSignState(this.path('net', name, 'new.key.sign-state'), secret, readGenesis(native, document));
   }
 
-  freeze = (name: string): Promise<Run> => this.ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`);
+  /** Puts the folder back that `replaceHost` has moved. */
+  returnHost(name: string): void {
+    rmSync(this.path('net', name), { recursive: true });
+    renameSync(this.path('net', `old-${name}`), this.path('net', name));
+  }
+
+  freeze = (name: string): Promise<Run> =>
+    this.ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`, '--overwrite');
 
   /** Writes `recovery.json` from the frozen nodes' files, signed by the new keys and these operators. Returns the plan. */
   async signRecovery(frozen: readonly string[], rekeyed: readonly string[], by: readonly string[]): Promise<string> {
     const memories = frozen.map((name) => `${name}.memory`);
-    const keys = rekeyed.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
-    const out = ['--force', '--out', 'recovery.json'];
+    const keys = rekeyed.flatMap((name) => ['--key', `${name}=${this.keyOf(name)}`]);
+    const out = ['--force', '--out', 'recovery.json', '--overwrite'];
     const { stdout, stderr } = await this.synod('recover', 'draft', ...memories, ...keys, ...GENESIS, ...out);
     if (!stdout.includes('the hash of this recovery')) throw new Error(`no recovery was drafted: ${stdout}${stderr}`);
 
     for (const name of rekeyed)
-      await this.ok('change', 'member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
+      await this.ok('change', 'member', 'promote', 'recovery.json', '--key', this.keyOf(name), '--at', '0');
     await this.sign(
       'recovery.json',
       by.map((name) => `net/operators/${name}.key`),
@@ -74,6 +84,10 @@ export class RecoveryNet extends EpochNet {
   }
 
   accept = (name: string): Promise<Run> => this.ok('recover', 'accept', 'recovery.json', '--network', `net/${name}`);
+
+  /** Like `accept`, but returns a refusal too. */
+  tryAccept = (name: string, ...more: string[]): Promise<Run> =>
+    this.synod('recover', 'accept', 'recovery.json', '--network', `net/${name}`, ...more);
 
   /** Gives these nodes their own copies of the genesis document, so that each accepts a recovery for itself alone. */
   separateHosts(names: readonly string[]): void {
