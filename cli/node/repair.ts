@@ -74,6 +74,7 @@ import type { OptionsOf } from '../shared/options.ts';
 import { commandLine, writeLine } from '../shared/output.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { asidePathOf, listMovedAsideFiles, moveAside } from './aside-files.ts';
+import { checkLogMayGo } from './give-up-log.ts';
 import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
 import { describeRetiredKey, describeStepsToStart, replaceKey } from './new-key.ts';
 import { checkStoppedState } from './repair-state.ts';
@@ -133,7 +134,8 @@ const define = () =>
     .option(
       '--force',
       'with --readmit: continue even if the other members do not show a voting quorum; without such a quorum the ' +
-        'quarantine can never end, and the network may stop permanently',
+        'quarantine can never end, and the network may stop permanently; with --log: give the log up for a ' +
+        'recovery even if the other members still order, or have blocks that the recovery leaves out',
     )
     .addHelpText(
       'after',
@@ -202,6 +204,12 @@ async function applyRepairs(files: NodeFiles, damage: DamageRecord, options: Opt
   const losesPromises = options.readmit === true || (options.log === true && (await needsLogToVote(files, last)));
   if (losesPromises && (await mayVoteInCrashFaultMode(files, last)))
     throw new GuardError('guard-memory-lost', { member: files.config.member });
+
+  if (options.log === true) {
+    const states: (SignStateSummary | null)[] = [];
+    for (const key of files.keys) states.push(await readValidSignState(key));
+    await checkLogMayGo(files, states, { isForced: options.force === true, isDamaged: damage.has('log') });
+  }
 
   if (options.readmit === true) await quarantineKeys(files, damage, options.force === true);
   if (options.undo === true) await undoReadmit(files);
@@ -354,7 +362,8 @@ const checksFor: Partial<Record<GuardErrorCode, (directory: string, command: str
 };
 
 function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: SignStateSummary): string {
-  if (frozen) return 'frozen: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
+  if (frozen)
+    return 'frozen: votes no more in its epoch, and needs `synod recover accept`, or --new-key if the others still order';
   if (quarantined) return 'in quarantine: does not vote until it is readmitted';
   if (!hasSigned) return 'valid, has signed nothing yet';
   return `valid, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
