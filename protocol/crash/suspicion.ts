@@ -21,7 +21,7 @@
 // the bundle to node-2. After 2 T more node-2 suspects too. node-0 steps down, and node-1 wins the election.
 
 import { transferMs } from '../base/send-window.ts';
-import { hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { type Height, hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { batchBytes } from '../engine/paths.ts';
 import { inFlightAllowanceMs } from './flow-control.ts';
@@ -119,14 +119,23 @@ function measureOwnLateness(s: CrashState, hasOpenSlots: boolean): number {
 /**
  * [CFT-S-4] True if this replica has lacked a block of the proposer for T. Then it cannot know whether its bundle is
  * decided. A replica that only trails a busy chain still learns that in time.
+ * A block does not count as lacking if its value has arrived. Under Cheap Paxos a sick leader may be the only replica
+ * that can tell of the decision, and its followers would otherwise wait for ever.
  */
 function updateAndCheckLag(s: CrashState, proposer: ReplicaId): boolean {
   const { clocks } = s.suspicion;
-  if (clocks.missingHeight <= s.chainState.height) {
-    clocks.missingHeight = s.peers.get(proposer)?.status?.height ?? s.chainState.height;
+  const reported = s.peers.get(proposer)?.status?.height ?? s.chainState.height;
+  if (clocks.missingHeight <= s.chainState.height || holdsValuesUpTo(s, reported)) {
+    clocks.missingHeight = reported;
     clocks.missingSince = s.now;
   }
   return s.now - clocks.missingSince > s.parameters.viewTimeoutMs;
+}
+
+/** True if this replica holds a value for every undecided slot up to this height. */
+function holdsValuesUpTo({ known, chainState }: CrashState, height: Height): boolean {
+  const slots = new Set([...known.values()].map(({ block }) => block.header.height));
+  return [...slots].filter((slot) => slot > chainState.height && slot <= height).length >= height - chainState.height;
 }
 
 /**

@@ -114,6 +114,26 @@ for (const protocol of LED) {
     t.ok(scene.longestWait(scene.followers[0]!) <= 10);
   });
 
+  t.test(`CFT-S-4: ${protocol} replaces a sick leader that alone knows of the last decision`, async (t) => {
+    for (const down of [0, 1]) {
+      const scene = new Scene(protocol, 5);
+      const { cluster, leader, followers } = scene;
+      cluster.crash(followers[down]!);
+      cluster.run(3 * T);
+
+      const { intercepts } = cluster.network;
+      cluster.network.intercepts = (from, _, { message }) => from === leader && message.kind === 'accepted';
+      const last = scene.users.write(leader, FEW_KB);
+      cluster.until(() => last.isServed, T);
+      cluster.network.intercepts = intercepts;
+
+      scene.makeSick(leader, 'lost outgoing packets');
+      scene.makeSick(leader, 'lost incoming packets');
+      const wait = scene.longestWait(followers[1 - down]!);
+      t.ok(wait <= 10, `${wait} T`);
+    }
+  });
+
   t.test(`CFT-S-6: under ${protocol} no client keeps a sick leader in place with small bundles`, async (t) => {
     for (const small of ['behind the late bundle', 'at the leader too'] as const) {
       const scene = new Scene(protocol);
