@@ -764,14 +764,14 @@ function stageWithBlock(): Stage {
 
 const SAFETY_SCENES = {
   'named-as-lost': {
-    fault: 'a block below the base is in no log either',
-    caughtBy: /^losses-are-named: the decided block 1 is in no log/,
+    fault: 'the block after the named one is in no log either',
+    caughtBy: /^losses-are-named: the decided block 2 is in no log/,
     play(isPlanted) {
       const stage = stageWithBlock();
-      const recovered = new Map(stage.chain);
       stage.submitAt(0);
       stage.pass(1);
-      checkLostBlocks({ decided: stage.chain, recovered, isStored: () => !isPlanted, named: [{ from: 2, to: 2 }] });
+      const isStored = (height: number) => height === 2 && !isPlanted;
+      checkLostBlocks({ decided: stage.chain, recovered: stage.chain, isStored, named: [{ from: 1, to: 1 }] });
     },
   },
   'older-log': {
