@@ -91,6 +91,6 @@ for (const protocol of casesOf(protocols, ['pbft', 'cheap-paxos']))
       t.notMatch(readFileSync(net.path('net/recoveries'), 'utf8'), first, 'a client drops the replaced hash too');
 
       await assertOrders(net, all, 1);
-      await net.ok('submit', ...GENESIS, 'after');
+      await net.ok('submit', ...GENESIS, '--key', 'net/client.key', 'after');
     },
   );
