@@ -5,18 +5,31 @@
 //
 //   no file ──recordDamage──▶ PART ──recordHealed──▶ PART.healed ──recordDamage──▶ PART
 //
-// The file's content only describes the affected data. So a flipped bit or a truncation changes no state, and a command
-// can add a part while the node runs, without a lock. If the disk takes no write, the node still knows the damage.
+// The file's content only describes the affected data. So damage to that content changes no state, and a command can
+// add a part while the node runs, without a lock. If the disk takes no write, the node still knows the damage.
 
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { makeDirectory, writeFileAtomically } from '../../storage/files.ts';
+import { readStoredFileSync } from '../../storage/stored-file.ts';
 import { DAMAGE_TEXT_MAX, type Damage, type DamagePart, damagePartNames, remedyFor } from '../inspect/why/damage.ts';
 import type { Logger } from '../ports.ts';
 
+const UNREADABLE = 'its description cannot be read';
+
 const toPrintableAscii = (text: string): string => text.slice(0, DAMAGE_TEXT_MAX).replace(/[^ -~]/g, '?');
+
+/** [DMG-17] Never throws, because the file's name alone is the state. No later check would find a rollback again. */
+function readDescription(path: string): string {
+  try {
+    const { bytes, unreadableSectors } = readStoredFileSync(path);
+    return unreadableSectors === 0 ? toPrintableAscii(String(bytes)) : UNREADABLE;
+  } catch {
+    return UNREADABLE;
+  }
+}
 
 export class DamageRecord {
   readonly #folder: string;
@@ -89,7 +102,7 @@ export class DamageRecord {
     const path = this.#pathOf(part, isHealed);
     try {
       const at = statSync(path, { throwIfNoEntry: false })?.mtime.getTime();
-      return at === undefined ? undefined : { part, what: toPrintableAscii(readFileSync(path, 'utf8')), at, isHealed };
+      return at === undefined ? undefined : { part, what: readDescription(path), at, isHealed };
     } catch {
       return undefined; // the next check finds the damage again
     }
