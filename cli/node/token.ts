@@ -265,6 +265,11 @@ async function revokeToken(name: string, node: string | undefined): Promise<void
     `${name} is revoked.${record?.roles.includes('submit') ? ` Its client key was ${record.clientKey}.` : ''}`,
   );
 
+  if (record === undefined)
+    printNotice(
+      `the record of ${name} was damaged, so no revocation is stored, and an import or a restore could bring it back: revoke it at the other nodes too, and again after a restore`,
+    );
+
   // The salt stays in backups and exports, and gives the client key to the token's holder.
   printNotice(
     commandLine`If its client key has a grant, ask the issuer to revoke that too: synod grant revoke ${record?.clientKey ?? 'KEY'} --key ISSUER.key`,
