@@ -20,10 +20,11 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { type Gap, gapsWithout, withGap } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { isWriteAhead } from '../../storage/damage/engine-files.ts';
 import { listDamagedCopies, setLogAside } from '../../storage/damage/preserve-files.ts';
 import { restoreDecided } from '../../storage/damage/rebuild.ts';
 import { openSalvage } from '../../storage/damage/salvage.ts';
-import { isDamage, type StorageError } from '../../storage/errors.ts';
+import { isDamage, StorageError } from '../../storage/errors.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { type HeightRange, overlaps, parseFileNames } from '../../storage/segments/names.ts';
@@ -40,6 +41,8 @@ interface LogCopy {
   readonly logDir: string;
   /** The segment files to check. */
   readonly segments: readonly HeightRange[];
+  /** The files that have zeros for a sector that was unreadable in the original. */
+  readonly unreadable?: readonly string[];
 }
 
 export interface SalvagedLog extends OwnLog {
@@ -68,6 +71,9 @@ export async function withSalvagedLog<Result>(
     );
 
   try {
+    // [DMG-17] An engine would take those zeros for an interrupted write, and drop all that follows.
+    const why = copy.unreadable?.find((name) => isWriteAhead(name) || name.includes('MANIFEST'));
+    if (why !== undefined) throw new StorageError('storage-damaged', { kind: 'engine', why });
     return await checkAndUse(null);
   } catch (error) {
     if (!isDamage(error)) throw error;
