@@ -174,9 +174,16 @@ export async function openStoredFile(path: string): Promise<ReadableFile | undef
 }
 
 /** Yields the first `bytes` bytes of an open file, for a copy or a hash. */
-export async function* readStoredChunks(file: FileHandle | number, bytes: number): AsyncGenerator<Buffer> {
-  for (let at = 0; at < bytes; at += CHUNK_BYTES)
-    yield (await readStoredRange(file, { at, bytes: Math.min(CHUNK_BYTES, bytes - at) })).bytes;
+export async function* readStoredChunks(
+  file: FileHandle | number,
+  bytes: number,
+  onUnreadable: () => void = () => {},
+): AsyncGenerator<Buffer> {
+  for (let at = 0; at < bytes; at += CHUNK_BYTES) {
+    const chunk = await readStoredRange(file, { at, bytes: Math.min(CHUNK_BYTES, bytes - at) });
+    if (chunk.unreadableSectors > 0) onUnreadable();
+    yield chunk.bytes;
+  }
 }
 
 /** Yields the bytes of a file of any size. Opens the file only when the first chunk is wanted. */

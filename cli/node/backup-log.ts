@@ -7,7 +7,7 @@
 //   2. Open every file and note its length. An open file stays readable, even if the engine deletes it.
 //   3. List again. If a name or a manifest's size has changed, close everything and go back to step 1.
 //   4. Copy each file up to the noted length. This step may take as long as it needs. An unreadable sector
-//      becomes zeros, which the check of the copy finds.
+//      becomes zeros. Those could pass for an interrupted write, so the check of the copy is told the file's name.
 //
 // The copy is what a crash at one moment would have left, and the log recovers from any crash. The files with the
 // bodies of bundles are measured last. A body is durable before the database refers to it, so the copy has every body
@@ -50,8 +50,8 @@ export interface PinnedLog {
   readonly segmentNames: readonly string[];
   /** The segments ended at this height before the cut, so the head of a sound log is above it. */
   readonly sealedBefore: number;
-  /** Copies all but the segments. */
-  copyTo(directory: string): Promise<void>;
+  /** Copies all but the segments. Returns the names of the files that have an unreadable sector. */
+  copyTo(directory: string): Promise<string[]>;
   close(): void;
 }
 
@@ -101,11 +101,14 @@ function tryPinFiles(directory: string): PinnedFile[] | null {
   }
 }
 
-async function copyPinnedFiles(files: readonly PinnedFile[], to: string): Promise<void> {
+async function copyPinnedFiles(files: readonly PinnedFile[], to: string): Promise<string[]> {
+  const unreadable = new Set<string>();
   for (const { name, fd, bytes } of files) {
     await mkdir(dirname(join(to, name)), { recursive: true, mode: 0o700 });
-    await pipeline(readStoredChunks(fd, bytes), createWriteStream(join(to, name), { mode: 0o600 }));
+    const chunks = readStoredChunks(fd, bytes, () => unreadable.add(name));
+    await pipeline(chunks, createWriteStream(join(to, name), { mode: 0o600 }));
   }
+  return [...unreadable];
 }
 
 function closeAll(files: readonly PinnedFile[]): void {

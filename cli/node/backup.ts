@@ -49,6 +49,7 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import { withGap } from '../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
+import { isWriteAhead } from '../../storage/damage/engine-files.ts';
 import { describeStorageDamage, errorMessageOf, isDamage, StorageError } from '../../storage/errors.ts';
 import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
 import { createMarkerFile } from '../../storage/segments/catalog.ts';
@@ -305,7 +306,11 @@ async function copyNodeFiles(
   copyFileSync(config.genesis, join(draft, GENESIS_FILE));
   const recoveries = recoveriesFile(config.genesis);
   if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
-  if (history === null) await copyProofFiles(config, folder);
+  if (history === null) {
+    await copyProofFiles(config, folder);
+    // The manifest must not vouch for damaged proofs. If the original is damaged too, the error names that file.
+    for (const file of [config.epochsFile, data.epochsFile].filter(existsSync)) loadEpochs(genesis, file);
+  }
 
   for (const { path, signState, owner } of keys) {
     const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
@@ -369,6 +374,7 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
   const copySnapshotAndLog = async (...[offer, chunks, readBatch]: Parameters<SnapshotConsumer<unknown>>) => {
     await copyProofFiles(config, folder);
     const pinned = await pinLog(config.logDir);
+    let unreadable: readonly string[];
     try {
       const requireRoomBesideLog = (bytes: number) => requireFreeSpace(config, folder, pinned.bytes + bytes);
       await requireRoomBesideLog(0);
@@ -384,7 +390,7 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
           },
         );
 
-      await pinned.copyTo(logDir);
+      unreadable = await pinned.copyTo(logDir);
     } finally {
       pinned.close();
     }
@@ -392,18 +398,18 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
     const requireRoom = (bytes: number) => requireFreeSpace(config, folder, bytes);
     const names = pinned.segmentNames;
     const segments = await copySegments({ nodeLogDir: config.logDir, logDir, names, previous, requireRoom });
-    return { offer, segments, sealedBefore: pinned.sealedBefore };
+    return { offer, segments, unreadable, sealedBefore: pinned.sealedBefore };
   };
 
   // An auxiliary runs no application (CHP-10).
   const isAuxiliary = isAuxiliaryIn(loadNodeEpochs(files).last, config.member);
   const host = isAuxiliary ? null : createAppHost(config);
-  const { offer, segments, sealedBefore } = await (host === null
+  const { offer, segments, unreadable, sealedBefore } = await (host === null
     ? copySnapshotAndLog('empty')
     : withAppSnapshot(files, host, copySnapshotAndLog));
 
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
-  const copy = { genesis, epochs, logDir, segments: segments.copied };
+  const copy = { genesis, epochs, logDir, segments: segments.copied, unreadable };
   const { log, sealed, findings } = await withSalvagedLog(copy, async ({ log, recovered, lost, findings }) => {
     // [DMG-11] The copy would lose the segments above its head.
     if (log.head < sealedBefore && (await log.findSegmentsAboveHead()) > 0)
@@ -418,6 +424,9 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
     return { log: { ...extent, time }, sealed: log.sealed, findings };
   });
   await recordLogDamage(config, findings);
+  // No record tells how many blocks the end of the log had.
+  if (unreadable.some(isWriteAhead))
+    printNotice(`the disk cannot read all of the last writes, so blocks above ${log.to} may be lost [blocks-lost]`);
 
   const segmentFiles = removeUnusedSegments(logDir, segments.files, sealed).map((file) =>
     isSegmentDamaged(file, findings) ? { ...file, isProved: false, isDamaged: true } : file,

@@ -352,8 +352,11 @@ export class LogHealer {
     await deleteLastWriteFile(this.#config.dataDir);
 
     let result: 'taken' | 'lost' | number = 'lost';
-    for (const salvage of this.#salvages.values())
-      if (result === 'lost') result = await restorePromises(log, salvage, floors);
+    for (const salvage of this.#salvages.values()) {
+      // [DMG-17] In crash-fault mode the floors may lag, so they do not show that no vote depends on the lost end.
+      const mayLackPromises = salvage.isEndUnreadable && !isByzantine(own.protocol);
+      if (result === 'lost' && !mayLackPromises) result = await restorePromises(log, salvage, floors);
+    }
 
     const height = typeof result === 'number' ? result : undefined;
     const { epoch } = latest.state.marks;

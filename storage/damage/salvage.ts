@@ -68,26 +68,38 @@ export interface SalvagedBlock {
   readonly bytes: BlockBytes;
 }
 
+interface ReadErrors {
+  /** The files that could not be read whole for the index, each with the number of its unreadable sectors. */
+  readonly files: ReadonlyMap<string, number>;
+  readonly isEndUnreadable: boolean;
+}
+
+const NO_READ_ERRORS: ReadErrors = { files: new Map(), isEndUnreadable: false };
+
 /** Reads all files in a folder of preserve-files.ts. The caller must close the result. */
 export async function openSalvage(folder: string, chain: Chain): Promise<Salvage> {
   await rm(join(folder, 'index'), { recursive: true, force: true });
   const index = await openClassic(join(folder, 'index'));
   const unreadable = new Map<string, number>();
-  for (const name of (await readdir(folder)).filter((each) => isTable(each) || isWriteAhead(each))) {
+  let isEndUnreadable = false;
+  for (const name of (await readdir(folder)).filter((each) => isTable(each) || isWriteAhead(each)).sort(byNumber)) {
     const { bytes: file, unreadableSectors } = await readOrEmpty(join(folder, name));
     if (unreadableSectors > 0) unreadable.set(name, unreadableSectors);
 
-    const records = isTable(name)
-      ? [...parseTableUnits(file)].flatMap((unit) => [...parseTableRecords(unit)])
-      : [...parseLogUnits(file)].flatMap((unit) => [...parseBatchRecords(unit)]);
+    const units = [...(isTable(name) ? parseTableUnits(file) : parseLogUnits(file))];
+    const records = units.flatMap((unit) => [...(isTable(name) ? parseTableRecords(unit) : parseBatchRecords(unit))]);
+    if (isWriteAhead(name) && (units.length > 0 || unreadableSectors > 0))
+      isEndUnreadable = unreadableSectors > 0 && !units.at(-1)?.bytes.length;
 
     // A corrected unit and a joined write batch are copies, and have no location in the file.
     const locate = ({ buffer, byteOffset, length }: Bytes) =>
       length > INLINE_BYTES_MAX && buffer === file.buffer ? `${name} ${byteOffset - file.byteOffset} ${length}` : null;
     await index.write(records.flatMap((record) => toIndexOps(record, locate(record.value))));
   }
-  return new Salvage(index, chain, folder, unreadable);
+  return new Salvage(index, chain, folder, { files: unreadable, isEndUnreadable });
 }
+
+const byNumber = (a: string, b: string): number => Number.parseInt(a, 10) - Number.parseInt(b, 10);
 
 /** Returns the write that adds a record to the index, if the record is sound and cannot be computed again. */
 export function toIndexOps({ key, value, sequence }: EngineRecord, location: string | null): KvOp[] {
@@ -105,14 +117,16 @@ export function toIndexOps({ key, value, sequence }: EngineRecord, location: str
 }
 
 export class Salvage {
+  /** [DMG-17] True if an unreadable sector has taken the last write batch. That batch may have been durable. */
+  readonly isEndUnreadable: boolean;
   readonly #index: KeyValueStore;
   readonly #chain: Chain;
   readonly #folder: string;
-  /** The files that could not be read whole for the index, each with the number of its unreadable sectors. */
-  readonly #unreadable: ReadonlyMap<string, number>;
+  readonly #unreadable: ReadErrors['files'];
 
-  constructor(index: KeyValueStore, chain: Chain, folder: string, unreadable: ReadonlyMap<string, number> = new Map()) {
-    this.#unreadable = unreadable;
+  constructor(index: KeyValueStore, chain: Chain, folder: string, readErrors = NO_READ_ERRORS) {
+    this.isEndUnreadable = readErrors.isEndUnreadable;
+    this.#unreadable = readErrors.files;
     this.#index = index;
     this.#chain = chain;
     this.#folder = folder;
