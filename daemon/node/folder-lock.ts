@@ -13,7 +13,7 @@
 // Example: a member starts, and waits for a silent peer before it opens its log. `synod node repair --new-key` finds
 // the folder locked, and changes nothing. After a SIGKILL of the member, the same command works at once.
 
-import { closeSync, constants, existsSync, fstatSync, rmdirSync, statSync } from 'node:fs';
+import { closeSync, constants, fstatSync, rmdirSync, statSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { errnoOf } from '../../keys/errors.ts';
@@ -39,7 +39,8 @@ export class FolderLock {
 
   /** Creates the folder if it is missing. Returns `held` if another lock is on it, even one of this process. */
   static async tryTake(folder: string): Promise<FolderLock | 'held'> {
-    const created = existsSync(folder) ? undefined : await createMissingFolder(folder);
+    const isMissing = statSync(folder, { throwIfNoEntry: false }) === undefined;
+    const created = isMissing ? await createMissingFolder(folder) : undefined;
     const fd = await tryOpenLocked(folder, constants.O_RDONLY | constants.O_DIRECTORY);
     if (fd === 'held') return fd;
 
