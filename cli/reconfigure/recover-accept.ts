@@ -29,6 +29,7 @@ import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import { replacesRecovery } from '../../protocol/epoch/replaced-recovery.ts';
 import {
   type Control,
   decodeControl,
@@ -84,7 +85,7 @@ export async function acceptRecovery(file: string, options: Options): Promise<vo
 
   const { genesis } = findGenesis(options);
   const recovered = proveRecovery(file, control, genesis, []);
-  const replaced = await saveRecoveries(options, recovered, control.annex?.replaces?.map(fromCheckedHex) ?? []);
+  const replaced = await saveRecoveries(options, recovered, listReplacedBy(control, genesis));
   await printAccepted(recovered, control, replaced);
 }
 
@@ -128,7 +129,7 @@ async function acceptAtNode(file: string, control: ControlFile, files: NodeFiles
 
   if (control.annex?.state !== undefined)
     await updateFile(recoveryStatePath(config), fromCheckedHex(control.annex.state), PRIVATE);
-  const named = control.annex?.replaces?.map(fromCheckedHex) ?? [];
+  const named = listReplacedBy(control, genesis);
   const replaced = await saveRecoveries(options, epochs, [...named, ...listRecoveries(known)], recovered);
   if (isFork) await copyFile(config.epochsFile, asidePathOf(config.epochsFile));
   await writeEpochs(config.epochsFile, epochs, genesis);
@@ -162,6 +163,10 @@ function proveRecovery(file: string, control: ControlFile, genesis: Genesis, own
   }
   return epochs;
 }
+
+/** [REC-49] Returns the trusted recoveries that the operators have replaced. Anybody can edit the rest of the file. */
+const listReplacedBy = (control: Control, { recoveries = [] }: Genesis): readonly Hash[] =>
+  recoveries.filter((hash) => replacesRecovery(control, hash));
 
 const listRecoveries = (epochs: EpochChain): readonly Hash[] => epochs.recoveriesUpTo(epochs.last.epoch);
 

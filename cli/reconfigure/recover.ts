@@ -186,7 +186,6 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   const annex = {
     links: epochs.proofs.slice(0, epoch.epoch).map(toHex),
     state: state === null ? undefined : toHex(state),
-    replaces: replaced.length === 0 ? undefined : replaced.map(toHex),
   };
   const recovery = toWireOrder({ payload, signatures: [], joins: [], annex });
 

@@ -25,13 +25,9 @@ export const hexBytes = z
 
 /**
  * [REC-32] [REC-33] The epoch proofs and the checkpoint that a member with an old backup needs. Nobody signs them:
- * they prove themselves. [REC-46] `replaces` has the hashes of the recoveries that this one leaves out, if there are any.
+ * they prove themselves.
  */
-const annex = z.strictObject({
-  links: z.array(hexBytes),
-  state: hexBytes.optional(),
-  replaces: z.array(hexBytes).optional(),
-});
+const annex = z.strictObject({ links: z.array(hexBytes), state: hexBytes.optional() });
 
 export type ControlFile = Control & { readonly annex?: z.output<typeof annex> | undefined };
 

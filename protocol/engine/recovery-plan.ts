@@ -10,6 +10,7 @@
 // and the logs hold every block from that state to the candidate.
 //   - A log that has decided a block above the candidate supplies nothing, because its node must give that log up.
 //   - A checkpoint has no state of an application. On a chain with an application, only an application's state counts.
+//     But a main that runs none gives up no block for that, because any one file can claim an application.
 // If no block of the latest epoch is reachable, the plan ends an earlier epoch, and leaves the later ones out.
 //
 // Example: under Cheap Paxos, a main has blocks 1 to 3, and the auxiliary has only the checkpoint at block 14. Without
@@ -135,7 +136,7 @@ export function planRecovery(
   const hasApp = evidence.some(({ memory }) => memory?.hasApp);
   const planners = epochs.documents.toReversed().map((epoch) => new EpochPlanner(epochs, epoch, evidence, crypto));
 
-  for (const needsApp of hasApp ? [true, false] : [false])
+  const planLatest = (needsApp: boolean): RecoveryPlan | null => {
     for (const [index, planner] of planners.entries()) {
       const base = planner.chooseBase(needsApp, canReach);
       if (base === undefined) continue;
@@ -143,7 +144,21 @@ export function planRecovery(
       const plan = planner.planAt(base, planners.slice(0, index), needsApp);
       return { ...plan, hasApp, lacksAppState: hasApp && !needsApp };
     }
-  return { base: null, lost: planners.flatMap((planner) => planner.listAllCertified()).map(toLostCertificate) };
+    return null;
+  };
+
+  const plain = planLatest(false);
+  const forApp = hasApp ? planLatest(true) : null;
+  const plan = forApp === null || (plain !== null && costsMainWithoutApp(forApp, plain, evidence)) ? plain : forApp;
+  return plan ?? { base: null, lost: planners.flatMap((planner) => planner.listAllCertified()).map(toLostCertificate) };
+}
+
+/** [REC-44] True if a main that runs no application keeps its log under `plain`, and would lose it under `forApp`. */
+function costsMainWithoutApp(forApp: RecoveryPlan, plain: RecoveryPlan, evidence: readonly RecoveryEvidence[]) {
+  const mains = mainMembers(plain.epoch).map(({ name }) => name);
+  return evidence
+    .flatMap(({ memory }) => (memory?.hasApp === false && mains.includes(memory.member) ? memory.log.to : []))
+    .some((head) => forApp.base.certificate.height < head && head <= plain.base.certificate.height);
 }
 
 export function extentOfLog(log: Extent & { readonly head: number }): LogExtent {

@@ -10,6 +10,7 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import type { Crypto } from '../../crypto/provider.ts';
+import { isByzantine } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import { type EpochChain, signersOf } from '../verify/epoch-chain.ts';
 import { verifyCheckpointProof } from '../verify/verify.ts';
@@ -67,7 +68,11 @@ export function verifyRecoveryState(
   const leaves = chunks.map((chunk) => leafHash(crypto.sha256, chunk));
   if (problem !== null || !equalBytes(merkleRoot(crypto.sha256, leaves), certificate.stateDigest)) return null;
 
-  const gapEnd = Math.min(parts.find((part) => typeof part === 'number') ?? 0, certificate.height);
+  // Under PBFT, whoever has passed the file on may have added the number, to make a node skip blocks that exist.
+  const claimed = isByzantine((epochs.documents[ended] ?? document).protocol)
+    ? 0
+    : (parts.find((part) => typeof part === 'number') ?? 0);
+  const gapEnd = Math.min(claimed, certificate.height);
   return { certificate, headerBytes, chunks: new Map(chunks.entries()), gapEnd };
 }
 

@@ -277,13 +277,20 @@ export class EpochChain {
     return known;
   }
 
-  /** True if the epoch proof names a block that is already known as an epoch's end. Does not verify the proof. */
+  /**
+   * True if the epoch proof names a known end of an epoch: the same block, and the same recovery or none. Two histories
+   * can part at one block. Does not verify the proof.
+   */
   hasProof(bytes: Bytes): boolean {
     const proof = decodeEpochProof(this.#crypto.sha256, bytes);
     if ('refused' in proof) return false;
-    const ended = epochEndedBy(this.#crypto.sha256, proof);
-    const next = ended === undefined ? undefined : this.#documents[ended + 1];
-    return next !== undefined && equalBytes(next.start.hash, blockHash(this.#crypto.sha256, proof.headerBytes));
+    const { sha256 } = this.#crypto;
+    const ended = epochEndedBy(sha256, proof);
+    const end = ended === undefined ? undefined : this.endBlockOf(ended);
+    if (end === undefined || !equalBytes(end.hash, blockHash(sha256, proof.headerBytes))) return false;
+
+    const recovery = decodeRecovery(sha256, proof.control)?.control.digest;
+    return recovery && end.recovery ? equalBytes(recovery, end.recovery) : recovery === end.recovery;
   }
 
   /**
