@@ -86,7 +86,7 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
   }
 
   const text = (await readText(directory, BACKEND_FILE)).trim();
-  const markDescription = `${BACKEND_FILE} says ${JSON.stringify(text.slice(0, 40))}`;
+  const markDescription = `${BACKEND_FILE} ${text.includes('\0') ? 'is unreadable' : `says ${JSON.stringify(text.slice(0, 40))}`}`;
   const backend = text.replace(/\/$/, '');
   if (!isBackend(backend)) throw damageError(markDescription);
   if (backend !== text && !names.includes(backend)) throw damageError(`${markDescription}, and that folder is missing`);

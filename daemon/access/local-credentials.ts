@@ -11,7 +11,7 @@
 // The same file names the application, because the node may have got it from its command line and not from the config.
 
 import { randomBytes } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/json.ts';
@@ -23,6 +23,7 @@ import { isSystemErrorOf } from '../../protocol/base/system-error.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { writeFileAtomically } from '../../storage/files.ts';
+import { readStoredFileSync } from '../../storage/stored-file.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 
@@ -70,7 +71,7 @@ function readReaderFile(config: NodeConfig) {
     // The file holds a secret key and a token (KEY-6).
     const path = readerFilePath(config);
     if (existsSync(path)) announceSecretAccess();
-    return tryParseJsonAs(schema, readFileSync(path, 'utf8'));
+    return tryParseJsonAs(schema, String(readStoredFileSync(path).bytes));
   } catch (error) {
     // The node has never run, or belongs to another user.
     if (isSystemErrorOf(error, 'missing', 'wrong-type', 'denied')) return null;
