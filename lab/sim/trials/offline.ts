@@ -13,7 +13,12 @@ import type { Cluster } from '../world/cluster.ts';
 /** Fails unless the log of each honest node verifies from its bytes. The node may be down, or an observer. */
 export function checkStoredLogs(cluster: Cluster): void {
   const { genesis, crypto, checks, nodes, byzantine } = cluster;
-  const proofOf = (epoch: Epoch) => checks.ends.get(epoch) ?? findStoredEnd(cluster, epoch);
+  // The client asks at every block, and a search reads all disks.
+  const ends = new Map<number, EpochProof | undefined>(checks.ends);
+  const proofOf = (epoch: Epoch): EpochProof | undefined => {
+    if (!ends.has(epoch)) ends.set(epoch, findStoredEnd(cluster, epoch));
+    return ends.get(epoch);
+  };
   const client = new OfflineClient({ genesis, crypto, proofOf });
 
   for (const { id, disk } of nodes)
