@@ -47,6 +47,7 @@ const rules: readonly Rule[] = [
       'cli/shared/output-files.ts': 'it is the writer',
       'cli/app/watched.ts': "it runs in the application's process, and has only its own trace",
       'cli/node/doctor/host.ts': 'it times synced writes to a file without a name',
+      'cli/node/backup-log.ts': "it streams a live log into a backup's new folder",
       'cli/shared/input-files.ts': 'it opens a file to read it',
       'cli/shared/output.ts': 'it writes to standard output',
       'cli/shared/cluster.ts': "it appends to a replica's log",
