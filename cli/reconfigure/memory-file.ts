@@ -7,12 +7,13 @@
 
 import { z } from 'zod';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { withHeaders } from '../../daemon/loop/latest-certificates.ts';
+import { native } from '../../crypto/native.ts';
 import { decodeStoredCertificate } from '../../keys/guard/recovery.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { gapAt } from '../../protocol/chain/gaps.ts';
 import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { withHeaders } from '../../protocol/engine/latest-certificates.ts';
 import type { CertificateWithHeader, NodeMemory } from '../../protocol/engine/recovery-plan.ts';
 import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
@@ -32,7 +33,7 @@ export interface Memory extends Omit<NodeMemory, 'epoch'> {
 /** The part of a log that this file reads. */
 export interface LocalLog {
   readonly log: Pick<LogStore, 'head' | 'lowest' | 'gaps' | 'readDecided'>;
-  readonly recovered: Parameters<typeof withHeaders>[2];
+  readonly recovered: Parameters<typeof withHeaders>[3];
 }
 
 /**
@@ -59,7 +60,12 @@ export async function collectLatestCertificates(
   const headers = new Map<number, Bytes | undefined>();
   for (const { height } of certificates)
     if (height <= log.head) headers.set(height, (await log.readDecided(height))?.bytes.header);
-  return withHeaders(certificates, { head: log.head, headerAt: (height) => headers.get(height) }, recovered);
+  return withHeaders(
+    native.sha256,
+    certificates,
+    { head: log.head, headerAt: (height) => headers.get(height) },
+    recovered,
+  );
 }
 
 const height = z.int().min(0);

@@ -26,7 +26,7 @@
 //   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts, departure.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, state-repair.ts, log-conversion.ts, scrubber.ts, check-setup.ts, last-write.ts
-//   recovery    accepted-chain.ts, recovery-state.ts, recovered-epoch.ts
+//   recovery    recovery-state.ts, recovered-epoch.ts
 
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';

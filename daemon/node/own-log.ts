@@ -11,6 +11,7 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { acceptedBlocksUpTo } from '../../protocol/engine/accepted-chain.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { assertDecoded } from '../../protocol/engine/recover.ts';
@@ -25,7 +26,6 @@ import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import { keepsBlocksForApp, type NodeConfig } from '../config.ts';
-import { acceptedBlocksUpTo } from '../loop/accepted-chain.ts';
 import type { Logger } from '../ports.ts';
 import { ENGINE_START_BYTES, pruneClosedLog, readDiskSpace, segmentBytesMaxOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
@@ -156,7 +156,7 @@ async function applyAcceptedRecovery(
   assertBlockInChain({ epoch, height, hash }, epochs);
 
   // A later epoch is known, so this one has an end and a proof.
-  const blocks = acceptedBlocksUpTo(epochs.endBlockOf(epoch)!, own);
+  const blocks = acceptedBlocksUpTo(native.sha256, epochs.endBlockOf(epoch)!, own);
   const proof = decodeEpochProof(native.sha256, epochs.proofs[epoch]!);
   if (blocks === null || isRefusal(proof)) return own;
 

@@ -6,7 +6,6 @@
 
 import { type Bytes, toHex } from '../../../../crypto/bytes.ts';
 import { native } from '../../../../crypto/native.ts';
-import { withHeaders } from '../../../../daemon/loop/latest-certificates.ts';
 import { decodeStoredCertificate } from '../../../../keys/guard/recovery.ts';
 import { encodeSignState, lastEnteredEpoch, withFrozenEpoch } from '../../../../keys/guard/sign-state.ts';
 import type { SimulationKey } from '../../../../keys/simulation-key.ts';
@@ -15,6 +14,7 @@ import type { Block } from '../../../../protocol/chain/block.ts';
 import type { Gap } from '../../../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../../../protocol/engine/begin-epoch.ts';
 import { STATE_CHUNKS } from '../../../../protocol/engine/chain-state.ts';
+import { withHeaders } from '../../../../protocol/engine/latest-certificates.ts';
 import {
   extentOfLog,
   planRecovery,
@@ -137,7 +137,7 @@ function freezeMember(old: SimHistory, { id, disk, keyring }: MemberFolder, hasA
     appHeight: runsApp && log.gaps ? disk.head : undefined,
     state: verifyRecoveryState(state, epochs, latest.epoch, crypto) && state,
   };
-  const found = withHeaders(certificates, { head: disk.head, headerAt }, recovered);
+  const found = withHeaders(native.sha256, certificates, { head: disk.head, headerAt }, recovered);
   return { file: member, found, memory } satisfies RecoveryEvidence;
 }
 

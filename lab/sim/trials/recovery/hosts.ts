@@ -6,11 +6,11 @@
 
 import { type Bytes, equalBytes } from '../../../../crypto/bytes.ts';
 import { native } from '../../../../crypto/native.ts';
-import { acceptedBlocksUpTo } from '../../../../daemon/loop/accepted-chain.ts';
 import { asEpoch, type Epoch, type ReplicaId } from '../../../../protocol/base/types.ts';
 import type { Genesis } from '../../../../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../../../../protocol/chain/log-records.ts';
 import type { Core } from '../../../../protocol/core.ts';
+import { acceptedBlocksUpTo } from '../../../../protocol/engine/accepted-chain.ts';
 import { epochOfLog } from '../../../../protocol/engine/begin-epoch.ts';
 import { type FetchedState, Observer } from '../../../../protocol/engine/observer.ts';
 import { startBlockOfEpoch } from '../../../../protocol/engine/recovery-plan.ts';
@@ -93,7 +93,7 @@ export class RecoveredHost extends SwitchedHost {
     if (!this.#isBehindRecovery(epoch)) return recovered;
 
     // A later epoch is known, so this one has an end and a proof.
-    const blocks = acceptedBlocksUpTo(epochs.endBlockOf(epoch)!, { log: disk, recovered });
+    const blocks = acceptedBlocksUpTo(native.sha256, epochs.endBlockOf(epoch)!, { log: disk, recovered });
     if (blocks === null) return recovered;
     const { certificate } = startBlockOfEpoch(epochs, epoch + 1, world.crypto)!;
     const certified = blocks.map((block) => ({ block, certificate: block === blocks.at(-1) ? certificate : null }));
