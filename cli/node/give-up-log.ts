@@ -34,6 +34,6 @@ export async function checkLogMayGo(
   const head = isDamaged ? 0 : await withNodeLog(files, null, ({ log }) => log.head).catch(() => 0);
   if (head > 0)
     await writeLine(
-      `the log's acknowledged blocks up to ${head} are set aside; those above the base of the recovery do not come back`,
+      `the log's acknowledged blocks up to ${head} are set aside; those that a recovery leaves out do not come back`,
     );
 }
