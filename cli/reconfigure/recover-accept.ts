@@ -25,6 +25,7 @@ import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { recoveryStatePath } from '../../daemon/node/recovery-state.ts';
 import { GuardError } from '../../keys/errors.ts';
 import { inspectSignState, moveFreezeBack } from '../../keys/guard/sign-state-file.ts';
+import { assert } from '../../protocol/base/assert.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -112,13 +113,15 @@ async function acceptAtNode(file: string, control: ControlFile, files: NodeFiles
   loadEpochs({ ...genesis, recoveries: listRecoveries(known) }, ownEpochsFile(config));
 
   const recovered = proveRecovery(file, control, genesis, known.proofs);
+  assertNotReplaced(file, control, known);
   const base = recovered.last.start.height;
   const spares = (history: EpochChain) => hasRecovery(history, control.digest);
   await refuseIfHistoryGoesOn({ genesis, epochs: known, config, spares, base }, isForced, NOTHING_ACCEPTED);
 
   const forkAt = known.documents.findIndex((document) => recovered.rulesOutEpoch(document));
   const isFork = forkAt >= 0;
-  const epochs = isFork || known.last.epoch < recovered.last.epoch ? recovered : known;
+  const isKnown = hasRecovery(known, control.digest);
+  const epochs = isKnown ? known : withLaterEpochs(recovered, isFork ? [] : known.proofs);
   const acceptance = { file, files, known, epochs, ended: control.body.epoch, isFork };
 
   if (isFork) await assertFrozenInOwnEpoch(acceptance);
@@ -160,6 +163,32 @@ function proveRecovery(file: string, control: ControlFile, genesis: Genesis, own
   for (const proof of [...links, recoveryToEpochProof(file, control)]) {
     const added = proof instanceof Uint8Array ? epochs.add(proof) : epochs.addEnd(proof);
     if ('refused' in added) throw invalidRecoveryError(file, added.refused, added.field);
+  }
+  return epochs;
+}
+
+/** [REC-53] Throws for an older file, which would take the node out of the history that the operators have chosen. */
+function assertNotReplaced(file: string, { digest }: Control, known: EpochChain): void {
+  const isMissing = known.copy([digest]).missingRecoveries.length > 0;
+  if (isMissing || hasRecovery(known, digest)) return;
+
+  throw new CommandError({
+    code: 'recovery-replaced',
+    sentence: `this node has accepted a recovery that replaces ${file}`,
+    remedy: `${NOTHING_ACCEPTED} Delete that file. To return to its last block, draft again on a host that has accepted the replacement.`,
+  });
+}
+
+/**
+ * [REC-53] Returns `recovered`, followed by the epochs that the node's own proofs add to it.
+ * Two recoveries with the same base and changes begin the same epoch, so the node may have the other one's proof.
+ */
+function withLaterEpochs(recovered: EpochChain, ownProofs: readonly Bytes[]): EpochChain {
+  const later = ownProofs.slice(recovered.last.epoch);
+  const epochs = recovered.copy([...listRecoveries(recovered), ...later.flatMap(recoveryHashIn)]);
+  for (const proof of later) {
+    const added = epochs.add(proof);
+    assert(!('refused' in added), 'a proof holds wherever its epoch has the same hash');
   }
   return epochs;
 }

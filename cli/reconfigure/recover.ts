@@ -195,7 +195,8 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
 
   const keys = listNextKeys(plan, changes);
   for (const line of describeLeftOutEpochs(plan, keys, epochs)) await writeLine(line);
-  for (const hash of replaced)
+  // A repeated draft finds its own hash among the accepted ones.
+  for (const hash of replaced.filter((each) => !equalBytes(each, recovery.digest)))
     await writeLine(`this replaces the recovery ${toHex(hash)}: clients and verifiers should drop that hash`);
 
   const { quorum } = quorumsOf(epoch);

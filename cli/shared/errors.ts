@@ -170,6 +170,7 @@ export const commandErrors = {
     failure,
     "the recovery gives this member another key than the config's, or one that has voted in another history",
   ],
+  'recovery-replaced': [failure, 'the node has accepted a recovery that replaces this one; delete the older file'],
   'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
   'recording-missing': [
     usage,
