@@ -13,7 +13,7 @@
 // A freeze has moved such a key's sign-state into an epoch that the key never entered. The command moves it back, last
 // of all. After a crash before that write, the key is still frozen, and the member needs a new one.
 
-import { copyFile } from 'node:fs/promises';
+import { copyFile, rm } from 'node:fs/promises';
 import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -132,6 +132,8 @@ async function acceptAtNode(file: string, control: ControlFile, files: NodeFiles
 
   if (control.annex?.state !== undefined)
     await updateFile(recoveryStatePath(config), fromCheckedHex(control.annex.state), PRIVATE);
+  // The state of another recovery may call blocks lost that this one has found.
+  else if (!isKnown) await rm(recoveryStatePath(config), { force: true });
   const named = listReplacedBy(control, genesis);
   const replaced = await saveRecoveries(options, epochs, [...named, ...listRecoveries(known)], recovered);
   if (isFork) await copyFile(config.epochsFile, asidePathOf(config.epochsFile));

@@ -1,6 +1,6 @@
 // Which recoveries a client or a node trusts after `synod recover accept`, and which it is told to drop.
 
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { MEMORY_FILE, writeMemoryFile } from '../../cli/reconfigure/memory-file.ts';
@@ -118,6 +118,19 @@ t.test('[REC-53] a node takes the proof of a replacement that begins the same ep
   t.strictSame(readAccepted(), [toHex(replacement.digest)]);
   const after = loadEpochs(genesisAccepting(replacement), epochsFile);
   t.strictSame([after.missingRecoveries, after.last.epoch], [[], 2]);
+});
+
+t.test('[REC-44] a node keeps no checkpoint of a replaced recovery', async (t) => {
+  const { folder, accept } = await createHost(t, 'observer');
+  const first = recoveryAt(2);
+  const state = join(folder, 'data', 'recovery-state');
+  await accept(first);
+  writeFileSync(state, 'a checkpoint');
+
+  await accept(first);
+  t.ok(existsSync(state), 'the same recovery again');
+  await accept(recoveryAt(1, first.digest));
+  t.notOk(existsSync(state));
 });
 
 t.test('[REC-46] a repeated draft does not tell clients to drop its own hash', async (t) => {
