@@ -9,6 +9,7 @@ import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-f
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { addEpoch, addEpochsFromLog, readEpochs } from '../../daemon/node/epoch-files.ts';
+import { FolderLock } from '../../daemon/node/folder-lock.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { type Change, decodeEpochProof, EpochChain } from '../../protocol/verify/verify.ts';
 import { openLogStore } from '../../storage/log-store.ts';
@@ -116,6 +117,10 @@ t.test('[EPO-38] the doctor compares a running node with the proved epoch, and l
 
   const silent = createServer((socket) => socket.destroy()).listen(listen);
   t.teardown(() => void silent.close());
+  t.match(await doctor(), { result: 'fail', found: /history-fork/ }, 'a taken port is no node, so the log is read');
+
+  const lock = await FolderLock.tryTake(join(dir, 'data'));
+  t.teardown(() => (lock === 'held' ? undefined : lock.release()));
   t.match(await doctor(), { result: 'warn', remedy: /^stop the node/ }, 'a node that does not answer');
 });
 
