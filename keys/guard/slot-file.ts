@@ -38,6 +38,8 @@ export class SlotFile {
    */
   static async open(path: string): Promise<{ readonly file: SlotFile; readonly content: Bytes } | undefined> {
     const fd = await tryOpenLocked(path, openFlags).catch((error) => {
+      // A missing `flock` command is no missing sign-state.
+      if (error instanceof GuardError) throw error;
       if (isSystemErrorOf(error, 'missing')) return undefined;
       throw isSystemErrorOf(error, 'unreadable') ? new GuardError('guard-damaged', { path }, error) : error;
     });
