@@ -150,7 +150,7 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
       'name',
       "'env'",
       "'cometbft'",
-      'lockCommand',
+      "'flock'",
       "'/bin/sh'",
     ].sort(),
     'the other programs are not Node',

@@ -2,8 +2,10 @@
 // Suite: long.
 
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
 import { rmSync } from 'node:fs';
-import { constants, type FileHandle, open } from 'node:fs/promises';
+import { constants, open } from 'node:fs/promises';
+import { createServer } from 'node:net';
 import t from 'tap';
 import { DamageNet } from '../../support/chaos/damage-net.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -16,16 +18,21 @@ function replaceByPipe(path: string): void {
   execFileSync('mkfifo', [path]);
 }
 
-/** Waits until a process reads the pipe. That process stands still until the returned handle is closed. */
-function holdReaderOf(pipe: string): Promise<FileHandle> {
+/** A process that opens a pipe for reading stands still until somebody opens it for writing, as this function does. */
+async function releaseReaderOf(pipe: string): Promise<void> {
   const tryOpen = () => open(pipe, constants.O_WRONLY | constants.O_NONBLOCK).catch(() => undefined);
-  return eventually(`a process reads ${pipe}`, tryOpen);
+  await (await eventually(`a process reads ${pipe}`, tryOpen)).close();
 }
 
 t.test('[REC-51] no command gets the files of a node before its first role, or between two roles', async (t) => {
   const net = new DamageNet(t);
   await net.found('raft', false, []);
-  await net.stop('node-0');
+  await Promise.all(net.names.map(net.stop));
+
+  // A node asks its peers for later epochs only just before it first becomes a member.
+  const peer = createServer((socket) => socket.destroy()).listen(net.config('node-1').listen);
+  t.teardown(() => void peer.close());
+  const asksPeers = once(peer, 'connection');
 
   // With --observe, a member is first an observer. Each role reads this file just before it opens the log.
   const lastWrite = net.path('node-0', 'data/last-write');
@@ -39,17 +46,17 @@ t.test('[REC-51] no command gets the files of a node before its first role, or b
       when,
     );
 
-  const observer = await holdReaderOf(lastWrite);
+  await node.printed('the key is not encrypted');
   await assertRefused('before the first role');
-  replaceByPipe(lastWrite);
-  await observer.close();
+  await releaseReaderOf(lastWrite);
 
-  const member = await holdReaderOf(lastWrite);
+  await asksPeers;
   await assertRefused('between two roles');
-  rmSync(lastWrite);
-  await member.close();
+  // With both of its ends open, the pipe holds nobody any longer.
+  const bothEnds = await open(lastWrite, 'r+');
+  t.teardown(() => bothEnds.close());
 
+  net.start('node-2');
   await net.whole(['node-0']);
-  await net.stop('node-1');
   t.ok(await net.order('node-0', 'with its vote'));
 });

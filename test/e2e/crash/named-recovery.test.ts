@@ -111,7 +111,8 @@ t.test('[REC-49] [REC-50] a client with the hash takes nothing from old members'
   renameSync(net.path('net/node-2'), net.path('net/old-node-2'));
   renameSync(net.path('net/new-node-2'), net.path('net/node-2'));
   const recovered = ['node-0', 'node-2'];
-  for (const name of recovered) await net.accept(name);
+  // node-1 still shows the blocks of the old history.
+  for (const name of recovered) t.match(await net.tryAccept(name, '--force'), { code: 0 }, name);
   for (const name of recovered) net.start(name);
   await net.inEpoch(1, recovered);
   const oldHeight = (await net.status('node-1'))!.height;

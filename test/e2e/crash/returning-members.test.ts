@@ -101,7 +101,7 @@ async function rehearseRecovery(net: RecoveryNet, backup: string): Promise<void>
   await net.ok('restore', backup, '--to', 'net/node-2', '--new-key');
   await net.freeze('node-2');
   await net.generateKey('net/node-1/new.key');
-  await net.signRecovery(['node-2'], ['node-1', 'node-2'], ['node-0', 'node-1']);
+  await net.signRecovery(['node-2'], ['node-1', 'node-2'], ['node-0', 'node-1'], (name) => `net/${name}/new.key`);
   await net.accept('node-2');
 }
 

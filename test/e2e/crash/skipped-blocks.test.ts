@@ -22,6 +22,11 @@ async function loseLastMain(t: Test, config: object) {
   for (const name of three) net.configure(name, config);
   for (const name of three) net.start(name);
   await net.write('node-1', 2);
+  // If node-0 has started late, node-1 may be the whole working set, and nothing could be ordered without it.
+  await eventually('both mains are in the working set', async () => {
+    const { consensus } = JSON.parse(await (await fetch(`${net.api('node-1')}/v1/status`)).text());
+    return consensus.workingSet?.members.length === 2;
+  });
   await net.stop('node-1');
   await net.write('node-0', 6);
   const operators = three.map((name) => `net/operators/${name}.key`);

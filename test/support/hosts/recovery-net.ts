@@ -67,15 +67,20 @@ export class RecoveryNet extends EpochNet {
     this.ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`, '--overwrite');
 
   /** Writes `recovery.json` from the frozen nodes' files, signed by the new keys and these operators. Returns the plan. */
-  async signRecovery(frozen: readonly string[], rekeyed: readonly string[], by: readonly string[]): Promise<string> {
+  async signRecovery(
+    frozen: readonly string[],
+    rekeyed: readonly string[],
+    by: readonly string[],
+    keyOf = this.keyOf,
+  ): Promise<string> {
     const memories = frozen.map((name) => `${name}.memory`);
-    const keys = rekeyed.flatMap((name) => ['--key', `${name}=${this.keyOf(name)}`]);
+    const keys = rekeyed.flatMap((name) => ['--key', `${name}=${keyOf(name)}`]);
     const out = ['--force', '--out', 'recovery.json', '--overwrite'];
     const { stdout, stderr } = await this.synod('recover', 'draft', ...memories, ...keys, ...GENESIS, ...out);
     if (!stdout.includes('the hash of this recovery')) throw new Error(`no recovery was drafted: ${stdout}${stderr}`);
 
     for (const name of rekeyed)
-      await this.ok('change', 'member', 'promote', 'recovery.json', '--key', this.keyOf(name), '--at', '0');
+      await this.ok('change', 'member', 'promote', 'recovery.json', '--key', keyOf(name), '--at', '0');
     await this.sign(
       'recovery.json',
       by.map((name) => `net/operators/${name}.key`),
