@@ -121,7 +121,7 @@ for (const backend of engines)
       try {
         await forgeBlocks(net.path('.'), { blocks: 1_000, transactionBytes: 100_000, backend });
         t.throws(() => writeFileSync(join(logDir, '.synod-filler'), Buffer.alloc(100 << 20)), { code: 'ENOSPC' });
-        t.match(await net.synod('start', 'net/node-0'), { code: 1, stderr: /The volume is full. Set `retainMiB`/ });
+        t.match(await net.synod('start', 'net/node-0'), { code: 1, stderr: /The volume is full.* Set `retainMiB`/ });
 
         setField(net.path('node-0', 'config.json'), 'retainMiB', 64);
         net.start('node-0');
