@@ -1,5 +1,9 @@
 # Alert rules for synod (docs/how-to/monitor.md). A job must hold the nodes that can replace each other for their users.
 # `member` is the node that reports, and `peer` is the member that it reports about.
+#
+# A node is expected to answer if it is a target of a job whose name begins with `synod`, or if it has answered within
+# two weeks. The second case covers a target that has vanished, such as a pod that cannot be scheduled.
+# One address can have two names for a while, and a join with both would fail for all nodes. So `topk` chooses one.
 groups:
   - name: synod
     rules:
@@ -9,7 +13,7 @@ groups:
           (synod_check_failing{check="users-fail"} == 1
           and on (job, instance) synod_service{code=~"stopped|uncertified"} == 1
           unless on (job) synod_service{code="served"} == 1)
-          * on (job, instance) group_left (member) synod_member_info
+          * on (job, instance) group_left (member) topk by (job, instance) (1, synod_member_info)
         for: 30s
         labels:
           severity: critical
@@ -18,16 +22,17 @@ groups:
           description: "Run `synod why` in that node's folder, which names the cause and the remedy."
 
       # This rule needs no answer from a node, so it also covers a dead host and a port that refuses Prometheus.
+      # If Prometheus knows of no node at all, the rule fires without a job.
       - alert: SynodNoNodeServes
         expr: >-
-          count by (job) (up and on (job, instance) last_over_time(synod_member_info[1d]))
+          (group by (job) (up{job=~"synod.*"} or last_over_time(synod_member_info[2w])) or on () vector(1))
           unless on (job) synod_service{code=~"idle|served|partial"} == 1
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "No node of the job {{ $labels.job }} can serve a user"
-          description: "Run `synod why` in a node's folder."
+          summary: "No node{{ if $labels.job }} of the job {{ $labels.job }}{{ end }} can serve a user"
+          description: "Run `synod why` in a node's folder. If the nodes are well, look at the targets of Prometheus."
 
       # docs/how-to/monitor.md sets up the probe that writes this series.
       - alert: SynodProbeFails
@@ -43,7 +48,7 @@ groups:
       - alert: SynodCheckFails
         expr: >-
           (synod_check_failing == 1)
-          * on (job, instance) group_left (member) synod_member_info
+          * on (job, instance) group_left (member) topk by (job, instance) (1, synod_member_info)
         labels:
           severity: warning
         annotations:
@@ -52,11 +57,12 @@ groups:
 
       - alert: SynodReplicaDown
         expr: >-
-          (up == 0)
-          * on (job, instance) group_left (member) last_over_time(synod_member_info[1d])
+          (group by (job, instance, member) (last_over_time(synod_member_info[2w]))
+          or on (job, instance) group by (job, instance) (up{job=~"synod.*"}))
+          unless on (job, instance) synod_member_info
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} cannot be scraped"
+          summary: "{{ or $labels.member $labels.instance }} cannot be scraped"
           description: "Run `synod doctor` on its host, and start the node."

@@ -38,6 +38,7 @@ volume:
 # With an existing claim, a further container writes checked backups there. The node sees them in /var/backups/synod.
 backup:
   claim: ""
+  # The node warns if its last backup is two days old.
   everyMinutes: 1440
   keep: 3
   resources: {}
@@ -47,6 +48,9 @@ networkPolicy:
   enabled: true
   httpFrom: [{ podSelector: {} }]
   metricsFrom: [{ namespaceSelector: {} }]
+# The node's job in Prometheus, which must begin with `synod`. Default: synod-RELEASE.NAMESPACE.
+# The alerts page if no node of a job serves. So give one job only to nodes that can replace each other for their users.
+job: ""
 # For the Prometheus Operator. The pod also has the annotations prometheus.io/*.
 podMonitor:
   enabled: false

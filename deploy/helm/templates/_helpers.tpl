@@ -3,6 +3,14 @@ app.kubernetes.io/name: synod
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* The node's names in Prometheus (docs/how-to/monitor.md). Unlike an IP address, they outlast a pod. */}}
+{{- define "synod.instance" -}}
+{{ printf "%s.%s" .Release.Name .Release.Namespace | trunc 57 | trimAll "-." }}
+{{- end }}
+{{- define "synod.job" -}}
+{{ .Values.job | default (printf "synod-%s" (include "synod.instance" .)) }}
+{{- end }}
+
 {{/* The rights of a container. The argument is its user. */}}
 {{- define "synod.rights" -}}
 runAsUser: {{ . }}

@@ -5,9 +5,12 @@ metadata:
   name: {{ .Release.Name }}
   labels: {{ toJson .Values.podMonitor.labels }}
 spec:
-  # The alerts compare the nodes of one job.
-  jobLabel: app.kubernetes.io/name
   selector:
     matchLabels: {{- include "synod.labels" . | nindent 6 }}
-  podMetricsEndpoints: [{ port: metrics, interval: 15s }]
+  podMetricsEndpoints:
+    - port: metrics
+      interval: 15s
+      relabelings:
+        - { action: replace, targetLabel: job, replacement: {{ include "synod.job" . | quote }} }
+        - { action: replace, targetLabel: instance, replacement: {{ include "synod.instance" . | quote }} }
 {{- end }}

@@ -17,7 +17,11 @@ spec:
     matchLabels: {{- include "synod.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "synod.labels" . | nindent 8 }}
+      labels:
+        {{- include "synod.labels" . | nindent 8 }}
+        # A Prometheus that finds pods by their annotations usually copies the pods' labels to its targets.
+        job: {{ include "synod.job" . | quote }}
+        instance: {{ include "synod.instance" . | quote }}
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: {{ .Values.ports.metrics | quote }} }
     spec:
       # With a token, the application could read the Secret. With links, a Service named synod would set variables SYNOD_*.
@@ -102,7 +106,7 @@ spec:
             - --app-socket=/run/synod-app/app.sock
             {{- end }}
           # Each probe starts Node. A start may take ten minutes, for a log that needs repair.
-          # A node without a usable certificate passes the first two probes, and is not ready.
+          # A node without a usable certificate, or without its HTTP port, passes the first two probes, and is not ready.
           startupProbe: { exec: { command: [synod, node, probe] }, periodSeconds: 5, timeoutSeconds: 20, failureThreshold: 120 }
           livenessProbe: { exec: { command: [synod, node, probe] }, periodSeconds: 30, timeoutSeconds: 20, failureThreshold: 4 }
           readinessProbe: { exec: { command: [synod, node, probe, --ready] }, periodSeconds: 10, timeoutSeconds: 20 }

@@ -68,11 +68,27 @@ t.test(
 
 const noHelm = spawnSync('helm', ['version']).status !== 0 && 'helm is not on PATH';
 
-async function podOf(values: string) {
-  const text = await run('helm', 'template', 'north', chart, '--set', `image=synod,${values}`);
+async function specOf(wanted: string, values: string) {
+  const text = await run('helm', 'template', 'north', chart, '--namespace', 'pay', '--set', `image=synod,${values}`);
   const objects = parseAllDocuments(text).map((each) => each.toJS());
-  return objects.find(({ kind }) => kind === 'StatefulSet').spec.template.spec;
+  return objects.find(({ kind }) => kind === wanted).spec;
 }
+
+const podOf = async (values: string) => (await specOf('StatefulSet', values)).template.spec;
+
+t.test('each release is a job of its own, under names that outlast its pod', { skip: noHelm }, async (t) => {
+  for (const [values, job] of [
+    ['podMonitor.enabled=true', 'synod-north.pay'],
+    ['podMonitor.enabled=true,job=synod-firm', 'synod-firm'],
+  ] as const) {
+    t.has((await specOf('StatefulSet', values)).template.metadata.labels, { job, instance: 'north.pay' });
+    t.has((await specOf('PodMonitor', values)).podMetricsEndpoints[0].relabelings, [
+      { targetLabel: 'job', replacement: job },
+      { targetLabel: 'instance', replacement: 'north.pay' },
+    ]);
+  }
+  await t.rejects(podOf('job=ledger'), { code: 1, stderr: /job/ });
+});
 
 t.test('Helm accepts the chart, and refuses wrong values by name', { skip: noHelm }, async (t) => {
   await t.resolves(run('helm', 'lint', '--strict', chart, '--set', 'image=synod'));

@@ -32,14 +32,31 @@ export function evaluate(
   const first = seriesOf(before);
   const then = seriesOf(after);
   const minutes = Math.max(...expected.map(({ minute }) => minute));
+  const input = [...new Set([...first.keys(), ...then.keys()])].map((series) => ({
+    series,
+    values:
+      `${first.get(series) ?? '_'} `.repeat(3) +
+      `${then.get(series)?.replaceAll(',', ' ') ?? 'stale'} `.repeat(minutes).trim(),
+  }));
+  return evaluateSeries(directory, rules, input, expected);
+}
+
+/** `values` has one sample a minute, in promtool's notation. */
+export interface InputSeries {
+  readonly series: string;
+  readonly values: string;
+}
+
+/** Returns promtool's complaints, or an empty string. */
+export function evaluateSeries(
+  directory: string,
+  rules: string,
+  input: readonly InputSeries[],
+  expected: readonly Expectation[],
+): string {
   const test = {
     interval: '1m',
-    input_series: [...new Set([...first.keys(), ...then.keys()])].map((series) => ({
-      series,
-      values:
-        `${first.get(series) ?? '_'} `.repeat(3) +
-        `${then.get(series)?.replaceAll(',', ' ') ?? 'stale'} `.repeat(minutes).trim(),
-    })),
+    input_series: input,
     promql_expr_test: expected.map(({ minute, query, labels }) => ({
       expr: query,
       eval_time: `${minute}m`,
