@@ -82,6 +82,10 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
   const { parameters, members } = epochs.last;
   const address = usableAddress(members.find(({ name }) => name === config.member)?.address);
 
+  // Only a running node knows whether it is the program at one of its ports. Its checks have their own rows.
+  const lacksPort = isRunning && overview.node?.checks.some(({ code }) => code.endsWith('-port-unavailable'));
+  const checkAllPorts = async () => (await checkAddressFamily(config, address)) ?? checkPorts(config, isRunning);
+
   const checks = [
     await runCheck('service', () => checkService(overview, isRunning)),
     ...(isRunning
@@ -95,7 +99,7 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
     await runCheck('disk-space', () => checkDiskSpace(config)),
     await runCheck('retention', () => checkRetention(config)),
     await runCheck('open-files', () => checkOpenFiles(config, members.length)),
-    await runCheck('ports', async () => (await checkAddressFamily(config, address)) ?? checkPorts(config, isRunning)),
+    ...(lacksPort ? [] : [await runCheck('ports', checkAllPorts)]),
     await runCheck('peers', () => checkPeers(peers, epochs.last, isRunning)),
     await runCheck('file-modes', () => checkFilePermissions(config)),
     await runCheck('versions', () => checkVersions(peers)),

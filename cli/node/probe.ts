@@ -12,7 +12,7 @@ import { verifyReceiptProof } from '../../client/proofs/log-kinds.ts';
 import { invalidProofError } from '../../client/proofs/not-proved.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { fileBytesMax } from '../../daemon/config.ts';
+import { fileBytesMax, type NodeConfig } from '../../daemon/config.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { noOpTransaction } from '../../protocol/engine/no-op.ts';
@@ -20,7 +20,15 @@ import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { parseJsonText, readTextFile } from '../shared/input-files.ts';
-import { httpUrlOf, nodeArgument, readNetwork, readNodeConfig, sendsOverHttpOption } from '../shared/network.ts';
+import { LocalNode } from '../shared/local-apis.ts';
+import {
+  httpUrlOf,
+  localUrl,
+  nodeArgument,
+  readNetwork,
+  readNodeConfig,
+  sendsOverHttpOption,
+} from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { commandLine, printNotice } from '../shared/output.ts';
 import { answerBytesMax, fetchJsonOrProblem, isCertificateProblem } from '../shared/replica-http.ts';
@@ -75,19 +83,32 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile, 
   const answer = await fetchJsonOrProblem(url, timeout);
   if ('status' in answer && answer.status === 200) return;
 
-  // The node's event loop has sent the refusal, so the node is alive. A restart would only stop its votes (HTTP-14).
-  if ('problem' in answer && answer.problem === 'handshake-refused') {
-    const sentence = `${url}: the node runs, but refuses every TLS handshake`;
-    const remedy = 'Repair the files of `http.tls`; `synod doctor` says what is wrong. The node needs no restart.';
+  // In both cases the node's event loop has answered. A restart would only stop its votes (HTTP-14, HTTP-19).
+  const reportAliveButUnready = (problem: string, remedy: string): void => {
+    const sentence = `${url}: the node runs, but ${problem}`;
     if (ready) throw new CommandError({ code: 'probe-failed', sentence, remedy });
-    return printNotice(`${sentence}. ${remedy}`);
-  }
+    printNotice(`${sentence}. ${remedy}`);
+  };
+  if (await runsWithoutPort(config, base, timeout))
+    return reportAliveButUnready('does not listen on this port', '`synod why` says why. The node keeps trying.');
+  if ('problem' in answer && answer.problem === 'handshake-refused')
+    return reportAliveButUnready(
+      'refuses every TLS handshake',
+      'Repair the files of `http.tls`; `synod doctor` says what is wrong. The node needs no restart.',
+    );
 
   throw new CommandError({
     code: 'probe-failed',
     sentence: `${url}: ${'problem' in answer ? answer.problem : JSON.stringify(answer.json)}`,
     remedy: commandLine`Read the replica's log, or run: synod why --network ${config.file}`,
   });
+}
+
+/** True if the node of this host proves its key in time, and refuses to do so for the port of this URL. */
+async function runsWithoutPort(config: NodeConfig, base: string, timeoutMs: number): Promise<boolean> {
+  const node = new LocalNode(config, config.genesis, localUrl(config));
+  const signal = AbortSignal.timeout(Math.ceil(timeoutMs / 2));
+  return (await node.isRunning(signal)) && !(await node.holdsPortOf(base, signal)) && !signal.aborted;
 }
 
 async function probeEndToEnd(

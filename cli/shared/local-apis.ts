@@ -4,9 +4,11 @@
 // prove itself before it gets a token from a file:
 //   - With TLS, it shows the certificate of the config's own file, or one that any client would accept. The name and
 //     the dates of the config's certificate do not count, because the certificate usually has only a public name.
-//   - Without TLS, the node answers a handshake with its replica key at its other port. A running node holds both.
+//   - Without TLS, the node answers a handshake with its replica key at its other port. A node can run without
+//     its HTTP ports, so the URL of that handshake names the HTTP port, and a node that lacks the port refuses.
+//     Earlier releases ignore the name, and always hold their ports.
 //
-// The node's own token dies with its process, so over plain HTTP it needs no such proof.
+// The node's own token is valid only while the node holds its ports, so over plain HTTP it needs no such proof.
 
 import { X509Certificate } from 'node:crypto';
 import { QueryConnection } from '../../client/net/conversation.ts';
@@ -26,8 +28,8 @@ export class LocalNode {
   readonly #genesisFile: string;
   /** The port of `listen`. */
   readonly #url: string;
-  /** Requests that run side by side share one handshake. */
-  #handshake: Promise<boolean> | undefined;
+  /** By URL. Requests that run side by side share one handshake. */
+  readonly #handshakes = new Map<string, Promise<boolean>>();
 
   constructor(config: NodeConfig, genesisFile: string, url: string) {
     this.#config = config;
@@ -47,16 +49,26 @@ export class LocalNode {
 
   /** True if the node proves its key now. */
   isRunning(signal: AbortSignal): Promise<boolean> {
-    this.#handshake ??= this.#tryHandshake(signal).finally(() => {
-      this.#handshake = undefined;
-    });
-    return this.#handshake;
+    return this.#shareHandshake(this.#url, signal);
   }
 
-  async #tryHandshake(signal: AbortSignal): Promise<boolean> {
+  /** True if the node proves its key now, and listens on the port of this HTTP URL. */
+  holdsPortOf(httpUrl: string, signal: AbortSignal): Promise<boolean> {
+    const { port, protocol } = new URL(httpUrl);
+    return this.#shareHandshake(`${this.#url}/?holds=${port || (protocol === 'https:' ? 443 : 80)}`, signal);
+  }
+
+  #shareHandshake(url: string, signal: AbortSignal): Promise<boolean> {
+    const handshake =
+      this.#handshakes.get(url) ?? this.#tryHandshake(url, signal).finally(() => this.#handshakes.delete(url));
+    this.#handshakes.set(url, handshake);
+    return handshake;
+  }
+
+  async #tryHandshake(url: string, signal: AbortSignal): Promise<boolean> {
     const { genesis } = unwrapOrThrow(loadGenesis(native, this.#genesisFile));
     const epochs = new EpochChain({ genesis, crypto: native });
-    const options = { url: this.#url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ANSWER_MS_MAX };
+    const options = { url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ANSWER_MS_MAX };
 
     for (const expected of this.#listKeys(epochs)) {
       const connection = new QueryConnection({ ...options, expected, signal });

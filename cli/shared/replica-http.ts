@@ -237,7 +237,7 @@ async function fetchWithToken(
     return mayCarryToken(url) ? fetchBounded(url, withToken, bytesMax) : withhold('token-needs-tls');
 
   if (new URL(url).protocol === 'http:') {
-    const maySend = !token.isLasting || (await node.isRunning(request.signal));
+    const maySend = !token.isLasting || (await node.holdsPortOf(url, request.signal));
     return maySend ? fetchBounded(url, withToken, bytesMax) : withhold('node-unproved');
   }
 
@@ -286,7 +286,9 @@ export async function resolveNodeAddress(base: string, timeoutMs: number): Promi
   const token = findToken(`${base}/v1/`);
   const node = findLocalNode(base);
   const needsProof = node !== undefined && token?.isLasting === true && new URL(base).protocol === 'http:';
-  const maySend = needsProof ? await node.isRunning(deadlineOf(timeoutMs)) : node !== undefined || mayCarryToken(base);
+  const maySend = needsProof
+    ? await node.holdsPortOf(base, deadlineOf(timeoutMs))
+    : node !== undefined || mayCarryToken(base);
   return maySend ? { url: base, token: token?.text, allowHttp: true } : { url: base };
 }
 
@@ -297,7 +299,10 @@ export const accessProblemTexts: ReadonlyMap<string, string> = new Map([
   ['role-missing', 'the token in `tokens` or SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
   ['role-not-served', 'this port does not serve the role; see http.roles in its config'],
   ['token-needs-tls', 'it wants a token, which needs https://; on a trusted network, set SYNOD_ALLOW_HTTP=1'],
-  ['node-unproved', "it got no token, because the config's node does not answer at its port `listen`; start the node"],
+  [
+    'node-unproved',
+    "it got no token, because the config's node does not run, or does not hold this port; run `synod why` in its folder",
+  ],
   [
     'certificate-other',
     "it got no token, because it does not show the certificate in the config's `http.tls.certFile`; check that the " +

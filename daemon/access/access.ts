@@ -80,7 +80,7 @@ export class Access {
   readonly #replica: ReplicaPort;
   readonly #epochs: EpochChain;
   readonly #namedKeys: ReadonlySet<string>;
-  readonly #tokens: TokenStore;
+  #tokens: TokenStore;
   /** The members' keys of all epochs before this one, in hex. */
   #formerMembers: { readonly epoch: Epoch; readonly keys: ReadonlySet<string> } | undefined;
   /** The result of `hasEverHadIssuers` at this last epoch. Every frame of a stream needs it. */
@@ -104,6 +104,11 @@ export class Access {
     const { epoch } = this.#epochs.last;
     if (this.#pastIssuers?.epoch !== epoch) this.#pastIssuers = { epoch, exist: hasEverHadIssuers(this.#epochs) };
     return this.#pastIssuers.exist || this.#hasIssuers;
+  }
+
+  /** From now on, the earlier token of the commands in the node's folder is unknown. */
+  replaceOwnToken(token: string): void {
+    this.#tokens = new TokenStore(this.#config.dataDir, token);
   }
 
   close(): void {

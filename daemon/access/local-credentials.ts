@@ -5,7 +5,7 @@
 //   - A new reading key. This node serves that key as a named client, which a backup needs.
 //   - A pass for that key from each replica key (keys/reader-pass.ts). Other nodes accept it while this node is down.
 //   - A new token for this node's HTTP API. It dies with the process, so it is worthless to a program that takes the
-//     port while the node is down.
+//     port while the node is down. If such a program keeps the port, the node replaces the token (node/services.ts).
 // Nothing in the file can vote, or write to a permissioned chain.
 //
 // The same file names the application, because the node may have got it from its command line and not from the config.
@@ -42,7 +42,12 @@ const schema = z.object({
 });
 const readerFilePath = ({ dataDir }: NodeConfig): string => join(dataDir, 'reader.json');
 
-/** Writes the file. Returns the config with the new key among its clients, and with the new token. */
+export const generateOwnToken = (): string => OWN_TOKEN_PREFIX + toHex(randomBytes(32));
+
+/**
+ * Writes the file. Returns the config with the new key among its clients, and with the new token.
+ * `saveOwnToken` writes the file again, with another token.
+ */
 export async function createLocalCredentials(
   config: NodeConfig,
   keys: readonly SecretKey[],
@@ -50,20 +55,24 @@ export async function createLocalCredentials(
   logger: Logger,
 ) {
   const seed = randomBytes(SEED_BYTES);
-  const token = toHex(randomBytes(32));
   const { publicKey, passes } = attachReaderPasses(SecretKey.fromSeed(seed), keys, chainId);
 
   const [app, appSocket] = [config.app, config.appSocket].map((path) => path && resolve(path));
-  const content = { seed: toHex(seed), passes: toHex(passes), token, app, appOptions: config.appOptions, appSocket };
-  await writeFileAtomically(readerFilePath(config), Buffer.from(JSON.stringify(content))).catch((error) =>
-    logger.warn(
-      { error: errorMessageOf(error) },
-      'until a restart, commands may need a token, and no backup gets the state',
-    ),
-  );
+  const content = { seed: toHex(seed), passes: toHex(passes), app, appOptions: config.appOptions, appSocket };
+  const saveOwnToken = (token: string): Promise<void> => {
+    const text = JSON.stringify({ ...content, token: token.slice(OWN_TOKEN_PREFIX.length) });
+    return writeFileAtomically(readerFilePath(config), Buffer.from(text)).catch((error) =>
+      logger.warn(
+        { error: errorMessageOf(error) },
+        'until a restart, commands may need a token, and no backup gets the state',
+      ),
+    );
+  };
+  const ownToken = generateOwnToken();
+  await saveOwnToken(ownToken);
 
   const clients = { ...config.clients, [OWN_READER]: toHex(publicKey) };
-  return { ...config, clients, ownToken: OWN_TOKEN_PREFIX + token };
+  return { ...config, clients, ownToken, saveOwnToken };
 }
 
 function readReaderFile(config: NodeConfig) {

@@ -28,7 +28,6 @@
 // why.ts and events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and
 // output of the routes, and openapi.ts makes the OpenAPI document from them.
 
-import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import querystring from 'node:querystring';
@@ -43,7 +42,6 @@ import type { ReadKind, TimeAccount } from '../access/budget.ts';
 import { type HttpListener, httpListenersOf, isExemptFromTls, type RoleSettings } from '../access/roles.ts';
 import { ABANDONED, RequestScope } from '../access/scheduling.ts';
 import type { TokenHolder } from '../access/tokens.ts';
-import { toListenOptions } from '../config.ts';
 import { AddressQuota } from '../gateway/address-quota.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
 import { runCatching } from '../gateway/failures.ts';
@@ -86,6 +84,7 @@ import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from 
 import { OriginPolicy, preflightReply } from './origin-policy.ts';
 import { pageRoutes } from './page.ts';
 import { parseQuery } from './parameters.ts';
+import { PortBinder } from './port-binder.ts';
 import { httpProblem, type Problem, refusalBasisOf } from './problem.ts';
 import { BlockRoutes } from './reads.ts';
 import { ResponseMemory } from './response-memory.ts';
@@ -182,6 +181,7 @@ interface Call {
 
 export class HttpApi {
   readonly routes: readonly ApiRoute[];
+  readonly ports: PortBinder;
   readonly #options: HttpApiOptions;
   readonly #limits: HttpLimits;
   readonly #allRoutes: readonly ApiRoute[];
@@ -217,18 +217,10 @@ export class HttpApi {
   #draining = false;
   #closing: Promise<void> | null = null;
 
-  /** Resolves when the server listens. Rejects if it cannot bind the address. */
+  /** Resolves after the first attempt to bind each port. `ports` goes on trying those that have failed. */
   static async listen(options: HttpApiOptions): Promise<HttpApi> {
     const api = new HttpApi(options);
-    try {
-      for (const [address, server] of api.#servers) {
-        await once(server.listen({ ...toListenOptions(address), backlog: api.#backlog }), 'listening');
-        server.on('error', (error) => options.onError?.(error, 'listener'));
-      }
-    } catch (error) {
-      await api.close();
-      throw error;
-    }
+    await api.ports.start(api.#backlog, (error) => options.onError?.(error, 'listener'));
     return api;
   }
 
@@ -289,6 +281,7 @@ export class HttpApi {
       },
       health: this.#health,
       certificate: options.certificate,
+      lacksUserPort: () => this.ports.lacksUserPort,
       metrics,
       node,
       evidence: options.evidence,
@@ -300,6 +293,7 @@ export class HttpApi {
 
     this.#allRoutes = [...this.routes, ...pageRoutes()];
     this.#servers = new Map(httpListenersOf(options.listen).map((listener) => [listener, this.#setUpServer(listener)]));
+    this.ports = new PortBinder(this.#servers);
   }
 
   #setUpServer(listener: HttpListener): Server {
@@ -350,7 +344,7 @@ export class HttpApi {
   get port(): number {
     const [main] = this.#servers.values();
     const address = main?.address();
-    return typeof address === 'object' && address !== null ? address.port : 0;
+    return typeof address === 'object' && address !== null ? address.port : this.#options.listen.port;
   }
 
   /** True if the connections have run out since this time, or if requests from this address wait for their turn. */
@@ -372,6 +366,7 @@ export class HttpApi {
   /** Answers the open submissions, gives the other requests a moment to finish, and closes. */
   close(): Promise<void> {
     this.drain();
+    this.ports.close();
     this.#events.close();
     this.#closing ??= this.#answerOpenSubmissions().then(() => this.#closeServers());
     return this.#closing;

@@ -18,9 +18,8 @@ import { decodeTextFile } from '../../keys/text-file.ts';
 import { isKeyOfCertificate } from '../../keys/tls-key.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { fileBytesMax } from '../config.ts';
+import { isRenewalDue } from '../shared/expiry.ts';
 
-/** A certificate is due for renewal in this last part of its life. Automatic renewals come earlier. */
-const RENEWAL = { share: 1 / 5, msMax: 14 * 86_400_000 };
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const WRONG_NAME = 'ERR_TLS_CERT_ALTNAME_INVALID';
 
@@ -185,7 +184,7 @@ export async function judgeKeyPair(pair: KeyPair, names: readonly string[], now:
   }
 
   const warnings: CertificateWarning[] = [];
-  const expiring = verified.find((each) => needsRenewalAt(each, now));
+  const expiring = verified.find((each) => isRenewalDue(Date.parse(each.validTo), now));
   if (expiring)
     warnings.push({ kind: 'expires-soon', words: `${describe(expiring)}, so it expires soon`, remedy: REMEDIES.renew });
 
@@ -230,11 +229,6 @@ function tryHandshake(pair: KeyPair, names: readonly string[]): Promise<Certific
 
 const isValidAt = ({ validFrom, validTo }: X509Certificate, now: number): boolean =>
   Date.parse(validFrom) <= now && now < Date.parse(validTo);
-
-function needsRenewalAt({ validFrom, validTo }: X509Certificate, now: number): boolean {
-  const marginMs = Math.min(RENEWAL.msMax, RENEWAL.share * (Date.parse(validTo) - Date.parse(validFrom)));
-  return now > Date.parse(validTo) - marginMs;
-}
 
 export const describeValidity = ({ validFrom, validTo }: X509Certificate, subject = 'the certificate'): string =>
   `${subject} is valid from ${new Date(validFrom).toISOString()} to ${new Date(validTo).toISOString()}`;

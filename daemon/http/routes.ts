@@ -51,6 +51,7 @@ export interface RouteParts {
   readonly health: LoopHealth;
   /** Absent without `http.tls`. */
   readonly certificate?: Pick<CertificateWatcher, 'facts'> | undefined;
+  readonly lacksUserPort: () => boolean;
   readonly metrics: MetricsSource;
   readonly node: NodeInfo;
   /** Absent if the node keeps no evidence. */
@@ -382,8 +383,10 @@ const operations = [
     summary: 'Can this node serve a user now? For a load balancer.',
     description: 'A refusal gives the same reason as /v1/why. Do not restart the node for it.',
     answer: schemas.ready,
-    problems: [...notReadyCodes, 'certificate-unusable', 'read-refused'],
-    handle({ replica, report, certificate, reporter }) {
+    problems: [...notReadyCodes, 'api-port-unavailable', 'certificate-unusable', 'read-refused'],
+    handle({ replica, report, certificate, lacksUserPort, reporter }) {
+      if (lacksUserPort()) return httpProblem('api-port-unavailable', undefined, { retryAfterSeconds: 1 });
+
       // Nodes often share a certificate, and a proxy may verify none. So its dates and names do not count (HTTP-14).
       if (certificate?.facts.problem?.kind === 'unusable')
         return httpProblem('certificate-unusable', undefined, { retryAfterSeconds: 1 });

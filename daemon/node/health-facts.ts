@@ -2,33 +2,50 @@
 // second. To give a check a new fact, add the fact to `NodeFacts`, and a source here.
 
 import { basename } from 'node:path';
+import { toHex } from '../../crypto/bytes.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
 import { addressOfRole, isExemptFromTls } from '../access/roles.ts';
 import { TokenStore } from '../access/tokens.ts';
-import type { NodeConfig } from '../config.ts';
+import { hasApp, type NodeConfig } from '../config.ts';
 import type { CertificateWatcher } from '../http/certificate.ts';
 import type { HttpApi } from '../http/http-api.ts';
 import type { TlsFiles } from '../http/key-pair.ts';
+import type { UnboundPort } from '../http/port-binder.ts';
 import { SelfRequest } from '../http/self-request.ts';
 import { type NodeFacts, RECENT_MS } from '../inspect/why/checks.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { hostTime } from '../shared/quorum-clock.ts';
 import { createGrowthMeter, type FactSource } from '../telemetry/health-monitor.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
+import { readBackupNote } from './backup-note.ts';
 import type { DiskWatch } from './disk.ts';
+import { findExpiries } from './expiries.ts';
 import type { NodeContext } from './node-context.ts';
 import type { Scrubber } from './scrubber.ts';
+
+/** A new member has this long for its first backup. */
+const FIRST_BACKUP_SECONDS = 3_600;
 
 interface HostParts {
   readonly reporter: Reporter;
   readonly replica: ReplicaPort;
   readonly disk: DiskWatch;
   readonly scrubber: Scrubber;
+  /** The key with which this node reads from others. */
+  readonly nodeKey: () => SecretKey;
 }
 
 /** `context` must have the config of the file, whose `clients` lack the commands' key. */
-export function addHostFacts({ config, metrics }: NodeContext, { reporter, replica, disk, scrubber }: HostParts): void {
+export function addHostFacts({ config, metrics }: NodeContext, parts: HostParts): void {
+  const { reporter, replica, disk, scrubber } = parts;
   const { health } = reporter;
   health.addSource('its disk', () => ({ isDiskLow: disk.isLow, ...scrubber.ages }));
-  health.addSource('its last backup', () => ({ backupAgeMs: metrics.backupAgeMs() }));
+  health.addSource('its last backup', () => {
+    const ageMs = readBackupAgeMs(config, replica);
+    metrics.gauge('synod_backup_age_ms', ageMs);
+    return Number.isFinite(ageMs) || process.uptime() > FIRST_BACKUP_SECONDS ? { backupAgeMs: ageMs } : {};
+  });
+  health.addSource('its expiry dates', createExpirySource(config, parts));
   health.addSource('its readers', () => ({
     laggingReaders: metrics.collectReaderLags().flatMap(({ token, isLagging }) => (isLagging ? token : [])),
   }));
@@ -63,21 +80,64 @@ function createOwnUsersSource({ dataDir, clients }: NodeConfig, reporter: Report
   };
 }
 
+/** With an application, only a backup that holds the log counts. An observer needs no backup until it has had one. */
+function readBackupAgeMs(config: NodeConfig, { self, document }: ReplicaPort): number {
+  const note = readBackupNote(config);
+  if (note !== null && (note.withLog === true || !hasApp(config))) return Math.abs(hostTime() - note.at);
+  return self < document.members.length ? Number.POSITIVE_INFINITY : 0;
+}
+
+function createExpirySource({ dataDir, clients, member }: NodeConfig, { replica, nodeKey }: HostParts): FactSource {
+  const store = new TokenStore(dataDir);
+  const ofClients = Object.entries(clients).map(([name, key]) => [`client ${name}`, key] as const);
+  return () => {
+    const tokens = store.listNames().flatMap((name) => {
+      const record = store.readRecord(name);
+      return record === null ? [] : { ...record, name };
+    });
+    // A member needs no grant, but may still have the one with which it caught up.
+    const isMember = replica.self < replica.document.members.length;
+    const keys = isMember ? ofClients : [...ofClients, [`node ${member}`, toHex(nodeKey().publicKey)] as const];
+    return { expiries: findExpiries({ tokens, keys, grants: replica.grants() }, hostTime()) };
+  };
+}
+
 interface HttpParts {
   readonly reporter: Reporter;
   readonly http: NonNullable<NodeConfig['http']>;
-  /** The node's own token. */
-  readonly token: string;
   readonly api: HttpApi;
   readonly certificate: CertificateWatcher | undefined;
 }
 
-/** Adds the certificate, and starts the self-request. */
-export function addHttpFacts({ resources }: NodeContext, { reporter, http, token, api, certificate }: HttpParts): void {
-  const { tls } = http;
+/** Adds the ports and the certificate of the node with this name. */
+export function addHttpFacts(name: string, { reporter, http: { tls }, api, certificate }: HttpParts): void {
+  reporter.health.addSource('its ports', () => ({
+    unboundPorts: api.ports.unbound.map((port) => describeUnboundPort(name, port)),
+  }));
   if (certificate && tls)
     reporter.health.addSource('its certificate', () => ({ certificate: certificateFactsOf(certificate, tls) }));
+}
 
+function describeUnboundPort(name: string, { port, serves, error, isForUsers }: UnboundPort) {
+  const roles = [...serves].filter((role) => role !== 'public');
+  const subject = `the HTTP port ${port} of ${name} (${roles.join(', ') || 'public'})`;
+  const inConfig = 'under `http` in the config, and restart the node';
+  if (error === 'EADDRINUSE')
+    return {
+      words: `another program holds ${subject}`,
+      remedy: `stop the program that \`ss -ltnp sport = :${port}\` shows, and the node takes the port; or change the port ${inConfig}`,
+      isForUsers,
+    };
+  return {
+    words: `${subject} cannot be bound: ${error}`,
+    remedy: `give this host the port's address, and the node binds it; or set an address of this host and a port from 1024 ${inConfig}`,
+    isForUsers,
+  };
+}
+
+/** `token` is the node's own. The node must hold its ports for users, or another program would get that token. */
+export function startSelfRequest({ resources }: NodeContext, parts: HttpParts, token: string): void {
+  const { reporter, http, api, certificate } = parts;
   const role = (['read', 'submit'] as const).find((each) => http.roles?.[each]?.access !== 'off');
   if (role === undefined) return;
 

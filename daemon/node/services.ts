@@ -19,7 +19,7 @@ import { lastAgreedEpoch } from '../../protocol/epoch/document.ts';
 import { rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
-import { createLocalCredentials } from '../access/local-credentials.ts';
+import { createLocalCredentials, generateOwnToken } from '../access/local-credentials.ts';
 import { TokenStore } from '../access/tokens.ts';
 import { hasApp } from '../config.ts';
 import { askForRecentBlock, ChainTime } from '../gateway/chain-time.ts';
@@ -42,10 +42,9 @@ import { ReaderLags, type ReaderToken } from '../telemetry/reader-lag.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import type { ServiceMeter } from '../telemetry/service-meter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
-import { readBackupNote } from './backup-note.ts';
 import { createSetupCheck } from './check-setup.ts';
 import { type DiskWatch, readDiskSpace } from './disk.ts';
-import { addHostFacts, addHttpFacts } from './health-facts.ts';
+import { addHostFacts, addHttpFacts, startSelfRequest } from './health-facts.ts';
 import type { Hosting, HostingParts } from './hosting.ts';
 import type { NodeContext } from './node-context.ts';
 import { chooseReadingKey, type OwnKey } from './node-keys.ts';
@@ -127,13 +126,15 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   const { tracker, refusals } = gateway;
   const why = new DiagnosisRoutes({ replica, tracker, refusals, report: () => reporter.report(), app });
 
-  const transport = await openTransport(context, role, gateway, limits.transport);
+  let http: HttpApi | null = null;
+  const holdsHttpPort = (port: number) => http?.ports.holds(port) ?? false;
+  const transport = await openTransport(context, role, gateway, { options: limits.transport, holdsHttpPort });
   isOpen = true;
   resources.onExit(() => {
     isOpen = false;
   });
 
-  const http = await openHttp(context, role, {
+  http = await openHttp(context, role, {
     access,
     app,
     time,
@@ -147,7 +148,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   const checks = [createSetupCheck(given, epochs, role.signStatePaths), ...(app ? [() => app.scrub()] : [])];
   const scrubber = resources.closeOnExit(new Scrubber({ ...given, log: replica.log, epochs, checks }));
 
-  addHostFacts(given, { reporter, replica, disk: role.disk, scrubber });
+  addHostFacts(given, { reporter, replica, disk: role.disk, scrubber, nodeKey: () => nodeKeyOf(role) });
   reporter.start();
   opened.resolve(gateway);
   return {
@@ -180,14 +181,6 @@ function attachMonitoring({ config, logger, metrics, resources }: NodeContext, r
     );
 
   metrics.attachReplica(replica, config.member);
-  // An observer needs no backup. With an application, only a backup that holds the log counts.
-  metrics.backupAgeMs = () => {
-    if (role.transport.self === null) return 0;
-    const backupNote = readBackupNote(config);
-    const counts = backupNote !== null && (backupNote.withLog === true || !hasApp(config));
-    return counts ? Math.abs(hostTime() - backupNote.at) : Number.POSITIVE_INFINITY;
-  };
-
   metrics.gauge('synod_build_info', 1, {
     version: version(),
     wire_min: String(formats.wireMin),
@@ -284,7 +277,7 @@ async function openTransport(
   context: NodeContext,
   role: RoleParts,
   gateway: Gateway,
-  options: SocketLimits['transport'],
+  parts: Required<Pick<TransportConfig, 'options' | 'holdsHttpPort'>>,
 ) {
   const { config, logger, metrics, resources } = context;
   return resources.closeOnExit(
@@ -293,25 +286,21 @@ async function openTransport(
       listen: config.listen,
       onClient: (socket) => gateway.acceptClient(socket),
       budget: gateway.budget,
-      options,
+      ...parts,
       meter: metrics,
       logger,
     }),
   );
 }
 
-type SocketLimits = ReturnType<typeof computeSocketLimits>;
-type HttpParts = Pick<
+type HttpContext = NodeContext & { readonly config: Awaited<ReturnType<typeof createLocalCredentials>> };
+type HttpParts = { readonly access: Access } & Pick<
   HttpApiOptions,
-  'access' | 'app' | 'time' | 'feed' | 'readerLags' | 'limits' | 'gateway' | 'onError'
+  'app' | 'time' | 'feed' | 'readerLags' | 'limits' | 'gateway' | 'onError'
 >;
 
 /** Returns null if the config has no HTTP API. */
-async function openHttp(
-  context: NodeContext & { readonly config: { readonly ownToken: string } },
-  role: RoleParts,
-  parts: HttpParts,
-): Promise<HttpApi | null> {
+async function openHttp(context: HttpContext, role: RoleParts, parts: HttpParts): Promise<HttpApi | null> {
   const { config, logger, metrics, resources, damage } = context;
   const { replica, epochs } = role;
   const observer = role.transport.self === null ? { observer: config.member } : {};
@@ -347,8 +336,36 @@ async function openHttp(
       },
     }),
   );
-  addHttpFacts(context, { reporter: parts.feed, http: config.http, token: config.ownToken, api, certificate });
+  const monitored = { reporter: parts.feed, http: config.http, api, certificate };
+  addHttpFacts(config.member, monitored);
+  releaseOwnToken(context, parts.access, api, (token) => startSelfRequest(context, monitored, token));
   return api;
+}
+
+/**
+ * [AUTH-18] Calls `onReleased` with the node's own token, once the node holds its ports for users.
+ * Until then, the commands in its folder may give their token to another program. So that token must never be valid.
+ */
+function releaseOwnToken(
+  { config, resources }: HttpContext,
+  access: Access,
+  { ports }: HttpApi,
+  onReleased: (token: string) => void,
+): void {
+  if (!ports.lacksUserPort) {
+    onReleased(config.ownToken);
+    return;
+  }
+
+  const token = generateOwnToken();
+  access.replaceOwnToken(token);
+  let saving: Promise<void> | undefined;
+  void ports.userPortsBound.then(() => {
+    saving = config.saveOwnToken(token);
+    onReleased(token);
+  });
+  // The node's next role writes the same file.
+  resources.onExit(() => saving);
 }
 
 /** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */

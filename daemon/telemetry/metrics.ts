@@ -69,8 +69,6 @@ function internalSeriesName(name: string, { type }: SeriesShape): string {
 export class Metrics implements Meter {
   readonly registry = new Registry();
   /** Called at each scrape. */
-  backupAgeMs = (): number => 0;
-  /** Called at each scrape. */
   collectReaderLags = (): readonly ReaderLag[] => [];
   readonly #series = new Map<string, Series>();
   readonly #loopDelay = new LoopDelays();
@@ -135,7 +133,6 @@ export class Metrics implements Meter {
       const gaps = isAuxiliaryIn(this.#replica.document, explanation.self) ? [] : log.gaps; // CHP-10
       const missing = gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
       this.gauge('synod_log_missing_blocks', missing);
-      this.gauge('synod_backup_age_ms', this.backupAgeMs());
       this.#setReaderGauges();
 
       const depths = this.#replica.queueDepths?.();

@@ -108,6 +108,8 @@ export interface TransportConfig extends TransportEpoch {
   readonly events: PeerEvents;
   /** A client has proved its key. Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
+  /** True if this node's HTTP API listens on the port. Absent: it listens on none. */
+  readonly holdsHttpPort?: (port: number) => boolean;
   /**
    * [SHARE-2] While this returns true, the peer's channel is not read.
    * For the vote channel, its new connections are refused too.
@@ -297,11 +299,12 @@ export class Transport implements PeerTransport {
   }
 
   async #listenAndDial(): Promise<void> {
-    const { listen, onClient, budget = new TimeBudget({ isBusy: () => false }) } = this.#config;
+    const { listen, onClient, holdsHttpPort, budget = new TimeBudget({ isBusy: () => false }) } = this.#config;
     this.#server = await SocketServer.listen({
       context: this.#context,
       listen,
       budget,
+      holdsHttpPort,
       credentials: () => this.#credentials,
       onPeer: (arrival) => this.#onInboundConnection(arrival),
       ...(onClient === undefined ? {} : { onClient }),

@@ -74,6 +74,7 @@ export interface ServerParts {
   readonly onPeer: (arrival: InboundPeerConnection) => void;
   /** Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
+  readonly holdsHttpPort?: ((port: number) => boolean) | undefined;
 }
 
 /** The URL paths. Each role may use only its own. */
@@ -264,8 +265,12 @@ export class SocketServer {
 
     // This is the socket that the HTTP server accepted: a net.Socket, or the TLSSocket over it.
     const socket = request.socket;
-    const path = paths.get((request.url ?? '').split('?', 1)[0] ?? '');
-    if (path === undefined || this.#closing) {
+    const [pathname = '', query = ''] = (request.url ?? '').split('?', 2);
+    const path = paths.get(pathname);
+    // [AUTH-18] With this query, a command asks whether the server at that HTTP port is this node.
+    const httpPort = /^holds=(\d+)$/.exec(query)?.[1];
+    const lacksPort = httpPort !== undefined && !this.#parts.holdsHttpPort?.(Number(httpPort));
+    if (path === undefined || this.#closing || lacksPort) {
       stream.end(
         `HTTP/1.1 ${path === undefined ? '404 Not Found' : '503 Service Unavailable'}\r\nConnection: close\r\n\r\n`,
       );

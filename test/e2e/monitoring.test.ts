@@ -135,7 +135,7 @@ t.test('the doctor beside a running replica', async (t) => {
     versions: /^ok/,
     backup: /^ok/,
   });
-  t.match(checkBackup(config, 1, Date.now() + 40 * 86_400_000), { result: 'warn', found: /40 days/ });
+  t.match(checkBackup(config, 1, Date.now() + 3 * 86_400_000), { result: 'warn', found: /3 days/ });
   t.match(checkBackup({ ...config, nextKey: join(dir, 'net/node-1/replica.key') }, 1, Date.now()).found, /newest key/);
 });
 

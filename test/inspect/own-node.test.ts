@@ -310,9 +310,13 @@ t.test('[WHY-32] each warning has a check, which alerts only after its holding t
     ['damage-found', 'well', { damageAgeMs: 5_000 }],
     ['scrub-old', 'well', { scrubAgeMs: 8 * 86_400_000 }],
     ['backup-old', 'well', { backupAgeMs: Number.POSITIVE_INFINITY }],
-    ['backup-old', 'well', { backupAgeMs: 3 * 86_400_000 }, { state }],
+    ['backup-old', 'well', { backupAgeMs: 3 * 86_400_000 }],
     ['certificate-chain', 'well', warningOf('chain-outdated')],
-    ['certificate-due', 'warning', warningOf('expires-soon')],
+    ['certificate-due', 'well', warningOf('expires-soon')],
+    ['certificate-not-reloaded', 'warning', warningOf('not-reloaded')],
+    ['token-due', 'well', { expiries: { token: 'token ledger expires', grant: '' } }],
+    ['grant-due', 'well', { expiries: { token: '', grant: 'the grant of token ledger expires' } }],
+    ['monitor-port-unavailable', 'warning', { unboundPorts: [{ words: 'it is taken', isForUsers: false }] }],
     ['clock-drift', 'well', {}, explaining({ clock: { ...clock, offMs: -9_000 } })],
     ['chain-ahead', 'well', {}, explaining({ clock: { ...clock, chainAheadMs: 60_000 } })],
     ['votes-rarely b', 'well', {}, explaining({ peers: explanation.peers.map((peer) => ({ ...peer, votes })) })],
@@ -336,7 +340,7 @@ t.test('[WHY-32] each warning has a check, which alerts only after its holding t
   }
 
   const harmless = new Node();
-  harmless.facts = { viewChanges: 7, peerShutdowns: 6, backupAgeMs: 3 * 86_400_000, diskDaysToFull: null };
+  harmless.facts = { viewChanges: 7, peerShutdowns: 6, backupAgeMs: 1.9 * 86_400_000, diskDaysToFull: null };
   t.strictSame(harmless.run(1).node?.checks, [], 'a rolling restart, and a recent backup');
 });
 

@@ -7,7 +7,7 @@
 import { existsSync, rmSync, statSync } from 'node:fs';
 import { withLastStartedApp } from '../../../daemon/access/local-credentials.ts';
 import { hasApp, type NodeConfig } from '../../../daemon/config.ts';
-import { backupAgeMsMax } from '../../../daemon/inspect/why/checks.ts';
+import { BACKUP_AGE_MS_MAX } from '../../../daemon/inspect/why/checks.ts';
 import { formatDuration } from '../../../daemon/inspect/why/words.ts';
 import { backupNotePath, readBackupNote } from '../../../daemon/node/backup-note.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
@@ -47,5 +47,5 @@ export function checkBackup(config: NodeConfig, epoch: number, now: number): Doc
     return warningFinding(`${made}, before the last epoch change`, remedy);
   if (isLedger && lastBackup.withLog !== true)
     return warningFinding(`${made}, without the application's state`, remedy);
-  return now - lastBackup.at > backupAgeMsMax(isLedger) ? warningFinding(made, remedy) : okFinding(made);
+  return now - lastBackup.at > BACKUP_AGE_MS_MAX ? warningFinding(made, remedy) : okFinding(made);
 }

@@ -36,9 +36,8 @@ const OUTAGE_MS = 10_000;
 export const DISK_WARNING_DAYS = 14;
 /** The node counts the restarts of its application, and its view changes, over these times. */
 export const RECENT_MS = { appRestarts: 10 * MINUTE_MS, viewChanges: 15 * MINUTE_MS };
-
-/** Returns the age at which a backup is too old. An application's state takes long to rebuild from an old one. */
-export const backupAgeMsMax = (hasApp: boolean): number => (hasApp ? 2 : 30) * DAY_MS;
+/** A daily backup may fail once. */
+export const BACKUP_AGE_MS_MAX = 2 * DAY_MS;
 
 export interface FailingUsers {
   readonly names: readonly string[];
@@ -79,6 +78,9 @@ export interface NodeFacts {
   readonly certificate?:
     | { readonly problem: CertificateFinding | null; readonly warnings: readonly CertificateFinding[] }
     | undefined;
+  readonly unboundPorts?: readonly (Finding & { readonly isForUsers: boolean })[] | undefined;
+  /** Each sentence is empty if nothing is due (daemon/node/expiries.ts). */
+  readonly expiries?: { readonly token: string; readonly grant: string } | undefined;
   /** The network as of the last second. */
   readonly network?: { readonly code: ServiceCode; readonly mayFail: number; readonly quorum: number } | undefined;
   /** The last failure of any known user that was not mild. */
@@ -103,22 +105,21 @@ interface Check {
   readonly code: string;
   /** Returns a sentence if the check fails. */
   find(facts: NodeFacts): string | Finding | false | null | undefined;
-  readonly remedy: string;
+  /** Absent if each finding has its own. */
+  readonly remedy?: string;
   /** The holding time of the check's alert. The default is a minute. */
   readonly alertAfterMs?: number;
   readonly isOfReplica?: true;
 }
 
-const RENEW = 'replace the files of `http.tls`; the node needs no restart';
+const findCertificateWarning = (kind: string) => (facts: NodeFacts) =>
+  facts.certificate?.warnings.find((warning) => warning.kind === kind);
 export const CHECK_FAILED = 'check-failed';
 
 /** These checks can explain an outage, and so come first. */
 const blockingChecks: readonly Check[] = [
-  {
-    code: 'certificate-unusable',
-    find: ({ certificate }) => certificate?.problem,
-    remedy: RENEW,
-  },
+  { code: 'api-port-unavailable', find: ({ unboundPorts }) => unboundPorts?.find((port) => port.isForUsers) },
+  { code: 'certificate-unusable', find: ({ certificate }) => certificate?.problem },
   {
     code: 'read-refused',
     find: ({ report }) => report.isReadRefused && 'the members refuse its key, which has no grant',
@@ -156,11 +157,8 @@ const degradingChecks: readonly Check[] = [
       call?.isCrowded && `other callers hold the connections of the HTTP API of ${name} (${call.error})`,
     remedy: 'keep strangers away with a firewall or a proxy, or raise `limits.httpConnectionsMax`',
   },
-  {
-    code: 'certificate-due',
-    find: ({ certificate }) => certificate?.warnings.find(({ kind }) => kind !== 'chain-outdated'),
-    remedy: RENEW,
-  },
+  { code: 'monitor-port-unavailable', find: ({ unboundPorts }) => unboundPorts?.find((port) => !port.isForUsers) },
+  { code: 'certificate-not-reloaded', find: findCertificateWarning('not-reloaded') },
   {
     code: CHECK_FAILED,
     find: ({ name, unknown = [] }) => unknown.length > 0 && `${name} cannot check ${joinNames(unknown)}`,
@@ -224,10 +222,19 @@ const warningChecks: readonly Check[] = [
     alertAfterMs: 0,
   },
   {
-    code: 'certificate-chain',
-    find: ({ certificate }) => certificate?.warnings.find(({ kind }) => kind === 'chain-outdated'),
-    remedy: RENEW,
+    code: 'token-due',
+    find: ({ expiries }) => expiries?.token,
+    remedy: 'run `synod node token rotate NAME`, and give the program the new token; if the token is unused, revoke it',
+    alertAfterMs: 0,
   },
+  {
+    code: 'grant-due',
+    find: ({ expiries }) => expiries?.grant,
+    remedy: 'ask the issuer to run `synod grant add` for that key again; if it is no longer needed, revoke the grant',
+    alertAfterMs: 0,
+  },
+  { code: 'certificate-due', find: findCertificateWarning('expires-soon'), alertAfterMs: 0 },
+  { code: 'certificate-chain', find: findCertificateWarning('chain-outdated') },
   {
     code: 'clock-drift',
     find: ({ report: { explanation } }) => {
@@ -285,11 +292,11 @@ const warningChecks: readonly Check[] = [
   },
   {
     code: 'backup-old',
-    find: ({ backupAgeMs = 0, report }) =>
-      backupAgeMs > backupAgeMsMax(Boolean(report.state)) &&
+    find: ({ backupAgeMs = 0 }) =>
+      backupAgeMs > BACKUP_AGE_MS_MAX &&
       (Number.isFinite(backupAgeMs) ? `the last backup is ${formatDuration(backupAgeMs)} old` : 'there is no backup'),
     remedy: 'run `synod backup --with-log`, or look at synod-backup.timer, and move the copy to another host',
-    alertAfterMs: HOUR_MS,
+    alertAfterMs: 0,
   },
 ];
 
@@ -342,7 +349,8 @@ const endsByItself = (cause: Cause): boolean =>
   (cause.code === 'application' && (cause.stage === 'starting' || cause.stage === 'restoring'));
 
 /** True if /readyz fails, and the node will not become ready by itself. */
-export function isStuck({ report, certificate }: NodeFacts): boolean {
+export function isStuck({ report, certificate, unboundPorts }: NodeFacts): boolean {
+  if (unboundPorts?.some((port) => port.isForUsers)) return true;
   if (report.isReadRefused || certificate?.problem?.kind === 'unusable') return true;
 
   // A state that ends by itself must not hide one that does not.
@@ -393,7 +401,7 @@ function listFailingChecks(facts: NodeFacts): FailingCheck[] {
 }
 
 function runChecks(checks: readonly Check[], facts: NodeFacts, effect: FailingCheck['effect']): FailingCheck[] {
-  return checks.flatMap(({ code, find, remedy: usualRemedy, isOfReplica = false }) => {
+  return checks.flatMap(({ code, find, remedy: usualRemedy = '', isOfReplica = false }) => {
     const found = find(facts);
     if (!found) return [];
 

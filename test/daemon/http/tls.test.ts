@@ -168,13 +168,13 @@ t.test('HTTP-11, HTTP-14: a node without a good pair listens, and takes each pai
 });
 
 t.test('HTTP-13: a pair that has passed its handshake still expires, also with its issuer', async (t) => {
-  const short = ca.issueAuthority('short-issuer', { toDay: 9 });
+  const short = ca.issueAuthority('short-issuer', { toDay: 20 });
   const pair = await loadKeyPair(ca.issue('long', { by: short, chain: [short, 'ca'] }));
   const judgeIn = (days: number) => judgeKeyPair(pair, names, Date.now() + days * 86_400_000);
 
   t.strictSame(await judgeIn(0), { problem: null, warnings: [] });
-  t.match(await judgeIn(8), { problem: null, warnings: [{ kind: 'expires-soon', words: /^the issuer/ }] });
-  t.match(await judgeIn(10), { problem: { kind: 'refused', words: /^the issuer/ } });
+  t.match(await judgeIn(7), { problem: null, warnings: [{ kind: 'expires-soon', words: /^the issuer/ }] });
+  t.match(await judgeIn(21), { problem: { kind: 'refused', words: /^the issuer/ } });
 });
 
 t.test('HTTP-13: one name is enough, also as a wildcard or an address, and no name needs none', async (t) => {
@@ -230,7 +230,7 @@ t.test('a port is plain only if all its roles ask for that, and the main port ne
 t.test('the doctor warns before a certificate expires, and fails afterwards', async (t) => {
   const resultIn = async (days: number) =>
     (await checkCertificate(second, names, Date.now() + days * 86_400_000)).result;
-  t.strictSame(await Promise.all([20, 25, 31].map(resultIn)), ['ok', 'warn', 'fail']);
+  t.strictSame(await Promise.all([15, 17, 31].map(resultIn)), ['ok', 'warn', 'fail']);
   t.match(await checkCertificate(misnamed, names, Date.now()), { result: 'fail', remedy: /add it to `http.names`/ });
 });
 
