@@ -57,6 +57,8 @@ export interface LoadKeyOptions {
   readonly path: string;
   /** Read only if the file is encrypted. */
   readonly passphrase?: PassphraseSource;
+  /** If true, root may open the key of any user, as a command under sudo must. */
+  readonly rootOpensAny?: boolean;
 }
 
 /**
@@ -65,9 +67,9 @@ export interface LoadKeyOptions {
  * @throws KeyError key-file-missing, key-file-mode, key-file-owner, key-file-invalid, key-file-io, key-passphrase,
  * key-passphrase-missing, key-mismatch
  */
-export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<LoadedKey> {
+export async function loadKey({ path, passphrase, rootOpensAny = false }: LoadKeyOptions): Promise<LoadedKey> {
   announceSecretAccess();
-  const { text, wasShared } = await readKeyFile(path);
+  const { text, wasShared } = await readKeyFile(path, rootOpensAny);
   return { ...(await openKeyFile(text, path, passphrase && (() => readPassphrase(passphrase)))), wasShared };
 }
 
@@ -90,7 +92,7 @@ async function buildKeyFile(options: SaveKeyOptions): Promise<KeyFile> {
   }
 }
 
-async function readKeyFile(path: string): Promise<{ text: string; wasShared: boolean }> {
+async function readKeyFile(path: string, rootOpensAny: boolean): Promise<{ text: string; wasShared: boolean }> {
   let file: FileHandle;
   try {
     // Non-blocking, so that a pipe of that name does not hang the start.
@@ -114,7 +116,8 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
     const self = process.geteuid?.();
     const { uid } = stats;
     const hasTrustedOwner = self === undefined || uid === self || (secretMode === 'mounted' && uid === 0);
-    if (!hasTrustedOwner) throw new KeyError('key-file-owner', { path, owner: uid, self });
+    const isSudo = rootOpensAny && self === 0;
+    if (!hasTrustedOwner && !isSudo) throw new KeyError('key-file-owner', { path, owner: uid, self });
 
     const { bytes, unreadableSectors } = await readStoredRange(file, { at: 0, bytes: stats.size });
     if (unreadableSectors > 0) throw new KeyError('key-file-invalid', { path, problem: 'the disk cannot read it' });

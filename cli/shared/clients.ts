@@ -162,7 +162,7 @@ export async function loadNodeReaderKey(
   // The node has not run since its founding or its restore. The replica key can sign a pass now, if it opens.
   try {
     const passphrase = passphraseSource(passphraseFile ?? config.passphraseFile);
-    const { secret } = await loadKey({ path: config.key, passphrase });
+    const { secret } = await loadKey({ path: config.key, passphrase, rootOpensAny: true });
     return attachReaderPasses(SecretKey.generate(), [secret], epochs.last.chainId);
   } catch (error) {
     if (passphraseFile !== undefined) throw error;

@@ -65,10 +65,12 @@ export function tryInspectKeyFile(path: string): ReturnType<typeof inspectKeyFil
 
 /**
  * Returns the secret key in this file. If the file is encrypted, the passphrase comes from `passphraseFile`, the
- * environment or the keyboard.
+ * environment or the keyboard. Under sudo it opens the key of any user, and the command keeps root's rights, because
+ * its other files may be closed to that user.
  */
 export async function openKeyFile(path: string, passphraseFile: string | undefined): Promise<SecretKey> {
-  const { secret } = await loadKey({ path, passphrase: await choosePassphraseSource(path, passphraseFile) });
+  const passphrase = await choosePassphraseSource(path, passphraseFile);
+  const { secret } = await loadKey({ path, passphrase, rootOpensAny: true });
   return secret;
 }
 

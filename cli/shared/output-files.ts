@@ -20,10 +20,11 @@ import {
   openSync,
   realpathSync,
   rmSync,
+  type Stats,
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { open, rename, writeFile } from 'node:fs/promises';
+import { type FileHandle, open, rename, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Option } from 'commander';
 import { errnoOf } from '../../keys/errors.ts';
@@ -92,12 +93,13 @@ export function planOutput(flag: string, path: string | undefined, replacing?: R
 
 /**
  * Replaces the content of a file that the command has read and owns, such as a change that it has signed.
- * The file keeps its mode, and a link keeps leading to it. A missing file is created with `modeIfNew`.
+ * The file keeps its mode, and under sudo its owner. A link keeps leading to the file.
+ * A missing file is created with `modeIfNew`.
  */
 export async function updateFile(path: string, content: FileContent, modeIfNew: number = PUBLIC): Promise<void> {
-  const exists = existsSync(path);
-  const mode = exists ? statSync(path).mode & 0o777 : modeIfNew;
-  await writeThroughDraft(exists ? realpathSync(path) : path, content, mode, rename, exists);
+  if (!existsSync(path)) return writeThroughDraft(path, content, modeIfNew, rename);
+  const replaced = statSync(path);
+  await writeThroughDraft(realpathSync(path), content, replaced.mode & 0o777, rename, replaced);
 }
 
 /**
@@ -153,14 +155,14 @@ async function writeThroughDraft(
   content: FileContent,
   mode: number,
   publish: (draft: string, path: string) => Promise<void>,
-  ignoresUmask = false,
+  replaced?: Stats,
 ): Promise<void> {
   const draft = draftPathIn(dirname(path));
   const cancelRemoval = removeAtEnd(draft);
   try {
     const file = await open(draft, 'wx', mode);
     try {
-      if (ignoresUmask) await file.chmod(mode);
+      if (replaced !== undefined) await copyAccessRights(replaced, file);
       await writeFile(file, content);
       await file.sync();
     } finally {
@@ -173,6 +175,12 @@ async function writeThroughDraft(
   }
 
   await syncDirectory(dirname(path));
+}
+
+async function copyAccessRights({ mode, uid, gid }: Stats, file: FileHandle): Promise<void> {
+  await file.chmod(mode & 0o777);
+  // Some volumes let not even root give a file away. The content matters more than the owner.
+  if (process.geteuid?.() === 0) await file.chown(uid, gid).catch(() => {});
 }
 
 function requireFolder(flag: string, path: string): void {

@@ -122,9 +122,21 @@ t.test("root leaves only files of the node's user", { skip }, async (t) => {
     `node token create ops ${node} --role read`,
     `keys generate ${at('new.key')} --sign-state --network ${node} --unencrypted`,
     `keys encrypt ${at('new.key')} --passphrase-file pass`,
+    `keys show ${at('new.key')} --check --passphrase-file pass`,
     `recover accept ${'ab'.repeat(32)} --network ${node}`,
     `backup ${node} --out backup`,
     'restore backup --to restored --force',
+  ])
+    t.match(await synod(line.split(' '), { cwd: dir }), { code: 0 }, line);
+
+  const genesis = ['--network', join(dir, 'net/genesis.json')];
+  const change = at('rotate.json');
+  await synod(['change', 'member', 'rotate', 'node-0', '--key', at('new.key'), ...genesis, '--out', change]);
+  fs.chownSync(change, 54_321, 54_321);
+  for (const line of [
+    `change sign ${change} --key net/operators/node-0.key ${genesis.join(' ')}`,
+    `change member promote ${change} --key ${at('new.key')} --at 0 --passphrase-file pass`,
+    `change show ${change} ${genesis.join(' ')}`,
   ])
     t.match(await synod(line.split(' '), { cwd: dir }), { code: 0 }, line);
   t.equal(
