@@ -77,7 +77,16 @@ import {
 import { hasRecovery, refuseIfHistoryGoesOn } from '../shared/running-histories.ts';
 import { integerParser } from '../shared/values.ts';
 import { findKeptIdsProblem, findPatchProblem } from './app-plan.ts';
-import { describePlan, nextHeight, planEpochChange, type ReportedHeight, type SecondSample } from './epoch-plan.ts';
+import {
+  describeEffects,
+  describeNextStep,
+  describePlan,
+  type EpochPlan,
+  nextHeight,
+  planEpochChange,
+  type ReportedHeight,
+  type SecondSample,
+} from './epoch-plan.ts';
 import { requireQuorumInNextEpoch } from './next-quorum.ts';
 import { submitChange } from './submit-change.ts';
 
@@ -221,12 +230,11 @@ Examples:
 async function showChange(file: string, options: EpochOptions): Promise<void> {
   const control = readControlFile(file);
   const survey = await surveyEpochForChange(file, control, options);
-  await showPlan(control, survey, options);
+  await showPlan(planSurveyedChange(control, survey, options), options);
 }
 
-/** Prints the plan. Sets exit code 3 if the change would be refused as it is. */
-export async function showPlan(control: Control, survey: EpochSurvey, options: EpochOptions): Promise<void> {
-  const plan = planEpochChange(
+export const planSurveyedChange = (control: Control, survey: EpochSurvey, options: EpochOptions): EpochPlan =>
+  planEpochChange(
     survey.epoch,
     control,
     assumedHeightOf(survey, options),
@@ -234,6 +242,9 @@ export async function showPlan(control: Control, survey: EpochSurvey, options: E
     survey.later,
     survey.grants,
   );
+
+/** Prints the plan. Sets exit code 3 if the change would be refused as it is. */
+export async function showPlan(plan: EpochPlan, options: EpochOptions): Promise<void> {
   if (plan.refusals.length > 0) process.exitCode = EXIT.notProved;
   await (options.json === true ? writeJson(plan) : writeLine(describePlan(plan)));
 }
@@ -262,15 +273,8 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   const survey = await surveyEpochForChange(file, control, options);
   const { epoch } = survey;
 
-  const plan = planEpochChange(
-    epoch,
-    control,
-    assumedHeightOf(survey, options),
-    survey.reported,
-    survey.later,
-    survey.grants,
-  );
-  printNotice(describePlan(plan));
+  const plan = planSurveyedChange(control, survey, options);
+  printNotice(describeEffects(plan));
   // The change would be refused even with all signatures.
   if (plan.after === null) throw changeRefusedError(plan.refusals[0]);
   await checkAppSwitch(survey, control);
@@ -298,6 +302,7 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   await writeLine(
     `signed for ${member.name}: ${signatures.length} of ${plan.soleSigner === member.name ? signatures.length : plan.signatures.need} signatures in ${options.out ?? file}`,
   );
+  printNotice(describeNextStep(planSurveyedChange(signed, survey, options), options.out ?? file));
 }
 
 /** [REC-47] A signature cannot be taken back, and a signed recovery can stop the network (REC-35). */

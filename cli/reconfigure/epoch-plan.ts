@@ -38,6 +38,7 @@ import {
   type Successor,
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
+import { commandLine } from '../shared/output.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
 import { appWarnings, findPatchProblem, type ReportedApp } from './app-plan.ts';
@@ -469,9 +470,12 @@ function describeReachability({ answer, silent, unknown }: NonNullable<EpochPlan
   return parts.join('; ');
 }
 
-/** Returns the lines that an operator reads before signing. The last lines say whether the change would be refused. */
-export function describePlan(plan: EpochPlan): string[] {
-  const { before, after, signatures, policy, joins, catchUp, refusals, live, warnings, parameters, isRecovery } = plan;
+/** Returns the effects of a change, and then whether the change would be refused. */
+export const describePlan = (plan: EpochPlan): string[] => [...describeEffects(plan), ...describeVerdict(plan)];
+
+/** Returns the lines that an operator reads before signing. */
+export function describeEffects(plan: EpochPlan): string[] {
+  const { before, after, signatures, policy, joins, catchUp, live, warnings, parameters, isRecovery } = plan;
   const lines = [`ends epoch ${plan.epoch}:`, ...plan.changes.map((change) => `  ${change}`)];
 
   lines.push(`chain  ${plan.chainId}`);
@@ -497,14 +501,29 @@ export function describePlan(plan: EpochPlan): string[] {
 
   lines.push(...plan.kept);
   for (const warning of warnings) lines.push(`beware: ${warning}`);
-  for (const { code, field, problem } of refusals) lines.push(`refused as it is: ${field}: ${problem} [${code}]`);
-  if (refusals.length === 0)
-    lines.push(
-      isRecovery
-        ? 'it may be accepted as it is (`synod recover accept`)'
-        : 'it can be ordered in the next block as it is',
-    );
   return lines;
+}
+
+function describeVerdict({ refusals, isRecovery }: EpochPlan): string[] {
+  if (refusals.length > 0)
+    return refusals.map(({ code, field, problem }) => `refused as it is: ${field}: ${problem} [${code}]`);
+  return [
+    isRecovery
+      ? 'it may be accepted as it is (`synod recover accept`)'
+      : 'it can be ordered in the next block as it is',
+  ];
+}
+
+/** Returns what a change still lacks after an operator has signed it. A missing signature is no refusal here. */
+export function describeNextStep({ refusals: [first], isRecovery }: EpochPlan, file: string): string {
+  if (first === undefined)
+    return isRecovery
+      ? commandLine`next, at each node: synod recover accept ${file} --network NODE`
+      : commandLine`next, at any member: synod change submit ${file}`;
+  if (first.code === 'control-unauthorised') return `next: give ${file} to another operator`;
+  if (first.code === 'control-join-missing' || first.code === 'control-join-far')
+    return commandLine`next, each new key: synod change member promote ${file} --key REPLICA.key --at ${isRecovery ? '0' : 'HEIGHT'}`;
+  return `beware: the file is not valid yet: ${first.field}: ${first.problem} [${first.code}]`;
 }
 
 export const nextHeight = (reported: readonly ReportedHeight[] | null): Height =>

@@ -48,11 +48,12 @@ import {
   changeRefusedError,
   checkAppSwitch,
   epochCommand,
+  planSurveyedChange,
   requireValidAddresses,
   showPlan,
   surveyCurrentEpoch,
 } from './control.ts';
-import { describeLoneLimit, planEpochChange } from './epoch-plan.ts';
+import { describeLoneLimit } from './epoch-plan.ts';
 
 /**
  * The default validity of a change, in blocks:
@@ -381,16 +382,10 @@ export async function draftChange(
   });
   const unsigned = toWireOrder({ payload, signatures: [], joins: [] });
   const draft = throwawayKey ? withJoinSignature(unsigned, throwawayKey, unsigned.body.validUntil) : unsigned;
-  if (plan === true) return showPlan(draft, survey, options);
+  const planned = planSurveyedChange(draft, survey, options);
+  if (plan === true) return showPlan(planned, options);
 
-  const { after, refusals, signatures, soleSigner, kept } = planEpochChange(
-    epoch,
-    draft,
-    height,
-    survey.reported,
-    null,
-    survey.grants,
-  );
+  const { after, refusals, signatures, soleSigner, kept } = planned;
   // The change would be refused even with all signatures.
   if (after === null) throw changeRefusedError(refusals[0]);
   await checkAppSwitch(survey, draft);

@@ -131,7 +131,9 @@ t.test('the commands read and write change files and grant files', async (t) => 
     synod('change', 'sign', 'saved.json', ...operator, ...GENESIS, '--out', out, ...more);
   t.match(await signTo('my $change'), { code: 2, stderr: /^synod: .*\[output-exists\]/ }, 'before the plan is shown');
   t.match(await signTo('new.key', '--overwrite'), { code: 2, stderr: /is not a change file/ });
-  t.match(await signTo('my $change', '--overwrite'), { code: 0, stdout: /^signed for node-0/ });
+  const signed = await signTo('my $change', '--overwrite');
+  t.match(signed, { code: 0, stdout: /^signed for node-0/, stderr: /^next.*member promote 'my \$change' --key/m });
+  t.notMatch(signed.stderr, 'refused', 'a missing signature is no refusal');
 
   const grant = ['grant', 'add', 'new.key', '--key', 'issuer.key', ...GENESIS, '--out'];
   t.match(await synod(...grant, 'my $change', '--overwrite'), { code: 2, stderr: /is not a grant file/ });
